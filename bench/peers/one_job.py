@@ -9,8 +9,9 @@ import sys
 import time
 from pathlib import Path
 
-import quorate
 from private_jobs import draft
+
+import quorate
 
 IDLE_S = 5
 """What a network does without any job happens in this time."""
