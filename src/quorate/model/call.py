@@ -51,6 +51,8 @@ class ContractCall(Part, frozen=True):
     balances: Annotated[tuple[Balance, ...], msgspec.Meta(min_length=1, max_length=BALANCES_MAX)]
 
     def __post_init__(self) -> None:
+        """`balances` is sorted by account, each account once, and its sum is below 2^63. It has the contract's own
+        balance, which is at least `deposit_micro`."""
         accounts = [balance.account for balance in self.balances]
         if accounts != sorted(set(accounts)):
             raise InvalidField("not in order, or one account twice", field="balances")
@@ -90,6 +92,7 @@ class CallArgument(Part, frozen=True):
     data: bytes | None
 
     def __post_init__(self) -> None:
+        """Exactly one of `number` and `data` is given."""
         if (self.number is None) == (self.data is None):
             raise InvalidField("neither a number nor bytes, or both", field="values")
 
@@ -136,6 +139,7 @@ class CallOutcome(Value, frozen=True, tag="call_outcome"):
     transfers: Annotated[tuple[ContractTransfer, ...], msgspec.Meta(max_length=TRANSFERS_MAX)]
 
     def __post_init__(self) -> None:
+        """Unless `status` is `ok`, there are no results, logs, emitted entries, changes or transfers."""
         if self.status == "ok":
             return
         for name in ("results", "logs", "emitted", "changes", "transfers"):

@@ -44,6 +44,7 @@ class ClaimBody(Value, frozen=True, tag="claim_body"):
     evidence: Annotated[bytes, msgspec.Meta(max_length=DIGEST_BYTES)]
 
     def __post_init__(self) -> None:
+        """`evidence` has 0 or 32 bytes."""
         if len(self.evidence) not in (0, DIGEST_BYTES):
             raise InvalidField(f"{len(self.evidence)} bytes", field="evidence", limit=f"0 or {DIGEST_BYTES} bytes")
 

@@ -42,6 +42,7 @@ class Parameter(Part, frozen=True):
     kind: Literal["int", "bytes"]
 
     def __post_init__(self) -> None:
+        """`name` matches `[A-Za-z_][A-Za-z0-9_]{0,31}`."""
         _require_name(self.name, "parameters")
 
 
@@ -52,6 +53,7 @@ class FunctionSignature(Part, frozen=True):
     parameters: Annotated[tuple[Parameter, ...], msgspec.Meta(max_length=PARAMETERS_MAX)]
 
     def __post_init__(self) -> None:
+        """`name` matches `[A-Za-z_][A-Za-z0-9_]{0,31}`. No two parameters have the same name."""
         _require_name(self.name, "functions")
         names = [parameter.name for parameter in self.parameters]
         if len(set(names)) != len(names):
@@ -74,6 +76,9 @@ class Contract(Value, frozen=True, tag="contract"):
     functions: Annotated[tuple[FunctionSignature, ...], msgspec.Meta(min_length=1, max_length=FUNCTIONS_MAX)]
 
     def __post_init__(self) -> None:
+        """`wasm_tier` is `none` for bytecode, and only then. Size and cycles are at least 1. Size, memory, cycles and
+        state are within the limits of docs/spec/bytecode.md or contract-wasm.md. `functions` is sorted by name, each
+        name once."""
         wasm = self.requires_wasm
         if wasm == (self.wasm_tier == "none"):
             raise InvalidField(

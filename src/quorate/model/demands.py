@@ -30,6 +30,7 @@ class Proof(Part, frozen=True):
     one_in: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]
 
     def __post_init__(self) -> None:
+        """Only a quorum has several replicas. `threshold` is 0, or more than half of `replicas` and at most all."""
         if self.method != "quorum" and self.replicas != 1:
             raise InvalidField(
                 f"{self.replicas} with proof {self.method}",
@@ -57,6 +58,7 @@ class Timeouts(Part, frozen=True):
     verify_ms: Ms
 
     def __post_init__(self) -> None:
+        """Every field is at least 1."""
         for name in self.__struct_fields__:
             if getattr(self, name) < 1:
                 raise InvalidField("zero", field=name, limit="at least 1 ms")

@@ -63,6 +63,7 @@ class KeyBundle(Value, frozen=True, tag="key_bundle"):
     ml_dsa: KeyBytes
 
     def __post_init__(self) -> None:
+        """Each key has the size of its algorithm in `suite`. It is empty if the suite does not use it."""
         for name, size in zip(("ed25519", "ml_dsa"), PUBLIC_BYTES[Suite(self.suite)], strict=True):
             if len(getattr(self, name)) != size:
                 raise InvalidField(

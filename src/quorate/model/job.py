@@ -53,6 +53,7 @@ class JobLimits(Part, frozen=True):
     output_bytes: Count
 
     def __post_init__(self) -> None:
+        """Every field is at least 1."""
         for name in self.__struct_fields__:
             if getattr(self, name) < 1:
                 raise InvalidField(
@@ -135,6 +136,10 @@ class JobCore(Value, frozen=True, tag="job_core"):
     nonce: Bytes32
 
     def __post_init__(self) -> None:
+        """A media type is empty, or `type/subtype` in lower case. `privacy` is a sorted set. A private job has
+        `result_key` and `ownership_key`; no other job has either. `call` is given for the profile `contract`, and only
+        then. A call is public, with one element and without `privacy` or `arguments`. The limits of all elements of an
+        array add up to at most 2^62 fuel and 64 MiB of output."""
         require_media(self.input_media, "input_media")
         require_media(self.output_media, "output_media")
         if tuple(sorted(set(self.privacy))) != self.privacy:
@@ -212,6 +217,7 @@ class Job(Value, frozen=True, tag="job"):
         return self.core.privacy_level == "private"
 
     def __post_init__(self) -> None:
+        """A private job has all four commitments and the ownership proof. In other jobs they are empty."""
         for name in ("pedersen", "salted", "key_commitment", "out_key_commitment", "ownership_proof"):
             if bool(getattr(self, name)) != self.private:
                 raise InvalidField(

@@ -72,6 +72,7 @@ class Genesis(Value, frozen=True, tag="genesis"):
     seed: Bytes32
 
     def __post_init__(self) -> None:
+        """The fraction `threshold` is more than a half and at most 1."""
         part, whole = self.threshold
         if not whole < 2 * part <= 2 * whole:
             raise InvalidField(

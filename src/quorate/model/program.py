@@ -34,6 +34,8 @@ class Program(Value, frozen=True, tag="program"):
     dependencies: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=DEPENDENCIES_MAX)]
 
     def __post_init__(self) -> None:
+        """`entry` is not empty. A known `kind` allows the `profile`. `dependencies` is a sorted set without `digest`,
+        and empty for a contract."""
         if not self.entry:
             raise InvalidField("empty", field="entry", fix="name the exported function to call")
         kind = KINDS.get(self.kind)

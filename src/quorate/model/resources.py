@@ -29,6 +29,7 @@ class Resources(Part, frozen=True):
     gpu_units: Annotated[int, msgspec.Meta(ge=0, le=GPU_UNITS_MAX)]
 
     def __post_init__(self) -> None:
+        """Each amount is within the bounds of its field."""
         for name, (least, most) in RANGES.items():
             if not least <= getattr(self, name) <= most:
                 raise InvalidField(

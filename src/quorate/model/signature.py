@@ -53,5 +53,6 @@ class Signature(Value, frozen=True, tag="signature"):
     path: LeafPath
 
     def __post_init__(self) -> None:
+        """`index` is below `stamp.size`."""
         if self.index >= self.stamp.size:
             raise InvalidField(str(self.index), field="index", limit=f"below the batch size {self.stamp.size}")
