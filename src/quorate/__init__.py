@@ -24,10 +24,10 @@ if TYPE_CHECKING:
     from quorate.client.builder import NewJob as Job
     from quorate.client.client import Client, Quorate, aconnect, connect
     from quorate.client.results import Result
-    from quorate.doors.schemas import JobView
     from quorate.errors import JobError, PeerError, QuorateError, UserError, WorldError
     from quorate.model.demands import Demands
     from quorate.model.outcome import Receipt
+    from quorate.model.views import JobView
 
 __all__ = [
     "Client",
@@ -53,7 +53,7 @@ _PLACES = {
     "Draft": "quorate.client.builder",
     "Job": "quorate.client.builder",
     "JobError": "quorate.errors",
-    "JobView": "quorate.doors.schemas",
+    "JobView": "quorate.model.views",
     "PeerError": "quorate.errors",
     "Demands": "quorate.model.demands",
     "Quorate": "quorate.client.client",

@@ -94,7 +94,7 @@ def refusals(client: Quorate, draft: Draft) -> set[str]:
     """What the members said instead of running a job that nobody could run."""
     job = client.submit(draft)
     assert client.wait_settled(job, 60).error == "JobRejected"
-    return {member["said"] for member in client.explain(job)["members"]}
+    return {member.said for member in client.explain(job).members}
 
 
 @pytest.mark.parametrize("make", [private, public])

@@ -174,13 +174,13 @@ def test_a_clock_that_is_off_is_told_before_anything_is_begun() -> None:
     with running(1) as late:
         late.kill("node")
         late.respawn("node", (shifted_process.ENTRY,))
-        until(lambda: late.ids["sequencer"].hex() in late.client().network()["clocks_off_ms"], 20)
+        until(lambda: late.ids["sequencer"].hex() in late.client().network().clocks_off_ms, 20)
         done = quorate(late.home, "compute", "submit", *ANSWER, "--proof", "trust")
         is_refused(done, "ClockSkew", "clock", "set the clocks")
         assert late.client().list() == ()
         late.kill("node")
         late.respawn("node")
-        until(lambda: late.client().network()["peers"] == 2, 20)
+        until(lambda: late.client().network().peers == 2, 20)
         late.await_standing()
         assert quorate(late.home, "compute", "run", *ANSWER, "--proof", "trust").returncode == 0
 

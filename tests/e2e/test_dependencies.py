@@ -146,7 +146,7 @@ def claiming(libraries: tuple[bytes, ...]) -> Draft:
 def test_members_refuse_what_does_not_fit_together(client: Quorate, libraries: tuple[bytes, ...], refusal: str) -> None:
     job = client.submit(claiming(libraries))
     assert until(lambda: (view := client.status(job)).ended and view, 60).error == "JobRejected"
-    assert {member["said"] for member in client.explain(job)["members"]} == {f"refused: {refusal}"}
+    assert {member.said for member in client.explain(job).members} == {f"refused: {refusal}"}
 
 
 def test_a_job_whose_dependencies_are_not_at_the_node_is_refused(network: Network) -> None:

@@ -89,7 +89,7 @@ def paid_while_the_node_is_away(network: Network, client: Quorate, draft: Builde
     """The requester's node dies at that moment and stays away: the members force the round (R7)."""
     network.kill("node")
     network.respawn("node", (crashing_process.ENTRY,))
-    until(lambda: client.network()["peers"] == 4, 20)
+    until(lambda: client.network().peers == 4, 20)
     network.await_standing()
     folder = network.home / "node"
     (folder / crashing_process.ARMED).write_text(moment)
@@ -125,7 +125,7 @@ def what_members_of_a_dead_requester_were_paid_for_is_delivered() -> None:
             network.kill(name)
             network.respawn(name, entry)
         client = network.client()
-        until(lambda: client.network()["peers"] == 4, 20)
+        until(lambda: client.network().peers == 4, 20)
         network.await_standing()
         known = guests.private(guests.REVERSE, b"stressed", 3)
         assert client.wait(client.submit(known), 20).decrypt() == b"desserts", "all three have the program now"
@@ -158,7 +158,7 @@ def a_restart_makes_no_new_offer_and_an_old_one_is_renewed() -> None:
         for _ in range(3):
             network.kill(name)
             network.respawn(name)
-        until(lambda: client.network()["peers"] == 3, 20)
+        until(lambda: client.network().peers == 3, 20)
         assert len(network.book().state.accounts[provider].offers) == 1
         path = network.home / name / "config.json"
         path.write_text(path.read_text().replace('"base_micro":100', '"base_micro":101'))

@@ -10,8 +10,8 @@ from tests.support import guests
 from tests.support.network import Network, until
 
 from quorate import Quorate
-from quorate.doors.schemas import JobView
 from quorate.jobs.requester.clocks import SILENCE_MS
+from quorate.model.views import JobView
 
 HELD = "provider-2"
 BOTH = b"abc"
@@ -67,7 +67,7 @@ def test_a_long_silence_brings_the_reserve(network: Network, client: Quorate) ->
     assert view.elapsed_ms < SILENCE_MS + 10_000
     held = network.ids[HELD].hex()[:8]
     assert view.round == 1, "a silent member is replaced within the round (R7)"
-    lines = [line["text"] for line in client.explain(job)["notes"]]
+    lines = [line.text for line in client.explain(job).notes]
     assert any(line.startswith(f"{held} lost its place:") for line in lines), lines
     (replaced,) = [line for line in lines if line.startswith("replaced by")]
     reserve = network.name_of(replaced.split()[-1])

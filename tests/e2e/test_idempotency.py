@@ -15,6 +15,7 @@ from tests.support.network import Network
 
 from quorate import Quorate
 from quorate.client.courier import Courier
+from quorate.doors import verbs
 from quorate.errors import IdempotencyConflict
 from quorate.model.submission import Accepted, Submission
 
@@ -130,7 +131,7 @@ def test_the_same_bytes_sent_twice_are_one_job(network: Network, client: Quorate
 
         courier = Courier(network.home / "node" / "door.sock")
         try:
-            return await courier.ask("/v1/jobs", Accepted, decode(sent[0], Submission))
+            return await courier.ask(verbs.submit, decode(sent[0], Submission))
         finally:
             await courier.close()
 

@@ -121,7 +121,7 @@ def test_an_interrupted_transfer_goes_on_where_it_was(network: Network, client: 
     folder = network.home / FOURTH
     network.kill(FOURTH)
     network.respawn(FOURTH, (crashing_process.ENTRY,))
-    until(lambda: client.network()["peers"] == 5, 20)
+    until(lambda: client.network().peers == 5, 20)
     network.await_standing()
     (folder / crashing_process.ARMED).write_text("3@after append")
     job = network.submitted_to(FOURTH, client, public(data))

@@ -126,5 +126,5 @@ def test_the_node_answers_beside_32_hostile_guests(network: Network, client: Quo
 
 
 def test_every_provider_still_offers(network: Network, client: Quorate) -> None:
-    assert client.network()["standing_offers"] == len(network.providers)
+    assert client.network().standing_offers == len(network.providers)
     assert not network.book().slashes()

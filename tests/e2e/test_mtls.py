@@ -194,7 +194,7 @@ def test_a_node_without_an_account_gets_no_job(network: Network, client: Quorate
         time.sleep(1.5)
         assert process.poll() is None
         known = client.network()
-        assert (known["peers"], known["standing_offers"]) == (NODES + 1, NODES), "nobody sees it"
+        assert (known.peers, known.standing_offers) == (NODES + 1, NODES), "nobody sees it"
         draft = Job.builder().wasm(guests.ANSWER).public_input(b"").replication(NODES + 1).timeouts(match_ms=1_000)
         with pytest.raises(CohortTooLarge):
             client.wait(client.submit(draft.build()), 10)
@@ -227,5 +227,5 @@ def test_a_member_with_an_expired_certificate_is_told_so_and_stays_out(network: 
         (folder / "tls.pem").write_bytes(kept[0])
         (folder / "tls.key").write_bytes(kept[1])
     network.respawn("provider-3")
-    until(lambda: client.network()["peers"] == NODES + 1, 20)
+    until(lambda: client.network().peers == NODES + 1, 20)
     assert client.wait(client.submit(guests.private(guests.REVERSE, b"abc")), 30).ok

@@ -168,13 +168,13 @@ def test_the_module_on_ciphertext_gives_nothing_useful(network: Network, client:
 
 def test_quote_and_receipt_say_who_sees_the_input(client: Quorate) -> None:
     draft = guests.private(guests.REVERSE, b"abc")
-    words = json.dumps(client.quote(draft))
+    words = str(client.quote(draft))
     assert "executors" in words
     assert "see" in words
     job = client.submit(draft)
     client.wait(job, 30)
     assert any("input" in line and "see" in line for line in client.receipt(job).trust)
-    public = json.dumps(client.quote(guests.public(guests.REVERSE, b"abc")))
+    public = str(client.quote(guests.public(guests.REVERSE, b"abc")))
     assert "public" in public
 
 

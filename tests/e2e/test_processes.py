@@ -38,7 +38,7 @@ def test_every_party_is_a_process_with_keys_and_a_store_of_its_own(network: Netw
 def test_a_network_comes_up_with_every_offer_on_the_ledger() -> None:
     """As `quorate localnet up --nodes 4` does it: keys, genesis, six processes."""
     with running(4) as network:
-        assert network.client().network()["standing_offers"] == 4
+        assert network.client().network().standing_offers == 4
 
 
 def test_a_running_network_is_left_as_it_is(network: Network) -> None:
@@ -56,7 +56,7 @@ def test_workers_die_with_their_provider(network: Network) -> None:
     network.kill("provider-1")
     until(lambda: all(is_gone(pid) for pid in workers), 5)
     network.respawn("provider-1")
-    until(lambda: network.client().network()["peers"] == NODES + 1, 20)
+    until(lambda: network.client().network().peers == NODES + 1, 20)
 
 
 def test_it_stops_and_comes_back_with_all_it_knew(network: Network) -> None:

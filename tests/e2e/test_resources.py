@@ -54,14 +54,14 @@ def asking(**resources: int) -> Builder:
 def await_offers(client: Quorate, count: int, wanted: Builder) -> None:
     """Until so many offers stand that this job fits."""
     draft = wanted.build()
-    until(lambda: len(client.quote(draft)["offers"]) == count, 30, 0.1)
+    until(lambda: len(client.quote(draft).offers) == count, 30, 0.1)
 
 
 def removed(client: Quorate, draft: Draft) -> dict[str, tuple[str, str]]:
     """By node, the rule that left it out and why."""
     job = client.submit(draft)
-    rows = until(lambda: client.explain(job)["removed"], 20)
-    return {row["node"]: (row["rule"], row["why"]) for row in rows}
+    rows = until(lambda: client.explain(job).removed, 20)
+    return {row.node: (row.rule, row.why) for row in rows}
 
 
 def test_a_job_within_what_machines_have_runs_and_its_receipt_says_what_that_means(client: Quorate) -> None:

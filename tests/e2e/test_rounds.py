@@ -73,7 +73,7 @@ def rogues(network: Network) -> Callable[..., None]:
     for name in (ROGUE, SECOND):
         network.kill(name)
         network.respawn(name, ENTRY)
-    until(lambda: network.client().network()["peers"] == NODES + 1, 20)
+    until(lambda: network.client().network().peers == NODES + 1, 20)
     network.await_standing()
     return ways
 
@@ -289,6 +289,6 @@ def test_equivocation_costs_the_bond(network: Network, client: Quorate, set_ways
     assert network.book().stake_micro(network.ids[ROGUE]) == stake - slash.amount_micro
     assert slash.amount_micro == network.genesis.bond_micro
     assert view.state in ("completed", "rejected")
-    until(lambda: client.network()["standing_offers"] == NODES - 1, 10)
+    until(lambda: client.network().standing_offers == NODES - 1, 10)
     for _ in range(10):
         assert ROGUE not in network.drawn(ended(client, private().build())), "with a score of zero it is out"

@@ -53,7 +53,7 @@ def test_every_process_that_is_killed_comes_back_and_status_says_why(network: Ne
     with network.client() as client:
         job = client.submit(guests.private(guests.REVERSE, b"abc", NODES))
         assert client.wait(job, 30).decrypt() == b"cba"
-        members = {member["node"][:8] for member in client.explain(job)["members"]}
+        members = {member.node[:8] for member in client.explain(job).members}
     told = quorate(network.home, "localnet", "status")
     assert told.returncode == 0
     shown = [line.split()[-1] for line in told.stdout.splitlines() if re.match(r"provider-\d +provider ", line)]

@@ -55,8 +55,8 @@ def test_match_without_enough_providers(client: Quorate) -> None:
     job = jobs[-1]
     view = client.status(job)
     assert view.state == "timed_out"
-    assert len(client.explain(job)["removed"]) == 4, "each provider, and the rule that removed it"
-    assert {removed["rule"] for removed in client.explain(job)["removed"]} == {"region"}
+    assert len(client.explain(job).removed) == 4, "each provider, and the rule that removed it"
+    assert {removed.rule for removed in client.explain(job).removed} == {"region"}
 
 
 def test_match_without_the_ledger(network: Network, client: Quorate, ran_out: list[str]) -> None:

@@ -16,6 +16,7 @@ from quorate import Job, Quorate
 from quorate.client.builder import Builder
 from quorate.client.deploying import QUORUM
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
+from quorate.doors import verbs
 from quorate.errors import BadContract, ForbiddenImport, MalformedModule
 from quorate.execute.contract_wasm import abi
 from quorate.execute.contract_wasm.from_bytecode.source import build
@@ -26,7 +27,6 @@ from quorate.language.state import EMPTY_STATE
 from quorate.model.codec import encode
 from quorate.model.contract import Deployment
 from quorate.model.submission import DeployOrder
-from quorate.model.transaction import ContractHead
 from quorate.receipt.verify import check
 
 USERS = 2
@@ -128,7 +128,7 @@ async def deploy_unchecked(client: Quorate, program: bytes) -> str:
     (signed,), stamp = inner._notary.sign("deployment", [(key, body)])
     bundles = (inner._notary.identity.bundle,)
     order = DeployOrder(deployment=signed, stamps=(stamp,), bundles=bundles, program=program, state=EMPTY_STATE)
-    await inner._courier.ask("/v1/contracts", ContractHead, order)
+    await inner._courier.ask(verbs.deploy, order)
     return key.hex()
 
 
@@ -149,9 +149,9 @@ def test_what_a_client_did_not_refuse_no_executor_runs(parties: tuple[Quorate, .
 
 def refusals(client: Quorate, job: str) -> set[str]:
     """What all four providers have said, once all have."""
-    members = client.explain(job)["members"]
-    said = {member["said"] for member in members}
-    return said if len(members) == 4 and not any(member["holds"] for member in members) else set()
+    members = client.explain(job).members
+    said = {member.said for member in members}
+    return said if len(members) == 4 and not any(member.holds for member in members) else set()
 
 
 def test_a_minimal_device_runs_bytecode_and_is_never_drawn_for_wasm(
@@ -160,14 +160,14 @@ def test_a_minimal_device_runs_bytecode_and_is_never_drawn_for_wasm(
     client, small = parties[0], network.providers[0]
     bytecode, wasm = (Deployed(client.deploy(program), parties) for program in (BYTECODE, WASM))
     make_minimal(network, small)
-    until(lambda: client.quote(calling(client, wasm).build())["removed"], 30, 0.1)
+    until(lambda: client.quote(calling(client, wasm).build()).removed, 30, 0.1)
     for number in range(5):
         wasm.call("register", b"name-%d" % number, b"node", 5)
         _, job = wasm.jobs[-1]
         assert small not in network.drawn(client.status(job))
-        (row,) = client.explain(job)["removed"]
-        assert network.name_of(row["node"]) == small
-        assert (row["rule"], row["why"]) == ("capability", "is of class Minimal, tier light needs Community or above")
+        (row,) = client.explain(job).removed
+        assert network.name_of(row.node) == small
+        assert (row.rule, row.why) == ("capability", "is of class Minimal, tier light needs Community or above")
     job = client.submit(calling(client, bytecode).build())
     assert client.wait(job, 60).call().status == "ok"
     assert small in network.drawn(client.status(job))

@@ -13,7 +13,7 @@ from tests.world import customers
 from tests.world.world import Habits, World, play
 
 from quorate.client.connection import HttpAnswer
-from quorate.doors.routes import ROUTES
+from quorate.doors.verbs import VERBS
 from quorate.errors import MalformedBytes
 from quorate.model.codec import decode, encode, noun_in
 
@@ -52,7 +52,7 @@ class Asker:
             return None
 
     def _path(self, path: str) -> str:
-        other = self._dice.choice(ROUTES).path
+        other = self._dice.choice(VERBS).path
         at = self._dice.randrange(len(path))
         return self._dice.choice((other, path[:at], path[:at] + "%00" + path[at:], f"{path}?limit=-1", path + "/" * 9))
 

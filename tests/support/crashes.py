@@ -157,7 +157,7 @@ class Killer:
 
     def _await_all_connected(self) -> None:
         others = len(self._network.ids) - 2  # neither the client nor the requester's node itself
-        until(lambda: self._client.network()["peers"] == others, 20)
+        until(lambda: self._client.network().peers == others, 20)
         self._network.await_standing()
 
     def _bring_back(self, is_over: Callable[[], bool]) -> str:

@@ -1,4 +1,4 @@
-"""A whole network in one object, for tests of the door and the client: `BoxedDesk` keeps `quorate.doors.commands.Desk`.
+"""A whole network in one object, for tests of the door and the client: `BoxedDesk` has the methods of `JobDesk`.
 
 It is a small requester's node of its own, not a stand-in that repeats canned answers: jobs are verified and kept,
 agreements and checkpoints are signed, the escrow event is proven in a real log, draws follow the beacon, and
@@ -25,6 +25,7 @@ from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import IdempotencyConflict, InvalidField, NotFinished, UnknownJob
 from quorate.execute.engine import Execution, RunEnd
+from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.moves import note, with_round
 from quorate.jobs.requester.state import JobState, Round, Slot, Wrap
@@ -43,8 +44,12 @@ from quorate.model.outcome import Delivered, Outcome, Receipt
 from quorate.model.signature import Stamp
 from quorate.model.submission import Accepted, Await, Draws, JobIds, QuoteRequest, Submission, Wraps
 from quorate.model.submission import Draw as DrawOfOne
+from quorate.model.transaction import Standing, StandingEntry
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB, Digest, Fuel, JobId, MicroCredits, Millis, NodeId
+from quorate.model.views import Explanation, JobView, NetworkView, Quote
+from quorate.node.roles.requester.trade import Trade
+from quorate.node.roles.requester.views import view_of
 from quorate.privacy.claims import element_inputs
 from quorate.privacy.tier import OpenedInput, Place, tier_for
 
@@ -464,11 +469,26 @@ class BoxedDesk:
             raise NotFinished(f"the job is {state.state}", field="job", fix="wait for it")
         return self.results[job]
 
-    def quote(self, request: QuoteRequest) -> dict[str, object]:
-        return {"replicas": request.core.proof.replicas, "colluders_per_mille": request.colluders_per_mille}
+    def quote(self, request: QuoteRequest) -> Quote:
+        trade = Trade(self.genesis, self.network, self.node_id, lambda sender: True)
+        for party, offer in self.offers:
+            trade.learn(party.sign(offer), offer)
+        entries = tuple(
+            made(StandingEntry, offer=value_digest(offer), provider=party.node_id, operator=str(at), reputation=5_000)
+            for at, (party, offer) in enumerate(self.offers)
+        )
+        trade.standing(self.box.ledger.node_id, encode(made(Standing, network=self.network, entries=entries)))
+        return trade.quote(request, (), NOW)
 
-    def overview(self) -> dict[str, object]:
-        return {"name": self.genesis.name, "offers": len(self.offers)}
+    def view(self, state: JobState, *, notes: bool = True) -> JobView:
+        return view_of(state, NOW, notes=notes)
+
+    def explain(self, state: JobState) -> Explanation:
+        return explain(state, NOW)
+
+    def overview(self) -> NetworkView:
+        names = self.network.hex(), self.genesis.name, self.node_id.hex(), self.box.ledger.node_id.hex()
+        return NetworkView(*names, len(self.offers) + 1, len(self.offers), len(self.jobs), 1, "", {})
 
 
 @contextlib.asynccontextmanager

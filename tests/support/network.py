@@ -26,10 +26,11 @@ import quorate
 from quorate import Draft, Quorate
 from quorate.client.courier import Courier
 from quorate.crypto.signing import Identity
-from quorate.doors.schemas import JobView
+from quorate.doors import verbs
 from quorate.model.network import Windows
 from quorate.model.outcome import Outcome
 from quorate.model.units import Digest, Millis, NodeId
+from quorate.model.views import JobView
 from quorate.node import localnet
 from quorate.node.config import load_genesis
 from quorate.node.processes import ENTRY, Process, is_alive, record, recorded, spawn, start_time
@@ -79,7 +80,7 @@ class Network:
     # What the door hands to anyone who may open its socket
 
     def result_view(self, job: str) -> Outcome:
-        return self._at_the_door(lambda courier: courier.ask(f"/v1/jobs/{job}/result", Outcome))
+        return self._at_the_door(lambda courier: courier.ask(verbs.result, verbs.JobName(job)))
 
     def blob(self, digest: Digest) -> bytes:
         return self._at_the_door(lambda courier: courier.get(digest))

@@ -25,15 +25,17 @@ from quorate.client.keyring import Keyring
 from quorate.client.sealing import Parties
 from quorate.crypto.signing import Identity
 from quorate.doors import routes
+from quorate.doors.verbs import OWNER, Caller
 from quorate.model.network import Genesis
 
 
 class InnerDoor(Courier):
     """Asks the door's application itself."""
 
-    def __init__(self, computer: Computer) -> None:
+    def __init__(self, computer: Computer, caller: Caller = OWNER) -> None:
         super().__init__(Path("door.sock"))
         self._computer = computer
+        self._caller = caller
         self._app: tuple[object, routes.ASGIApp] = (None, routes.app)  # type: ignore[assignment]
 
     async def _answer(self, method: str, path: str, body: bytes | None, patience_s: float) -> HttpAnswer:
@@ -42,7 +44,7 @@ class InnerDoor(Courier):
             raise Broken("nobody is there")
         if self._app[0] is not self._computer.desk:
             assert self._computer.desk is not None
-            self._app = (self._computer.desk, routes.app(self._computer.desk))
+            self._app = (self._computer.desk, routes.app(self._computer.desk, self._caller))
         asked = life.begin(_ask(self._app[1], method, path, body or b""))
         done, _ = await asyncio.wait([asked], timeout=patience_s)
         if not done:
@@ -68,9 +70,11 @@ async def _ask(app: routes.ASGIApp, method: str, target: str, body: bytes) -> Ht
         "headers": [(b"host", b"door"), (b"content-length", b"%d" % len(body))],
     }
     status, pieces = 0, []
+    unread = [{"type": "http.request", "body": body, "more_body": False}]
 
     async def receive() -> dict[str, object]:
-        return {"type": "http.request", "body": body, "more_body": False}
+        """After the body, the connection stays open and silent."""
+        return unread.pop() if unread else await asyncio.Future()
 
     async def send(message: routes.Message) -> None:
         nonlocal status
@@ -81,18 +85,20 @@ async def _ask(app: routes.ASGIApp, method: str, target: str, body: bytes) -> Ht
     return HttpAnswer(status, b"".join(pieces))
 
 
-def customer(computer: Computer, identity: Identity, genesis: Genesis, folder: Path, dice: Random) -> Client:
+def customer(
+    computer: Computer, identity: Identity, genesis: Genesis, folder: Path, dice: Random, caller: Caller = OWNER
+) -> Client:
     """The client of one user at the door of the requester's node on `computer`."""
     notary = Notary(identity, genesis, dice.randbytes)
     parties = Parties(notary.network, identity.node_id, computer.node_id)
     with patch.object(client, "secrets", SimpleNamespace(token_bytes=dice.randbytes)):
-        return Client(parties, notary, Keyring(folder), InnerDoor(computer))
+        return Client(parties, notary, Keyring(folder), InnerDoor(computer, caller))
 
 
 @contextmanager
 def virtual_time() -> Iterator[None]:
-    """Clients and doors read the time of the loop."""
+    """Clients read the time of the loop."""
     with ExitStack() as patches:
-        for module in (client, submitting, routes):
+        for module in (client, submitting):
             patches.enter_context(patch.object(module, "time", VirtualTime))
         yield

@@ -79,7 +79,7 @@ def test_a_provider_that_asks_for_the_whole_budget_gets_no_job() -> None:
         await offer(world, 0, prices=made(Prices, base_micro=dear))
         await known(world)
         quote = await world.customers[0].quote(job(0))
-        (line,) = quote["removed"]
+        (line,) = quote.removed
         assert line.startswith(f"rule price removed {world.computers['p00'].node_id.hex()[:8]}: ")
         assert f"may cost {dear:,} micro-credits, more than 10 times the median price" in line
         for number in range(6):

@@ -23,7 +23,7 @@ from quorate.doors.problems import exit_code
 if TYPE_CHECKING:
     from quorate.client.builder import Draft
     from quorate.client.client import Client
-    from quorate.doors.schemas import JobView
+    from quorate.model.views import JobView
 
 PRIVATE_NOTE = "sealed: only the providers drawn for this job can read its input and result"
 PATIENCE_STEPS, PATIENCE_STEP_S = 5, 0.2

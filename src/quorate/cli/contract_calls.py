@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from quorate.model.contract import FunctionSignature
     from quorate.model.demands import Proof
     from quorate.model.transaction import ContractHead
+    from quorate.model.views import Risk
 
 CHECKED = Group("Proof", sort_key=2)
 ContractId = Annotated[str, Parameter(show_default=False)]
@@ -111,7 +112,7 @@ def deploy(
         rule = client.genesis.agreed(chosen or await client.usual_proof(declared))
         contract = await client.deploy(program, born, rule)
         quoted = await client.deployment_quote(declared, rule)
-        risk, price = quoted["risk"], quoted["storage_micro"]
+        risk, price = quoted.calls.risk, quoted.storage_micro
         if output.json:
             functions = [function.name for function in declared.functions]
             named = {"contract": contract, "program": declared.program.hex(), "functions": functions}
@@ -267,10 +268,10 @@ def members(proof: Proof) -> str:
     return f"{proof.replicas} providers, drawn by the ledger; {'all' if least == proof.replicas else least} must agree"
 
 
-def who_could_own(risk: dict[str, Any]) -> str:
+def who_could_own(risk: Risk) -> str:
     """How many operators could take over the calls, and how likely that is, in one line."""
-    together, pool = risk["colluders"], risk["operators"]
-    chance = "" if risk["wrong_ppb"] == PARTS else f" with a chance of {odds(risk['wrong_ppb'])} on any one day"
+    together, pool = risk.colluders, risk.operators
+    chance = "" if risk.wrong_ppb == PARTS else f" with a chance of {odds(risk.wrong_ppb)} on any one day"
     return f"if {together} of the {pool} operators work together, they decide its calls{chance}"
 
 

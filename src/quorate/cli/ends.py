@@ -9,7 +9,7 @@ from quorate import errors
 from quorate.cli.render import short
 
 if TYPE_CHECKING:
-    from quorate.doors.schemas import JobView
+    from quorate.model.views import JobView
 
 MORE = 10
 """The advice names a limit this many times as high as the one that was too low."""

@@ -32,7 +32,7 @@ def errors(*, output: OutputOptions = PLAIN) -> int:
         render.say_json({"errors": listed, "others": others})
         return 0
     rows: list[tuple[int, object, str]] = [(code, "", meaning) for code, meaning in OTHERS]
-    rows += [(row["exit_code"], row["status"], row["title"]) for row in listed]
+    rows += [(row.exit_code, row.status, row.title) for row in listed]
     ordered = sorted(rows, key=lambda row: row[0])
     render.say_table(("exit code", "HTTP status", "error"), ordered)
     return 0

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from datetime import datetime
-from typing import Any
+from typing import TYPE_CHECKING
 
 from quorate.cli import render
 from quorate.errors import QuorateError
+
+if TYPE_CHECKING:
+    from quorate.model.views import Explanation, Member, OfferLine, Quote, Risk
 
 PARTS = 10**9
 SAID = {
@@ -19,120 +21,120 @@ SAID = {
 }
 
 
-def print_explanation(found: Mapping[str, Any]) -> None:
+def print_explanation(found: Explanation) -> None:
     """Prints why a job is in its present state."""
-    render.say(f"job: {found['job']}")
-    render.say(f"state: {found['state'].replace('_', ' ')} (stage {found['stage']})")
-    if found.get("round"):
-        render.say(f"round: {found['round']} of {found['rounds_max']}")
-    clock = found["clock"]
+    render.say(f"job: {found.job}")
+    render.say(f"state: {found.state.replace('_', ' ')} (stage {found.stage})")
+    if found.round:
+        render.say(f"round: {found.round} of {found.rounds_max}")
+    clock = found.clock
     if clock == "none":
         render.say("clock: none is running")
     else:
-        render.say(f"clock: {clock}, {render.duration(found['clock_left_ms'])} left")
-    if found["error"]:
-        render.say(f"error: {found['error']}: {found['detail']}".rstrip(": "))
-    if removed := found.get("removed"):
+        render.say(f"clock: {clock}, {render.duration(found.clock_left_ms)} left")
+    if found.error:
+        render.say(f"error: {found.error}: {found.detail}".rstrip(": "))
+    if removed := found.removed:
         render.title("Which rule left which node out")
-        render.say_table(("node", "rule", "why"), [(row["node"], row["rule"], f"it {row['why']}") for row in removed])
-    if members := found.get("members"):
+        render.say_table(("node", "rule", "why"), [(row.node, row.rule, f"it {row.why}") for row in removed])
+    if members := found.members:
         render.title("Who was asked, and what was last heard")
         render.say_table(("node", "round", "last heard"), [_member(row) for row in members])
-    if notes := found["notes"]:
+    if notes := found.notes:
         render.title("What was decided, and when")
-        render.say_table(("time", "what"), [(_clock_time(line["time_ms"]), line["text"]) for line in notes])
+        render.say_table(("time", "what"), [(_clock_time(line.time_ms), line.text) for line in notes])
 
 
-def _member(row: Mapping[str, Any]) -> tuple[object, ...]:
-    said = SAID.get(row["said"], row["said"]) if row["holds"] else f"lost its place: {row['said']}"
-    return (row["node"][:8], row["round"], said)
+def _member(row: Member) -> tuple[object, ...]:
+    said = SAID.get(row.said, row.said) if row.holds else f"lost its place: {row.said}"
+    return (row.node[:8], row.round, said)
 
 
 def _clock_time(time_ms: int) -> str:
     return datetime.fromtimestamp(time_ms / 1000).strftime("%H:%M:%S.") + f"{time_ms % 1000:03d}"
 
 
-def print_quote(found: Mapping[str, Any]) -> None:
+def print_quote(found: Quote) -> None:
     """Prints what a job would cost, who could read what, how it could go wrong, and every privacy and proof method."""
-    if not found["error"]:
+    if not found.error:
         _print_price(found)
     render.title("Who sees what")
-    for sentence in found["who_sees"]:
+    for sentence in found.who_sees:
         render.say_wrapped(sentence)
-    if found["risk"]:
-        _print_risk(found["risk"])
-    for name in ("privacy", "proof"):
+    if found.risk:
+        _print_risk(found.risk)
+    for name, settings in (("privacy", found.privacy), ("proof", found.proof)):
         render.title(f"The {name} dial")
-        rows = [(row["name"], row["state"], row["meaning"]) for row in found[name]]
+        rows = [(row.name, row.state, row.meaning) for row in settings]
         render.say_table((name, "state", "meaning"), rows)
-    if found["offers"]:
-        _print_offers(found["offers"])
-    if found["removed"]:
+    if found.offers:
+        _print_offers(found.offers)
+    if found.removed:
         render.title("Left out")
-        for line in found["removed"]:
+        for line in found.removed:
             render.say_wrapped(line)
     render.title("Good to know")
-    for sentence in found["sentences"]:
+    for sentence in found.sentences:
         render.say_wrapped(sentence)
 
 
-def refusal(found: Mapping[str, Any]) -> QuorateError | None:
+def refusal(found: Quote) -> QuorateError | None:
     """The error that the job would end with if it were submitted now; None when it could be matched."""
-    if not found.get("error"):
+    if not found.error:
         return None
     from quorate.doors.problems import error_named
 
-    field = {"CohortTooLarge": "replication", "UnaffordableJob": "budget"}.get(found["error"], "roster")
-    fix = f"--budget {found['needed_micro']}" if found["needed_micro"] else ""
-    return error_named(found["error"], found["detail"], field=field, fix=fix)
+    field = {"CohortTooLarge": "replication", "UnaffordableJob": "budget"}.get(found.error, "roster")
+    fix = f"--budget {found.needed_micro}" if found.needed_micro else ""
+    return error_named(found.error, found.detail, field=field, fix=fix)
 
 
-def _print_price(found: Mapping[str, Any]) -> None:
+def _print_price(found: Quote) -> None:
     rows = [
-        ("price", f"{found['least_micro']:,} to {render.money(found['most_micro'])}"),
-        ("attempts", f"at most {render.money(found['attempts_micro'])} to members whose work does not count"),
+        ("price", f"{found.least_micro:,} to {render.money(found.most_micro)}"),
+        ("attempts", f"at most {render.money(found.attempts_micro)} to members whose work does not count"),
         (
             "escrow",
-            f"{render.money(found['escrow_micro'])} held until the job is settled; what is not paid out comes back",
+            f"{render.money(found.escrow_micro)} held until the job is settled; what is not paid out comes back",
         ),
-        ("budget", render.money(found["budget_micro"])),
-        ("bond", f"{render.money(found['bond_micro'])} that each provider loses if it is caught cheating"),
-        ("elements", f"{found['elements']:,}, each within the limits; the price is that of all of them"),
+        ("budget", render.money(found.budget_micro)),
+        ("bond", f"{render.money(found.bond_micro)} that each provider loses if it is caught cheating"),
+        ("elements", f"{found.elements:,}, each within the limits; the price is that of all of them"),
         ("cohort", _cohort(found)),
-        ("engine", found["engine"] or "any: the result is the same on each"),
+        ("engine", found.engine or "any: the result is the same on each"),
     ]
     for name, text in rows:
-        if name != "elements" or found["elements"] > 1:
+        if name != "elements" or found.elements > 1:
             render.say_field(name, text)
 
 
-def _cohort(found: Mapping[str, Any]) -> str:
-    replicas = render.plural(found["replicas"], "replica")
-    rounds, reserves = render.plural(found["rounds"], "round"), render.plural(found["reserves"], "reserve")
-    return f"{replicas}, {found['needed']} must agree; the roster allows {rounds} and {reserves}"
+def _cohort(found: Quote) -> str:
+    replicas = render.plural(found.replicas, "replica")
+    rounds, reserves = render.plural(found.rounds, "round"), render.plural(found.reserves, "reserve")
+    return f"{replicas}, {found.needed} must agree; the roster allows {rounds} and {reserves}"
 
 
-def _print_risk(risk: Mapping[str, Any]) -> None:
-    render.title(f"If {risk['colluders']} of the {risk['operators']} operators here work together against you")
+def _print_risk(risk: Risk) -> None:
+    render.title(f"If {risk.colluders} of the {risk.operators} operators here work together against you")
     render.say_table(
         ("outcome", "odds"),
-        [("a wrong result is accepted", odds(risk["wrong_ppb"])), ("no result at all", odds(risk["stall_ppb"]))],
+        [("a wrong result is accepted", odds(risk.wrong_ppb)), ("no result at all", odds(risk.stall_ppb))],
     )
     render.say("These odds assume that every operator is equally likely to be drawn, and that colluders vote together.")
 
 
-def _print_offers(offers: list[Mapping[str, Any]]) -> None:
+def _print_offers(offers: tuple[OfferLine, ...]) -> None:
     render.title("The roster: what a run costs there, in micro-credits")
     rows = [
         (
-            row["operator"],
-            row["provider"][:8],
-            row["device_class"],
-            row["region"],
-            row["least_micro"],
-            row["most_micro"],
-            row["attempt_micro"],
-            ", ".join(row["simulated"]) or "nothing",
+            row.operator,
+            row.provider[:8],
+            row.device_class,
+            row.region,
+            row.least_micro,
+            row.most_micro,
+            row.attempt_micro,
+            ", ".join(row.simulated) or "nothing",
         )
         for row in offers
     ]

@@ -12,6 +12,4 @@ from quorate.model.contract import Contract
 async def tariffs_of_network(client: Client, contract: Contract) -> list[Tariff]:
     """The tariffs of the providers that could run a call of `contract` now."""
     quote = await client.deployment_quote(contract, TRUST)
-    return [
-        tariff(short(line["provider"]), line["base_micro"], line["per_mega_fuel_micro"]) for line in quote["offers"]
-    ]
+    return [tariff(short(line.provider), line.base_micro, line.per_mega_fuel_micro) for line in quote.calls.offers]

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.client.elements import Element
     from quorate.client.results import Result
-    from quorate.doors.schemas import JobView
+    from quorate.model.views import JobView
 
 JobArgument = Annotated[str, Parameter(show_default=False)]
 RECEIPT = Path("receipt.json")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.client.courier import Courier
-from quorate.model.outcome import Outcome
+from quorate.doors import verbs
 from quorate.node.config import home_folder
 
 
@@ -13,7 +13,7 @@ async def sealed_copies(job: str) -> list[dict[str, Any]]:
     """The member, digest and size of each copy. Raises NotFinished, or the JobError that ended the job."""
     courier = Courier(home_folder() / "node" / "door.sock")
     try:
-        view = await courier.ask(f"/v1/jobs/{job}/result", Outcome)
+        view = await courier.ask(verbs.result, verbs.JobName(job))
         return [
             {
                 "member": copy.member.hex(),

@@ -75,7 +75,7 @@ def pinned_network(given: str) -> tuple[Digest | None, str]:
     """The network id that the receipt must have, and where that id comes from. It is read from a file; no node is
     asked."""
     from quorate.crypto.digests import value_digest
-    from quorate.doors.commands import digest_named
+    from quorate.doors.verbs import digest_named
     from quorate.node.config import home_folder, load_genesis
 
     if given:

@@ -14,7 +14,7 @@ from quorate.errors import NoNetwork, QuorateError
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.doors.schemas import JobView
+    from quorate.model.views import JobView
 
 
 class Teller(Protocol):

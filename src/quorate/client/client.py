@@ -21,8 +21,6 @@ from threading import Thread
 from types import TracebackType
 from typing import Any, TypeVar
 
-import msgspec
-
 from quorate.client.builder import Draft
 from quorate.client.calls import check_born_with
 from quorate.client.courier import Courier
@@ -34,9 +32,9 @@ from quorate.client.results import Keys, Result, read_array, read_array_log, rea
 from quorate.client.sealing import Parties, quoted_core
 from quorate.client.submitting import Submitter
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
-from quorate.doors.commands import digest_named, require_job_id
+from quorate.doors import verbs
 from quorate.doors.problems import error_named
-from quorate.doors.schemas import JobList, JobView, Ready
+from quorate.doors.verbs import JobName, Newest, digest_named, require_job_id
 from quorate.errors import BadCommitment, InvalidField, NoNetwork, PolicyRefused, QuorateError, WorldError
 from quorate.execute.declared import contract_of
 from quorate.language.state import EMPTY_STATE, ContractState
@@ -49,6 +47,7 @@ from quorate.model.outcome import Outcome, Receipt
 from quorate.model.submission import Await, DeployOrder, QuoteRequest
 from quorate.model.transaction import AskContract, ContractHead
 from quorate.model.units import DIGEST_BYTES, Digest, JobId, Millis, NodeId
+from quorate.model.views import DeploymentQuote, Explanation, JobList, JobView, NetworkView, Quote, Ready
 from quorate.node.config import home_folder, load_genesis
 
 WAIT_MS = 10_000
@@ -82,12 +81,12 @@ def connect(home: Home = None, user: str = USER) -> Quorate:
 
 
 async def _node_behind(courier: Courier, genesis: Genesis) -> NodeId:
-    overview: dict[str, Any] = await courier.view("/v1/network", dict)
-    if overview.get("network") != value_digest(genesis).hex():
+    overview = await courier.ask(verbs.network, None)
+    if overview.network != value_digest(genesis).hex():
         raise PolicyRefused(
             "the node serves another network", field="network", fix="restart the network under this QUORATE_HOME"
         )
-    return NodeId(digest_named(str(overview.get("node")), "node"))
+    return NodeId(digest_named(overview.node, "node"))
 
 
 class Client:
@@ -122,7 +121,7 @@ class Client:
         return tuple(job.hex() for job in await self._submitter.submit_many(drafts))
 
     async def status(self, job: str) -> JobView:
-        return await self._courier.view(f"/v1/jobs/{_named(job)}", JobView)
+        return await self._courier.ask(verbs.status, _named(job))
 
     async def watch(self, job: str) -> AsyncIterator[JobView]:
         """Yields the state at each change, until the job is settled. If the node restarts meanwhile, this goes on with
@@ -130,8 +129,7 @@ class Client:
         view = None
         while view is None or not view.settled:
             try:
-                async for data in self._courier.events(f"/v1/jobs/{_named(job)}/events"):
-                    view = msgspec.json.decode(data, type=JobView)
+                async for view in self._courier.follow(verbs.events, _named(job)):
                     yield view
             except NoNetwork:
                 await self._courier.wait_for_return()
@@ -152,7 +150,7 @@ class Client:
 
     async def _when(self, job: str, timeout_s: float | None, *, final: bool, results: bool) -> JobList:
         until = None if timeout_s is None else time.monotonic() + timeout_s
-        named = _named(job)
+        named = _named(job).job
         job_id = _id(named if len(named) == 2 * DIGEST_BYTES else (await self.status(named)).job)
         # If another process submitted the job, the node may still wait for wrapped keys: ask that first.
         left_ms = _left_ms(until) if self._submitter.has_finished(job_id) else 0
@@ -187,7 +185,7 @@ class Client:
         """Waits for the jobs, also while the node restarts."""
         while True:
             try:
-                return await self._courier.view("/v1/wait", JobList, encode(ask), ask.wait_ms)
+                return await self._courier.ask(verbs.wait, ask, ask.wait_ms)
             except NoNetwork:
                 await self._courier.wait_for_return()
 
@@ -200,7 +198,7 @@ class Client:
         if ready:
             found = decode(ready[0].result, Outcome)
         else:
-            found = await self._courier.ask(f"/v1/jobs/{view.job}/result", Outcome)
+            found = await self._courier.ask(verbs.result, JobName(view.job))
         copies = {copy.result_digest: entry.copy for entry in ready if entry.copy for copy in found.delivered[:1]}
 
         async def fetch(digest: Digest) -> bytes:
@@ -227,7 +225,7 @@ class Client:
     async def element_logs(self, job: str) -> tuple[bytes, ...]:
         """What each run of an array wrote to standard error. An ordinary job has one run."""
         view = await self.status(job)
-        found = await self._courier.ask(f"/v1/jobs/{view.job}/result", Outcome)
+        found = await self._courier.ask(verbs.result, JobName(view.job))
         keys, fetch = self._keys(view), self._courier.get
         if view.elements > 1:
             return await read_array_log(found, keys, fetch, view.elements)
@@ -235,10 +233,10 @@ class Client:
 
     async def cancel(self, job: str) -> JobView:
         """Cancels the job, and returns once its program no longer runs anywhere."""
-        return await self._courier.view(f"/v1/jobs/{_named(job)}/cancel", JobView, b"")
+        return await self._courier.ask(verbs.cancel, _named(job))
 
     async def receipt(self, job: str) -> Receipt:
-        return await self._courier.ask(f"/v1/jobs/{_named(job)}/receipt", Receipt)
+        return await self._courier.ask(verbs.receipt, _named(job))
 
     async def contract(self, contract: str, *accounts: bytes) -> ContractHead:
         """The head of a contract, which a call needs. `accounts` are ids of 16 bytes whose balances the call may read.
@@ -246,7 +244,7 @@ class Client:
         ask = AskContract(
             network=self.parties.network, contract=digest_named(contract, "contract"), accounts=tuple(accounts)
         )
-        return await self._courier.ask("/v1/contracts/head", ContractHead, ask)
+        return await self._courier.ask(verbs.contract, ask)
 
     async def contract_state(self, contract: str) -> dict[bytes, bytes]:
         """The entries of the contract's state, by key."""
@@ -257,18 +255,18 @@ class Client:
             raise BadCommitment("the bytes do not match the state's digest", field="state")
         return dict(ContractState.decode(data).entries)
 
-    async def deployment_quote(self, contract: Contract, proof: Proof) -> dict[str, Any]:
+    async def deployment_quote(self, contract: Contract, proof: Proof) -> DeploymentQuote:
         """What calls of a contract would cost if it were deployed with `proof`, and how many operators could control
-        them. `storage_micro` is the price of the deployment."""
+        them."""
         size = len(encode(deployment_of(self.parties, contract, proof)))
         quoted = await self.quote(call_before_deployment(self.parties, contract, proof))
-        return quoted | {"storage_micro": storage_price(self.genesis, size)}
+        return DeploymentQuote(quoted, storage_price(self.genesis, size))
 
     async def usual_proof(self, contract: Contract) -> Proof:
         """The default proof for calls of a contract. Raises CohortTooLarge if there are too few operators for a
         quorum."""
-        found = await self.deployment_quote(contract, TRUST)
-        return usual_proof(found["risk"]["operators"] if found["risk"] else 0, found["detail"])
+        found = (await self.deployment_quote(contract, TRUST)).calls
+        return usual_proof(found.risk.operators if found.risk else 0, found.detail)
 
     async def deploy(self, program: bytes, state: bytes = EMPTY_STATE, proof: Proof | None = None) -> str:
         """Puts a contract on the ledger and returns its id. All calls will be proved by `proof` (default:
@@ -285,15 +283,15 @@ class Client:
         order = DeployOrder(
             deployment=signed, stamps=(stamp,), bundles=(self._notary.identity.bundle,), program=program, state=state
         )
-        await self._courier.ask("/v1/contracts", ContractHead, order)
+        await self._courier.ask(verbs.deploy, order)
         return key.hex()
 
-    async def explain(self, job: str) -> dict[str, Any]:
+    async def explain(self, job: str) -> Explanation:
         """Why the job is in its present state: which rule left which provider out, which clock is running, and its
         history."""
-        return await self._courier.view(f"/v1/jobs/{_named(job)}/explain", dict)
+        return await self._courier.ask(verbs.explain, _named(job))
 
-    async def quote(self, draft: Draft, colluders_per_mille: int = COLLUDERS_PER_MILLE) -> dict[str, Any]:
+    async def quote(self, draft: Draft, colluders_per_mille: int = COLLUDERS_PER_MILLE) -> Quote:
         """The price, who can read what, and the odds of a wrong result if that share of the operators colludes. The
         input is not sent."""
         if not 0 <= colluders_per_mille <= 1000:
@@ -301,15 +299,14 @@ class Client:
                 str(colluders_per_mille), field="colluders", limit="0 to 1000 per mille", fix="such as 200"
             )
         core = quoted_core(draft, self.parties, Millis(time.time_ns() // 1_000_000))
-        question = encode(QuoteRequest(core=core, colluders_per_mille=colluders_per_mille))
-        return await self._courier.view("/v1/quote", dict, question)
+        return await self._courier.ask(verbs.quote, QuoteRequest(core=core, colluders_per_mille=colluders_per_mille))
 
     async def list(self, limit: int = 100) -> tuple[JobView, ...]:
         """Jobs, newest first."""
-        return (await self._courier.view(f"/v1/jobs?limit={limit}", JobList)).jobs
+        return (await self._courier.ask(verbs.listing, Newest(limit))).jobs
 
-    async def network(self) -> dict[str, Any]:
-        return await self._courier.view("/v1/network", dict)
+    async def network(self) -> NetworkView:
+        return await self._courier.ask(verbs.network, None)
 
 
 class Quorate:
@@ -406,7 +403,7 @@ class Quorate:
     def contract_state(self, contract: str) -> dict[bytes, bytes]:
         return self._run(self._client.contract_state(contract))
 
-    def deployment_quote(self, contract: Contract, proof: Proof) -> dict[str, Any]:
+    def deployment_quote(self, contract: Contract, proof: Proof) -> DeploymentQuote:
         return self._run(self._client.deployment_quote(contract, proof))
 
     def usual_proof(self, contract: Contract) -> Proof:
@@ -415,16 +412,16 @@ class Quorate:
     def deploy(self, program: bytes, state: bytes = EMPTY_STATE, proof: Proof | None = None) -> str:
         return self._run(self._client.deploy(program, state, proof))
 
-    def explain(self, job: str) -> dict[str, Any]:
+    def explain(self, job: str) -> Explanation:
         return self._run(self._client.explain(job))
 
-    def quote(self, draft: Draft, colluders_per_mille: int = COLLUDERS_PER_MILLE) -> dict[str, Any]:
+    def quote(self, draft: Draft, colluders_per_mille: int = COLLUDERS_PER_MILLE) -> Quote:
         return self._run(self._client.quote(draft, colluders_per_mille))
 
     def list(self, limit: int = 100) -> tuple[JobView, ...]:
         return self._run(self._client.list(limit))
 
-    def network(self) -> dict[str, Any]:
+    def network(self) -> NetworkView:
         return self._run(self._client.network())
 
 
@@ -441,11 +438,11 @@ async def _closed(views: Any) -> None:
     await views.aclose()
 
 
-def _named(job: str) -> str:
+def _named(job: str) -> JobName:
     """Checks that `job` can be an id before it becomes part of a path."""
     text = job.strip().lower()
     require_job_id(text)
-    return text
+    return JobName(text)
 
 
 def _id(job: str) -> JobId:

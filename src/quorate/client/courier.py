@@ -10,15 +10,19 @@ import contextlib
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
+from urllib.parse import quote
 
 import msgspec
 
 from quorate.client.connection import Broken, Connection, HttpAnswer
+from quorate.doors import verbs
+from quorate.doors.forms import BODY, JobChanges, Parameters, form_of
 from quorate.doors.problems import error_of
-from quorate.errors import NoNetwork, QuorateError, WorldError
-from quorate.model.codec import Value, decode, encode
+from quorate.doors.verbs import BlobName, Verb
+from quorate.errors import MalformedBytes, NoNetwork, QuorateError, WorldError
 from quorate.model.units import Digest
+from quorate.model.views import JobView
 from quorate.node.config import check_socket_path
 
 ANSWER_S = 60.0
@@ -27,8 +31,8 @@ CONNECTIONS_MAX = 16
 RETURN_S, RETURN_STEP_S = 10.0, 0.2
 """How long to wait for a node that went away, and how often to ask. A supervisor starts it again within seconds."""
 
-V = TypeVar("V", bound=Value)
-S = TypeVar("S")
+Q = TypeVar("Q")
+A = TypeVar("A")
 
 
 class Courier:
@@ -43,29 +47,21 @@ class Courier:
     async def close(self) -> None:
         self._drop_idle()
 
-    async def ask(self, path: str, kind: type[V], question: Value | None = None, wait_ms: int = 0) -> V:
-        """Posts `question`, or gets `path` if there is none, and returns the answer as a value."""
-        body = None if question is None else encode(question)
-        return decode(await self.send("GET" if question is None else "POST", path, body, wait_ms), kind)
+    async def ask(self, verb: Verb[Q, A], question: Q, wait_ms: int = 0) -> A:
+        """The node's answer to a verb. `wait_ms` is how long the question asks the node to wait."""
+        assert verb.gives is not bool, "its answer has no body to read"
+        path, body = request_of(verb, question)
+        answer: A = _read(verb.gives, await self.send(verb.method, path, body, wait_ms))
+        return answer
 
-    async def tell(self, path: str, statement: Value) -> None:
-        await self.send("POST", path, encode(statement))
-
-    async def view(self, path: str, kind: type[S], question: bytes | None = None, wait_ms: int = 0) -> S:
-        """Returns the JSON answer as a `kind`."""
-        answer = await self.send("GET" if question is None else "POST", path, question, wait_ms)
-        try:
-            return msgspec.json.decode(answer, type=kind)
-        except msgspec.DecodeError as fault:
-            raise QuorateError(
-                f"an answer of {path} that was not understood: {fault}", fix="use one version on both sides"
-            ) from None
-
-    async def put(self, digest: Digest, data: bytes) -> None:
-        await self.send("PUT", f"/v1/blobs/{digest.hex()}", data)
+    async def follow(self, verb: Verb[Q, JobChanges], question: Q) -> AsyncIterator[JobView]:
+        """Yields the views that a verb sends, until the node ends the stream."""
+        path, _ = request_of(verb, question)
+        async for data in self.events(path):
+            yield _read(JobView, data)
 
     async def get(self, digest: Digest) -> bytes:
-        return await self.send("GET", f"/v1/blobs/{digest.hex()}")
+        return await self.ask(verbs.get_blob, BlobName(digest.hex()))
 
     async def send(self, method: str, path: str, body: bytes | None = None, wait_ms: int = 0) -> bytes:
         patience_s = ANSWER_S + wait_ms / 1000
@@ -123,7 +119,7 @@ class Courier:
         while True:
             await asyncio.sleep(RETURN_STEP_S)
             try:
-                await self.send("GET", "/v1/network")
+                await self.ask(verbs.network, None)
                 return
             except NoNetwork:
                 if time.monotonic() >= until:
@@ -141,6 +137,25 @@ class Courier:
 
     def _nobody(self) -> NoNetwork:
         return NoNetwork(f"no node answers on {self._path}", field="QUORATE_HOME", fix="quorate localnet up")
+
+
+def request_of(verb: Verb[Q, Any], question: Q) -> tuple[str, bytes | None]:
+    """The path with its query, and the body if there is one."""
+    if not isinstance(question, Parameters):
+        return verb.path, None if question is None else form_of(verb.takes).write(question)
+    fields = msgspec.structs.asdict(question)
+    body = fields.pop(BODY, b"" if verb.method == "POST" else None)
+    texts = {name: quote(str(item), safe="") for name, item in fields.items()}
+    query = "&".join(f"{name}={text}" for name, text in texts.items() if f"{{{name}}}" not in verb.path)
+    return verb.path.format_map(texts) + (f"?{query}" if query else ""), body
+
+
+def _read(kind: Any, body: bytes) -> Any:
+    try:
+        return form_of(kind).read(body)
+    except MalformedBytes as fault:
+        # MalformedBytes would say that the node has refused the question, but it has carried it out.
+        raise QuorateError(f"an answer that was not understood: {fault}", fix="use one version on both sides") from None
 
 
 async def _lines(connection: Connection, path: str) -> AsyncIterator[bytes]:
@@ -162,7 +177,3 @@ async def _lines(connection: Connection, path: str) -> AsyncIterator[bytes]:
 
 def _too_slow() -> WorldError:
     return WorldError("the node does not answer in time", field="door", fix="try again, or see the node's log")
-
-
-def as_json(plain: object) -> bytes:
-    return msgspec.json.encode(plain)

@@ -14,18 +14,19 @@ from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 
 from quorate.client.builder import Draft
-from quorate.client.courier import Courier, as_json
+from quorate.client.courier import Courier
 from quorate.client.draws import Notary
 from quorate.client.keyring import JobKeys, Keyring
 from quorate.client.sealing import Parties, SealedJob, seal, wraps_of
 from quorate.crypto.digests import blob_digest
+from quorate.doors import verbs
 from quorate.doors.problems import error_named
-from quorate.doors.schemas import Ids, JobList, JobView
+from quorate.doors.verbs import JobName, NamedBlob
 from quorate.errors import IdempotencyConflict, InvalidField, PeerError, QuorateError, UnknownJob, UserError, WorldError
-from quorate.model.codec import encode
 from quorate.model.job import Job
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobWraps, Order, Submission, Wraps
 from quorate.model.units import KIB, MIB, Digest, JobId, Millis
+from quorate.model.views import Ids, JobView
 
 BATCH_JOBS = 64
 BATCH_BYTES = 8 * MIB
@@ -120,7 +121,7 @@ class Submitter:
         if job is None:
             return None
         try:
-            await self._courier.view(f"/v1/jobs/{job.hex()}", JobView)
+            await self._courier.ask(verbs.status, JobName(job.hex()))
         except UnknownJob:
             self._keyring.forget(key)
             return None
@@ -140,7 +141,7 @@ class Submitter:
                 blobs=inline,
                 wait_ms=wait_ms,
             )
-            accepted = await self._courier.ask("/v1/jobs", Accepted, submission, wait_ms)
+            accepted = await self._courier.ask(verbs.submit, submission, wait_ms)
         except QuorateError as fault:
             self._clean_up(sealed, key, fault)
             raise
@@ -182,7 +183,7 @@ class Submitter:
         inline = [blob for digest, blob in inputs.items() if digest not in large]
         for digest, blob in missing.items():
             if len(blob) > INLINE_BYTES_MAX or digest in libraries:
-                await self._courier.put(digest, blob)
+                await self._courier.ask(verbs.put_blob, NamedBlob(digest.hex(), blob))
             else:
                 inline.append(blob)
         return tuple(dict.fromkeys(inline))
@@ -190,8 +191,7 @@ class Submitter:
     async def _missing(self, blobs: dict[Digest, bytes]) -> dict[Digest, bytes]:
         if not blobs:
             return {}
-        question = as_json(Ids(tuple(digest.hex() for digest in blobs)))
-        answer = await self._courier.view("/v1/blobs/missing", Ids, question)
+        answer = await self._courier.ask(verbs.missing_blobs, Ids(tuple(digest.hex() for digest in blobs)))
         lacking = set(answer.digests)
         return {digest: blob for digest, blob in blobs.items() if digest.hex() in lacking}
 
@@ -226,12 +226,12 @@ class Submitter:
         """Wraps the keys of jobs that have been drawn. The answer has the jobs that need nothing more: None for a job
         wrapped now, else its view."""
         ask = JobIds(jobs=tuple(jobs), wait_ms=DRAW_WAIT_MS)
-        answer = await self._courier.ask("/v1/draws", Draws, ask, DRAW_WAIT_MS)
+        answer = await self._courier.ask(verbs.draws, ask, DRAW_WAIT_MS)
         if answer.draws:
             await self._wrap(answer, set(jobs))
             return {JobId(draw.job): None for draw in answer.draws}
-        question = encode(Await(jobs=tuple(jobs), wait_ms=0, final=True, results=False))
-        views = (await self._courier.view("/v1/wait", JobList, question)).jobs
+        question = Await(jobs=tuple(jobs), wait_ms=0, final=True, results=False)
+        views = (await self._courier.ask(verbs.wait, question)).jobs
         over = {JobId(bytes.fromhex(view.job)): view for view in views if view.ended or view.round}
         return {job: view for job, view in over.items() if job in jobs}
 
@@ -242,7 +242,7 @@ class Submitter:
         for job in faults:
             await self._give_up(job)
         if wraps:
-            await self._courier.tell("/v1/wraps", Wraps(jobs=tuple(wraps)))
+            await self._courier.ask(verbs.wrap, Wraps(jobs=tuple(wraps)))
             self._finish(JobId(each.job) for each in wraps)
         for fault in faults.values():
             raise fault
@@ -282,7 +282,7 @@ class Submitter:
     async def _give_up(self, job: JobId) -> None:
         """Cancels a job whose draw was refused. A dishonest node may ignore this, but it never gets the key."""
         with contextlib.suppress(QuorateError):
-            await self._courier.send("POST", f"/v1/jobs/{job.hex()}/cancel", b"")
+            await self._courier.ask(verbs.cancel, JobName(job.hex()))
 
 
 def _batches(drafts: Sequence[Draft]) -> Iterator[Sequence[Draft]]:

@@ -20,7 +20,7 @@ A code is never given to another class, even after its class is removed.
 
 from __future__ import annotations
 
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -172,7 +172,15 @@ def error_of(body: bytes, status: int) -> QuorateError:
     return error
 
 
-def listing() -> list[dict[str, Any]]:
+class ListedError(msgspec.Struct, frozen=True):
+    """One class of errors, by its name."""
+
+    title: str
+    status: int
+    exit_code: int
+
+
+def listing() -> list[ListedError]:
     """The table as data, for the door and the docs."""
     rows = sorted(TABLE.items(), key=lambda item: item[1].exit_code)
-    return [{"title": kind.__name__, "status": row.status, "exit_code": row.exit_code} for kind, row in rows]
+    return [ListedError(kind.__name__, row.status, row.exit_code) for kind, row in rows]

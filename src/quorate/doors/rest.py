@@ -15,12 +15,11 @@ from pathlib import Path
 
 import uvicorn
 
-from quorate.doors.commands import Desk
 from quorate.doors.routes import app
+from quorate.doors.verbs import OWNER
 from quorate.errors import NetworkRunning, WorldError
 from quorate.node.config import check_socket_path
-
-__all__ = ["app", "serve"]
+from quorate.node.roles.requester.desk import JobDesk
 
 CLOSE_S = 1
 KEEP_ALIVE_S = 75
@@ -34,7 +33,7 @@ class _Server(uvicorn.Server):
         yield
 
 
-async def serve(desk: Desk, socket_path: Path, ready: Callable[[], None] = lambda: None) -> None:
+async def serve(desk: JobDesk, socket_path: Path, ready: Callable[[], None] = lambda: None) -> None:
     """Serves on `socket_path` until it is cancelled. Calls `ready` once it accepts connections. Removes the socket at
     the end.
 
@@ -42,7 +41,7 @@ async def serve(desk: Desk, socket_path: Path, ready: Callable[[], None] = lambd
     """
     listener = _listen(socket_path)
     settings = uvicorn.Config(
-        app(desk),
+        app(desk, OWNER),
         lifespan="off",
         ws="none",
         log_config=None,

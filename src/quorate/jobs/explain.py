@@ -4,57 +4,15 @@ they answered."""
 from __future__ import annotations
 
 import re
-from typing import Any
-
-import msgspec
 
 from quorate.jobs.requester.clocks import phase_deadline, running_clock
 from quorate.jobs.requester.state import JobState, Note, Round, Slot
 from quorate.market.matching import Removal
 from quorate.model.units import Millis
+from quorate.model.views import Explanation, Member, NoteView, RemovedNode
 
 REMOVED = re.compile(r"rule (?P<rule>[a-z ]{1,32}) removed (?P<node>[0-9a-f]{8}): it (?P<why>.*)", re.DOTALL)
 NEVER = 1 << 61
-
-
-class RemovedNode(msgspec.Struct, frozen=True):
-    """A node that was left out, and the first rule that it failed, in the order of `market.matching.RULES`."""
-
-    node: str
-    rule: str
-    why: str
-    time_ms: int
-
-
-class Member(msgspec.Struct, frozen=True):
-    """One member of a round. `said` is its last message (nothing, ack, started, commit, opening), or the reason why it
-    lost its place."""
-
-    node: str
-    round: int
-    said: str
-    holds: bool
-
-
-class Explanation(msgspec.Struct, frozen=True, kw_only=True):
-    """`clock` is the running phase clock, or `none`. `clock_left_ms` is the time left on it."""
-
-    job: str
-    state: str
-    stage: str
-    error: str
-    detail: str
-    clock: str
-    clock_left_ms: int
-    round: int
-    rounds_max: int
-    removed: tuple[RemovedNode, ...]
-    members: tuple[Member, ...]
-    notes: tuple[Note, ...]
-
-    def to_dict(self) -> dict[str, Any]:
-        plain: dict[str, Any] = msgspec.to_builtins(self)
-        return plain
 
 
 def removal_note(removal: Removal, now: Millis) -> Note:
@@ -83,7 +41,7 @@ def explain(state: JobState, now: Millis) -> Explanation:
     )
 
 
-def _sorted(notes: tuple[Note, ...]) -> tuple[tuple[RemovedNode, ...], tuple[Note, ...]]:
+def _sorted(notes: tuple[Note, ...]) -> tuple[tuple[RemovedNode, ...], tuple[NoteView, ...]]:
     """Separates the notes: the latest removal of each node, and all other lines."""
     removed: dict[str, RemovedNode] = {}
     lines = []
@@ -92,7 +50,7 @@ def _sorted(notes: tuple[Note, ...]) -> tuple[tuple[RemovedNode, ...], tuple[Not
         if found:
             removed[found["node"]] = RemovedNode(found["node"], found["rule"], found["why"], note.time_ms)
         else:
-            lines.append(note)
+            lines.append(NoteView(note.time_ms, note.text))
     return tuple(removed.values()), tuple(lines)
 
 

@@ -11,8 +11,6 @@ from fractions import Fraction
 from math import ceil
 from typing import Any
 
-import msgspec
-
 from quorate.cohort.selection import operators
 from quorate.market.matching import Match, MatchRequest, NoMatch
 from quorate.market.pricing import escrow_micro, places, price, price_at_most, spend_at_most
@@ -22,6 +20,7 @@ from quorate.model.job import JobCore
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer
 from quorate.model.units import NodeId
+from quorate.model.views import OfferLine, Quote, Risk, Setting
 from quorate.receipt.trust import CLASSICAL_COMMITMENTS, OPERATORS, TLS, dispute, machine, rerun_shows, who_sees
 from quorate.verify.quorum import Odds, odds, panel_odds
 from quorate.verify.verdicts import needed
@@ -29,80 +28,6 @@ from quorate.verify.verdicts import needed
 PARTS = 10**9
 OTHERS_SEE_PRIVATE = "Network, ledger and the requester's node see ciphertext, commitments, sizes and timing."
 PROGRAM_SEEN = "Program and arguments are not sealed: the requester's node and everyone who is asked may read them."
-
-
-class OfferLine(msgspec.Struct, frozen=True):
-    """One offer of the roster: its prices for a run and for each 10^6 of fuel begun, the least and the most that a run
-    costs there, and its fee for an attempt."""
-
-    provider: str
-    operator: str
-    device_class: str
-    region: str
-    base_micro: int
-    per_mega_fuel_micro: int
-    least_micro: int
-    most_micro: int
-    attempt_micro: int
-    simulated: tuple[str, ...]
-
-
-class Risk(msgspec.Struct, frozen=True):
-    """The odds in parts per 10^9, if this many operators of the roster collude and all weights are equal."""
-
-    operators: int
-    colluders: int
-    colluders_per_mille: int
-    wrong_ppb: int
-    stall_ppb: int
-    sentence: str
-
-
-class Setting(msgspec.Struct, frozen=True):
-    """One privacy tier or proof method. `state` is `chosen`, `available` or `not built`."""
-
-    name: str
-    state: str
-    meaning: str
-
-
-class Quote(msgspec.Struct, frozen=True, kw_only=True):
-    """`error` is empty if the job could be matched now. Otherwise amounts and odds are missing, and `needed_micro` may
-    say which budget would be enough."""
-
-    error: str
-    detail: str
-    needed_micro: int
-    least_micro: int
-    most_micro: int
-    attempts_micro: int
-    bond_micro: int
-    escrow_micro: int
-    budget_micro: int
-    replicas: int
-    elements: int
-    needed: int
-    rounds: int
-    reserves: int
-    engine: str
-    offers: tuple[OfferLine, ...]
-    who_sees: tuple[str, ...]
-    risk: Risk | None
-    privacy: tuple[Setting, ...]
-    proof: tuple[Setting, ...]
-    sentences: tuple[str, ...]
-    removed: tuple[str, ...]
-
-    def to_dict(self) -> dict[str, Any]:
-        plain: dict[str, Any] = msgspec.to_builtins(self)
-        return plain
-
-
-def quote(
-    asked: MatchRequest, found: Match | NoMatch, offers: Mapping[NodeId, Offer], colluders_per_mille: int
-) -> dict[str, object]:
-    """The quote as plain data, for the doors."""
-    return quoted(asked, found, offers, colluders_per_mille).to_dict()
 
 
 def quoted(

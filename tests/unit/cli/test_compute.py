@@ -18,8 +18,8 @@ from tests.support.terminal import Done, beside, cli_for
 from quorate.cli import foreground
 from quorate.cli.ends import program_error
 from quorate.client import courier
-from quorate.doors.schemas import view_of
 from quorate.model.units import JobId
+from quorate.node.roles.requester.views import view_of
 
 Asked = Callable[..., Awaitable[Done]]
 ID = re.compile(r"[0-9a-f]{64}")
@@ -304,7 +304,7 @@ async def test_explain_names_clock_and_decisions(ask: Asked, desk: BoxedDesk, pr
 
 async def test_quote_sends_the_share_of_colluders(ask: Asked, private: tuple[str, ...], desk: BoxedDesk) -> None:
     done = await ask("quote", *private, "--colluders", "34%", "--json")
-    assert json.loads(done.out) == {"replicas": 3, "colluders_per_mille": 340}
+    assert json.loads(done.out)["risk"]["colluders_per_mille"] == 340
     assert desk.jobs == {}
 
 

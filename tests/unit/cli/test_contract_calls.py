@@ -8,6 +8,7 @@ from tests.support.values import TRUST, quorum
 from quorate.cli.contract_calls import example_of, members, who_could_own
 from quorate.model.contract import FunctionSignature, Parameter
 from quorate.model.demands import Proof
+from quorate.model.views import Risk
 from quorate.verify.quorum import panel_odds
 
 
@@ -38,7 +39,7 @@ def test_it_says_who_runs_a_call(proof: Proof, said: str) -> None:
 )
 def test_it_says_who_could_own_the_calls(pool: int, colluders: int, said: str) -> None:
     wrong_ppb = panel_odds(pool, colluders, 4, 3).wrong_ppb
-    assert who_could_own({"operators": pool, "colluders": colluders, "wrong_ppb": wrong_ppb}) == said
+    assert who_could_own(Risk(pool, colluders, 0, wrong_ppb, 0, "")) == said
 
 
 def test_the_example_of_a_call_has_every_argument() -> None:

@@ -20,7 +20,7 @@ from quorate.cli.onlookers import executors, search, windows
 from quorate.cli.status import load_features
 from quorate.errors import CohortTooLarge, InvalidField, UnaffordableJob, UnreadableFile
 from quorate.jobs.explain import explain
-from quorate.jobs.quote import quote
+from quorate.jobs.quote import quoted
 from quorate.market.matching import match
 from quorate.model.units import MicroCredits, Millis
 from quorate.node.localnet import ProcessStatus
@@ -110,7 +110,7 @@ def test_a_table_in_a_pipe_is_plain_aligned_text(capsys: pytest.CaptureFixture[s
 def test_a_quote_says_price_eyes_and_odds(town: Town, capsys: pytest.CaptureFixture[str]) -> None:
     job = town.job(quorum(3), private=True).job
     offers = {listing.offer.provider: listing.offer for listing in town.listings()}
-    found = quote(town.request(job), match(town.request(job), town.listings(), town.standing()), offers, 250)
+    found = quoted(town.request(job), match(town.request(job), town.listings(), town.standing()), offers, 250)
     explaining.print_quote(found)
     shown = " ".join(capsys.readouterr().out.split())
     assert explaining.refusal(found) is None
@@ -135,7 +135,7 @@ def test_a_printed_quote_says_that_the_provider_of_a_public_job_sees_it(
     job = town.job(quorum(3), private=private).job
     offers = {listing.offer.provider: listing.offer for listing in town.listings()}
     explaining.print_quote(
-        quote(town.request(job), match(town.request(job), town.listings(), town.standing()), offers, 250)
+        quoted(town.request(job), match(town.request(job), town.listings(), town.standing()), offers, 250)
     )
     shown = " ".join(capsys.readouterr().out.split())
     assert ("provider sees input and output: the job is public" in shown) is not private
@@ -150,14 +150,14 @@ def test_a_quote_for_what_cannot_be_had_is_a_refusal(
 ) -> None:
     job = town.job(quorum(replicas), **changes).job
     offers = {listing.offer.provider: listing.offer for listing in town.listings()}
-    found = quote(town.request(job), match(town.request(job), town.listings(), town.standing()), offers, 200)
+    found = quoted(town.request(job), match(town.request(job), town.listings(), town.standing()), offers, 200)
     explaining.print_quote(found)
     assert isinstance(explaining.refusal(found), kind)
 
 
 def test_an_explanation_says_who_was_asked_and_what_was_decided(town: Town, capsys: pytest.CaptureFixture[str]) -> None:
     state = town.run(town.job(quorum(3)), {1: "silent"})
-    explaining.print_explanation(explain(state, Millis(town.now)).to_dict())
+    explaining.print_explanation(explain(state, Millis(town.now)))
     shown = capsys.readouterr().out
     assert "clock: none is running" in shown
     assert "has opened its result" in shown

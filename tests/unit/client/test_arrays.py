@@ -30,6 +30,7 @@ from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_MAX, INPUT_BYTES_
 from quorate.model.outcome import Delivered, Outcome
 from quorate.model.output import ArrayInput, ArrayOutcome, ElementOutcome
 from quorate.model.units import KIB, MIB
+from quorate.model.views import JobView
 
 ANSWER = '(module (func (export "run") (result i32) i32.const 42))'
 
@@ -299,7 +300,7 @@ def test_limits_and_the_clock_of_the_array(module: Path, inputs: Path, monkeypat
 
 
 def test_every_field_of_a_view_has_its_words() -> None:
-    from quorate.doors.schemas import JobView, json_schema
+    from quorate.doors.openapi import document
 
-    assert json_schema(JobView)["properties"]["elements"] == {"type": "integer"}
+    assert document()["components"]["schemas"]["JobView"]["properties"]["elements"] == {"type": "integer"}
     assert "elements" in {field.name for field in msgspec.structs.fields(JobView)}

@@ -276,10 +276,10 @@ async def test_watching_ends_when_the_job_is_settled(client: Client, desk: Boxed
 async def test_the_smaller_verbs(client: Client, private_draft: Draft, public_draft: Draft) -> None:
     job = await client.submit(private_draft)
     assert (await client.status(job[:10])).job == job
-    assert (await client.explain(job))["notes"]
-    assert await client.quote(private_draft, 300) == {"replicas": 3, "colluders_per_mille": 300}
-    assert (await client.quote(public_draft))["replicas"] == 1
-    assert (await client.network())["offers"] == 4
+    assert (await client.explain(job)).notes
+    assert (await client.quote(private_draft, 300)).risk.colluders_per_mille == 300
+    assert (await client.quote(public_draft)).replicas == 1
+    assert (await client.network()).standing_offers == 4
     with pytest.raises(UnknownJob):
         await client.status("0" * 64)
     for name in ("../../etc", "xyz", "", "ab", "a" * 65):

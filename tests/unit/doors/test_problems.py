@@ -79,6 +79,6 @@ def test_an_unknown_name_is_no_known_class() -> None:
 
 
 def test_the_listing_has_all_rows_in_order() -> None:
-    listed = [row["exit_code"] for row in problems.listing()]
+    listed = [row.exit_code for row in problems.listing()]
     assert listed == sorted(listed)
     assert len(listed) == len(problems.TABLE)

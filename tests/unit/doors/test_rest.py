@@ -21,7 +21,8 @@ from quorate.client.builder import Draft
 from quorate.client.client import Client
 from quorate.crypto.digests import blob_digest
 from quorate.doors.rest import serve
-from quorate.doors.routes import ROUTES, SMALL_BODY_MAX, app
+from quorate.doors.routes import SMALL_BODY_MAX, app
+from quorate.doors.verbs import OWNER, VERBS
 from quorate.errors import NetworkRunning, PathTooLong, WorldError
 from quorate.model.codec import decode, encode
 from quorate.model.network import Genesis
@@ -36,7 +37,7 @@ UNKNOWN = "00" * 32
 
 @pytest.fixture
 async def http(desk: BoxedDesk) -> AsyncIterator[httpx2.AsyncClient]:
-    transport = httpx2.ASGITransport(app=app(desk), raise_app_exceptions=False)
+    transport = httpx2.ASGITransport(app=app(desk, OWNER), raise_app_exceptions=False)
     async with httpx2.AsyncClient(transport=transport, base_url="http://door") as client:
         yield client
 
@@ -184,11 +185,11 @@ async def test_what_fails_inside_is_named_by_nothing_but_its_status(http: httpx2
 
 async def test_the_description_names_every_route(http: httpx2.AsyncClient) -> None:
     described = (await http.get("/openapi.json")).json()["paths"]
-    assert {(route.method.lower(), route.path) for route in ROUTES} == {
+    assert {(route.method.lower(), route.path) for route in VERBS} == {
         (method, path) for path, methods in described.items() for method in methods
     }
     view = described["/v1/jobs/{job}"]["get"]["responses"]["200"]["content"]["application/json"]["schema"]
-    assert "replied" in view["properties"]
+    assert view == {"$ref": "#/components/schemas/JobView"}
 
 
 async def test_the_socket_is_its_owners_alone_and_goes_away(desk: BoxedDesk, tmp_path: Path) -> None:

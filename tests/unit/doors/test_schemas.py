@@ -11,13 +11,16 @@ from tests.support.desks import NOW, BoxedDesk
 
 from quorate.client.builder import Draft
 from quorate.client.sealing import Parties, seal
-from quorate.doors.commands import explain
-from quorate.doors.schemas import JobView, json_schema, version_of, view_of
+from quorate.doors.openapi import document
+from quorate.doors.routes import version_of
+from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobState, Round, Slot
 from quorate.model.claim import RoundClose, Vote
 from quorate.model.settlement import Payment, Settlement
 from quorate.model.units import Digest, MicroCredits, Millis, NodeId
+from quorate.model.views import JobView, NoteView
+from quorate.node.roles.requester.views import view_of
 from quorate.verify.verdicts import verdict_of
 
 
@@ -128,14 +131,13 @@ def test_money(state: JobState, desk: BoxedDesk) -> None:
 def test_a_view_survives_json_and_its_schema_names_its_fields(state: JobState) -> None:
     view = at(state)
     assert msgspec.json.decode(msgspec.json.encode(view), type=JobView) == view
-    schema = json_schema(JobView)
+    schema = document()["components"]["schemas"]["JobView"]
     assert set(schema["properties"]) == set(JobView.__struct_fields__)
-    assert "$ref" not in str(schema)
 
 
 def test_explain_names_the_clock_and_what_is_left_of_it(state: JobState) -> None:
     said = explain(state, Millis(NOW + 10_000))
-    assert (said["clock"], said["clock_left_ms"]) == ("match", 20_000)
-    assert said["notes"] == ({"time_ms": NOW, "text": "submitted"},)
+    assert (said.clock, said.clock_left_ms) == ("match", 20_000)
+    assert said.notes == (NoteView(NOW, "submitted"),)
     over = explain(msgspec.structs.replace(state, ending="failed", stage="done"), NOW)
-    assert (over["clock"], over["clock_left_ms"]) == ("none", 0)
+    assert (over.clock, over.clock_left_ms) == ("none", 0)

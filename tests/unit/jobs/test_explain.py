@@ -71,6 +71,6 @@ def test_members_and_what_they_said(town: Town) -> None:
 
 def test_it_is_plain_data(town: Town) -> None:
     said = explain(town.run(town.job(quorum(3))), Millis(town.now))
-    plain = msgspec.json.decode(msgspec.json.encode(said.to_dict()))
+    plain = msgspec.json.decode(msgspec.json.encode(said))
     assert plain["members"][0]["said"] == "opening"
     assert [line["text"] for line in plain["notes"]] == [line.text for line in said.notes]

@@ -9,12 +9,13 @@ from hypothesis import strategies as st
 from tests.support.job_town import LIMITS, Town
 from tests.support.values import TRUST, quorum, rerun
 
-from quorate.jobs.quote import Quote, odds_of, quote, quoted
+from quorate.jobs.quote import odds_of, quoted
 from quorate.market.matching import match
 from quorate.model.demands import Proof
 from quorate.model.job import Job
 from quorate.model.resources import asked
 from quorate.model.settlement import Settlement
+from quorate.model.views import Quote
 from quorate.privacy.sealed import EXECUTORS_SEE
 from quorate.receipt.trust import RESOURCES
 from quorate.receipt.verify import check
@@ -175,7 +176,7 @@ def test_simulated_parts_are_in_the_quote() -> None:
 def test_it_is_plain_data_for_the_doors(town: Town) -> None:
     job = town.job(quorum(3)).job
     offers = {listing.offer.provider: listing.offer for listing in town.listings()}
-    plain = quote(town.request(job), match(town.request(job), town.listings(), town.standing()), offers, 200)
+    plain = quoted(town.request(job), match(town.request(job), town.listings(), town.standing()), offers, 200)
     again = msgspec.json.decode(msgspec.json.encode(plain))
     assert again["risk"]["colluders_per_mille"] == 200
     assert again["escrow_micro"] == quote_of(town, job).escrow_micro

@@ -1,4 +1,4 @@
-"""What users can ask a requester's node to do. It implements `quorate.doors.commands.Desk` for the door."""
+"""Does what users ask of a requester's node. The verbs in `doors/verbs.py` call it, once they have checked who asks."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.errors import ClockSkew, IdempotencyConflict, InvalidField, UnknownJob
 from quorate.jobs.admission import admit
 from quorate.jobs.bodies import job_of
+from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped
 from quorate.market.pricing import places
@@ -20,6 +21,7 @@ from quorate.model.outcome import Outcome, Receipt
 from quorate.model.submission import Accepted, Await, DeployOrder, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
 from quorate.model.transaction import AskContract, ContractHead
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId
+from quorate.model.views import Explanation, JobView, NetworkView, Quote
 from quorate.node.fetching import Shelf
 from quorate.node.roles.requester import views
 from quorate.node.roles.requester.role import Requester
@@ -46,7 +48,6 @@ class JobDesk:
         self._jobs = requester.jobs
         self._client_keys: OrderedDict[bytes, bytes] = OrderedDict()
         self.genesis = self._node.genesis
-        self.network = self._node.network
         self.node_id = self._node.node_id
 
     @property
@@ -205,6 +206,12 @@ class JobDesk:
         """The present states of all jobs, newest first. Jobs that ended long ago are read from the store."""
         return sorted(self._jobs.all(), key=lambda state: (state.submitted_ms, state.job_id), reverse=True)
 
+    def view(self, state: JobState, *, notes: bool = True) -> JobView:
+        return views.view_of(state, self._node.ports.clock.now_ms(), notes=notes)
+
+    def explain(self, state: JobState) -> Explanation:
+        return explain(state, self._node.ports.clock.now_ms())
+
     async def wait(self, ask: Await) -> list[JobState]:
         reached = _settled if ask.final else _ended
         going_on = {job for job in ask.jobs if not reached(self.state(job))}
@@ -227,13 +234,13 @@ class JobDesk:
     def result(self, job: JobId) -> Outcome:
         return views.result(self.state(job))
 
-    def quote(self, request: QuoteRequest) -> dict[str, object]:
+    def quote(self, request: QuoteRequest) -> Quote:
         call = request.core.call
         panel = self._requester.contracts.panel_prices(call.contract) if call else None
         now_ms = self._node.ports.clock.now_ms()
         return self._requester.trade.quote(request, self._jobs.live.values(), now_ms, panel or ())
 
-    def overview(self) -> dict[str, object]:
+    def overview(self) -> NetworkView:
         return views.overview(self._node, self._requester.trade, len(self._jobs.live))
 
     # Contracts

@@ -10,9 +10,9 @@ from types import MappingProxyType
 from quorate.crypto.digests import digest
 from quorate.errors import NoNetwork
 from quorate.jobs.explain import removal_note
-from quorate.jobs.quote import quote
+from quorate.jobs.quote import quoted
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
-from quorate.market.book import Book
+from quorate.market.book import Book, Listing
 from quorate.market.matching import Match, MatchRequest, Scores, match
 from quorate.model.codec import decode
 from quorate.model.evidence import Signed
@@ -23,6 +23,7 @@ from quorate.model.offer import Offer, Prices
 from quorate.model.submission import QuoteRequest
 from quorate.model.transaction import AskStanding, Standing
 from quorate.model.units import Digest, JobId, Millis, NodeId
+from quorate.model.views import Quote
 
 ASK_EVERY_MS = 1_000
 WEIGH_EVERY_MS = 200
@@ -121,7 +122,7 @@ class Trade:
 
     def quote(
         self, request: QuoteRequest, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...] = ()
-    ) -> dict[str, object]:
+    ) -> Quote:
         """The quote for a job: price, odds and who sees what, if it were matched now. Raises AboveCap if the job
         exceeds a cap of the network."""
         job = _as_if(request)
@@ -129,7 +130,7 @@ class Trade:
         asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
         listings = self._live(now_ms)
         found = match(asked, listings, self._weights(jobs, now_ms))
-        return quote(
+        return quoted(
             asked, found, {listing.offer.provider: listing.offer for listing in listings}, request.colluders_per_mille
         )
 
@@ -144,7 +145,7 @@ class Trade:
             now_ms=now_ms,
         )
 
-    def _live(self, now_ms: Millis):  # type: ignore[no-untyped-def]
+    def _live(self, now_ms: Millis) -> tuple[Listing, ...]:
         return tuple(self._book.live(now_ms, self._standing))
 
     def _weights(self, jobs: Iterable[JobState], now_ms: Millis) -> Scores:

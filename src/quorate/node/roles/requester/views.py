@@ -1,5 +1,5 @@
-"""What a requester's node shows through its door: draws, results, receipts, and an overview of the network. This code
-only reads."""
+"""What a requester's node shows through its door: draws, results, receipts, and views of jobs and of the network. This
+code only reads."""
 
 from __future__ import annotations
 
@@ -8,17 +8,20 @@ from collections.abc import Sequence
 from quorate import errors
 from quorate.crypto.digests import body_digest
 from quorate.errors import JobError, NotFinished, QuorateError
-from quorate.jobs.requester.clocks import ADVICE
+from quorate.jobs.requester.clocks import ADVICE, running_clock
 from quorate.jobs.requester.conclude import KeptKeys
 from quorate.jobs.requester.conclude import receipt as concluded
-from quorate.jobs.requester.state import JobState
+from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.statements import own_statements
 from quorate.mail.postbox import Postbox
+from quorate.model.agreement import Agreement
 from quorate.model.evidence import Signed
 from quorate.model.network import Genesis
 from quorate.model.outcome import Delivered, Outcome, Receipt
 from quorate.model.submission import Draw, Draws
-from quorate.model.units import Digest, MicroCredits
+from quorate.model.trap import RunStatus
+from quorate.model.units import Digest, MicroCredits, Millis
+from quorate.model.views import VERIFYING, JobView, NetworkView, NoteView
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.shell import Shell
 
@@ -116,17 +119,92 @@ def _quoted(state: JobState) -> list[Signed]:
     return found
 
 
-def overview(node: Shell, trade: Trade, jobs_open: int) -> dict[str, object]:
+def overview(node: Shell, trade: Trade, jobs_open: int) -> NetworkView:
     """The network as this node sees it."""
-    return {
-        "network": node.network.hex(),
-        "name": node.genesis.name,
-        "node": node.node_id.hex(),
-        "sequencer": node.ports.chain.address.hex(),
-        "peers": len(node.peers()),
-        "standing_offers": trade.standing_offers(),
-        "jobs_open": jobs_open,
-        "ledger_height": trade.height,
-        "lacks": node.disk.lack,
-        "clocks_off_ms": {peer.hex(): skew for peer, skew in sorted(node.skewed.items())},
-    }
+    return NetworkView(
+        network=node.network.hex(),
+        name=node.genesis.name,
+        node=node.node_id.hex(),
+        sequencer=node.ports.chain.address.hex(),
+        peers=len(node.peers()),
+        standing_offers=trade.standing_offers(),
+        jobs_open=jobs_open,
+        ledger_height=trade.height,
+        lacks=node.disk.lack,
+        clocks_off_ms={peer.hex(): skew for peer, skew in sorted(node.skewed.items())},
+    )
+
+
+def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
+    """The view of `state` at `now_ms`."""
+    job = state.value
+    terms = state.terms if state.agreement else None
+    ended = bool(state.ended_ms)
+    return JobView(
+        job=state.job_id.hex(),
+        state=state.state,
+        outcome=outcome_of(state),
+        doing=doing(state),
+        round=len(state.rounds),
+        rounds_max=terms.rounds if terms else 0,
+        replied=replied_in(state),
+        replicas=state.current.width if state.rounds else job.core.proof.replicas,
+        elements=job.core.elements,
+        elapsed_ms=max(0, (state.ended_ms if ended else now_ms) - state.submitted_ms),
+        submitted_ms=state.submitted_ms,
+        ended_ms=state.ended_ms,
+        clock="none" if ended else running_clock(state),
+        error=state.error,
+        detail=state.detail,
+        private=job.private,
+        proof=job.core.proof.method,
+        program=job.core.program.digest.hex(),
+        input_media=job.core.input_media,
+        output_media=job.core.output_media,
+        fuel_max=job.core.limits.fuel,
+        run_ms_max=job.core.limits.run_ms,
+        price_max_micro=price_max_micro(terms),
+        paid_micro=state.settled.paid_micro if state.settled else 0,
+        settled=state.stage == "done",
+        needs_wraps=state.stage == "wraps" and job.private and not state.wraps,
+        notes=tuple(NoteView(line.time_ms, line.text) for line in state.notes) if notes else (),
+    )
+
+
+def outcome_of(state: JobState) -> str:
+    """How the program ended, as the members agreed. Empty if they have not agreed."""
+    vote = state.verdict.vote if state.verdict else None
+    return vote.status if vote else ""
+
+
+def doing(state: JobState) -> str:
+    """What is happening to the job now, for people."""
+    ended = outcome_of(state)
+    if state.state == "completed" and ended not in ("", RunStatus.SUCCESS):
+        return f"failed ({ended.replace('_', ' ')})"
+    if state.ended_ms:
+        return state.state.replace("_", " ")
+    if state.stage == "wraps":
+        return "waiting for the input key" if state.value.private and not state.wraps else "assigning"
+    if state.stage == "round":
+        return "executing" if any(slot.started_ms or slot.commit for slot in state.current.live) else "distributing"
+    words = {"escrow": "opening escrow", "opening": VERIFYING, "done": state.state}
+    return words.get(state.stage, state.stage)
+
+
+def replied_in(state: JobState) -> int:
+    """How many members of the present round have replied: with their commitments, or with their openings once the round
+    is closed."""
+    if not state.rounds:
+        return 0
+    opened = state.current.close is not None
+    return sum(_replied(slot, opened) for slot in state.current.live)
+
+
+def _replied(slot: Slot, opened: bool) -> bool:
+    return (slot.opening if opened else slot.commit) is not None
+
+
+def price_max_micro(terms: Agreement | None) -> int:
+    """The most that the agreeing members of one round are paid together; zero before there is an agreement."""
+    return terms.proof.replicas * terms.price_max_micro if terms else 0

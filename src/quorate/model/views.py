@@ -1,0 +1,218 @@
+"""Views: what a node shows its users of a job, a quote and the network. They travel as JSON.
+
+Unlike a value, a view is never hashed or signed. It holds no key.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from quorate.model.outcome import ENDINGS
+from quorate.model.trap import RunStatus
+
+VERIFYING = "verifying"
+
+
+class NoteView(msgspec.Struct, frozen=True):
+    """One line of the job's own history."""
+
+    time_ms: int
+    text: str
+
+
+class JobView(msgspec.Struct, frozen=True):
+    """The view of one job. `state` is one of eight words; `doing` says the same for people, with more detail. In
+    `round`, `replied` of `replicas` members have committed to their claims or, later, opened them. `elements` is 1
+    unless the job is an array. `clock` is the phase clock that runs. `settled`: the job will not change any more.
+    `needs_wraps`: the node waits for the client to wrap the input key. `outcome` says how the program ended, as the
+    members agreed, in a word of `quorate.model.trap`. `fuel_max` and `run_ms_max` are the limits of
+    one run of the program."""
+
+    job: str
+    state: str
+    outcome: str
+    doing: str
+    round: int
+    rounds_max: int
+    replied: int
+    replicas: int
+    elements: int
+    elapsed_ms: int
+    submitted_ms: int
+    ended_ms: int
+    clock: str
+    error: str
+    detail: str
+    private: bool
+    proof: str
+    program: str
+    input_media: str
+    output_media: str
+    fuel_max: int
+    run_ms_max: int
+    price_max_micro: int
+    paid_micro: int
+    settled: bool
+    needs_wraps: bool
+    notes: tuple[NoteView, ...] = ()
+
+    @property
+    def ended(self) -> bool:
+        return self.state in ENDINGS
+
+    @property
+    def program_failed(self) -> bool:
+        """Whether the members agree that the program failed. Such a job is completed, but its user has no result."""
+        return self.state == "completed" and self.outcome not in ("", RunStatus.SUCCESS)
+
+    @property
+    def line(self) -> str:
+        """The state in one line, as the command line prints it: `executing (2/3 validators replied)`."""
+        if self.ended or not self.round:
+            return self.doing
+        what = "claims opened" if self.doing == VERIFYING else "validators replied"
+        return f"{self.doing} ({self.replied}/{self.replicas} {what})"
+
+
+class Ids(msgspec.Struct, frozen=True):
+    """Digests in hexadecimal, for questions and answers about blobs."""
+
+    digests: tuple[str, ...]
+
+
+class Ready(msgspec.Struct, frozen=True):
+    """A result that is sent along with the state of its job: the canonical bytes of its `outcome` value, and its first
+    copy. If the copy is empty, the client has to fetch it."""
+
+    result: bytes
+    copy: bytes
+
+
+class JobList(msgspec.Struct, frozen=True):
+    """Jobs without their notes, newest first or in the order of the question. `results` are there only if they were
+    asked for."""
+
+    jobs: tuple[JobView, ...]
+    results: tuple[Ready, ...] = ()
+
+
+class RemovedNode(msgspec.Struct, frozen=True):
+    """A node that was left out, and the first rule that it failed, in the order of `market.matching.RULES`."""
+
+    node: str
+    rule: str
+    why: str
+    time_ms: int
+
+
+class Member(msgspec.Struct, frozen=True):
+    """One member of a round. `said` is its last message (nothing, ack, started, commit, opening), or the reason why it
+    lost its place."""
+
+    node: str
+    round: int
+    said: str
+    holds: bool
+
+
+class Explanation(msgspec.Struct, frozen=True, kw_only=True):
+    """`clock` is the running phase clock, or `none`. `clock_left_ms` is the time left on it."""
+
+    job: str
+    state: str
+    stage: str
+    error: str
+    detail: str
+    clock: str
+    clock_left_ms: int
+    round: int
+    rounds_max: int
+    removed: tuple[RemovedNode, ...]
+    members: tuple[Member, ...]
+    notes: tuple[NoteView, ...]
+
+
+class OfferLine(msgspec.Struct, frozen=True):
+    """One offer of the roster: its prices for a run and for each 10^6 of fuel begun, the least and the most that a run
+    costs there, and its fee for an attempt."""
+
+    provider: str
+    operator: str
+    device_class: str
+    region: str
+    base_micro: int
+    per_mega_fuel_micro: int
+    least_micro: int
+    most_micro: int
+    attempt_micro: int
+    simulated: tuple[str, ...]
+
+
+class Risk(msgspec.Struct, frozen=True):
+    """The odds in parts per 10^9, if this many operators of the roster collude and all weights are equal."""
+
+    operators: int
+    colluders: int
+    colluders_per_mille: int
+    wrong_ppb: int
+    stall_ppb: int
+    sentence: str
+
+
+class Setting(msgspec.Struct, frozen=True):
+    """One privacy tier or proof method. `state` is `chosen`, `available` or `not built`."""
+
+    name: str
+    state: str
+    meaning: str
+
+
+class Quote(msgspec.Struct, frozen=True, kw_only=True):
+    """`error` is empty if the job could be matched now. Otherwise amounts and odds are missing, and `needed_micro` may
+    say which budget would be enough."""
+
+    error: str
+    detail: str
+    needed_micro: int
+    least_micro: int
+    most_micro: int
+    attempts_micro: int
+    bond_micro: int
+    escrow_micro: int
+    budget_micro: int
+    replicas: int
+    elements: int
+    needed: int
+    rounds: int
+    reserves: int
+    engine: str
+    offers: tuple[OfferLine, ...]
+    who_sees: tuple[str, ...]
+    risk: Risk | None
+    privacy: tuple[Setting, ...]
+    proof: tuple[Setting, ...]
+    sentences: tuple[str, ...]
+    removed: tuple[str, ...]
+
+
+class DeploymentQuote(msgspec.Struct, frozen=True):
+    """The quote for the calls of a contract that is not deployed yet, and the price of its deployment."""
+
+    calls: Quote
+    storage_micro: int
+
+
+class NetworkView(msgspec.Struct, frozen=True):
+    """The network as one node sees it. `lacks` says why the node takes no new work, or is empty. `clocks_off_ms` has
+    the peers whose clocks differ too much from the node's."""
+
+    network: str
+    name: str
+    node: str
+    sequencer: str
+    peers: int
+    standing_offers: int
+    jobs_open: int
+    ledger_height: int
+    lacks: str
+    clocks_off_ms: dict[str, int]
