@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import configparser
 import re
 from pathlib import Path
@@ -81,3 +82,17 @@ def test_every_decision_record_is_in_the_table() -> None:
     page = (ROOT / "ARCHITECTURE.md").read_text()
     records = {path.name for path in (ROOT / "docs" / "adr").glob("*.md")} - {"0000-template.md"}
     assert records == set(re.findall(r"\(docs/adr/([^)]+)\)", page[page.index("## Decisions") :]))
+
+
+def defined(scope: ast.Module | ast.ClassDef) -> set[str]:
+    """The functions of a module, and its methods as `Class.method`."""
+    methods = {f"{node.name}.{name}" for node in scope.body if isinstance(node, ast.ClassDef) for name in defined(node)}
+    return methods | {node.name for node in scope.body if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef))}
+
+
+def test_the_functions_on_the_path_of_a_job_are_where_the_page_says() -> None:
+    section = (ROOT / "ARCHITECTURE.md").read_text().split("## Where the code is")[1].split("\n## ")[0]
+    rows = [re.findall(r"`([^`]+)`", line) for line in section.splitlines() if line.startswith("|")][2:]
+    assert len(rows) >= 7
+    for file, *names in rows:
+        assert set(names) - defined(ast.parse((SOURCE / file).read_text())) == set(), file

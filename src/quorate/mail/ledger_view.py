@@ -1,39 +1,18 @@
-"""Helps a node to talk to the ledger. It posts transactions until they are answered, and believes only events with a
-proof."""
+"""Checks that an event is in the log of the ledger."""
 
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import Any
-
-import msgspec
 
 from quorate.crypto.checkpoints import agreed_checkpoint, trust_of
 from quorate.crypto.merkle import KnownNodes, top, verify_known
 from quorate.ledger.journal import event_leaf
 from quorate.mail.postbox import Postbox
-from quorate.model.codec import Value
-from quorate.model.effects import Post
-from quorate.model.evidence import Proven, Signed
+from quorate.model.evidence import Proven
 from quorate.model.network import Checkpoint, Genesis
 from quorate.model.units import Digest
 
-RESEND_MS = 1_500
 CHECKPOINTS_MAX = 64
-
-
-def signed_first(wish: Post) -> tuple[Value, ...]:
-    """The values of `wish` that are signed together with everything else of the turn. A transaction that quotes one of
-    them is signed later."""
-    return wish.own or (*wish.beside, wish.transaction)
-
-
-def built(transaction: Value, own: tuple[Signed, ...]) -> Value:
-    """The transaction, with this node's own signed statements filled in."""
-    evidence: Any = getattr(transaction, "evidence", None)
-    if evidence is None or not own:
-        return transaction
-    return msgspec.structs.replace(transaction, evidence=(*evidence, *own))
 
 
 def check_proven(proven: Proven, genesis: Genesis, postbox: Postbox) -> Checkpoint:

@@ -22,7 +22,6 @@ from typing import NamedTuple, TypeVar
 
 from quorate.crypto.signing import Identity
 from quorate.errors import QuorateError
-from quorate.mail.ledger_view import signed_first
 from quorate.mail.postbox import Letter, Outgoing, Postbox
 from quorate.model.codec import decode, noun
 from quorate.model.evidence import Hello, Proven, Signed
@@ -36,7 +35,7 @@ from quorate.node.inbox import Inbox, Message, Work
 from quorate.node.kept import KeptEvidence
 from quorate.node.role import LetterReader, Role
 from quorate.node.timers import Alarm, SteadyClock, TimerKey, Timers
-from quorate.node.transactions import Transactions
+from quorate.node.transactions import Transactions, signed_first
 from quorate.node.turn import Turn
 from quorate.ports import Chain, Clock, Entropy, Membership, Store, Transport
 

@@ -6,15 +6,17 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
+import msgspec
+
 from quorate.crypto.digests import body_digest
 from quorate.errors import DiskFull, QuorateError
-from quorate.mail.ledger_view import RESEND_MS, built, check_proven
+from quorate.mail.ledger_view import check_proven
 from quorate.mail.postbox import Letter, Outgoing, Postbox
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
 from quorate.model.evidence import Proven, Signed
 from quorate.model.network import Genesis
-from quorate.model.transaction import NOT_NOW, Answer, Equivocation
+from quorate.model.transaction import NOT_NOW, Answer, Cancel, Equivocation, Settle
 from quorate.model.units import Digest, Millis
 from quorate.node.kept import KeptEvidence
 from quorate.node.timers import Alarm
@@ -23,6 +25,7 @@ from quorate.ports import Chain
 
 log = logging.getLogger("quorate.node")
 
+RESEND_MS = 1_500
 FREE_SPACE = "free some space on the machine of the sequencer, then try again"
 
 
@@ -86,7 +89,7 @@ class Transactions:
             for statement in beside:
                 wish.asker.spoke(wish.key, statement)
             if own:
-                quoting.append((wish, built(wish.post.transaction, own)))
+                quoting.append((wish, _with_own(wish.post.transaction, own)))
             else:
                 ready.append((wish, wish.post.transaction, signed[id(wish.post.transaction)]))
         # Transactions that quote statements of this turn need a second signature, which covers all of them.
@@ -138,3 +141,15 @@ class Transactions:
             log.warning("an event without a valid proof: %s", fault)
             return None
         return event
+
+
+def signed_first(wish: Post) -> tuple[Value, ...]:
+    """The values of `wish` that are signed together with everything else of the turn. A transaction that quotes one of
+    them is signed later."""
+    return wish.own or (*wish.beside, wish.transaction)
+
+
+def _with_own(transaction: Value, own: tuple[Signed, ...]) -> Value:
+    """The transaction, with this node's own signed statements added to its evidence."""
+    assert isinstance(transaction, (Settle, Cancel)), "no other transaction quotes statements of its own turn"
+    return msgspec.structs.replace(transaction, evidence=(*transaction.evidence, *own))

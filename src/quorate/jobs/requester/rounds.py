@@ -98,13 +98,14 @@ def received(state: JobState, event: Received, now: Millis) -> JobStep:
     if isinstance(value, Delivery):
         return _delivery(state, event.sender, value, now)
     if (
-        not state.rounds
-        or getattr(value, "round", None) != state.current.number
-        or getattr(value, "agreement", None) != state.agreement_id
+        not isinstance(value, (Ack, Started, Commit, Opening))
+        or not state.rounds
+        or value.round != state.current.number
+        or value.agreement != state.agreement_id
     ):
         return state, ()
     slot = slot_of(state.current, event.sender)
-    if slot is None or slot.gone or getattr(value, "member", event.sender) != event.sender:
+    if slot is None or slot.gone or value.member != event.sender:
         return state, ()
     slot = msgspec.structs.replace(slot, heard_ms=now)
     if isinstance(value, Ack):
@@ -113,9 +114,7 @@ def received(state: JobState, event: Received, now: Millis) -> JobStep:
         return _started(state, slot, now)
     if isinstance(value, Commit):
         return _committed(state, slot, value, event, now)
-    if isinstance(value, Opening):
-        return _opened(state, slot, value, now)
-    return state, ()
+    return _opened(state, slot, value, now)
 
 
 def _acked(state: JobState, slot: Slot, ack: Ack, event: Received, now: Millis) -> JobStep:

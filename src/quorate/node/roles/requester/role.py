@@ -127,7 +127,7 @@ class Requester(Role):
             if isinstance(effect, Send):
                 turn.send(effect.to, effect.value, after_save=effect.after_save)
             elif isinstance(effect, Post) and self.jobs.live[key].value.core.call:
-                turn.after.append(lambda wish=effect: self._post_call(job_id, wish))  # type: ignore[misc]
+                turn.after.append(partial(self._post_call, job_id, effect))
             elif isinstance(effect, Post):
                 self.node.transactions.post(self, key, effect, turn)
             elif isinstance(effect, FindOffers):
@@ -140,7 +140,7 @@ class Requester(Role):
                 # brought.
                 self.jobs.step(key, Stored(effect.digests), turn)
             elif isinstance(effect, Fetch):
-                turn.after.append(lambda wish=effect: self._bring(job_id, wish))  # type: ignore[misc]
+                turn.after.append(partial(self._bring, job_id, effect))
 
     async def _post_call(self, job_id: JobId, wish: Post) -> None:
         state = self.jobs.live.get(job_id)
@@ -182,8 +182,8 @@ class Requester(Role):
         self._agreements[key] = beside
 
     def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
-        self.contracts.note_prices(answer)
         if answer.status not in ("ok", "already_settled", "already_open"):
+            self.contracts.note_prices(answer)
             self.offers.ask_soon()
             self.jobs.step(key, TransactionRefused(noun(transaction), answer.status, answer.detail), turn)
 
