@@ -29,7 +29,6 @@ from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import Identity, node_id
 from quorate.errors import BadCommitment, BadSignature, PolicyRefused
-from quorate.mail.ledger_view import check_proven
 from quorate.mail.postbox import Directory, Postbox
 from quorate.mail.stamps import StampBook
 from quorate.market.pricing import places
@@ -134,7 +133,7 @@ class Notary:
                 field="ledger_trust",
                 fix=f"use an independent sequencer, or allow {OWN_SEQUENCER} by name",
             )
-        check_proven(draw.escrow, self.genesis, self._postbox)
+        self._postbox.check_proven(draw.escrow, self.genesis)
         opened = decode(draw.escrow.event, EscrowOpened)
         if (opened.network, opened.agreement, opened.job) != (self.network, agreement, terms.job):
             raise BadCommitment("it belongs to another agreement", field="escrow")

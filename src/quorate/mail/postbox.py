@@ -4,30 +4,35 @@ Outgoing: one signature covers all evidence of one turn of the node's loop. A st
 Statements that only their receiver has to believe are not signed (`nouns.PLAIN`): the connection shows who sent them.
 Incoming: the size is limited and decoding is strict. Each stamp is verified once, and each leaf by its path. A key
 bundle proves itself, because its digest is the NodeId of the signer. The reader of a statement decides what its signer
-may do. Anybody may bring a transaction, since it is signed.
+may do. Anybody may bring a transaction, since it is signed. An event of the ledger needs a proof.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
 from typing import NamedTuple, TypeVar
 
 from quorate.crypto.batch import Verifier, draw_salts, sign_bodies
+from quorate.crypto.checkpoints import agreed_checkpoint, trust_of
 from quorate.crypto.digests import body_digest
+from quorate.crypto.merkle import KnownNodes, top, verify_known
 from quorate.crypto.signing import Identity, check_bundle, node_id
 from quorate.errors import BadSignature
+from quorate.ledger.journal import event_leaf
 from quorate.mail.nouns import PLAIN, TRANSACTIONS
 from quorate.mail.stamps import StampBook
 from quorate.model.codec import Value, decode, encode, noun
-from quorate.model.evidence import Envelope, Hello, Leaf, Plain, Signed, quoted
+from quorate.model.evidence import Envelope, Hello, Leaf, Plain, Proven, Signed, quoted
 from quorate.model.identity import KeyBundle
-from quorate.model.network import Checkpoint
+from quorate.model.network import Checkpoint, Genesis
 from quorate.model.signature import BATCH_MAX, Signature, Stamp
 from quorate.model.transaction import Register
 from quorate.model.units import Digest, NodeId
 
 BUNDLES_MAX = 20_000
+CHECKPOINTS_MAX = 64
 LEAVES_MAX = 4_000
 ENVELOPE_BYTES_AIM = 512 << 10
 """The approximate size of a full envelope: large enough that many statements share a stamp, small enough not to block
@@ -115,8 +120,7 @@ class Directory(Mapping[NodeId, KeyBundle]):
 
 
 class Postbox:
-    """Signs for one identity, and verifies on one network. `checkpoints` are the ledger's checkpoints that
-    `ledger_view` has verified."""
+    """Signs for one identity, and verifies on one network."""
 
     def __init__(
         self,
@@ -132,7 +136,7 @@ class Postbox:
         self.stamps = stamps
         self._draw = draw
         self._verifier = Verifier(directory, network)
-        self.checkpoints: OrderedDict[tuple[Signed, ...], Checkpoint] = OrderedDict()
+        self._checkpoints: OrderedDict[tuple[Signed, ...], Checkpoint] = OrderedDict()
 
     def sign(self, values: Sequence[Value]) -> list[Signed]:
         """Signs `values`, as many as possible with one stamp. Each is evidence on its own."""
@@ -254,6 +258,25 @@ class Postbox:
         """Checks the signature of a quoted statement. Raises BadSignature."""
         self._verifier.check_signed(signed, self.stamps.get(signed.stamp))
         self.stamps.proved(signed.stamp)
+
+    def check_proven(self, proven: Proven, genesis: Genesis) -> Checkpoint:
+        """Returns the checkpoint that proves the event. Raises BadSignature unless the event is in a log that the
+        ledger of the genesis has signed. Events of one block share a checkpoint, so valid ones are remembered."""
+        checkpoint = self._checkpoints.get(proven.checkpoints)
+        if checkpoint is None:
+            checkpoint = agreed_checkpoint(proven.checkpoints, trust_of(genesis), self.network, self.verify)
+            self._checkpoints[proven.checkpoints] = checkpoint
+            if len(self._checkpoints) > CHECKPOINTS_MAX:
+                self._checkpoints.popitem(last=False)
+        known = _known(checkpoint.root, checkpoint.size)
+        verify_known(known, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)
+        return checkpoint
+
+
+@lru_cache(maxsize=16)
+def _known(root: Digest, size: int) -> KnownNodes:
+    """The known part of the log under one checkpoint. Its events share most of their paths."""
+    return {top(size): root}
 
 
 class _Said(NamedTuple):

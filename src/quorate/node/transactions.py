@@ -10,7 +10,6 @@ import msgspec
 
 from quorate.crypto.digests import body_digest
 from quorate.errors import DiskFull, QuorateError
-from quorate.mail.ledger_view import check_proven
 from quorate.mail.postbox import Letter, Outgoing, Postbox
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
@@ -136,7 +135,7 @@ class Transactions:
         """The event in a letter. None unless its proof is valid; anybody may send it."""
         event = decode(letter.body, Proven)
         try:
-            check_proven(event, self._genesis, self._postbox)
+            self._postbox.check_proven(event, self._genesis)
         except QuorateError as fault:
             log.warning("an event without a valid proof: %s", fault)
             return None

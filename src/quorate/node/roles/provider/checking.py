@@ -9,7 +9,6 @@ from quorate.crypto.ownership import statement_of
 from quorate.crypto.ownership import verify as verify_ownership
 from quorate.errors import QuorateError
 from quorate.jobs.member.lease import LeaseState
-from quorate.mail.ledger_view import check_proven
 from quorate.mail.postbox import Postbox
 from quorate.market.pricing import places
 from quorate.model.agreement import EscrowOpened
@@ -46,7 +45,7 @@ def _signatures(state: LeaseState, postbox: Postbox) -> str:
 
 def _escrow(state: LeaseState, offer: Offer, genesis: Genesis, postbox: Postbox) -> str:
     brief, terms = state.context, state.terms
-    check_proven(brief.escrow, genesis, postbox)
+    postbox.check_proven(brief.escrow, genesis)
     event = decode(brief.escrow.event, EscrowOpened)
     if event.agreement != state.agreement_id:
         return "escrow of another agreement"
