@@ -27,8 +27,7 @@ from quorate.errors import IdempotencyConflict, InvalidField, NotFinished, Unkno
 from quorate.execute.engine import Execution, RunEnd
 from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
-from quorate.jobs.requester.moves import note, with_round
-from quorate.jobs.requester.state import JobState, Round, Slot, Wrap
+from quorate.jobs.requester.state import JobState, Round, Slot, Wrap, note, with_round
 from quorate.ledger.journal import Journal
 from quorate.mail.postbox import Directory, Postbox
 from quorate.mail.stamps import StampBook

@@ -11,8 +11,7 @@ from tests.world.checks import needed
 
 from quorate.crypto.digests import digest
 from quorate.jobs.requester import lifecycle
-from quorate.jobs.requester.moves import with_round, with_slot
-from quorate.jobs.requester.state import JobEvent, JobState
+from quorate.jobs.requester.state import JobEvent, JobState, with_round, with_slot
 from quorate.mail.postbox import Letter
 from quorate.model.claim import Delivery, DeliveryAck, RoundClose
 from quorate.model.codec import Value, decode

@@ -16,8 +16,7 @@ import msgspec
 
 from quorate.jobs.events import Received, Settled, TransactionRefused
 from quorate.jobs.requester.clocks import SILENCE_MS, running_clock
-from quorate.jobs.requester.moves import JobStep, note, replace, with_all_probed
-from quorate.jobs.requester.state import Arrival, JobState, Slot, Stored
+from quorate.jobs.requester.state import Arrival, JobState, JobStep, Slot, Stored, note, replace, with_all_probed
 from quorate.jobs.requester.statements import cancel_order, delivery_ack, openings, own_statements
 from quorate.model.assignment import CancelAck
 from quorate.model.effects import Effect, Post, Send

@@ -22,11 +22,11 @@ from typing import TypeAlias
 from quorate.jobs.events import Received, Restarted, Settled, TransactionRefused
 from quorate.jobs.requester import endings, rounds
 from quorate.jobs.requester.clocks import phase_deadline
-from quorate.jobs.requester.moves import JobStep, note, replace
 from quorate.jobs.requester.state import (
     CancelAsked,
     JobEvent,
     JobState,
+    JobStep,
     Matched,
     Opened,
     Returned,
@@ -35,6 +35,8 @@ from quorate.jobs.requester.state import (
     Tick,
     Unmatched,
     Wrapped,
+    note,
+    replace,
 )
 from quorate.model.agreement import EscrowOpened, Roster
 from quorate.model.codec import encode

@@ -27,8 +27,19 @@ from quorate.jobs.requester.clocks import (
     SILENCE_MS,
     patience_ends,
 )
-from quorate.jobs.requester.moves import JobStep, note, replace, slot_of, with_all_probed, with_round, with_slot
-from quorate.jobs.requester.state import Arrival, JobState, Round, Slot
+from quorate.jobs.requester.state import (
+    Arrival,
+    JobState,
+    JobStep,
+    Round,
+    Slot,
+    note,
+    replace,
+    slot_of,
+    with_all_probed,
+    with_round,
+    with_slot,
+)
 from quorate.jobs.requester.statements import assignment, cancel_order, openings
 from quorate.market.pricing import places
 from quorate.model.assignment import Ack, Brief, CancelAck, Started

@@ -4,7 +4,7 @@ states."""
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import Literal, TypeAlias
+from typing import Any, Literal, TypeAlias
 
 import msgspec
 
@@ -15,6 +15,7 @@ from quorate.jobs.events import Received, Restarted, Settled, TransactionRefused
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.claim import Opening, RoundAbort, RoundClose
 from quorate.model.codec import decode
+from quorate.model.effects import Effect
 from quorate.model.evidence import Proven, Signed
 from quorate.model.job import Job
 from quorate.model.outcome import Ending
@@ -261,3 +262,39 @@ def quotes(state: JobState, statement: Signed) -> bool:
     """Whether the job keeps this statement of a member. Its stamp must then be kept too."""
     slots = (slot for past in state.rounds for slot in past.slots)
     return any(statement in (slot.ack, slot.commit) for slot in slots) or statement in state.cancel_acks
+
+
+# Changes of the state, for the handlers
+
+JobStep: TypeAlias = tuple[JobState, tuple[Effect, ...]]
+
+
+def replace(state: JobState, **changes: Any) -> JobState:
+    return msgspec.structs.replace(state, **changes)
+
+
+def note(state: JobState, now: Millis, text: str) -> JobState:
+    """Adds a line to the job's history. If there are too many lines, the first and the newest ones are kept."""
+    notes = (*state.notes, Note(now, text))
+    if len(notes) > NOTES_MAX:
+        notes = (*notes[: NOTES_MAX // 2], *notes[-NOTES_MAX // 2 :])
+    return msgspec.structs.replace(state, notes=notes)
+
+
+def with_round(state: JobState, current: Round) -> JobState:
+    return msgspec.structs.replace(state, rounds=(*state.rounds[:-1], current))
+
+
+def with_slot(current: Round, changed: Slot) -> Round:
+    slots = tuple(changed if slot.member == changed.member else slot for slot in current.slots)
+    return msgspec.structs.replace(current, slots=slots)
+
+
+def with_all_probed(state: JobState, now: Millis) -> JobState:
+    """Restarts the wait for answers, because every member of the round has just been sent a message."""
+    slots = tuple(msgspec.structs.replace(slot, probed_ms=now) for slot in state.current.slots)
+    return with_round(state, msgspec.structs.replace(state.current, slots=slots))
+
+
+def slot_of(current: Round, member: NodeId) -> Slot | None:
+    return next((slot for slot in current.slots if slot.member == member), None)
