@@ -20,7 +20,7 @@ FAULTS = [  # the module, the import planted in it, and the contract that it bre
     ("errors.py", "import quorate.model", "Imports go down only"),
     ("model/units.py", "import quorate.crypto", "Imports go down only"),
     ("crypto/planted.py", "import quorate.ports", "Imports go down only"),
-    ("market/planted.py", "import quorate.verify.quorum", "Imports go down only"),
+    ("market/planted.py", "import quorate.cohort.selection", "Imports go down only"),
     ("jobs/planted.py", "import quorate.adapters.clock", "Imports go down only"),
     ("model/units.py", "import time", "Time, randomness and the world are arguments"),
     ("crypto/digests.py", "import secrets", "Time, randomness and the world are arguments"),

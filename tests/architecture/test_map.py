@@ -14,7 +14,7 @@ import quorate
 
 # Lower parts come first, as a reader meets them: what stands alone, then the path of a job, then the shell around it.
 ORDER = [
-    "errors", "ports", "model", "crypto", "language", "execute", "privacy", "market", "cohort", "verify", "ledger",
+    "errors", "ports", "model", "crypto", "language", "execute", "privacy", "verify", "market", "cohort", "ledger",
     "mail", "receipt", "jobs", "clauses", "audit", "adapters", "node", "doors", "client", "cli",
 ]  # fmt: skip
 ENTRY = re.compile(r"^[\s│├└─|*`-]*(?:quorate/)?([a-z_]+)(?:/|\.py)`?(?:\s|$)")

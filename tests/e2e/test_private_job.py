@@ -24,7 +24,7 @@ from quorate.model.codec import decode
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.output import Output
 from quorate.model.units import JobId
-from quorate.privacy.sealed import output_info
+from quorate.privacy.tiers.sealed import output_info
 
 
 def expected_aggregate() -> dict[str, int]:

@@ -50,7 +50,9 @@ from quorate.model.views import Explanation, JobView, NetworkView, Quote
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.views import view_of
 from quorate.privacy.claims import element_inputs
-from quorate.privacy.tier import OpenedInput, Place, tier_for
+from quorate.privacy.tier import OpenedInput, Place
+from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import method_of
 
 NOW = Millis(1_800_000_000_000)
 ENGINE = "wasmtime test"
@@ -283,7 +285,7 @@ class BoxedDesk:
             requester=core.requester,
             node=core.node,
             roster=value_digest(roster),
-            proof=self.genesis.agreed(core.proof),
+            proof=method_of(core.proof).agreed(self.genesis),
             rounds=rounds,
             reserves=reserves_for(roster, size, rounds),
             timeouts=core.timeouts,
@@ -418,12 +420,12 @@ class BoxedDesk:
         blob = await self.blobs.get(Digest(job.input_digest))
         assert blob is not None
         wrapped = next((wrap.sealed for wrap in state.wraps if wrap.member == member), b"")
-        opened: OpenedInput = tier_for(job).open(job, where, wrapped, blob)
+        opened: OpenedInput = tier_of(job.core).member.open(job, where, wrapped, blob)
         ends = [self._end(item) for item in element_inputs(job.core, opened.plaintext)]
         execution = Execution(status=RunStatus.SUCCESS, output=ends[0].output, log=ends[0].log, fuel_used=1)
         if job.core.is_array:
             execution = msgspec.structs.replace(execution, ends=tuple(ends))
-        sealed = tier_for(job).seal(job, where, opened, execution, os.urandom)
+        sealed = tier_of(job.core).member.seal(job, where, opened, execution, os.urandom)
         digests = await self.blobs.put_many([self.alter_copy(place, sealed.result), self.alter_copy(place, sealed.log)])
         return Delivered(member=member, result_digest=digests[0], log_digest=digests[1]), sealed.body.vote
 

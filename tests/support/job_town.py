@@ -37,7 +37,6 @@ from quorate.ledger.journal import Journal
 from quorate.ledger.state import State, genesis_state
 from quorate.market.book import Book
 from quorate.market.matching import Match, MatchRequest, Scores, match
-from quorate.market.pricing import places
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Assignment, CancelAck, CancelOrder, Started
 from quorate.model.claim import ClaimBody, Commit, Delivery, Opening, RoundClose, Vote
@@ -57,8 +56,9 @@ from quorate.model.settlement import Settlement
 from quorate.model.signature import SALT_BYTES
 from quorate.model.transaction import CloseForced, OpenEscrow, PostOffer
 from quorate.model.units import MIB, Digest, JobId, Millis, NodeId
-from quorate.privacy.sealed import input_info
+from quorate.privacy.tiers.sealed import input_info
 from quorate.verify.claims import commit_digest
+from quorate.verify.methods import method_of
 
 START_MS = 1_700_000_000_000
 LIMITS = JobLimits(memory_bytes=MIB, fuel=10_000_000, run_ms=1_000, output_bytes=1 << 16)
@@ -391,7 +391,7 @@ class Play:
 
     def _draw(self) -> None:
         terms = self.state.terms
-        self.members = wrapped_members(self.state.order, places(terms.proof), terms.rounds, terms.reserves)
+        self.members = wrapped_members(self.state.order, method_of(terms.proof).places, terms.rounds, terms.reserves)
 
     def _wrap(self, member: NodeId) -> Wrap:
         key = self.town.seal_keys[member].public

@@ -27,7 +27,7 @@ from quorate.ledger.blocks import Block, Produced, Reply, encode_block, next_con
 from quorate.ledger.call import AuthenticatedTx, read_transaction
 from quorate.ledger.journal import Journal
 from quorate.ledger.state import State, genesis_state
-from quorate.market.pricing import places, price_at_most, runs_in_a_row, term_ms_least
+from quorate.market.pricing import price_at_most, term_ms_least
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.assignment import Assignment, CancelAck
 from quorate.model.claim import ClaimBody, Commit, DeliveryAck, Opening, RoundAbort, RoundClose, Vote
@@ -44,6 +44,7 @@ from quorate.model.signature import SALT_BYTES, Stamp
 from quorate.model.transaction import Cancel, ForceCommit, ForceReveal, ForceRound, OpenEscrow, PostOffer, Settle
 from quorate.model.units import Digest, NodeId
 from quorate.verify.claims import commit_digest
+from quorate.verify.methods import method_of
 
 START_MS = 1_000_000
 BOND = 5_000
@@ -291,7 +292,7 @@ class World:
         return msgspec.structs.replace(job, **own)
 
     def agreement(self, job: Job, roster: Roster, /, **changes: Any) -> Agreement:
-        proof = self.genesis.agreed(job.core.proof)
+        proof = method_of(job.core.proof).agreed(self.genesis)
         rounds = changes.get("rounds") or rounds_allowed(roster, proof.replicas)
         tariffs = [offer.prices for offer in self.offers.values()]
         agreement = made(
@@ -310,7 +311,9 @@ class World:
             engine="engine 1",
             ledger_trust=trust_of(self.genesis),
             audit_commitment=digest("audit-seed", AUDIT_SEED),
-            settle_by_ms=self.now + term_ms_least(job.core.timeouts, runs_in_a_row(proof, rounds), WINDOWS) + 10_000,
+            settle_by_ms=self.now
+            + term_ms_least(job.core.timeouts, method_of(proof).runs_in_a_row(rounds), WINDOWS)
+            + 10_000,
         )
         return msgspec.structs.replace(agreement, **changes)
 
@@ -362,7 +365,7 @@ class Deal:
         return self.terms.members
 
     def cohort(self, number: int = 1) -> tuple[NodeId, ...]:
-        width = places(self.agreement.proof)
+        width = method_of(self.agreement.proof).places
         return self.members[(number - 1) * width : number * width]
 
     def _place(self, number: int) -> dict[str, Any]:

@@ -13,12 +13,13 @@ from tests.world.town import Cast, Town
 from tests.world.weather import FAIR
 
 from quorate.client.builder import Builder, Draft
-from quorate.client.sealing import Parties, SealedJob, seal
+from quorate.client.sealing import Parties, seal
 from quorate.crypto.digests import blob_digest, body_digest, value_digest, xof
 from quorate.crypto.sealing import open_from
 from quorate.crypto.wrapping import SealKey, wrap
 from quorate.errors import AboveCap, CohortTooLarge, NotFinished, UnaffordableJob
 from quorate.execute.engine import Execution
+from quorate.execute.kinds.wasm import EXITS
 from quorate.jobs.walk import Executor, Surroundings, admit, assign, conclude, match, run, settle, tally, walk
 from quorate.mail.postbox import Directory, Postbox, StampBook
 from quorate.market.book import Listing
@@ -27,8 +28,8 @@ from quorate.model.codec import decode
 from quorate.model.output import Output
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest, MicroCredits, Millis, NodeId
-from quorate.node.roles.provider.selftest import EXITS
-from quorate.privacy.sealed import input_info, output_info
+from quorate.privacy.tier import SealedJob
+from quorate.privacy.tiers.sealed import input_info, output_info
 from quorate.verify.claims import opens
 
 PLAIN = b"three numbers: 1 2 3"

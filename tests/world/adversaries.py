@@ -23,7 +23,8 @@ from tests.world.world import World, play
 from quorate.jobs.requester.state import JobState
 from quorate.model.settlement import Settlement
 from quorate.model.units import ROUNDS_MAX, JobId, NodeId
-from quorate.verify.quorum import odds, threshold
+from quorate.verify.counting import odds
+from quorate.verify.methods import method_of
 
 Cell = Literal["caught", "not caught", "sometimes", "no chance"]
 METHODS = ("trust", "rerun", "quorum")
@@ -357,9 +358,9 @@ def odds_table() -> str:
         asked = quorum(size, -(-7 * size // 10))
         cells = []
         for share in SHARES:
-            wrong, stall = odds(POOL, share, size, threshold(asked), min(ROUNDS_MAX, POOL // size))
+            wrong, stall = odds(POOL, share, size, method_of(asked).least, min(ROUNDS_MAX, POOL // size))
             cells.append(f"{_percent(wrong)} / {_percent(stall)}")
-        lines.append(f"| {threshold(asked)} of {size} | " + " | ".join(cells) + " |")
+        lines.append(f"| {method_of(asked).least} of {size} | " + " | ".join(cells) + " |")
     return "\n".join(lines) + "\n"
 
 

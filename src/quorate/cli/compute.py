@@ -25,9 +25,7 @@ if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.model.views import JobView
 
-PRIVATE_NOTE = "sealed: only the providers drawn for this job can read its input and result"
 PATIENCE_STEPS, PATIENCE_STEP_S = 5, 0.2
-PUBLIC_NOTE = "public: provider sees input and output, and so may everyone on the network; --private seals them"
 
 app = App(
     name="compute",
@@ -95,7 +93,7 @@ def submit(*, options: JobOptions, key: Key = "", output: OutputOptions = PLAIN)
 
     async def work(client: Client) -> int:
         if not output.json:
-            render.note(PRIVATE_NOTE if draft.private else PUBLIC_NOTE)
+            render.note(draft.tier.words.note)
         job = await _submitted(client, draft, key)
         if output.json:
             render.say_json(_taken(job, draft))
@@ -147,7 +145,7 @@ def run(*, options: JobOptions, key: Key = "", out: Path | None = None, output: 
 
     async def work(client: Client) -> int:
         if not output.json:
-            render.note(PRIVATE_NOTE if draft.private else PUBLIC_NOTE)
+            render.note(draft.tier.words.note)
         job = await _submitted(client, draft, key)
         if not output.json:
             render.note(f"job {job}")

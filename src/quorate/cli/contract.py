@@ -84,9 +84,10 @@ def assemble(
 def _keep(program: bytes, source: Path, out: Path | None, output: OutputOptions) -> int:
     """Checks the contract as every engine will, writes it, and says its address."""
     from quorate.execute.declared import contract_of
+    from quorate.execute.kinds import kind_of
 
     contract = contract_of(program)
-    path = out or source.with_suffix(".mhb" if contract.kind == "bytecode" else ".wasm")
+    path = out or source.with_suffix(kind_of(contract.called()).suffix)
     if path == source:
         raise InvalidField("this is the source file itself", field="out", fix="name another file")
     write_file(path, program)
@@ -95,7 +96,7 @@ def _keep(program: bytes, source: Path, out: Path | None, output: OutputOptions)
         told = {"file": str(path), "address": address, "bytes": len(program), "wasm_tier": contract.wasm_tier}
         render.say_json(told)
     else:
-        tier = f", tier {contract.wasm_tier}" if contract.kind == "wasm" else ""
+        tier = f", tier {contract.wasm_tier}" if contract.wasm_tier != "none" else ""
         render.say(f"wrote {path}, {len(program)} bytes{tier}")
         render.say(f"address {address}")
     return problems.OK

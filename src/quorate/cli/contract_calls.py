@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import Group, Parameter
 
@@ -19,7 +19,8 @@ from quorate.cli.options import CLOCKS, PLAIN, OutputOptions
 from quorate.client.calls import function_named
 from quorate.doors import problems
 from quorate.errors import InvalidField
-from quorate.verify.verdicts import needed
+from quorate.model.demands import ProofMethod
+from quorate.verify.methods import method_of
 
 if TYPE_CHECKING:
     from quorate.client.builder import Draft
@@ -74,7 +75,7 @@ def deploy(
     state: Annotated[Path | None, Parameter(show_default=False)] = None,
     replication: Annotated[int | None, Parameter(group=CHECKED, show_default=False)] = None,
     threshold: Annotated[int, Parameter(group=CHECKED, show_default=False)] = 0,
-    proof: Annotated[Literal["quorum", "trust"], Parameter(group=CHECKED)] = "quorum",
+    proof: Annotated[ProofMethod | None, Parameter(group=CHECKED, show_choices=False)] = None,
     output: OutputOptions = PLAIN,
 ) -> int:
     """Put a contract on the ledger of the running network; the last word printed is its id.
@@ -95,7 +96,7 @@ def deploy(
     threshold
         How many of them must agree (default: the network's share, usually 7 in 10, rounded up).
     proof
-        quorum, or trust. With trust, one provider alone decides about the contract's state and money.
+        quorum (the default), or trust. With trust, one provider alone decides about the contract's state and money.
     """
     from quorate.client.calls import check_born_with
     from quorate.client.deploying import chosen_proof
@@ -109,7 +110,7 @@ def deploy(
     chosen = chosen_proof(proof, replication, threshold)
 
     async def work(client: Client) -> int:
-        rule = client.genesis.agreed(chosen or await client.usual_proof(declared))
+        rule = method_of(chosen or await client.usual_proof(declared)).agreed(client.genesis)
         contract = await client.deploy(program, born, rule)
         quoted = await client.deployment_quote(declared, rule)
         risk, price = quoted.calls.risk, quoted.storage_micro
@@ -257,14 +258,14 @@ def _standing(answer: ContractHead, entries: dict[bytes, bytes]) -> dict[str, An
 
 
 def plain_proof(proof: Proof) -> dict[str, Any]:
-    return {"method": proof.method, "replicas": proof.replicas, "threshold": needed(proof, proof.replicas)}
+    return {"method": proof.method, "replicas": proof.replicas, "threshold": method_of(proof).least}
 
 
 def members(proof: Proof) -> str:
     """Who runs a call. The text completes a sentence."""
-    if proof.method == "trust":
+    if proof.replicas == 1:
         return "one provider, drawn by the ledger, and nobody checks it"
-    least = needed(proof, proof.replicas)
+    least = method_of(proof).least
     return f"{proof.replicas} providers, drawn by the ledger; {'all' if least == proof.replicas else least} must agree"
 
 

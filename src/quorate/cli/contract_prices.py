@@ -9,7 +9,7 @@ from typing import NamedTuple
 from quorate.market.pricing import price
 from quorate.model.offer import Prices
 from quorate.model.units import MicroCredits
-from quorate.privacy.tier import FUEL_BUCKET_MIN, bucket
+from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket
 
 
 class Tariff(NamedTuple):

@@ -7,7 +7,7 @@ import platform
 import sys
 from collections import Counter
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, get_args
+from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import App, Parameter
 
@@ -16,7 +16,6 @@ from quorate.cli import render
 from quorate.cli.help_pages import epilogue
 from quorate.cli.options import PLAIN, OutputOptions
 from quorate.doors.problems import exit_code
-from quorate.model.demands import ProofMethod
 
 if TYPE_CHECKING:
     from quorate.node.roles.provider.selftest import Passed
@@ -32,15 +31,6 @@ LAYER_WORDS = {
     "seccomp": "few system calls",
 }
 ABSENT_LAYER = {"state": "absent", "detail": ""}
-PRIVACY = {
-    "none": "everyone may see input and result",
-    "sealed": "only the executors drawn see them in plaintext",
-}
-PROOFS: dict[ProofMethod, str] = {
-    "trust": "one provider's signed result; nobody checks it",
-    "rerun": "one job in N runs again on another provider",
-    "quorum": "several providers run the job and vote",
-}
 
 app = App(
     name="doctor",
@@ -210,21 +200,18 @@ def _print_tests(found: dict[str, Any]) -> None:
 
 
 def self_tested(home: Path) -> dict[str, Any]:
-    """Runs the self-test that a provider runs when it starts, and seals and opens a message."""
+    """Runs the self-test that a provider runs when it starts, and that of each privacy tier."""
     from quorate.cli import foreground
-    from quorate.crypto.sealing import open_from, seal_to
-    from quorate.crypto.wrapping import SealKey
     from quorate.node.roles.provider.selftest import tested_words
+    from quorate.privacy.tiers import TIERS
+    from quorate.verify.methods import METHODS
 
     failed, shown = "", None
     try:
         shown = foreground.run(lambda: _shown(home))
     except errors.QuorateError as fault:
         failed = str(fault)
-    runs = shown is not None and "wasm:pure" in shown.capabilities
-    key = SealKey.generate(os.urandom)
-    seals = open_from(key, seal_to(key.public, b"a secret", b"doctor", os.urandom), b"doctor") == b"a secret"
-    privacy = {"none": runs, "sealed": runs and seals}
+    runs = shown is not None and bool(shown.capabilities)
     return {
         "self_test": [
             {"capability": word, "state": _state(shown is not None and word in shown.capabilities)}
@@ -233,8 +220,17 @@ def self_tested(home: Path) -> dict[str, Any]:
         "self_test_failed": failed,
         "guest_memory_bytes": shown.memory_bytes if shown else 0,
         "layers_held": shown.layers if shown else (),
-        "privacy": [{"tier": tier, "state": _state(privacy[tier]), "meaning": PRIVACY[tier]} for tier in PRIVACY],
-        "proof": [{"method": name, "state": _state(runs), "meaning": PROOFS[name]} for name in get_args(ProofMethod)],
+        "privacy": [
+            {
+                "tier": tier.name,
+                "state": _state(runs and tier.member.self_test(os.urandom)),
+                "meaning": tier.words.summary,
+            }
+            for tier in TIERS
+        ],
+        "proof": [
+            {"method": name, "state": _state(runs), "meaning": method.summary} for name, method in METHODS.items()
+        ],
     }
 
 

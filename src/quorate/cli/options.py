@@ -20,7 +20,8 @@ from typing import TYPE_CHECKING, Annotated, Literal
 from cyclopts import Group, Parameter
 
 from quorate.cli import render
-from quorate.errors import ContradictoryOptions, InvalidField, TooLarge
+from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, UserError
+from quorate.model.demands import ProofMethod
 
 if TYPE_CHECKING:
     from quorate.client.builder import Builder, Draft, ResourceLimits
@@ -92,7 +93,7 @@ class JobOptions:
     """Seal input and result: only the providers drawn for this job can read them."""
     replication: Annotated[int | None, Parameter(group=CHECKED)] = None
     """How many providers run the job (default 1). With more than one they vote on the result."""
-    proof: Annotated[Literal["trust", "rerun", "quorum"] | None, Parameter(group=CHECKED)] = None
+    proof: Annotated[ProofMethod | None, Parameter(group=CHECKED)] = None
     """How the result is checked: trust (not at all), rerun (one job in N runs again elsewhere; the default), quorum (by
     vote)."""
     threshold: Annotated[int | None, Parameter(group=CHECKED)] = None
@@ -171,16 +172,6 @@ def _refuse_contradictions(options: JobOptions) -> None:
         raise ContradictoryOptions("given with --input", field="array", fix="give one of them")
     if options.array_seconds is not None and options.array is None:
         raise ContradictoryOptions("given without --array", field="array-seconds", fix="use --run-seconds")
-    method = options.proof or ("quorum" if (options.replication or 1) > 1 else "rerun")
-    if method == "quorum" and (options.replication or 1) == 1:
-        fix = "add --replication 3, or choose --proof trust"
-        raise ContradictoryOptions("one provider is no quorum: nobody would check it", field="proof", fix=fix)
-    if options.threshold is not None and method != "quorum":
-        raise ContradictoryOptions(f"given with proof {method}", field="threshold", fix="choose --proof quorum")
-    if options.one_in is not None and method != "rerun":
-        raise ContradictoryOptions(f"given with proof {method}", field="one-in", fix="choose --proof rerun")
-    if options.one_in is not None and not 1 <= options.one_in <= 1_000_000:
-        raise InvalidField(str(options.one_in), field="one-in", limit="1 to 1000000", fix="such as 10")
 
 
 def _give_input(builder: Builder, options: JobOptions) -> None:
@@ -321,16 +312,20 @@ def _demands(allow: tuple[str, ...]) -> Demands:
 
 
 def _give_proof(builder: Builder, options: JobOptions) -> None:
-    if options.replication is not None:
-        builder.replication(options.replication)
-    method = options.proof or ("quorum" if (options.replication or 1) > 1 else None)
-    if method is not None:
-        builder.proof(method, threshold=options.threshold or 0, one_in=options.one_in)
-    elif options.one_in is not None:
-        builder.proof("rerun", one_in=options.one_in)
+    from quorate.verify.methods import chosen, method_of
+
     if options.threshold is not None and options.threshold < 1:
         fix = "leave it out for the threshold of the network"
         raise InvalidField(str(options.threshold), field="threshold", limit="1 to the number of replicas", fix=fix)
+    try:
+        proof = chosen(options.proof, options.replication, options.threshold or 0, options.one_in)
+    except UserError as fault:
+        fault.field, fault.fix = fault.field.replace("_", "-"), fault.fix.replace(" proof ", " --proof ")
+        raise
+    if proof.replicas == 1 and "replication" in method_of(proof).options:
+        fix = "add --replication 3, or choose --proof trust"
+        raise ContradictoryOptions(f"one provider is no {proof.method}: nobody would check it", field="proof", fix=fix)
+    builder.replication(proof.replicas).proof(proof.method, threshold=proof.threshold, one_in=options.one_in)
 
 
 def _in_profile(draft: Draft, profile: Literal["pure", "command"] | None) -> Draft:

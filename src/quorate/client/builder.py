@@ -24,18 +24,21 @@ from quorate.errors import (
     InvalidField,
     PolicyRefused,
 )
+from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.linking import import_name
 from quorate.model import job as model
 from quorate.model.call import ContractCall
-from quorate.model.demands import Demands, Proof, Timeouts
+from quorate.model.demands import Demands, Proof, ProofMethod, Timeouts
 from quorate.model.job import demand_on_members
 from quorate.model.media import is_of_media, require_media
 from quorate.model.program import DEPENDENCIES_MAX, TIER_LIMITS, Program
-from quorate.model.resources import PLAIN, Resources, asked, require_use
+from quorate.model.resources import PLAIN, Resources, asked
 from quorate.model.transaction import ContractHead
-from quorate.model.units import AMOUNT_MAX, COHORT_MAX, Digest, Fuel, MicroCredits, Millis
+from quorate.model.units import AMOUNT_MAX, Digest, Fuel, MicroCredits, Millis
+from quorate.privacy.tier import Tier
+from quorate.privacy.tiers import tier_named
+from quorate.verify.methods import chosen, method_of, require_options
 
-ONE_IN_DEFAULT = 10
 BUDGET_DEFAULT_MICRO = 100_000_000
 MATCH_MS, TRANSFER_MS, VERIFY_MS = 30_000, 300_000, 60_000
 ARRAY_RUN_MS = 600_000
@@ -46,8 +49,6 @@ REGIONS_MAX = 16
 PROTECTIONS = ("commitment", "encryption", "ownership_proof")
 
 NO_DEMANDS = Demands(require_post_quantum=False, jail_layers_min=(), allow=(), reputation_min=0)
-
-Method = Literal["trust", "rerun", "quorum"]
 
 
 class ResourceLimits(msgspec.Struct, frozen=True, kw_only=True):
@@ -103,8 +104,17 @@ class Draft:
     regions: tuple[str, ...]
     demands: Demands
     call: ContractCall | None = None
+    privacy: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
+        self.require_protections()
+        _ = self.tier  # refuses a tier that is not built
+
+    @property
+    def tier(self) -> Tier:
+        return tier_named("private" if self.private else "public", self.privacy)
+
+    def require_protections(self) -> None:
         missing = [name for name in PROTECTIONS if self.private and name not in self.protections]
         if missing:
             raise InvalidField(
@@ -155,10 +165,10 @@ class Builder:
         self._protections: set[str] = set()
         self._limits: ResourceLimits | None = None
         self._tier: Literal["none", "light", "full"] = "none"
-        self._method: Method | None = None
+        self._method: ProofMethod | None = None
         self._replicas: int | None = None
         self._threshold = 0
-        self._one_in = ONE_IN_DEFAULT
+        self._one_in: int | None = None
         self._timeouts: dict[str, int] = {}
         self._rest: dict[str, Any] = {}
 
@@ -262,16 +272,11 @@ class Builder:
         self._tier = wasm_tier
         return self
 
-    def proof(self, method: Method, *, threshold: int = 0, one_in: int | None = None) -> Builder:
+    def proof(self, method: ProofMethod, *, threshold: int = 0, one_in: int | None = None) -> Builder:
         """How the result is checked: `trust` (not at all), `rerun` (one job in `one_in` runs again elsewhere) or
         `quorum` (`threshold` of the providers must agree; 0 means the network's share)."""
-        if method not in ("trust", "rerun", "quorum"):
-            limit = "trust, rerun, quorum"
-            raise InvalidField(f"{method!r} is not built here", field="proof", limit=limit, fix="choose one of these")
-        for name, given, needed in (("threshold", threshold, "quorum"), ("one_in", one_in, "rerun")):
-            if given and method != needed:
-                raise ContradictoryOptions(f"given with proof {method}", field=name, fix=f"choose proof {needed}")
-        self._method, self._threshold, self._one_in = method, threshold, ONE_IN_DEFAULT if one_in is None else one_in
+        require_options(method, {"threshold": bool(threshold), "one_in": one_in is not None})
+        self._method, self._threshold, self._one_in = method, threshold, one_in
         return self
 
     def replication(self, replicas: int) -> Builder:
@@ -328,11 +333,8 @@ class Builder:
         return self
 
     def privacy(self, *tiers: str) -> Builder:
-        """Always refused: no privacy tier beyond sealing is built here. A job never gets a weaker tier instead."""
-        if tiers:
-            raise PolicyRefused(
-                f"{', '.join(tiers)} is not built here", field="privacy", fix="leave it out: executors see the input"
-            )
+        """Privacy tiers beyond sealing. One that is not built is refused. A job never gets a weaker tier."""
+        self._rest["privacy"] = tier_named("private", tuple(sorted(set(tiers)))).privacy
         return self
 
     def disclose_to_jury(self) -> Builder:
@@ -357,7 +359,7 @@ class Builder:
             model.require_bounded_sums(limits, given.elements)
         resources = rest.pop("resources", PLAIN)
         stored_bytes = len(self._module) + len(given.content) + given.elements * limits.output_bytes
-        require_use(resources, program.kind, stored_bytes)
+        kind_of(program).require_use(resources, stored_bytes)
         timeouts = self._clocks(limits, given.elements)
         return Draft(
             program=program,
@@ -369,7 +371,7 @@ class Builder:
             protections=frozenset(self._protections),
             limits=limits,
             resources=resources,
-            proof=self._dial(),
+            proof=chosen(self._method, self._replicas, self._threshold, self._one_in),
             timeouts=timeouts,
             **{**_defaults(timeouts), **rest},
         )
@@ -400,7 +402,7 @@ class Builder:
         """A caller may not choose how a call is proved or who runs it, because the call moves what belongs to
         others."""
         proof = parts.proof
-        rule = f"{proof.threshold or proof.replicas} of {proof.replicas} must agree"
+        rule = f"{method_of(proof).least} of {proof.replicas} must agree"
         for name, given in (("replication", self._replicas), ("proof", self._method)):
             if given is not None:
                 raise ContradictoryOptions(
@@ -435,26 +437,6 @@ class Builder:
                     fix="lower it or leave the tier out",
                 )
         return given.exact(elements)
-
-    def _dial(self) -> Proof:
-        replicas = 1 if self._replicas is None else self._replicas
-        if not 1 <= replicas <= COHORT_MAX:
-            limit = f"1 to {COHORT_MAX}"
-            raise InvalidField(str(replicas), field="replication", limit=limit, fix="choose a number in between")
-        method = self._method or ("quorum" if replicas > 1 else "rerun")
-        if method != "quorum" and replicas > 1:
-            raise ContradictoryOptions(
-                f"{replicas} with proof {method}", field="replication", limit="1", fix="choose proof quorum"
-            )
-        if not 0 <= self._threshold <= replicas:
-            limit = f"1 to {replicas}, the replicas"
-            raise InvalidField(
-                str(self._threshold),
-                field="threshold",
-                limit=limit,
-                fix="leave it to the network",
-            )
-        return Proof(method=method, replicas=replicas, threshold=self._threshold, one_in=self._one_in)
 
     def _clocks(self, limits: model.JobLimits, elements: int) -> Timeouts:
         run_ms = max(limits.run_ms, min(elements * limits.run_ms, ARRAY_RUN_MS))

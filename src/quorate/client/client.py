@@ -28,7 +28,7 @@ from quorate.client.deploying import TRUST, call_before_deployment, deployment_o
 from quorate.client.draws import Notary
 from quorate.client.keyring import Keyring
 from quorate.client.programs import outline_of
-from quorate.client.results import Keys, Result, read_array, read_array_log, read_log, read_output
+from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
 from quorate.client.sealing import Parties, quoted_core
 from quorate.client.submitting import Submitter
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
@@ -37,6 +37,7 @@ from quorate.doors.problems import error_named
 from quorate.doors.verbs import JobName, Newest, digest_named, require_job_id
 from quorate.errors import BadCommitment, InvalidField, NoNetwork, PolicyRefused, QuorateError, WorldError
 from quorate.execute.declared import contract_of
+from quorate.execute.kinds import kind_of
 from quorate.language.state import EMPTY_STATE, ContractState
 from quorate.market.pricing import storage_price
 from quorate.model.codec import decode, encode
@@ -49,6 +50,8 @@ from quorate.model.transaction import AskContract, ContractHead
 from quorate.model.units import DIGEST_BYTES, Digest, JobId, Millis, NodeId
 from quorate.model.views import DeploymentQuote, Explanation, JobList, JobView, NetworkView, Quote, Ready
 from quorate.node.config import home_folder, load_genesis
+from quorate.privacy.tier import JobKeys
+from quorate.verify.methods import method_of
 
 WAIT_MS = 10_000
 COLLUDERS_PER_MILLE = 200
@@ -214,8 +217,8 @@ class Client:
         except QuorateError as fault:
             return Result(found, fault)
 
-    def _keys(self, view: JobView) -> Keys:
-        return Keys(view.private, self._keyring.load(_id(view.job)) if view.private else None)
+    def _keys(self, view: JobView) -> JobKeys | None:
+        return self._keyring.load(_id(view.job)) if view.private else None
 
     async def logs(self, job: str) -> bytes:
         """What the program wrote to standard error; for an array, the text of all runs in order. It is sealed like the
@@ -273,10 +276,10 @@ class Client:
         `usual_proof`). Raises BadContract, the errors of `contract_of` for a module, CohortTooLarge, or PolicyRefused
         with the ledger's reason."""
         declared = contract_of(program)
-        if declared.kind == "wasm":
+        if kind_of(declared.called()).is_module:
             outline_of(program, "program")
         check_born_with(declared, state)
-        rule = self.genesis.agreed(proof or await self.usual_proof(declared))
+        rule = method_of(proof or await self.usual_proof(declared)).agreed(self.genesis)
         body = encode(deployment_of(self.parties, declared, rule, secrets.token_bytes(DIGEST_BYTES)))
         key = body_digest("deployment", body)
         (signed,), stamp = self._notary.sign("deployment", [(key, body)])

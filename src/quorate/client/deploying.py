@@ -2,35 +2,35 @@
 
 from __future__ import annotations
 
+import msgspec
+
 from quorate.client.builder import Builder, Draft
 from quorate.client.sealing import Parties
 from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField
 from quorate.model.contract import Contract, Deployment
-from quorate.model.demands import Proof
+from quorate.model.demands import Proof, ProofMethod
 from quorate.model.transaction import ContractHead, Head, Panel
 from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits, Millis
+from quorate.verify.methods import DEFAULT_FOR_SEVERAL, chosen, method_of
 
 TRUST = Proof(method="trust", replicas=1, threshold=0, one_in=1)
 QUORUM = Proof(method="quorum", replicas=4, threshold=3, one_in=1)
 SMALL_QUORUM = Proof(method="quorum", replicas=3, threshold=3, one_in=1)
 
 
-def chosen_proof(method: str, replicas: int | None, threshold: int) -> Proof | None:
-    """The proof that the owner chose; None if the owner gave no numbers. Raises ContradictoryOptions or
+def chosen_proof(method: ProofMethod | None, replicas: int | None, threshold: int) -> Proof | None:
+    """The proof that the owner chose; None if the owner left it to `usual_proof`. Raises ContradictoryOptions or
     InvalidField."""
-    if method == "trust":
-        for name, given in (("replication", replicas), ("threshold", threshold)):
-            if given:
-                raise ContradictoryOptions(str(given), field=name, limit="none with proof trust", fix="leave it out")
-        return TRUST
-    if replicas is None:
+    method = method or DEFAULT_FOR_SEVERAL
+    if replicas is None and method == DEFAULT_FOR_SEVERAL:
         if threshold:
             raise ContradictoryOptions(str(threshold), field="threshold", limit="with --replication", fix="give both")
         return None
-    if replicas < SMALL_QUORUM.replicas:
-        least = f"at least {SMALL_QUORUM.replicas} for a quorum"
-        raise InvalidField(str(replicas), field="replication", limit=least, fix="or say --proof trust")
-    return Proof(method="quorum", replicas=replicas, threshold=threshold, one_in=1)
+    proof = chosen(method, replicas, threshold)
+    if unfit := method_of(proof).unfit_for_contracts():
+        field, given = ("proof", str(method)) if replicas is None else ("replication", str(replicas))
+        raise InvalidField(given, field=field, limit=unfit, fix="leave it out, or say --proof trust")
+    return msgspec.structs.replace(proof, one_in=1)  # every call is checked
 
 
 def usual_proof(operators: int, why: str = "") -> Proof:

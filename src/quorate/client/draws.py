@@ -29,20 +29,21 @@ from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import Identity, node_id
 from quorate.errors import BadCommitment, BadSignature, PolicyRefused
+from quorate.execute.kinds import agreed_engine
 from quorate.mail.postbox import Directory, Postbox
 from quorate.mail.stamps import StampBook
-from quorate.market.pricing import places
+from quorate.market.fitting import misfit
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.codec import decode
 from quorate.model.demands import OWN_SEQUENCER, Demands
 from quorate.model.evidence import Signed
 from quorate.model.job import Job
-from quorate.model.kinds import agreed_engine
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer
 from quorate.model.signature import Stamp
 from quorate.model.submission import Draw, Draws
 from quorate.model.units import Digest, JobId, NodeId
+from quorate.verify.methods import method_of
 
 
 class Drawn(NamedTuple):
@@ -119,7 +120,7 @@ class Notary:
         named = (terms.network, terms.job, terms.requester, terms.node)
         if draw.job != job_id or named != (core.network, job_id, core.requester, core.node):
             raise BadCommitment("it is for another job", field="agreement")
-        if terms.proof != self.genesis.agreed(core.proof) or terms.timeouts != core.timeouts:
+        if terms.proof != method_of(core.proof).agreed(self.genesis) or terms.timeouts != core.timeouts:
             raise BadCommitment("its terms are not those of the job", field="agreement")
         return terms
 
@@ -165,20 +166,9 @@ class Notary:
     def _refuse_by_demands(self, offer: Offer, job: Job) -> None:
         """Checks the requester's demands again, because the client does not trust the node to have done so."""
         demands, name = job.core.demands, offer.provider.hex()[:8]
-        not_allowed = set(offer.simulated) - set(demands.allow)
-        if not_allowed:
-            raise PolicyRefused(
-                f"member {name} simulates {min(not_allowed)}", field="allow", fix=f"allow {min(not_allowed)} by name"
-            )
-        regions = job.core.regions
-        if regions and offer.region not in regions:
-            raise PolicyRefused(f"member {name} is in {offer.region}", field="regions", limit=", ".join(regions))
-        if lacking := offer.lacks(job.core.resources):
-            raise PolicyRefused(f"member {name} has {lacking}", field="resources", fix="ask for less")
-        if not set(demands.jail_layers_min) <= set(offer.isolation):
-            raise PolicyRefused(
-                f"member {name} lacks a jail layer", field="jail_layers_min", limit=", ".join(demands.jail_layers_min)
-            )
+        if found := misfit(job.core, offer):
+            fix = "check your node: it chose a provider that the job excludes"
+            raise PolicyRefused(f"member {name} {found.sentence}", field=found.field, fix=fix)
         bundle = self._postbox.directory[offer.provider]
         if bundle.suite not in self.genesis.suites:
             raise PolicyRefused(
@@ -191,7 +181,7 @@ class Notary:
 def _members(roster: Roster, terms: Agreement, agreement: Digest, opened: EscrowOpened) -> tuple[RosterEntry, ...]:
     """The roster entries of the members who get the key. Refuses more rounds or reserves than the roster allows,
     because more members could then read the input."""
-    size = places(terms.proof)
+    size = method_of(terms.proof).places
     providers = [entry.provider for entry in roster.entries]
     if providers != sorted(set(providers)):
         raise BadCommitment("it is not sorted, or names a provider twice", field="roster")

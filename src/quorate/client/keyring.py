@@ -13,58 +13,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Annotated
-
-import msgspec
 
 from quorate.adapters.files import ProcessLock, make_private_folder
 from quorate.adapters.keys import read_secret, write_secret, write_secrets
-from quorate.crypto.digests import body_digest, digest
-from quorate.crypto.sealing import InputSecret, out_key
+from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity
-from quorate.crypto.wrapping import SealKey
 from quorate.errors import IdempotencyConflict, MalformedBytes, MissingKey, PolicyRefused, WrongKey
-from quorate.jobs.bodies import job_of
 from quorate.model.codec import Value, decode, encode
-from quorate.model.job import Job
-from quorate.model.units import KIB, Bytes32, Digest, Hash, Job32, JobId
-
-SecretBytes = Annotated[bytes, msgspec.Meta(max_length=1024)]
-
-
-class JobKeys(Value, frozen=True, tag="job_keys"):
-    """The content of a key file. `body` is the job as it was signed, `input_secret` the content key and the salt,
-    `result_key` a seal key file."""
-
-    size_max = 64 * KIB
-
-    body: bytes
-    input_secret: SecretBytes
-    result_key: SecretBytes
-    ownership_secret: Bytes32
-
-    def __repr__(self) -> str:
-        return f"JobKeys({self.job_id.hex()[:16]})"
-
-    @property
-    def job_id(self) -> JobId:
-        return JobId(body_digest("job", self.body))
-
-    @property
-    def job(self) -> Job:
-        return job_of(self.body)
-
-    @property
-    def secret(self) -> InputSecret:
-        return InputSecret.from_bytes(self.input_secret)
-
-    @property
-    def out_key(self) -> bytes:
-        return out_key(self.secret.content_key)
-
-    @property
-    def seal_key(self) -> SealKey:
-        return SealKey.from_bytes(self.result_key)
+from quorate.model.units import Digest, Hash, Job32, JobId
+from quorate.privacy.tier import JobKeys
 
 
 class Submitted(Value, frozen=True, tag="submitted"):

@@ -9,13 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from hmac import compare_digest
-from typing import Literal, NamedTuple
 
 from quorate.client.elements import Element, elements_of
-from quorate.client.keyring import JobKeys
 from quorate.crypto.digests import EMPTY_BLOB
-from quorate.crypto.sealing import log_tag, open_from, public_log_tag, public_result_tag, result_tag
-from quorate.crypto.wrapping import SealKey
 from quorate.errors import (
     BadCommitment,
     BadSeal,
@@ -28,13 +24,13 @@ from quorate.errors import (
     WrongKey,
 )
 from quorate.model.call import CallOutcome
-from quorate.model.codec import decode, encode
+from quorate.model.codec import decode
 from quorate.model.outcome import Delivered, Outcome
 from quorate.model.output import ArrayLog, ArrayOutcome, Log, Output
-from quorate.model.units import Digest, JobId
-from quorate.privacy.sealed import output_info
+from quorate.model.units import Digest
+from quorate.privacy.tier import JobKeys, OutputPart
+from quorate.privacy.tiers import tier_of_keys
 
-OutputPart = Literal["result", "log"]
 FetchBlob = Callable[[Digest], Awaitable[bytes]]
 
 
@@ -93,37 +89,23 @@ class Result:
         return self._opened
 
 
-class Keys(NamedTuple):
-    """The keys that open a job's copies. Empty for a public job."""
-
-    private: bool
-    held: JobKeys | None
-
-
-class _Opener(NamedTuple):
-    """A job's keys, with the result key already loaded, because loading takes longer than opening a copy."""
-
-    held: JobKeys
-    seal_key: SealKey
-
-
-async def read_output(outcome: Outcome, keys: Keys, fetch: FetchBlob) -> Output:
+async def read_output(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob) -> Output:
     """The output, from the first copy that is good."""
     return decode(await _first_good(outcome, "result", keys, fetch), Output)
 
 
-async def read_log(outcome: Outcome, keys: Keys, fetch: FetchBlob) -> Log:
+async def read_log(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob) -> Log:
     return decode(await _first_good(outcome, "log", keys, fetch), Log)
 
 
-async def read_array(outcome: Outcome, keys: Keys, fetch: FetchBlob, elements: int) -> ArrayOutcome:
+async def read_array(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob, elements: int) -> ArrayOutcome:
     """The outcomes of an array, from the first copy that is good."""
     found = decode(await _first_good(outcome, "result", keys, fetch), ArrayOutcome)
     _require_all(len(found.outcomes), elements)
     return found
 
 
-async def read_array_log(outcome: Outcome, keys: Keys, fetch: FetchBlob, elements: int) -> tuple[bytes, ...]:
+async def read_array_log(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob, elements: int) -> tuple[bytes, ...]:
     found = decode(await _first_good(outcome, "log", keys, fetch), ArrayLog)
     _require_all(len(found.logs), elements)
     return found.logs
@@ -134,56 +116,28 @@ def _require_all(found: int, elements: int) -> None:
         raise MalformedBytes(f"the members agreed on {found} elements", field="result", limit=f"{elements} elements")
 
 
-async def _first_good(outcome: Outcome, part: OutputPart, keys: Keys, fetch: FetchBlob) -> bytes:
-    opener = _opener(outcome, keys)
+async def _first_good(outcome: Outcome, part: OutputPart, keys: JobKeys | None, fetch: FetchBlob) -> bytes:
+    open_copy = tier_of_keys(keys).owner.opener(outcome, keys)
+    agreed = outcome.accepted.tag if part == "result" else outcome.accepted.log_tag
     faults: list[QuorateError] = []
     for copy in outcome.delivered:
         try:
             digest = Digest(copy.result_digest if part == "result" else copy.log_digest)
             blob = b"" if digest == EMPTY_BLOB else await fetch(digest)
-            return _opened(outcome, part, opener, copy, blob) if opener else _plain(outcome, part, copy, blob)
+            plain, tag = open_copy(part, copy.member, blob)
+            _refuse_other_tag(tag, agreed, copy)
+            return plain
         except (PeerError, UnknownBlob) as fault:
             faults.append(fault)
     if not faults:
         raise NotFinished(f"no {part} was delivered", field="job")
-    if keys.private and all(isinstance(fault, BadSeal) for fault in faults):
+    if all(isinstance(fault, BadSeal) for fault in faults):
         raise WrongKey(
             f"the key of this job opens none of the {len(faults)} copies",
             field="key",
             fix="use the key it was submitted with; if it is that key, every copy was altered: see the receipt",
         )
     raise faults[-1]
-
-
-def _opener(outcome: Outcome, keys: Keys) -> _Opener | None:
-    """The opener for the copies; None for a public job. Raises WrongKey."""
-    if not keys.private:
-        return None
-    if keys.held is None or keys.held.job_id != outcome.job:
-        raise WrongKey("it belongs to another job", field="key", fix="use the key it was submitted with")
-    opener = _Opener(keys.held, keys.held.seal_key)
-    if opener.seal_key.public != keys.held.job.core.result_key:
-        raise WrongKey("it is not the result key of this job", field="key", fix="restore the key file from a copy")
-    return opener
-
-
-def _opened(outcome: Outcome, part: OutputPart, opener: _Opener, copy: Delivered, blob: bytes) -> bytes:
-    keys = opener.held
-    if part == "log" and not blob:
-        plain = encode(Log(stderr=b""))  # an empty log is never sealed; the tag shows whether it is the one voted on
-    else:
-        plain = open_from(opener.seal_key, blob, output_info(keys.job, outcome.agreement, copy.member, part))
-    make, agreed = (result_tag, outcome.accepted.tag) if part == "result" else (log_tag, outcome.accepted.log_tag)
-    _refuse_other_tag(make(keys.out_key, JobId(outcome.job), outcome.agreement, plain), agreed, copy)
-    return plain
-
-
-def _plain(outcome: Outcome, part: OutputPart, copy: Delivered, blob: bytes) -> bytes:
-    make, agreed = (
-        (public_result_tag, outcome.accepted.tag) if part == "result" else (public_log_tag, outcome.accepted.log_tag)
-    )
-    _refuse_other_tag(make(blob), agreed, copy)
-    return blob
 
 
 def _refuse_other_tag(tag: bytes, agreed: bytes, copy: Delivered) -> None:

@@ -16,8 +16,8 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequenc
 from quorate.client.builder import Draft
 from quorate.client.courier import Courier
 from quorate.client.draws import Notary
-from quorate.client.keyring import JobKeys, Keyring
-from quorate.client.sealing import Parties, SealedJob, seal, wraps_of
+from quorate.client.keyring import Keyring
+from quorate.client.sealing import Parties, seal, wraps_of
 from quorate.crypto.digests import blob_digest
 from quorate.doors import verbs
 from quorate.doors.problems import error_named
@@ -27,6 +27,7 @@ from quorate.model.job import Job
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobWraps, Order, Submission, Wraps
 from quorate.model.units import KIB, MIB, Digest, JobId, Millis
 from quorate.model.views import Ids, JobView
+from quorate.privacy.tier import JobKeys, SealedJob
 
 BATCH_JOBS = 64
 BATCH_BYTES = 8 * MIB
@@ -63,11 +64,11 @@ class Submitter:
             job = (await self._known(draft, key)) if key else None
             draws = None
             if job is None:
-                accepted = await self._send_batch([draft], key, wait_ms=DRAW_WAIT_MS if draft.private else 0)
+                accepted = await self._send_batch([draft], key, wait_ms=DRAW_WAIT_MS if draft.tier.wraps_keys else 0)
                 job, draws = JobId(accepted.jobs[0]), accepted.draws
         if draws and draws.draws:
             await self._wrap(draws, {job})
-        elif draft.private:
+        elif draft.tier.wraps_keys:
             views = await self.wrap_when_drawn([job])
             if views and views[0].ended and views[0].state != "completed":
                 raise error_named(views[0].error or "JobFailed", views[0].detail)
@@ -106,7 +107,7 @@ class Submitter:
                     break
                 sent = [JobId(job) for job in (await self._send_batch(batch, "")).jobs]
                 jobs.extend(sent)
-                waiting.put_nowait([job for job, draft in zip(sent, batch, strict=True) if draft.private])
+                waiting.put_nowait([job for job, draft in zip(sent, batch, strict=True) if draft.tier.wraps_keys])
             waiting.put_nowait(None)
             await wrapping
         finally:

@@ -11,31 +11,24 @@ from functools import lru_cache
 
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import value_digest
-from quorate.crypto.ownership import statement_of
-from quorate.crypto.ownership import verify as verify_ownership
-from quorate.crypto.sealing import sealed_bytes
-from quorate.crypto.wrapping import check_seal_public
 from quorate.errors import (
     AboveCap,
     ContradictoryOptions,
     InvalidField,
-    PeerError,
     PolicyRefused,
 )
+from quorate.execute.kinds import kind_of
 from quorate.ledger.escrow import TERM_MS_MAX
 from quorate.market.matching import term_ms
-from quorate.market.pricing import runs_in_a_row
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.identity import POST_QUANTUM
 from quorate.model.job import NO_PRIORITY, Job
-from quorate.model.kinds import require_kind
 from quorate.model.network import Genesis, check_caps
 from quorate.model.program import TIER_LIMITS
-from quorate.model.resources import require_use
-from quorate.model.units import DIGEST_BYTES, ROUNDS_MAX, Digest, Millis
+from quorate.model.units import ROUNDS_MAX, Digest, Millis
+from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import method_of
 
-CALL_OUTPUT_BYTES_MIN = 1024
-"""The least output limit of a call: enough to say how it failed."""
 JobCheck = Callable[[Job, Genesis, Millis], None]
 
 
@@ -64,15 +57,10 @@ def _network(job: Job, genesis: Genesis, now_ms: Millis) -> None:
 
 def _available(job: Job, genesis: Genesis, now_ms: Millis) -> None:
     core = job.core
-    require_kind(core.program.kind)
-    if core.call is not None and core.limits.output_bytes < CALL_OUTPUT_BYTES_MIN:
-        raise InvalidField(
-            str(core.limits.output_bytes), field="output_bytes", limit=f"at least {CALL_OUTPUT_BYTES_MIN} for a call"
-        )
-    if core.privacy:
-        raise _not_here(
-            f"privacy tier {', '.join(core.privacy)}", "privacy", "leave it out: the executors see the input"
-        )
+    # Each dial refuses what it does not have.
+    kind_of(core.program)
+    tier_of(core)
+    method_of(core.proof)
     if core.wrap_authority != "client":
         raise _not_here("wrapping by the requester's node", "wrap_authority", "wrap_authority client")
     if core.priority != NO_PRIORITY:
@@ -102,13 +90,9 @@ def _options(job: Job, genesis: Genesis, now_ms: Millis) -> None:
                 limit=f"{limit} in tier {core.program.wasm_tier}",
                 fix=f"lower {name} or choose a larger tier",
             )
-    if core.program.profile == "pure" and core.arguments:
-        raise ContradictoryOptions(
-            "a program of profile pure has no arguments", field="arguments", fix="leave them out, or use the input"
-        )
-    require_use(core.resources, core.program.kind, job.stored_bytes_most)
-    if job.private and job.input_bytes < sealed_bytes(0):
-        raise InvalidField(f"{job.input_bytes} bytes cannot be a sealed input", field="input", fix="seal the input")
+    kind = kind_of(core.program)
+    kind.admit(core)
+    kind.require_use(core.resources, job.stored_bytes_most)
     _demands(job, genesis)
 
 
@@ -146,7 +130,7 @@ def _dates(job: Job, genesis: Genesis, now_ms: Millis) -> None:
             limit=f"within {TERM_MS_MAX} ms",
             fix="choose an earlier date; if it is near, correct the clock of this machine",
         )
-    runs = runs_in_a_row(core.proof, ROUNDS_MAX)
+    runs = method_of(core.proof).runs_in_a_row(ROUNDS_MAX)
     longest = core.timeouts.match_ms + term_ms(core.timeouts, runs, genesis.windows)
     if longest > TERM_MS_MAX:
         raise AboveCap(
@@ -158,23 +142,7 @@ def _dates(job: Job, genesis: Genesis, now_ms: Millis) -> None:
 
 
 def _keys(job: Job, genesis: Genesis, now_ms: Millis) -> None:
-    """Checks a private job's result key, commitments and ownership proof, as far as this is possible without the
-    input."""
-    if not job.private:
-        return
-    try:
-        check_seal_public(job.core.result_key)
-    except PeerError as fault:
-        raise InvalidField(str(fault), field="result_key", fix="make a fresh result key for the job") from None
-    for name in ("salted", "key_commitment", "out_key_commitment"):
-        if len(getattr(job, name)) != DIGEST_BYTES:
-            raise InvalidField(
-                f"{len(getattr(job, name))} bytes", field=name, limit=f"{DIGEST_BYTES} bytes", fix="seal the job anew"
-            )
-    try:
-        verify_ownership(statement_of(job), job.ownership_proof)
-    except PeerError as fault:
-        raise InvalidField(str(fault), field="ownership_proof", fix="seal the job anew with its own key") from None
+    tier_of(job.core).public.admit(job)
 
 
 CHECKS: tuple[JobCheck, ...] = (_network, _available, _caps, _options, _dates, _keys)

@@ -38,9 +38,10 @@ from quorate.model.settlement import Settlement
 from quorate.model.trap import RunStatus, is_votable
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.verdict import Verdict
-from quorate.privacy.tier import Place, Sealed, tier_for
+from quorate.privacy.tier import Place, Sealed
+from quorate.privacy.tiers import tier_of
 from quorate.verify.claims import claim_of
-from quorate.verify.verdicts import audited, needed, width_at_start
+from quorate.verify.methods import method_of
 
 
 class Executor(NamedTuple):
@@ -141,7 +142,7 @@ def assign(terms: JudgedTerms, ballots: Sequence[Ballot]) -> Cohort | None:
         return None
     former = {seat.member for ballot in ballots for seat in ballot.seats}
     pool = tuple(member for member in terms.members if member not in former)
-    least = needed(proof, width_at_start(proof, number))
+    least = method_of(proof).needed(method_of(proof).width_at_start(number))
     return Cohort(number, pool) if len(pool) >= least else None
 
 
@@ -157,14 +158,17 @@ def _common_failure(ballot: Ballot) -> str:
 
 
 def run(terms: JudgedTerms, job: Job, cohort: Cohort, world: Surroundings) -> tuple[MemberWork, ...]:
-    """4. Lets each member of the round run the program and make its claim. In a re-run, the first claim decides whether
-    a second member runs too."""
-    proof, number = terms.agreement.proof, cohort.number
-    drawn = cohort.members[: width_at_start(proof, number)]
-    work = tuple(_work(job, _assignment(terms, number, member, drawn, world), world) for member in drawn)
-    if number == 1 and audited(proof, audit_seed(world.secret, terms.agreement.job), work[0].claim.commit.commit):
-        work += (_work(job, _assignment(terms, number, cohort.members[1], drawn, world), world),)
-    return work
+    """4. Lets each member of the round run the program and make its claim. The first claim may decide that more members
+    run it."""
+    method, number = method_of(terms.agreement.proof), cohort.number
+    drawn = cohort.members[: method.width_at_start(number)]
+
+    def work_of(members: Sequence[NodeId]) -> tuple[MemberWork, ...]:
+        return tuple(_work(job, _assignment(terms, number, member, drawn, world), world) for member in members)
+
+    work = work_of(drawn)
+    width = method.width(number, audit_seed(world.secret, terms.agreement.job), work[0].claim.commit.commit)
+    return work + work_of(cohort.members[len(drawn) : width])
 
 
 def _assignment(
@@ -182,7 +186,7 @@ def _assignment(
 
 
 def _work(job: Job, order: Assignment, world: Surroundings) -> MemberWork:
-    executor, tier = world.executors(order.member), tier_for(job)
+    executor, tier = world.executors(order.member), tier_of(job.core).member
     nonce = executor.draw(32)
     place = Place(order.member, order.agreement, executor.seal_key)
     opened = tier.open(job, place, order.wrap, world.blob)

@@ -19,7 +19,6 @@ from quorate.cohort.selection import draw_order, draw_seed, wrapped_members
 from quorate.crypto.digests import body_digest, digest
 from quorate.errors import PeerError
 from quorate.ledger.status import PRECEDENCE, Refusal, Status, refuse_if
-from quorate.market.pricing import places
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.assignment import Assignment, CancelAck
 from quorate.model.claim import Commit, DeliveryAck, Opening, RoundAbort, RoundClose
@@ -29,7 +28,7 @@ from quorate.model.evidence import Signed
 from quorate.model.offer import Prices
 from quorate.model.units import Digest, NodeId
 from quorate.verify.claims import opens
-from quorate.verify.verdicts import needed, width_of
+from quorate.verify.methods import method_of
 
 Verify: TypeAlias = Callable[[Signed], None]
 """Raises BadSignature or another PeerError unless a registered account of this network has signed the statement."""
@@ -62,7 +61,7 @@ def terms_of(
     """Makes the terms. `prices` has the prices in the roster's offers, by provider. `beacon` comes from the ledger's
     answer."""
     order = draw_order(roster, draw_seed(agreement_id, beacon))
-    members = wrapped_members(order, places(agreement.proof), agreement.rounds, agreement.reserves)
+    members = wrapped_members(order, method_of(agreement.proof).places, agreement.rounds, agreement.reserves)
     return JudgedTerms(agreement, agreement_id, members, {member: prices[member] for member in members})
 
 
@@ -279,16 +278,16 @@ def check_close_shape(terms: JudgedTerms, place: Mapping[NodeId, int], close: Ro
     where = [place[member] for member in members]
     shaped = len(members) == len(close.commits) > 0 and all(low < high for low, high in pairwise(where))
     refuse_if(not shaped, Status.CLOSE_MALFORMED, "members and commitments, each once, in draw order")
-    width = width_of(proof, close.round, close.audit_seed, close.commits[0])
-    least = needed(proof, width)
+    width = method_of(proof).width(close.round, close.audit_seed, close.commits[0])
+    least = method_of(proof).needed(width)
     refuse_if(
         not least <= len(members) <= width, Status.CLOSE_MALFORMED, f"{len(members)} members of {least} to {width}"
     )
 
 
 def check_audit_seed(terms: JudgedTerms, close: RoundClose) -> None:
-    """Checks that the closing of a re-run reveals the seed that the agreement committed to (R13)."""
-    if terms.agreement.proof.method == "rerun":
+    """Checks that the closing reveals the seed that the agreement committed to, if the seed decides anything (R13)."""
+    if method_of(terms.agreement.proof).may_reexecute:
         opens = digest("audit-seed", close.audit_seed) == terms.agreement.audit_commitment
         refuse_if(not opens, Status.AUDIT_SEED_WRONG, f"round {close.round}")
 

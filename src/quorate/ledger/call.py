@@ -7,10 +7,12 @@ from collections.abc import Callable
 from typing import Generic, NamedTuple, TypeAlias, TypeVar
 
 from quorate.crypto.digests import body_digest
-from quorate.errors import MalformedBytes
+from quorate.errors import InvalidField, MalformedBytes
 from quorate.ledger.ballots import Verify
 from quorate.ledger.state import State
+from quorate.ledger.status import Refusal, Status
 from quorate.model.codec import Value, decode, noun
+from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
 from quorate.model.transaction import (
     CallRoll,
@@ -33,6 +35,8 @@ from quorate.model.transaction import (
     WithdrawOffer,
 )
 from quorate.model.units import Digest, NodeId
+from quorate.verify.method import Method
+from quorate.verify.methods import method_of
 
 Transaction: TypeAlias = (
     Register
@@ -107,3 +111,11 @@ class Done(NamedTuple):
 
 
 Rule: TypeAlias = Callable[[State, Incoming[T]], Done]
+
+
+def checked_method(proof: Proof) -> Method:
+    """The method of a proof that a transaction brings. Refuses numbers that the method does not work with."""
+    try:
+        return method_of(proof)
+    except InvalidField as fault:
+        raise Refusal(Status.MALFORMED, fault.field) from None

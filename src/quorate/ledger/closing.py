@@ -31,6 +31,7 @@ from quorate.model.ledger_events import WindowsOpened
 from quorate.model.settlement import Payment, ReputationEvent
 from quorate.model.transaction import Cancel, CloseForced, Expire, Settle
 from quorate.model.units import Digest, Millis
+from quorate.verify.methods import method_of
 
 
 class AlreadySettled(Refusal):
@@ -169,7 +170,7 @@ def may_go_on(escrow: Escrow, block: BlockContext) -> bool:
     if not pending.reveal_by_ms < block.time_ms <= agreement.settle_by_ms:
         return False
     ruling = judged(escrow.terms, pending.ballots)
-    if not ruling.paid or agreement.proof.method != "rerun":
+    if not ruling.paid or not method_of(agreement.proof).may_reexecute:
         return not ruling.paid
     ballot = pending.ballots.round(ruling.verdict.rounds[-1].round)
     # The closing shows whether the requester's node had chosen the claim to be re-executed.

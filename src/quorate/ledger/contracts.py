@@ -19,7 +19,7 @@ from quorate.crypto.digests import body_digest
 from quorate.crypto.sealing import public_result_tag
 from quorate.errors import PeerError
 from quorate.ledger.ballots import check_signatures
-from quorate.ledger.call import Done, Incoming
+from quorate.ledger.call import Done, Incoming, checked_method
 from quorate.ledger.panels import panel_of
 from quorate.ledger.settle import Judgement
 from quorate.ledger.state import ContractRecord, Escrow, State, credited, replace, with_contract
@@ -37,8 +37,6 @@ from quorate.model.settlement import CallSettled, Payment
 from quorate.model.transaction import ContractHead, Deploy, Head, Panel
 from quorate.model.trap import RunStatus
 from quorate.model.units import COHORT_MAX, Digest, MicroCredits, Millis, NodeId
-
-QUORUM_MIN = 3
 
 
 def deploy(state: State, call: Incoming[Deploy]) -> Done:
@@ -76,11 +74,10 @@ def deploy(state: State, call: Incoming[Deploy]) -> Done:
 
 
 def _check_proof(proof: Proof, genesis: Genesis) -> None:
-    """Accepts a quorum, or the method `trust`, by which the owner accepts the word of one provider."""
-    refuse_if(proof.method == "rerun", Status.PROOF_TOO_WEAK, "the caller's node would choose what is re-run")
-    few = proof.method == "quorum" and proof.replicas < QUORUM_MIN
-    refuse_if(few, Status.PROOF_TOO_WEAK, f"a quorum has at least {QUORUM_MIN} members")
-    refuse_if(proof != genesis.agreed(proof), Status.PROOF_TOO_WEAK, "it does not say how many must agree")
+    method = checked_method(proof)
+    if unfit := method.unfit_for_contracts():
+        raise Refusal(Status.PROOF_TOO_WEAK, unfit)
+    refuse_if(proof != method.agreed(genesis), Status.PROOF_TOO_WEAK, "it does not say how many must agree")
     refuse_if(proof.replicas > genesis.caps.replicas, Status.ABOVE_CAP, f"replicas {genesis.caps.replicas}")
 
 

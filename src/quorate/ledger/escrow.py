@@ -18,25 +18,26 @@ from quorate.cohort.selection import operators
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import body_digest, remembered_digest, value_digest
 from quorate.errors import PeerError
+from quorate.execute.kinds import agreed_engine
 from quorate.ledger.ballots import check_signatures
-from quorate.ledger.call import Done, Incoming
+from quorate.ledger.call import Done, Incoming, checked_method
 from quorate.ledger.contracts import check_call
 from quorate.ledger.drawing import NEXT_BLOCK_DRAWS, drawn
 from quorate.ledger.panels import least_of, members_of, shown
 from quorate.ledger.quotas import UNRUN_JOBS, used
 from quorate.ledger.state import Escrow, RosterRecord, State, Taken, Undrawn, credited, replace
 from quorate.ledger.status import Refusal, Status, refuse_if
-from quorate.market.pricing import escrow_micro, price_at_most, runs_in_a_row, spend_at_most, term_ms_least
+from quorate.market.pricing import escrow_micro, price_at_most, spend_at_most, term_ms_least
 from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.call import ContractCall
 from quorate.model.codec import V, decode
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.evidence import Signed
 from quorate.model.job import Job
-from quorate.model.kinds import agreed_engine
 from quorate.model.offer import Offer
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import ROUNDS_MAX, Digest, JobId
+from quorate.verify.methods import method_of
 
 TERM_MS_MAX = 30 * 24 * 3_600_000
 
@@ -153,7 +154,7 @@ def _check_terms(state: State, now: int, asked: _Asked) -> None:
         ("replicas", core.proof.replicas),
     ):
         refuse_if(value > getattr(genesis.caps, name), Status.ABOVE_CAP, f"{name} {getattr(genesis.caps, name)}")
-    refuse_if(agreement.proof != genesis.agreed(core.proof), Status.TERMS_MISMATCH, "proof")
+    refuse_if(agreement.proof != checked_method(core.proof).agreed(genesis), Status.TERMS_MISMATCH, "proof")
     refuse_if(agreement.timeouts != core.timeouts, Status.TERMS_MISMATCH, "timeouts")
     refuse_if(agreement.bond_micro != genesis.bond_micro, Status.TERMS_MISMATCH, f"bond_micro {genesis.bond_micro}")
 
@@ -248,7 +249,7 @@ def _check_rounds(record: RosterRecord, agreement: Agreement) -> None:
 
 
 def _check_term(state: State, now: int, agreement: Agreement) -> None:
-    runs = runs_in_a_row(agreement.proof, agreement.rounds)
+    runs = method_of(agreement.proof).runs_in_a_row(agreement.rounds)
     least = now + term_ms_least(agreement.timeouts, runs, state.genesis.windows)
     refuse_if(agreement.settle_by_ms < least, Status.TERM_TOO_SHORT, f"settle_by {least}")
     refuse_if(agreement.settle_by_ms > now + TERM_MS_MAX, Status.TERM_TOO_LONG, f"{TERM_MS_MAX} ms")

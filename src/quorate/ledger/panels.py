@@ -13,19 +13,20 @@ import msgspec
 
 from quorate.cohort.selection import panel_order
 from quorate.crypto.digests import digest
+from quorate.execute.kinds import agreed_engine
 from quorate.ledger.call import BlockContext, Done, Incoming
 from quorate.ledger.state import HOUR_MS, Account, ContractRecord, Escrow, PanelRecord, State, replace, with_contract
 from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.market.fitting import unfit_for
 from quorate.market.majority import common_engine, dear_above, no_common_engine
 from quorate.market.pricing import call_cost
 from quorate.model.agreement import PanelMembers, Roster
 from quorate.model.contract import Contract
-from quorate.model.kinds import agreed_engine
 from quorate.model.ledger_events import PanelDrawn
 from quorate.model.offer import Offer
 from quorate.model.transaction import DrawPanel, Panel
 from quorate.model.units import COHORT_MAX, ROSTER_MAX, Digest, Millis, NodeId
-from quorate.verify.verdicts import needed
+from quorate.verify.methods import method_of
 
 PANEL_MS = 24 * HOUR_MS
 """How long a panel stays. Somebody who controls several operators gets only one draw in this time, whatever they
@@ -72,7 +73,7 @@ def drawn_panel(state: State, key: Digest, block: BlockContext) -> Done:
 def least_of(record: ContractRecord) -> int:
     """How many members of a call must agree."""
     proof = record.deployment.proof
-    return needed(proof, proof.replicas)
+    return method_of(proof).least
 
 
 def is_due(state: State, now: int, record: ContractRecord) -> bool:
@@ -161,11 +162,11 @@ def _standing(state: State, now: int, provider: NodeId, contract: Contract) -> O
 def _fits(offer: Offer, now: int, contract: Contract) -> bool:
     """Whether the offer fits the contract. Only the contract's declaration counts, not the wishes of a caller.
     Providers with simulated parts never fit, because a call moves what belongs to others."""
-    program = contract.called(contract.functions[0].name)
+    program = contract.called()
     fast_enough = offer.fuel_max >= contract.cycles_by_default
     large_enough = offer.memory_bytes_max >= contract.max_memory_bytes
     alive = offer.expires_ms > now and not offer.simulated
-    return alive and fast_enough and large_enough and not offer.unfit_for(program)
+    return alive and fast_enough and large_enough and not unfit_for(offer, program)
 
 
 def _candidates(state: State, now: int, contract: Contract, beacon: Digest) -> list[Offer]:

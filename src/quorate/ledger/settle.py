@@ -30,8 +30,9 @@ from quorate.model.evidence import Signed
 from quorate.model.settlement import CallSettled, Payment, ReputationEvent, Settlement
 from quorate.model.units import COHORT_MAX, MicroCredits, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
-from quorate.verify.quorum import contradictory
-from quorate.verify.verdicts import needed, tally, verdict_of, vote_of, width_at_start, width_of
+from quorate.verify.counting import contradictory
+from quorate.verify.methods import method_of
+from quorate.verify.verdicts import tally, verdict_of, vote_of
 
 Cause = Literal["settle", "cancel", "expire", "force"]
 
@@ -64,9 +65,11 @@ def counted(terms: JudgedTerms, ballot: Ballot) -> tuple[tuple[NodeId, ...], int
     closing, they are the first in draw order that committed."""
     proof = terms.agreement.proof
     if ballot.close:
-        return ballot.close.members, width_of(proof, ballot.number, ballot.close.audit_seed, ballot.close.commits[0])
+        return ballot.close.members, method_of(proof).width(
+            ballot.number, ballot.close.audit_seed, ballot.close.commits[0]
+        )
     # Without a closing, the requester's node has not revealed whether it wanted a re-execution, so there is none.
-    width = width_at_start(proof, ballot.number)
+    width = method_of(proof).width_at_start(ballot.number)
     return tuple(seat.member for seat in ballot.seats if seat.signed)[:width], width
 
 
@@ -103,7 +106,7 @@ def judged(terms: JudgedTerms, ballots: Ballots, pay_commits: bool = False) -> J
         tallies.append(ended)
         members, width = counted(terms, ballot)
         votes = [vote_of(seat.opening) for seat in ballot.seats if seat.opening and seat.member in members]
-        divided = divided or contradictory(votes, width, needed(agreement.proof, width))
+        divided = divided or contradictory(votes, width, method_of(agreement.proof).needed(width))
         unopened += [
             seat.member for seat in ballot.seats if seat.at_stake and not seat.opening and seat.member in members
         ]
@@ -121,7 +124,7 @@ def judged(terms: JudgedTerms, ballots: Ballots, pay_commits: bool = False) -> J
             reputation += [ReputationEvent(member, "attempted") for member in owed]
         if ended.outcome == "accepted":
             vote, paid = _vote(ballot, ended), delivered
-            reexecuted = agreement.proof.method == "rerun" and width > 1
+            reexecuted = method_of(agreement.proof).reexecuted(width)
             break
     if pay_commits:
         seated = {seat.member for ballot in ballots.rounds for seat in ballot.seats}

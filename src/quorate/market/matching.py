@@ -1,12 +1,10 @@
 """Job -> Agreement: finds the offers that fit a job, and makes the terms (protocol message 3, design 4.5).
 
-There are no counter-offers. Each offer must pass the rules in `RULES`. The first rule that it fails removes it, and
+Each offer must pass the rules here and in `market.fitting`. The first rule that it fails removes it, and
 `explain` prints this rule. Then the remaining offers are reduced together: to those that are not much more expensive
 than most (`market.majority`), to one engine version, to the largest size of a roster, and to the budget, by removing
 the most expensive ones. The others are the roster, sorted by provider, each with its weight in the draw. Roster and
 budget decide how many rounds and reserves there are (R7).
-
-A re-run needs two places, because another operator may re-execute its claim.
 
 For a contract call, the ledger chooses the members. The terms cover the prices that the ledger reports for the
 contract's panel, so the budget removes none. Before there is a panel, the terms are an estimate from the offers that
@@ -23,17 +21,19 @@ import msgspec
 
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import digest, remembered_digest
+from quorate.execute.kinds import agreed_engine
 from quorate.market.book import Listing
+from quorate.market.fitting import misfit
 from quorate.market.majority import DEAR_FACTOR, common_engine, dear_above, no_common_engine
-from quorate.market.pricing import places, price_at_most, runs_in_a_row, term_ms_least
+from quorate.market.pricing import price_at_most, term_ms_least
 from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.demands import Timeouts
 from quorate.model.identity import POST_QUANTUM, Suite
 from quorate.model.job import Job
-from quorate.model.kinds import agreed_engine
 from quorate.model.network import Genesis, Windows
 from quorate.model.offer import Prices
 from quorate.model.units import ROSTER_MAX, ROUNDS_MAX, Digest, JobId, MicroCredits, Millis, NodeId
+from quorate.verify.methods import method_of
 
 OPENING_MARGIN_MS = 10_000
 """An offer must be valid for this much longer, so that it has not expired when the escrow opens."""
@@ -114,7 +114,7 @@ def match(request: MatchRequest, listings: Sequence[Listing], standing: Scores) 
         return NoMatch("CohortTooLarge", alike.divided, tuple(removed))
     fitting, others = _largest_roster(alike.listings, standing)
     removed += others
-    if operators(fitting) < places(request.job.core.proof):
+    if operators(fitting) < method_of(request.job.core.proof).places:
         dear = sum(removal.rule == "price" for removal in removed)
         detail = _too_few(request, operators(fitting), listings) + (f", and {dear} for {TOO_DEAR}" if dear else "")
         return NoMatch("CohortTooLarge", detail, tuple(removed))
@@ -131,7 +131,7 @@ def _match_call(
 ) -> Match | NoMatch:
     core = request.job.core
     assert core.call is not None
-    least = request.genesis.agreed(core.proof).threshold or core.proof.replicas
+    least = method_of(method_of(core.proof).agreed(request.genesis)).least
     if len(request.panel) >= least:
         pool, others = _on_engine(request, fitting, core.call.engine)
     else:  # The ledger has to draw a panel first. It will use the same rules.
@@ -179,45 +179,6 @@ def _network(request: MatchRequest, listing: Listing, standing: Scores) -> str:
     return "offers this to another network" if listing.offer.network != request.network else ""
 
 
-def _capability(request: MatchRequest, listing: Listing, standing: Scores) -> str:
-    return listing.offer.unfit_for(request.job.core.program)
-
-
-def _size(request: MatchRequest, listing: Listing, standing: Scores) -> str:
-    limits, offer = request.job.core.limits, listing.offer
-    if limits.memory_bytes > offer.memory_bytes_max:
-        return f"offers {offer.memory_bytes_max} bytes of memory, the job may use {limits.memory_bytes}"
-    return f"offers {offer.fuel_max} fuel, the job may use {limits.fuel}" if limits.fuel > offer.fuel_max else ""
-
-
-def _resources(request: MatchRequest, listing: Listing, standing: Scores) -> str:
-    lacking = listing.offer.lacks(request.job.core.resources)
-    return f"has {lacking}" if lacking else ""
-
-
-def _region(request: MatchRequest, listing: Listing, standing: Scores) -> str:
-    wanted, region = request.job.core.regions, listing.offer.region
-    return f"is in {region}, the job allows {', '.join(wanted)}" if wanted and region not in wanted else ""
-
-
-def _privacy(request: MatchRequest, listing: Listing, standing: Scores) -> str:
-    lacking = [tier for tier in request.job.core.privacy if f"privacy:{tier}" not in listing.offer.capabilities]
-    if lacking:
-        return f"does not offer privacy tier {', '.join(lacking)}"
-    return "has no key for private inputs" if request.job.private and not listing.offer.seal_key else ""
-
-
-def _jail(request: MatchRequest, listing: Listing, standing: Scores) -> str:
-    held = set(listing.offer.isolation)
-    lacking = [layer for layer in request.job.core.demands.jail_layers_min if layer not in held]
-    return f"lacks jail layers {', '.join(lacking)}" if lacking else ""
-
-
-def _simulated(request: MatchRequest, listing: Listing, standing: Scores) -> str:
-    refused = sorted(set(listing.offer.simulated) - set(request.job.core.demands.allow))
-    return f"has simulated parts that the job does not allow by name: {', '.join(refused)}" if refused else ""
-
-
 def _suite(request: MatchRequest, listing: Listing, standing: Scores) -> str:
     """The ledger accepts only suites of the network. The provider's own suite matters if the network allows classical
     ones."""
@@ -253,16 +214,8 @@ def _party(request: MatchRequest, listing: Listing, standing: Scores) -> str:
 
 
 OfferRule = Callable[[MatchRequest, Listing, Scores], str]
-RULES: tuple[tuple[str, OfferRule], ...] = (
-    ("expired", _expired),
-    ("network", _network),
-    ("capability", _capability),
-    ("size", _size),
-    ("resources", _resources),
-    ("region", _region),
-    ("privacy", _privacy),
-    ("jail", _jail),
-    ("simulated", _simulated),
+VALIDITY: tuple[tuple[str, OfferRule], ...] = (("expired", _expired), ("network", _network))
+PROVIDER: tuple[tuple[str, OfferRule], ...] = (
     ("suite", _suite),
     ("standing", _standing),
     ("reputation", _reputation),
@@ -271,10 +224,16 @@ RULES: tuple[tuple[str, OfferRule], ...] = (
 
 
 def _removal(request: MatchRequest, listing: Listing, standing: Scores) -> Removal | None:
-    for name, rule in RULES:
-        why = rule(request, listing, standing)
-        if why:
-            return Removal(listing.offer.provider, name, why)
+    """The offer must be valid, it must cover the job, and its provider must be fit: in this order."""
+    provider = listing.offer.provider
+    for name, rule in VALIDITY:
+        if why := rule(request, listing, standing):
+            return Removal(provider, name, why)
+    if found := misfit(request.job.core, listing.offer):
+        return Removal(provider, found.rule, found.sentence)
+    for name, rule in PROVIDER:
+        if why := rule(request, listing, standing):
+            return Removal(provider, name, why)
     return None
 
 
@@ -361,8 +320,8 @@ def _too_few(request: MatchRequest, found: int, listings: Sequence[Listing]) -> 
     wanted, regions = request.job.core.regions, sorted({listing.offer.region for listing in listings})
     if wanted and regions and not set(wanted) & set(regions):
         return f"no provider is in region {' or '.join(wanted)}; there are: {', '.join(regions)}"
-    proof, width = request.job.core.proof, places(request.job.core.proof)
-    what = "a re-run needs 2" if proof.method == "rerun" else f"{width} replicas need {width}"
+    proof, width = request.job.core.proof, method_of(request.job.core.proof).places
+    what = f"{width} replicas need {width}" if width == proof.replicas else f"proof {proof.method} needs {width}"
     return f"{what} independent operators, {found} offer this"
 
 
@@ -396,7 +355,7 @@ def _tariffs(listings: Sequence[Listing]) -> tuple[Prices, ...]:
 
 
 def _worst_case(request: MatchRequest, tariffs: Sequence[Prices], rounds: int) -> _WorstCase:
-    width = places(request.job.core.proof)
+    width = method_of(request.job.core.proof).places
     price = max(price_at_most(prices, request.job.core.fuel_most) for prices in tariffs)
     attempt = max(prices.attempt_micro for prices in tariffs)
     return _WorstCase(price, attempt, rounds, width * price + width * rounds * attempt)
@@ -404,7 +363,7 @@ def _worst_case(request: MatchRequest, tariffs: Sequence[Prices], rounds: int) -
 
 def _payable(request: MatchRequest, roster: Sequence[Listing]) -> _WorstCase | None:
     """The cost with as many rounds as roster and budget allow. None if the budget does not cover one round."""
-    allowed = min(ROUNDS_MAX, operators(roster) // places(request.job.core.proof))
+    allowed = min(ROUNDS_MAX, operators(roster) // method_of(request.job.core.proof).places)
     tariffs = _tariffs(roster)
     offered = (_worst_case(request, tariffs, rounds) for rounds in range(allowed, 0, -1))
     return next((terms for terms in offered if terms.total_micro <= request.job.core.budget_micro), None)
@@ -412,7 +371,7 @@ def _payable(request: MatchRequest, roster: Sequence[Listing]) -> _WorstCase | N
 
 def _within_budget(request: MatchRequest, fitting: Sequence[Listing]) -> _Affordable:
     """Removes the most expensive offer until the budget covers one round at its highest cost."""
-    budget, width = request.job.core.budget_micro, places(request.job.core.proof)
+    budget, width = request.job.core.budget_micro, method_of(request.job.core.proof).places
     roster = list(fitting)
     gone: list[Removal] = []
     while (terms := _payable(request, roster)) is None:
@@ -440,7 +399,7 @@ def _entry(listing: Listing, standing: Scores) -> RosterEntry:
 
 def _agreement(request: MatchRequest, listings: Sequence[Listing], roster: Roster, terms: _WorstCase) -> Agreement:
     core, genesis = request.job.core, request.genesis
-    width, runs = places(core.proof), runs_in_a_row(core.proof, terms.rounds)
+    width, runs = method_of(core.proof).places, method_of(core.proof).runs_in_a_row(terms.rounds)
     term = term_ms(core.timeouts, runs, genesis.windows)
     return Agreement(
         network=request.network,
@@ -448,7 +407,7 @@ def _agreement(request: MatchRequest, listings: Sequence[Listing], roster: Roste
         requester=core.requester,
         node=request.node,
         roster=remembered_digest(roster),
-        proof=genesis.agreed(core.proof),
+        proof=method_of(core.proof).agreed(genesis),
         rounds=terms.rounds,
         reserves=min(width, operators(listings) - terms.rounds * width),
         timeouts=core.timeouts,

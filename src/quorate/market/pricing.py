@@ -11,13 +11,13 @@ from __future__ import annotations
 
 from quorate.model.agreement import Agreement
 from quorate.model.contract import Contract
-from quorate.model.demands import Proof, Timeouts
+from quorate.model.demands import Timeouts
 from quorate.model.network import Genesis, Windows
 from quorate.model.offer import Prices
 from quorate.model.units import KIB, Fuel, MicroCredits, Millis
+from quorate.verify.methods import method_of
 
 MEGA_FUEL = 10**6
-RERUN_PLACES = 2
 
 
 def price(prices: Prices, fuel_bucket: int) -> MicroCredits:
@@ -45,15 +45,10 @@ def call_cost(prices: Prices, contract: Contract) -> int:
     return price_at_most(prices, contract.cycles_by_default) + prices.attempt_micro
 
 
-def places(proof: Proof) -> int:
-    """The most members of one round that can be paid: K, or two for a re-run, whose claim may be re-executed."""
-    return RERUN_PLACES if proof.method == "rerun" else proof.replicas
-
-
 def spend_at_most(terms: Agreement) -> MicroCredits:
     """The most that the requester can have to pay: every place at the highest price, and the attempt fees of all
     rounds. The budget must cover it."""
-    width = places(terms.proof)
+    width = method_of(terms.proof).places
     return MicroCredits(width * terms.price_max_micro + width * terms.rounds * terms.attempt_max_micro)
 
 
@@ -68,14 +63,8 @@ def storage_price(genesis: Genesis, size_bytes: int) -> MicroCredits:
     return MicroCredits(genesis.kibibyte_micro * -(-size_bytes // KIB))
 
 
-def runs_in_a_row(proof: Proof, rounds: int) -> int:
-    """How often a job may have to run, one run after the other: once in each round, and once more if the claim of a
-    re-run is re-executed."""
-    return rounds + (proof.method == "rerun")
-
-
 def term_ms_least(timeouts: Timeouts, runs: int, windows: Windows) -> Millis:
-    """The shortest time that an escrow stays open: all clocks of each of the `runs_in_a_row`, and then the windows of a
+    """The shortest time that an escrow stays open: all clocks of each run in a row, and then the windows of a
     forced round. So no member runs out of time. `settle_by_ms` of an agreement must be at least this long after the
     block that opens the escrow."""
     clocks = timeouts.transfer_ms + timeouts.run_ms + timeouts.verify_ms

@@ -56,7 +56,7 @@ class Agreement(Value, frozen=True, tag="agreement"):
     and the attempt fees of all rounds. A member or the requester's side loses `bond_micro` for proven misbehaviour.
     `proof` always says how many members must agree, even if the job leaves this to the network. `audit_commitment`
     fixes the choice of a re-run before any claim is made (R13). `engine` is empty if each member may run another one
-    (`model.kinds`). `roster` is the digest of the roster. For a contract call it is the contract's id instead, and the
+    (`execute.kinds`). `roster` is the digest of the roster. For a contract call it is the contract's id, and the
     ledger names the members."""
 
     network: Hash

@@ -109,14 +109,14 @@ class Contract(Value, frozen=True, tag="contract"):
         has this engine."""
         return self.kind == "wasm"
 
-    def called(self, function: str) -> Program:
-        """The program of a job that calls `function`."""
+    def called(self, function: str = "") -> Program:
+        """The program of a job that calls `function`, by default the first one."""
         return Program(
             kind=self.kind,
             digest=self.program,
             size_bytes=self.size_bytes,
             profile="contract",
-            entry=function,
+            entry=function or self.functions[0].name,
             wasm_tier=self.wasm_tier,
             dependencies=(),
         )

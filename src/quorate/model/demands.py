@@ -12,6 +12,8 @@ from quorate.model.codec import Part
 from quorate.model.units import COHORT_MAX, Ms, Word
 
 ProofMethod = Literal["trust", "rerun", "quorum"]
+"""The registry of proof methods. Each name is a file in `verify/methods/`."""
+ONE_IN_MAX = 1_000_000
 Level = Literal["public", "private"]
 
 OWN_SEQUENCER = "own-sequencer"
@@ -27,17 +29,10 @@ class Proof(Part, frozen=True):
     method: ProofMethod
     replicas: Annotated[int, msgspec.Meta(ge=1, le=COHORT_MAX)]
     threshold: Annotated[int, msgspec.Meta(ge=0, le=COHORT_MAX)]
-    one_in: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]
+    one_in: Annotated[int, msgspec.Meta(ge=1, le=ONE_IN_MAX)]
 
     def __post_init__(self) -> None:
-        """Only a quorum has several replicas. `threshold` is 0, or more than half of `replicas` and at most all."""
-        if self.method != "quorum" and self.replicas != 1:
-            raise InvalidField(
-                f"{self.replicas} with proof {self.method}",
-                field="replicas",
-                limit="1",
-                fix="choose proof quorum for replicas",
-            )
+        """`threshold` is 0, or more than half of `replicas` and at most all."""
         if self.threshold > self.replicas:
             raise InvalidField(
                 str(self.threshold), field="threshold", limit=f"at most replicas = {self.replicas}", fix="lower it"

@@ -34,6 +34,7 @@ from quorate.model.units import (
     Word,
 )
 
+PrivacyWord = Literal["enclave", "shares", "split"]
 INPUT_BYTES_MAX = 64 * MIB
 ELEMENTS_MAX = 4096
 ELEMENT_FUEL_MIN = 100_000
@@ -122,7 +123,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
     elements: Annotated[int, msgspec.Meta(ge=1, le=ELEMENTS_MAX)]
     result_key: KeyBytes
     ownership_key: KeyBytes
-    privacy: Annotated[tuple[Literal["enclave", "shares", "split"], ...], msgspec.Meta(max_length=3)]
+    privacy: Annotated[tuple[PrivacyWord, ...], msgspec.Meta(max_length=3)]
     privacy_level: Level
     proof: Proof
     budget_micro: Micro

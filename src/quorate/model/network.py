@@ -8,7 +8,6 @@ import msgspec
 
 from quorate.errors import AboveCap, InvalidField, OtherVersion, TooLarge
 from quorate.model.codec import Part, Value, decode, entry_in
-from quorate.model.demands import Proof
 from quorate.model.identity import KeyBundle
 from quorate.model.job import Job, JobLimits
 from quorate.model.units import LEDGER_KEYS_MAX, Bytes32, Count, Hash, Micro, Ms, Word
@@ -78,14 +77,6 @@ class Genesis(Value, frozen=True, tag="genesis"):
             raise InvalidField(
                 f"{part}/{whole}", field="threshold", limit="more than half, at most all", fix="choose one such as 7/10"
             )
-
-    def agreed(self, proof: Proof) -> Proof:
-        """The proof as agreements state it. If the job does not say how many members must agree, the number follows
-        from the threshold of the network."""
-        if proof.method != "quorum" or proof.threshold:
-            return proof
-        part, whole = self.threshold
-        return msgspec.structs.replace(proof, threshold=-(-part * proof.replicas // whole))
 
 
 def require_spoken(version: object) -> None:

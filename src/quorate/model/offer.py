@@ -8,8 +8,6 @@ from typing import Annotated, Literal
 import msgspec
 
 from quorate.model.codec import Part, Value
-from quorate.model.program import Program
-from quorate.model.resources import Resources
 from quorate.model.units import Count, FuelAmount, Hash, KeyBytes, Micro, Ms, Node, Word
 
 DeviceClass = Literal["Minimal", "Community", "Gateway", "Backbone", "Inference"]
@@ -60,25 +58,3 @@ class Offer(Value, frozen=True, tag="offer"):
     slots: Count
     issued_ms: Ms
     expires_ms: Ms
-
-    def unfit_for(self, program: Program) -> str:
-        """Why the machine cannot run `program`, or an empty text. The text continues "the provider ...". The device
-        class counts more than the capabilities: a Minimal device that claims a tier does not have it."""
-        tier = program.wasm_tier
-        if tier in TIER_CLASSES and tier not in tiers_of(self.device_class):
-            return f"is of class {self.device_class}, tier {tier} needs {TIER_CLASSES[tier]} or above"
-        lacking = [word for word in program.capabilities if word not in self.capabilities]
-        return f"does not offer {', '.join(lacking)}" if lacking else ""
-
-    def lacks(self, asked: Resources) -> str:
-        """The first resource of which the machine has too little, as in `2 cores, the job asks for 4`. Empty if it has
-        enough of everything."""
-        for unit, has, wanted in (
-            ("cores", self.cpu_cores, asked.cpu_cores),
-            ("bytes of storage", self.storage_bytes, asked.storage_bytes),
-            ("bytes per second as stated", self.stated_bandwidth_bytes_per_s, asked.bandwidth_bytes_per_s),
-            ("GPUs", self.gpu_units, asked.gpu_units),
-        ):
-            if has < wanted:
-                return f"{has} {unit}, the job asks for {wanted}"
-        return ""

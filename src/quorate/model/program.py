@@ -8,7 +8,6 @@ import msgspec
 
 from quorate.errors import InvalidField
 from quorate.model.codec import Value
-from quorate.model.kinds import KINDS
 from quorate.model.units import MIB, Count, Hash, Word
 
 PROFILES = ("pure", "command", "contract")
@@ -20,7 +19,7 @@ LINKED = "wasm:linked"
 
 
 class Program(Value, frozen=True, tag="program"):
-    """`kind` is a word of the registry in `model/kinds.py`, or of a newer one. `profile` is the set of imports that a
+    """`kind` is a word of the registry in `execute/kinds/`, or of a newer one. `profile` is the set of imports that a
     WASM module may have; contracts have the profile `contract`. `wasm_tier` is the class of limits that the program
     declares. `dependencies` has the digests of all other modules that the program needs, directly or indirectly,
     sorted."""
@@ -34,13 +33,9 @@ class Program(Value, frozen=True, tag="program"):
     dependencies: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=DEPENDENCIES_MAX)]
 
     def __post_init__(self) -> None:
-        """`entry` is not empty. A known `kind` allows the `profile`. `dependencies` is a sorted set without `digest`,
-        and empty for a contract."""
+        """`entry` is not empty. `dependencies` is a sorted set without the program itself. A contract has none."""
         if not self.entry:
             raise InvalidField("empty", field="entry", fix="name the exported function to call")
-        kind = KINDS.get(self.kind)
-        if kind and self.profile not in kind.profiles:
-            raise InvalidField(self.profile, field="profile", limit=f"{', '.join(kind.profiles)}, for {self.kind}")
         if tuple(sorted(set(self.dependencies))) != self.dependencies:
             raise InvalidField("not a sorted set", field="dependencies", fix="list each once, in order")
         if self.digest in self.dependencies:

@@ -10,9 +10,8 @@ from typing import Annotated
 
 import msgspec
 
-from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.errors import InvalidField
 from quorate.model.codec import Part
-from quorate.model.kinds import KINDS
 from quorate.model.units import AMOUNT_MAX, Count
 
 CPU_CORES_MAX = 4096
@@ -58,23 +57,3 @@ def asked(amounts: Mapping[str, int | None]) -> Resources:
                 repr(amount)[:40], field=name, limit=f"1 to {most}", fix="give a whole number, or leave it out"
             )
     return msgspec.structs.replace(PLAIN, **given)
-
-
-def require_use(resources: Resources, kind: str, stored_bytes: int) -> None:
-    """Raises ContradictoryOptions if a program of `kind` cannot use the GPUs, or if the storage is less than
-    `stored_bytes`, which program, input and outputs can take."""
-    known = KINDS.get(kind)
-    if resources.gpu_units and known and not known.reaches_gpu:
-        raise ContradictoryOptions(
-            f"{resources.gpu_units} for a program of kind {kind}",
-            field="gpu_units",
-            limit="0",
-            fix="leave it out: such a program cannot reach a GPU",
-        )
-    if 0 < resources.storage_bytes < stored_bytes:
-        raise ContradictoryOptions(
-            str(resources.storage_bytes),
-            field="storage_bytes",
-            limit=f"at least {stored_bytes}, what program, input and output may take",
-            fix="ask for more storage or lower output_bytes",
-        )

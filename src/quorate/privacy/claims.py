@@ -11,7 +11,15 @@ from quorate.model.codec import decode, encode
 from quorate.model.job import JobCore
 from quorate.model.output import ArrayInput, ArrayLog, ArrayOutcome, ElementOutcome, Log, Output
 from quorate.model.units import Digest, Fuel
-from quorate.privacy.tier import FUEL_BUCKET_MIN, MEMORY_BUCKET_MIN, bucket
+
+FUEL_BUCKET_MIN = 1024
+MEMORY_BUCKET_MIN = 1 << 20
+
+
+def bucket(amount: int, least: int) -> int:
+    """`amount` rounded up to a power of two, at least `least`. The exact usage of a private run would reveal something
+    about its data (R15)."""
+    return max(least, 1 << max(0, amount - 1).bit_length()) if amount else 0
 
 
 def element_inputs(core: JobCore, plaintext: bytes) -> tuple[bytes, ...]:

@@ -17,7 +17,7 @@ from quorate.model.contract import ID_BYTES
 from quorate.model.settlement import CallSettled, Payment, Settlement
 from quorate.model.units import NodeId
 from quorate.receipt.exam import Exam, require
-from quorate.verify.verdicts import needed
+from quorate.verify.methods import method_of
 
 NOT_OURS = ("conflict", "unpayable")
 """Ends that depend on other entries of the ledger."""
@@ -31,7 +31,7 @@ def check_panel(exam: Exam, panel: PanelMembers) -> str:
     require((terms.rounds, terms.reserves) == (1, 0), "a call has one round and no reserve")
     members = {entry.provider for entry in panel.roster.entries}
     require(
-        needed(terms.proof, terms.proof.replicas) <= len(members) <= terms.proof.replicas,
+        method_of(terms.proof).least <= len(members) <= terms.proof.replicas,
         f"{len(members)} members run the call",
     )
     require(members.isdisjoint(panel.passed_over), "a member was passed over")

@@ -14,9 +14,9 @@ from quorate.model.assignment import Ack, Assignment
 from quorate.model.claim import Commit, DeliveryAck, RoundAbort, RoundClose
 from quorate.model.outcome import RoundRecord
 from quorate.model.units import NodeId
+from quorate.privacy.tiers import tier_of
 from quorate.receipt.exam import Exam, body_of, require, short
-from quorate.verify.quorum import threshold
-from quorate.verify.verdicts import width_at_start
+from quorate.verify.methods import method_of
 
 
 def check_members(exam: Exam) -> str:
@@ -39,7 +39,9 @@ def _check_asked(exam: Exam, record: RoundRecord, asked: Sequence[Assignment], f
         require(signed.signer == exam.agreement.node, f"round {number}: an assignment is not the node's")
         placed = (item.network, item.agreement, item.round) == (exam.network, exam.agreement_id, number)
         require(placed, f"round {number}: an assignment of another agreement or round")
-        require(bool(item.wrap) == exam.job.private, f"round {number}: an assignment with a wrong wrap")
+        require(
+            bool(item.wrap) == tier_of(exam.job.core).wraps_keys, f"round {number}: an assignment with a wrong wrap"
+        )
     due = [member for member in exam.terms.members if member not in former]
     members = [item.member for item in asked]
     require(members == due[: len(members)], f"round {number}: members were asked out of the order of the draw")
@@ -53,7 +55,7 @@ def _cohort(exam: Exam, record: RoundRecord, due: Sequence[NodeId]) -> bytes:
     close = body_of(record.close, RoundClose) if record.close else None
     if close is None:
         return b""
-    return digest("cohort", close.salt, *due[: width_at_start(exam.agreement.proof, record.round)])
+    return digest("cohort", close.salt, *due[: method_of(exam.agreement.proof).width_at_start(record.round)])
 
 
 def _check_acks(exam: Exam, record: RoundRecord) -> None:
@@ -116,7 +118,7 @@ def check_verdict(exam: Exam) -> str:
         return f"no result: {found.reason}"
     assert found.vote is not None
     proof, agreed = exam.agreement.proof, len(found.rounds[-1].agreed)
-    asked = f", {threshold(proof)} of {proof.replicas} needed" if proof.method == "quorum" else ""
+    asked = f", {method_of(proof).least} of {proof.replicas} needed" if proof.replicas > 1 else ""
     return f"{found.vote.status}: {agreed} equal claim(s){asked}, in round {found.rounds[-1].round}"
 
 

@@ -12,22 +12,23 @@ from quorate.cohort.selection import operators
 from quorate.crypto import merkle
 from quorate.crypto.checkpoints import agreed_checkpoint, trust_of
 from quorate.crypto.digests import body_digest, value_digest
-from quorate.crypto.ownership import statement_of
-from quorate.crypto.ownership import verify as verify_ownership
 from quorate.crypto.signing import check_bundle, node_id
+from quorate.execute.kinds import agreed_engine, kind_of
 from quorate.ledger.journal import event_leaf
+from quorate.market.fitting import misfit
 from quorate.market.pricing import escrow_micro, price_at_most, spend_at_most
 from quorate.model.agreement import RosterEntry
 from quorate.model.codec import decode, encode
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.evidence import Proven, Signed
-from quorate.model.kinds import agreed_engine
 from quorate.model.network import Checkpoint, check_caps, require_spoken
 from quorate.model.offer import Offer
 from quorate.model.outcome import Receipt
 from quorate.model.units import ROUNDS_MAX, Digest
+from quorate.privacy.tiers import tier_of
 from quorate.receipt.call import check_panel
 from quorate.receipt.exam import Exam, StepFailed, body_of, require, short
+from quorate.verify.methods import method_of
 
 
 def check_form(exam: Exam) -> str:
@@ -87,10 +88,9 @@ def check_job(exam: Exam) -> str:
     require(exam.receipt.job.signer == core.requester, "the job is not signed by its requester")
     require(core.network == exam.network, "the job is for another network")
     check_caps(job, exam.receipt.genesis)
-    if job.private:
-        verify_ownership(statement_of(job), job.ownership_proof)
-    kind = "private" if job.private else "public"
-    return f"{kind} job {exam.job_id.hex()} of {short(core.requester)}"
+    kind_of(core.program)  # this reader cannot say what an unknown kind leaves to trust
+    tier_of(core).public.verify(job)
+    return f"{core.privacy_level} job {exam.job_id.hex()} of {short(core.requester)}"
 
 
 def check_agreement(exam: Exam) -> str:
@@ -99,7 +99,7 @@ def check_agreement(exam: Exam) -> str:
     require(exam.receipt.agreement.signer == core.node, "the agreement is not signed by the node that the job names")
     named = (terms.network, terms.job, terms.requester, terms.node)
     require(named == (exam.network, exam.job_id, core.requester, core.node), "the agreement is of another job")
-    asked = exam.receipt.genesis.agreed(core.proof)
+    asked = method_of(core.proof).agreed(exam.receipt.genesis)
     require(terms.proof == asked, "the agreement has another proof than the job and its network")
     require(terms.timeouts == core.timeouts, "the agreement has other clocks than the job")
     require(terms.bond_micro == exam.receipt.genesis.bond_micro, "the bond is not that of the network")
@@ -148,23 +148,12 @@ def _check_offer(exam: Exam, signed: Signed, entry: RosterEntry | None) -> None:
     core = exam.job.core
     engine = agreed_engine(core.program.kind, offer.engine)
     require(engine == terms.engine, f"{name} offers engine {offer.engine}, agreed was {terms.engine or 'any'}")
-    require(core.limits.fuel <= offer.fuel_max, f"{name} offers less fuel than the job may use")
-    require(core.limits.memory_bytes <= offer.memory_bytes_max, f"{name} offers less memory than the job may use")
-    lacking = offer.lacks(core.resources)
-    require(not lacking, f"{name} has {lacking}")
-    require(not core.regions or offer.region in core.regions, f"{name} is in {offer.region}, which the job excludes")
+    if found := misfit(core, offer):
+        raise StepFailed(f"{name} {found.sentence}")
     dear = price_at_most(offer.prices, core.fuel_most) > terms.price_max_micro
     dear = dear or offer.prices.attempt_micro > terms.attempt_max_micro
     require(not dear, f"{name} asks for more than the agreement covers")
-    _check_demands(exam, offer)
-
-
-def _check_demands(exam: Exam, offer: Offer) -> None:
-    demands, name = exam.job.core.demands, short(offer.provider)
-    refused = set(offer.simulated) - set(demands.allow)
-    require(not refused, f"{name} simulates {', '.join(sorted(refused))}, which the job refuses")
-    require(set(demands.jail_layers_min) <= set(offer.isolation), f"{name} lacks a jail layer that the job demands")
-    weak = demands.require_post_quantum and not exam.keys[offer.provider].suite.post_quantum
+    weak = core.demands.require_post_quantum and not exam.keys[offer.provider].suite.post_quantum
     require(not weak, f"{name} signs with {exam.keys[offer.provider].suite}, the job demands post-quantum signatures")
 
 

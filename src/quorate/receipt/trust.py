@@ -7,19 +7,16 @@ out. The quote uses the same sentences.
 from __future__ import annotations
 
 from quorate.crypto.checkpoints import trust_of
-from quorate.market.pricing import places
+from quorate.execute.kinds import kind_of
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.job import JobCore
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
 from quorate.model.resources import PLAIN
-from quorate.privacy.sealed import EXECUTORS_SEE
+from quorate.privacy.tiers import tier_of
 from quorate.receipt.exam import Exam, short
-from quorate.verify.quorum import threshold
+from quorate.verify.methods import method_of
 
-PUBLIC_SEE = (
-    "provider sees input and output: the job is public, and anyone who is given its input or result may read it"
-)
 OPERATORS = (
     "Operators are named when their nodes are admitted. Nothing proves that two operators are not the same, or that "
     "members compute results themselves instead of sharing them."
@@ -32,10 +29,6 @@ TLS = (
     "Connections between nodes use classical TLS 1.3. Only signed and sealed messages are protected against quantum "
     "computers."
 )
-CLASSICAL_COMMITMENTS = (
-    "The Pedersen commitment and the ownership proof do not withstand quantum computers. The salted digest and the "
-    "sealing do."
-)
 USAGE = (
     "The executors report the usage themselves. It is public, rounded up to a power of two. Sizes and timing are "
     "visible too."
@@ -44,39 +37,11 @@ KEEPER = (
     "The requester's node made this receipt. It may have left out acknowledgements, the last members that it asked in "
     "vain, and openings that it received. Members without an opening look silent."
 )
-NO_DISPUTE = "A wrong private result cannot be slashed, because the job shows its input to no jury (R12)."
-NO_JURY = "A wrong result that enough executors agree on is not slashed, because there is no jury."
 
 RESOURCES = (
     "Cores, storage, bandwidth and GPUs are what each provider says that it has. Nothing is reserved for the run, and "
     "nobody measures the bandwidth."
 )
-
-
-CALLED = (
-    "Only the ledger says that the call ran on the latest state of the contract, that no other call was settled first, "
-    "and which epoch and balances the contract saw. The contract's state is public."
-)
-
-
-def who_sees(core: JobCore) -> str:
-    """Who sees the data of a job. Quote, receipt and command line use these same words."""
-    return EXECUTORS_SEE if core.privacy_level == "private" else PUBLIC_SEE
-
-
-def dispute(core: JobCore) -> str:
-    """What happens if a wrong result was accepted (R12)."""
-    return NO_DISPUTE if core.privacy_level == "private" else NO_JURY
-
-
-def rerun_shows(core: JobCore) -> str:
-    """Who else sees the input in a re-run (R13). Empty for other methods."""
-    if core.proof.method != "rerun" or core.privacy_level != "private":
-        return ""
-    return (
-        f"1 in {core.proof.one_in} jobs is executed again, and then one more executor sees the input. Nobody can "
-        "predict which job, until the first executor has committed to its claim (R13)."
-    )
 
 
 def machine(core: JobCore) -> str:
@@ -104,12 +69,13 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
     """Every assumption that `receipt` rests on, in a fixed order."""
     exam = Exam(receipt)
     core = exam.job.core
+    words = tier_of(core).words
     lines = [
         ledger_trusted(core, receipt.genesis),
-        who_sees(core),
-        _asked(exam),
-        _method(exam),
-        dispute(core),
+        words.who_sees,
+        words.asked.format(asked=len(exam.asked), drawn=len(exam.offers)),
+        method_of(exam.agreement.proof).trusted(receipt.verdict),
+        words.dispute,
         OPERATORS,
         WEIGHTS,
         _engine(exam),
@@ -118,8 +84,8 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         USAGE,
         _suites(exam),
         TLS,
-        *([CLASSICAL_COMMITMENTS] if exam.job.private else []),
-        *([CALLED] if core.call else []),
+        *words.caveats,
+        *kind_of(core.program).trusted,
         KEEPER,
     ]
     return tuple(line for line in lines if line)
@@ -130,29 +96,6 @@ def simulated_list(receipt: Receipt) -> tuple[str, ...]:
     exam = Exam(receipt)
     asked = set(exam.asked)
     return tuple(sorted({word for member, offer in exam.offers.items() if member in asked for word in offer.simulated}))
-
-
-def _asked(exam: Exam) -> str:
-    asked, drawn = len(exam.asked), len(exam.offers)
-    if not exam.job.private:
-        return f"{asked} of {drawn} drawn members were asked to run it."
-    return (
-        f"{drawn} drawn members could get the input key; {asked} were asked to run the job, and could read input and "
-        "output, whether their claims counted or not."
-    )
-
-
-def _method(exam: Exam) -> str:
-    proof = exam.agreement.proof
-    if proof.method == "trust":
-        return "Proof trust: one provider says that the result is right, and nobody checked it."
-    if proof.method == "rerun":
-        done = "was re-executed" if exam.receipt.verdict.reexecuted else "was not re-executed"
-        return f"Proof re-run, 1 job in {proof.one_in}: this one {done} by a second operator (R13)."
-    return (
-        f"Proof quorum: the result is right, unless {threshold(proof)} of the {places(proof)} members agreed on a "
-        "wrong one."
-    )
 
 
 def _engine(exam: Exam) -> str:

@@ -28,13 +28,13 @@ from typing import Any, Literal, NamedTuple
 
 import msgspec
 
-from quorate.crypto.sealing import check_out_key, public_result_tag, result_tag
 from quorate.errors import BadCommitment, MalformedBytes, QuorateError
 from quorate.ledger.status import Refusal
 from quorate.model.codec import decode, encode
 from quorate.model.network import Checkpoint, require_spoken
 from quorate.model.outcome import Receipt
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis
+from quorate.privacy.tiers import tier_of
 from quorate.receipt.exam import Exam, StepFailed, require
 from quorate.receipt.rounds import check_ballots, check_delivery, check_members, check_verdict
 from quorate.receipt.settlement import PENDING, check_settlement
@@ -218,11 +218,7 @@ def check_result(receipt: Receipt, output: bytes, tag_key: bytes = b"") -> None:
     vote = receipt.verdict.vote
     if vote is None:
         raise BadCommitment("the job has no accepted result", field="result")
-    if exam.job.private:
-        check_out_key(tag_key, Digest(exam.job.out_key_commitment))
-        tag = result_tag(tag_key, exam.job_id, exam.agreement_id, output)
-    else:
-        tag = public_result_tag(output)
+    tag = tier_of(exam.job.core).public.result_tag(exam.job, exam.agreement_id, output, tag_key)
     if tag != vote.tag:
         raise BadCommitment("not the accepted result", field="result")
 

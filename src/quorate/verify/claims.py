@@ -15,10 +15,9 @@ from quorate.model.claim import Claim, ClaimBody, Commit, Opening
 from quorate.model.codec import encode
 from quorate.model.demands import Proof
 from quorate.model.units import Digest, NodeId
+from quorate.verify.methods import method_of
 
 COMMIT_DOMAIN = "commit"
-METHODS_WITH_EVIDENCE: frozenset[str] = frozenset()
-"""Proof methods whose claims carry evidence beside the vote. No method does so yet."""
 
 
 @lru_cache(maxsize=1024)
@@ -45,7 +44,7 @@ def claim_of(order: Assignment, assignment: Digest, body: ClaimBody, nonce: byte
 def opens(opening: Opening, commitment: bytes, proof: Proof) -> bool:
     """Whether `opening` matches `commitment`, for the member and assignment that the opening names. A claim with
     evidence never matches if the proof method does not use evidence, because nobody would check it."""
-    if opening.body.evidence and proof.method not in METHODS_WITH_EVIDENCE:
+    if opening.body.evidence and not method_of(proof).has_evidence:
         return False
     found = commit_digest(opening.network, opening.assignment, opening.member, opening.body, opening.nonce)
     return found == commitment

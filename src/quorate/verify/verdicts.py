@@ -1,50 +1,22 @@
 """Computes the verdict from the openings. The requester, the members, the ledger and readers of a receipt all use this
 code.
 
-A vote counts only if its status is votable (R5). The members of a round are those in its RoundClose. The width of a
-round is K; for a re-run it is one, or two if the first claim was chosen to be re-executed (R13).
+A vote counts only if its status is votable (R5). The members of a round are those in its RoundClose. The proof
+method says how wide a round is, and how many of its members must agree.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from quorate.crypto.digests import digest
 from quorate.model.agreement import Agreement
 from quorate.model.claim import Opening, Vote
 from quorate.model.demands import Proof
 from quorate.model.trap import is_votable
 from quorate.model.units import Digest, NodeId
 from quorate.model.verdict import Tally, Verdict
-from quorate.verify.quorum import VoteCount, count, threshold
-
-
-def needed(proof: Proof, width: int) -> int:
-    """How many of `width` places must agree."""
-    if proof.method == "quorum":
-        return threshold(proof)
-    return width
-
-
-def audited(proof: Proof, audit_seed: bytes, first_commitment: bytes) -> bool:
-    """Whether another provider has to re-execute the claim with this commitment. This happens to one claim in N, and
-    the member cannot predict it (R13)."""
-    if proof.method != "rerun":
-        return False
-    return int.from_bytes(digest("audit", audit_seed, first_commitment), "big") % proof.one_in == 0
-
-
-def width_at_start(proof: Proof, number: int) -> int:
-    """The number of places with which round `number` starts: K, or for a re-run one in the first round and two in later
-    ones. Only the commitment of its first member decides whether the first round of a re-run gets a second place."""
-    if proof.method != "rerun":
-        return proof.replicas
-    return 2 if number > 1 else 1
-
-
-def width_of(proof: Proof, number: int, audit_seed: bytes, first_commitment: bytes) -> int:
-    """The number of places of round `number`, once its first commitment is known."""
-    return 2 if audited(proof, audit_seed, first_commitment) else width_at_start(proof, number)
+from quorate.verify.counting import VoteCount, count
+from quorate.verify.methods import method_of
 
 
 def vote_of(opening: Opening) -> Vote | None:
@@ -54,7 +26,9 @@ def vote_of(opening: Opening) -> Vote | None:
 
 
 def count_openings(openings: Mapping[NodeId, Opening], proof: Proof, width: int) -> VoteCount[NodeId, Vote]:
-    return count({member: vote_of(opening) for member, opening in openings.items()}, width, needed(proof, width))
+    return count(
+        {member: vote_of(opening) for member, opening in openings.items()}, width, method_of(proof).needed(width)
+    )
 
 
 def tally(
@@ -77,18 +51,12 @@ def verdict_of(
     agreement: Agreement, agreement_id: Digest, tallies: Sequence[Tally], vote: Vote | None, reexecuted: bool
 ) -> Verdict:
     """Makes the verdict. `vote` is the accepted vote, if the last tally is `accepted`."""
-    proof = agreement.proof
-    rule = {
-        "quorum": f"quorum: {proof.threshold} of {proof.replicas} equal claims",
-        "rerun": f"rerun: 1 claim, 1 in {proof.one_in} re-executed",
-        "trust": "trust: 1 signed claim",
-    }[proof.method]
     return Verdict(
         network=agreement.network,
         agreement=agreement_id,
         accepted=vote is not None,
         vote=vote,
-        rule=rule,
+        rule=method_of(agreement.proof).rule,
         reason="" if vote is not None else "no outcome reached the threshold",
         reexecuted=reexecuted,
         rounds=tuple(tallies),

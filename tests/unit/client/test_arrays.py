@@ -20,7 +20,7 @@ from quorate.cli.options import JobOptions, draft_of
 from quorate.client.builder import Draft, ResourceLimits
 from quorate.client.client import Client
 from quorate.client.elements import Element, lines_of, packed
-from quorate.client.results import Keys, Result, read_array
+from quorate.client.results import Result, read_array
 from quorate.client.sealing import quoted_core
 from quorate.crypto.sealing import public_result_tag
 from quorate.errors import ContradictoryOptions, InvalidField, JobFailed, MalformedBytes, TooLarge, UserError
@@ -169,9 +169,9 @@ async def test_an_outcome_of_another_count_is_no_result() -> None:
     async def fetch(digest: bytes) -> bytes:
         return blob
 
-    assert len((await read_array(view, Keys(False, None), fetch, 2)).outcomes) == 2
+    assert len((await read_array(view, None, fetch, 2)).outcomes) == 2
     with pytest.raises(MalformedBytes, match="agreed on 2 elements"):
-        await read_array(view, Keys(False, None), fetch, 3)
+        await read_array(view, None, fetch, 3)
 
 
 def test_a_result_that_does_not_open_says_so_for_elements_too() -> None:

@@ -16,19 +16,20 @@ from tests.support.seal_keys import SOME_SEAL_KEY
 from quorate.client.builder import Draft
 from quorate.client.client import Client
 from quorate.client.draws import Notary
-from quorate.client.sealing import Parties, SealedJob, seal, wraps_of
+from quorate.client.sealing import Parties, seal, wraps_of
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadCommitment, BadSignature, PolicyRefused, QuorateError
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobState
-from quorate.market.pricing import places
 from quorate.model.agreement import Agreement, EscrowOpened
 from quorate.model.codec import decode, encode
 from quorate.model.demands import OWN_SEQUENCER, Demands, Proof
 from quorate.model.identity import Suite
 from quorate.model.resources import asked
 from quorate.model.units import JobId, Millis
+from quorate.privacy.tier import SealedJob
+from quorate.verify.methods import method_of
 
 NOW = Millis(1_800_000_000_000)
 
@@ -276,9 +277,9 @@ def test_hybrid_identities_draw_too(private_draft: Draft) -> None:
 
 
 def test_a_rerun_has_two_places() -> None:
-    assert places(Proof(method="rerun", replicas=1, threshold=0, one_in=10)) == 2
-    assert places(Proof(method="quorum", replicas=5, threshold=0, one_in=1)) == 5
-    assert places(Proof(method="trust", replicas=1, threshold=0, one_in=1)) == 1
+    assert method_of(Proof(method="rerun", replicas=1, threshold=0, one_in=10)).places == 2
+    assert method_of(Proof(method="quorum", replicas=5, threshold=0, one_in=1)).places == 5
+    assert method_of(Proof(method="trust", replicas=1, threshold=0, one_in=1)).places == 1
 
 
 async def test_after_a_refused_draw_nothing_is_wrapped_and_the_job_is_cancelled(

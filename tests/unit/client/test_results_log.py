@@ -12,7 +12,7 @@ from tests.support.values import made
 
 from quorate.client.builder import Draft
 from quorate.client.draws import Drawn
-from quorate.client.results import Keys, read_log, read_output
+from quorate.client.results import read_log, read_output
 from quorate.client.sealing import Parties, seal, wraps_of
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
 from quorate.crypto.sealing import public_log_tag, public_result_tag, seal_to
@@ -25,8 +25,8 @@ from quorate.model.outcome import Delivered, Outcome
 from quorate.model.output import Log, Output
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest, JobId, Millis, NodeId
-from quorate.privacy.sealed import SealedTier, output_info
-from quorate.privacy.tier import Place
+from quorate.privacy.tier import JobKeys, Place
+from quorate.privacy.tiers.sealed import SealedMember, output_info
 
 NOW = Millis(1_800_000_000_000)
 AGREEMENT = Digest(bytes(31) + b"a")
@@ -38,7 +38,7 @@ MEMBERS = [NodeId(bytes([place]) * 32) for place in (1, 2)]
 class Published:
     """The copies of one finished job, where each digest of the view leads to the bytes that stand there now."""
 
-    def __init__(self, keys: Keys, job: JobId, tags: tuple[bytes, bytes]) -> None:
+    def __init__(self, keys: JobKeys | None, job: JobId, tags: tuple[bytes, bytes]) -> None:
         self.keys = keys
         self.blobs: dict[bytes, bytes] = {}
         self.asked: list[bytes] = []
@@ -90,10 +90,10 @@ def published_copies(desk: BoxedDesk, private_draft: Draft, parties: Parties, ra
     copies: list[tuple[NodeId, Any]] = []
     for (party, _), wrap in zip(desk.offers, wraps_of(job, made.keys, Drawn(AGREEMENT, offers)).wraps, strict=False):
         place = Place(party.node_id, AGREEMENT, party.seal_key)
-        opened = SealedTier().open(job, place, wrap.sealed, made.blob)
-        copies.append((party.node_id, SealedTier().seal(job, place, opened, ran, os.urandom)))
+        opened = SealedMember().open(job, place, wrap.sealed, made.blob)
+        copies.append((party.node_id, SealedMember().seal(job, place, opened, ran, os.urandom)))
     vote = copies[0][1].body.vote
-    published = Published(Keys(True, made.keys), made.job_id, (vote.tag, vote.log_tag))
+    published = Published(made.keys, made.job_id, (vote.tag, vote.log_tag))
     for member, copy in copies:
         published.add(member, copy.result, copy.log)
     return SealedCopies(published, job)
@@ -102,7 +102,7 @@ def published_copies(desk: BoxedDesk, private_draft: Draft, parties: Parties, ra
 @pytest.fixture
 def public() -> Published:
     output, log = encode(Output(status="success", exit_code=0, stdout=b"result")), encode(Log(stderr=LINES))
-    published = Published(Keys(False, None), JobId(bytes(32)), (public_result_tag(output), public_log_tag(log)))
+    published = Published(None, JobId(bytes(32)), (public_result_tag(output), public_log_tag(log)))
     for member in MEMBERS:
         published.add(member, output, log)
     return published

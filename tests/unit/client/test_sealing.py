@@ -14,9 +14,9 @@ from tests.support.desks import BoxedDesk
 
 from quorate.client.builder import Draft
 from quorate.client.draws import Drawn
-from quorate.client.keyring import JobKeys, Keyring
-from quorate.client.results import Keys, read_output
-from quorate.client.sealing import Parties, SealedJob, quoted_core, seal, wraps_of
+from quorate.client.keyring import Keyring
+from quorate.client.results import read_output
+from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.crypto.ownership import OwnershipStatement, verify
 from quorate.crypto.wrapping import SealKey
@@ -25,8 +25,8 @@ from quorate.model.codec import decode, encode
 from quorate.model.job import Job
 from quorate.model.outcome import Delivered, Outcome
 from quorate.model.units import Digest, JobId, MicroCredits, Millis
-from quorate.privacy.sealed import SealedTier
-from quorate.privacy.tier import Place
+from quorate.privacy.tier import JobKeys, Place, SealedJob
+from quorate.privacy.tiers.sealed import SealedMember
 
 NOW = Millis(1_800_000_000_000)
 AGREEMENT = Digest(bytes(31) + b"a")
@@ -56,7 +56,7 @@ def wrapped_for(sealed: SealedJob, desk: BoxedDesk) -> list[tuple[Any, bytes]]:
 def test_a_member_opens_what_was_wrapped_for_it(sealed: SealedJob, desk: BoxedDesk) -> None:
     job = decode(sealed.body, Job)
     for party, wrap in wrapped_for(sealed, desk):
-        opened = SealedTier().open(job, Place(party.node_id, AGREEMENT, party.seal_key), wrap, sealed.blob)
+        opened = SealedMember().open(job, Place(party.node_id, AGREEMENT, party.seal_key), wrap, sealed.blob)
         assert opened.plaintext == b"private words"
 
 
@@ -69,7 +69,7 @@ def test_a_wrap_opens_for_one_member_and_one_agreement(sealed: SealedJob, desk: 
         Place(first.node_id, Digest(bytes(32)), first.seal_key),
     ):
         with pytest.raises(BadSeal):
-            SealedTier().open(job, place, wrap, sealed.blob)
+            SealedMember().open(job, place, wrap, sealed.blob)
 
 
 @pytest.mark.parametrize("field", ["salted", "pedersen"])
@@ -82,14 +82,14 @@ def test_an_input_other_than_the_requester_committed_to_is_refused(
     party, offer = desk.offers[0]
     (wrap,) = wraps_of(false, keys_of(sealed), Drawn(AGREEMENT, (offer,))).wraps
     with pytest.raises(BadCommitment):
-        SealedTier().open(false, Place(party.node_id, AGREEMENT, party.seal_key), wrap.sealed, sealed.blob)
+        SealedMember().open(false, Place(party.node_id, AGREEMENT, party.seal_key), wrap.sealed, sealed.blob)
 
 
 def test_an_altered_ciphertext_does_not_open(sealed: SealedJob, desk: BoxedDesk) -> None:
     (party, wrap), _ = wrapped_for(sealed, desk)
     place = Place(party.node_id, AGREEMENT, party.seal_key)
     with pytest.raises(BadSeal):
-        SealedTier().open(decode(sealed.body, Job), place, wrap, sealed.blob[:-1] + b"\0")
+        SealedMember().open(decode(sealed.body, Job), place, wrap, sealed.blob[:-1] + b"\0")
 
 
 def test_commitments_and_proof_hang_together(sealed: SealedJob) -> None:
@@ -163,8 +163,8 @@ def returned(sealed: SealedJob, desk: BoxedDesk, shelf: Shelf, output: bytes) ->
     delivered = []
     for party, wrap in wrapped_for(sealed, desk):
         place = Place(party.node_id, AGREEMENT, party.seal_key)
-        opened = SealedTier().open(job, place, wrap, sealed.blob)
-        made = SealedTier().seal(job, place, opened, execution, secrets.token_bytes)
+        opened = SealedMember().open(job, place, wrap, sealed.blob)
+        made = SealedMember().seal(job, place, opened, execution, secrets.token_bytes)
         shelf |= {blob_digest(blob): blob for blob in (made.result, made.log)}
         delivered.append(
             Delivered(member=party.node_id, result_digest=blob_digest(made.result), log_digest=blob_digest(made.log))
@@ -183,7 +183,7 @@ def returned(sealed: SealedJob, desk: BoxedDesk, shelf: Shelf, output: bytes) ->
 
 async def test_the_requester_opens_the_result(sealed: SealedJob, desk: BoxedDesk, shelf: Shelf) -> None:
     view = returned(sealed, desk, shelf, b"result")
-    assert (await read_output(view, Keys(True, keys_of(sealed)), shelf.fetch)).stdout == b"result"
+    assert (await read_output(view, keys_of(sealed), shelf.fetch)).stdout == b"result"
 
 
 async def test_equal_outputs_of_two_jobs_have_unequal_tags(
@@ -199,17 +199,17 @@ async def test_a_strangers_key_does_not_open_it(
     view = returned(sealed, desk, shelf, b"result")
     other = keys_of(seal(private_draft, parties, NOW, os.urandom))
     with pytest.raises(WrongKey):
-        await read_output(view, Keys(True, other), shelf.fetch)
+        await read_output(view, other, shelf.fetch)
     forged = msgspec.structs.replace(keys_of(sealed), result_key=SealKey.generate(os.urandom).to_bytes())
     with pytest.raises(WrongKey):
-        await read_output(view, Keys(True, forged), shelf.fetch)
+        await read_output(view, forged, shelf.fetch)
 
 
 @pytest.mark.parametrize("bad", [0, 1])
 async def test_one_good_copy_is_enough(sealed: SealedJob, desk: BoxedDesk, shelf: Shelf, bad: int) -> None:
     view = returned(sealed, desk, shelf, b"result")
     shelf[view.delivered[bad].result_digest] = b"rubbish"
-    assert (await read_output(view, Keys(True, keys_of(sealed)), shelf.fetch)).stdout == b"result"
+    assert (await read_output(view, keys_of(sealed), shelf.fetch)).stdout == b"result"
 
 
 async def test_copies_that_open_to_something_else_are_not_the_result(
@@ -219,14 +219,14 @@ async def test_copies_that_open_to_something_else_are_not_the_result(
     other = returned(sealed, desk, shelf, b"forged")
     mixed = msgspec.structs.replace(view, delivered=other.delivered)
     with pytest.raises(BadCommitment):
-        await read_output(mixed, Keys(True, keys_of(sealed)), shelf.fetch)
+        await read_output(mixed, keys_of(sealed), shelf.fetch)
     mixed = msgspec.structs.replace(view, delivered=(other.delivered[0], view.delivered[1]))
-    assert (await read_output(mixed, Keys(True, keys_of(sealed)), shelf.fetch)).stdout == b"result"
+    assert (await read_output(mixed, keys_of(sealed), shelf.fetch)).stdout == b"result"
     swapped = msgspec.structs.replace(view.delivered[0], member=view.delivered[1].member)
     with pytest.raises(WrongKey):
-        await read_output(msgspec.structs.replace(view, delivered=(swapped,)), Keys(True, keys_of(sealed)), shelf.fetch)
+        await read_output(msgspec.structs.replace(view, delivered=(swapped,)), keys_of(sealed), shelf.fetch)
     with pytest.raises(NotFinished):
-        await read_output(msgspec.structs.replace(view, delivered=()), Keys(True, keys_of(sealed)), shelf.fetch)
+        await read_output(msgspec.structs.replace(view, delivered=()), keys_of(sealed), shelf.fetch)
 
 
 # Files ----------------------------------------------------------------------------------------------------------------

@@ -9,16 +9,17 @@ from hypothesis import strategies as st
 from tests.support.job_town import LIMITS, Town
 from tests.support.values import TRUST, quorum, rerun
 
-from quorate.jobs.quote import odds_of, quoted
+from quorate.jobs.quote import quoted
 from quorate.market.matching import match
 from quorate.model.demands import Proof
 from quorate.model.job import Job
 from quorate.model.resources import asked
 from quorate.model.settlement import Settlement
 from quorate.model.views import Quote
-from quorate.privacy.sealed import EXECUTORS_SEE
+from quorate.privacy.tiers.sealed import EXECUTORS_SEE
 from quorate.receipt.trust import RESOURCES
 from quorate.receipt.verify import check
+from quorate.verify.methods import method_of
 
 
 def quote_of(town: Town, job: Job, colluders_per_mille: int = 200) -> Quote:
@@ -117,13 +118,13 @@ def test_odds_are_of_the_stated_share_on_the_actual_roster(town: Town) -> None:
 
 
 def test_odds_by_method() -> None:
-    assert odds_of(TRUST, 10, 3, 3) == (300_000_000, 0)
-    never = odds_of(rerun(1_000_000), 10, 3, 3)
+    assert method_of(TRUST).odds(10, 3, 3) == (300_000_000, 0)
+    never = method_of(rerun(1_000_000)).odds(10, 3, 3)
     assert never.wrong_ppb <= 300_000_000
-    always = odds_of(rerun(1), 10, 3, 1)
+    always = method_of(rerun(1)).odds(10, 3, 1)
     # Both of the pair collude: 3/10 x 2/9; exactly one does: a split, and no second round.
     assert always == (66_666_667, 466_666_667)
-    assert odds_of(rerun(2), 10, 3, 1).wrong_ppb == (300_000_000 + 66_666_667) // 2 + 1
+    assert method_of(rerun(2)).odds(10, 3, 1).wrong_ppb == (300_000_000 + 66_666_667) // 2 + 1
 
 
 @given(
@@ -134,11 +135,11 @@ def test_odds_by_method() -> None:
 )
 def test_odds_are_probabilities_and_grow_with_colluders(proof: Proof, pool: int, colluders: int, rounds: int) -> None:
     bad = min(colluders, pool)
-    found = odds_of(proof, pool, bad, rounds)
+    found = method_of(proof).odds(pool, bad, rounds)
     assert 0 <= found.wrong_ppb <= 10**9
     assert 0 <= found.stall_ppb <= 10**9
     if bad < pool:
-        assert odds_of(proof, pool, bad + 1, rounds).wrong_ppb >= found.wrong_ppb - 1
+        assert method_of(proof).odds(pool, bad + 1, rounds).wrong_ppb >= found.wrong_ppb - 1
     if bad == 0:
         assert found == (0, 0)
     if bad == pool:

@@ -18,7 +18,6 @@ from quorate.crypto.signing import Identity
 from quorate.ledger.blocks import next_context, produce
 from quorate.ledger.invariants import check, held_micro
 from quorate.ledger.panels import is_due
-from quorate.market.pricing import places
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value, decode
 from quorate.model.demands import Proof
@@ -33,6 +32,7 @@ from quorate.model.transaction import (
     TransferCredits,
 )
 from quorate.model.units import Digest
+from quorate.verify.methods import method_of
 
 OPERATIONS = 10_000
 JOBS = 10_000
@@ -191,7 +191,7 @@ class Simulation:
         agreement = world.agreement(job, roster, rounds=rounds, reserves=9 - rounds * replicas)
         caps = (agreement.price_max_micro, agreement.attempt_max_micro, agreement.bond_micro)
         key = value_digest(agreement)
-        expected = self.audit.open(key, owner.node_id, places(proof), rounds, caps)
+        expected = self.audit.open(key, owner.node_id, method_of(proof).places, rounds, caps)
         value = world.order(job, agreement, roster)
         self.expect(node, value, expected)
         if expected == "ok":
@@ -271,7 +271,7 @@ class Simulation:
     # endings: what happens, told to both
 
     def claims(self, deal: Deal, number: int, tags: Sequence[str]) -> list[Claim]:
-        width = places(deal.agreement.proof)
+        width = method_of(deal.agreement.proof).places
         members = deal.members[(number - 1) * width :][: len(tags)]
         fuel = self.random.randint(0, 12_000_000)
         return [deal.claim(member, number, tag, fuel) for member, tag in zip(members, tags, strict=True)]
@@ -295,7 +295,7 @@ class Simulation:
     def fails(self, deal: Deal, number: int) -> list[Claim] | None:
         """A round without a quorum; a single place can only fail. None when the members do not suffice."""
         width = self.width(deal, number)
-        if len(deal.members) < places(deal.agreement.proof) * number:
+        if len(deal.members) < method_of(deal.agreement.proof).places * number:
             return None
         claims = self.claims(deal, number, [f"tag {place}" for place in range(width)])
         if width > 1:
@@ -304,7 +304,7 @@ class Simulation:
         return [deal.claim(claim.member, number, "none", status="wall_clock")]
 
     def enough(self, deal: Deal, number: int) -> bool:
-        return len(deal.members) >= places(deal.agreement.proof) * number
+        return len(deal.members) >= method_of(deal.agreement.proof).places * number
 
     def accept(self, deal: Deal) -> None:
         """Some rounds split, then one agrees, perhaps with a dissenter; posted by the node or by a member."""

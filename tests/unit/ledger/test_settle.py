@@ -12,7 +12,7 @@ from quorate.model.codec import decode
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import CloseForced, Settle
-from quorate.verify.verdicts import audited
+from quorate.verify.methods import method_of
 
 
 def settled(reply: Reply) -> Settlement:
@@ -168,7 +168,7 @@ def test_a_rerun_that_is_not_audited_needs_one_claim() -> None:
     world = World()
     deal = world.open("rerun", one_in=10**6)
     claim = deal.claim(deal.members[0])
-    assert not audited(deal.agreement.proof, AUDIT_SEED, claim.commitment)
+    assert method_of(deal.agreement.proof).width(1, AUDIT_SEED, claim.commitment) == 1
     result = settled(world.post(world.node, deal.settle([claim])))
     assert kinds(result)[0] == ("price", 110)
 

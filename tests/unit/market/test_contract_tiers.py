@@ -12,6 +12,7 @@ from tests.support.wasm_contracts import PLACES, contract
 from quorate.execute.contract_wasm.declaration import contract_of
 from quorate.language.assembler import assemble
 from quorate.language.declaration import contract_of as bytecode_contract_of
+from quorate.market.fitting import unfit_for
 from quorate.model.contract import Contract
 from quorate.model.offer import DEVICE_CLASSES, TIER_CLASSES, Offer, tiers_of
 from quorate.model.units import MIB
@@ -31,7 +32,7 @@ def offer(device_class: str, **changes: Any) -> Offer:
 
 
 def why_not(declared: Contract, here: Offer) -> str:
-    return here.unfit_for(declared.called("run"))
+    return unfit_for(here, declared.called("run"))
 
 
 @pytest.mark.parametrize(

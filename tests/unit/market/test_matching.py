@@ -15,10 +15,12 @@ from quorate.cohort.selection import reserves_for, rounds_allowed
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import digest, value_digest
 from quorate.market.book import Listing
+from quorate.market.fitting import RULES
 from quorate.market.matching import (
     OPENING_MARGIN_MS,
-    RULES,
+    PROVIDER,
     SETTLING_MARGIN_MS,
+    VALIDITY,
     Match,
     MatchRequest,
     NoMatch,
@@ -27,7 +29,7 @@ from quorate.market.matching import (
     term_ms,
     weight,
 )
-from quorate.market.pricing import escrow_micro, places, spend_at_most, term_ms_least
+from quorate.market.pricing import escrow_micro, spend_at_most, term_ms_least
 from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
@@ -35,7 +37,7 @@ from quorate.model.job import Job
 from quorate.model.offer import Prices
 from quorate.model.resources import asked
 from quorate.model.units import ROSTER_MAX, ROUNDS_MAX, Digest, JobId, Millis, NodeId
-from quorate.verify.quorum import threshold
+from quorate.verify.methods import method_of
 
 WORLD = World(providers=0)
 NOW = WORLD.now
@@ -130,7 +132,6 @@ REMOVALS: list[tuple[str, dict[str, Any], dict[str, Any], str]] = [
     ),
     ("resources", asking(gpu_units=1), {"gpu_units": 0}, "has 0 GPUs, the job asks for 1"),
     ("region", {"regions": ("north", "west")}, {"region": "south"}, "is in south, the job allows north, west"),
-    ("privacy", {"privacy": ("enclave",)}, {}, "does not offer privacy tier enclave"),
     ("simulated", {}, {"simulated": ("sim-enclave",)}, "sim-enclave"),
 ]
 
@@ -139,7 +140,7 @@ REMOVALS: list[tuple[str, dict[str, Any], dict[str, Any], str]] = [
 def test_a_rule_removes_the_one_offer_that_breaks_it(
     rule: str, job: dict[str, Any], offer: dict[str, Any], words: str
 ) -> None:
-    fitting = {"capabilities": ("wasm:pure", "wasm:linked", "tier:light", "privacy:enclave"), **LARGE}
+    fitting = {"capabilities": ("wasm:pure", "wasm:linked", "tier:light"), **LARGE}
     listings = [listing(at, **fitting) for at in range(1, 4)] + [listing(9, **offer)]
     answer = found(request(**job), listings)
     assert [(item.provider, item.rule) for item in answer.removed] == [(node(9), rule)]
@@ -247,8 +248,8 @@ def test_classical_signatures_are_refused_where_the_job_demands_more() -> None:
 
 
 def test_every_rule_is_tried_here() -> None:
-    tried = {item[0] for item in REMOVALS} | {"jail", "suite", "standing", "reputation", "party"}
-    assert {name for name, _ in RULES} == tried
+    tried = {item[0] for item in REMOVALS} | {"privacy", "jail", "suite", "standing", "reputation", "party"}
+    assert {name for name, *_ in (*VALIDITY, *RULES, *PROVIDER)} == tried
 
 
 def test_the_first_rule_that_an_offer_fails_is_the_one_named() -> None:
@@ -263,7 +264,6 @@ def test_criteria_that_only_one_node_meets_find_that_node() -> None:
     one = {
         "region": ({"regions": ("west",)}, {"region": "west"}),
         "resources": (asking(cpu_cores=4, gpu_units=1), {"cpu_cores": 4, "gpu_units": 1}),
-        "privacy": ({"privacy": ("split",)}, {"capabilities": ("wasm:pure", "tier:light", "privacy:split")}),
     }
     for rule, (job, offer) in one.items():
         asked = request(proof=Proof(method="trust", replicas=1, threshold=0, one_in=1), **job)
@@ -271,7 +271,7 @@ def test_criteria_that_only_one_node_meets_find_that_node() -> None:
         assert [entry.provider for entry in answer.roster.entries] == [node(9)]
         assert {item.rule for item in answer.removed} == {rule}
     contradictory = request(proof=quorum(1), regions=("west",), privacy=("split",))
-    removed = refused(contradictory, [listing(1, region="west"), listing(2, **one["privacy"][1])]).removed
+    removed = refused(contradictory, [listing(1, region="west"), listing(2)]).removed
     assert [(item.provider, item.rule) for item in removed] == [(node(1), "privacy"), (node(2), "region")]
 
 
@@ -396,7 +396,7 @@ def test_k_of_1_3_5_and_7_members(replicas: int, rounds: int, reserves: int, agr
     asked = request(proof=quorum(replicas), budget_micro=10**9)
     terms = found(asked, [listing(at) for at in range(16)]).agreement
     assert (terms.proof.replicas, terms.rounds, terms.reserves) == (replicas, rounds, reserves)
-    assert threshold(terms.proof) == agree
+    assert method_of(terms.proof).least == agree
     assert escrow_micro(terms) == replicas * (EXACT + rounds * 20) + terms.bond_micro
     least = found(asked, [listing(at) for at in range(replicas)]).agreement
     assert (least.rounds, least.reserves) == (1, 0)
@@ -456,7 +456,7 @@ def test_the_dearest_falls_out_first_and_the_rest_are_paid_less() -> None:
 
 def test_a_rerun_is_paid_for_two_places() -> None:
     proof = Proof(method="rerun", replicas=1, threshold=0, one_in=10)
-    assert places(proof) == 2
+    assert method_of(proof).places == 2
     listings = [priced(at, 100) for at in range(2)]
     terms = found(request(proof=proof, budget_micro=240), listings).agreement
     assert terms.rounds == 1

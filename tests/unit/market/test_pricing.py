@@ -6,9 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.market.pricing import attempt_pay, member_pay, places, price, price_at_most
+from quorate.market.pricing import attempt_pay, member_pay, price, price_at_most
 from quorate.model.demands import Proof
 from quorate.model.offer import Prices
+from quorate.verify.methods import method_of
 
 PRICES = Prices(base_micro=7, per_mega_fuel_micro=3, attempt_micro=2)  # type: ignore[arg-type]
 
@@ -31,6 +32,6 @@ def test_caps_hold() -> None:
 
 
 def test_a_rerun_has_two_places() -> None:
-    assert places(Proof(method="rerun", replicas=1, threshold=0, one_in=10)) == 2
-    assert places(Proof(method="trust", replicas=1, threshold=0, one_in=1)) == 1
-    assert places(Proof(method="quorum", replicas=5, threshold=0, one_in=1)) == 5
+    assert method_of(Proof(method="rerun", replicas=1, threshold=0, one_in=10)).places == 2
+    assert method_of(Proof(method="trust", replicas=1, threshold=0, one_in=1)).places == 1
+    assert method_of(Proof(method="quorum", replicas=5, threshold=0, one_in=1)).places == 5

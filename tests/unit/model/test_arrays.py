@@ -24,8 +24,7 @@ from quorate.model.job import (
 from quorate.model.output import ArrayInput, ArrayLog, ArrayOutcome, ElementOutcome, Output
 from quorate.model.trap import RunStatus
 from quorate.model.units import AMOUNT_MAX, LOG_BYTES_MAX, MIB
-from quorate.privacy.claims import claim, element_inputs, plain_outcome
-from quorate.privacy.tier import FUEL_BUCKET_MIN, bucket
+from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket, claim, element_inputs, plain_outcome
 
 CORE = World(providers=0).job().core
 SMALL = msgspec.structs.replace(LIMITS, output_bytes=1_000)

@@ -13,11 +13,13 @@ from tests.support.byte_surgery import canonical
 from tests.support.value_types import samples
 
 from quorate.errors import ContradictoryOptions, InvalidField, MalformedBytes
+from quorate.execute.kind import ProgramKind
+from quorate.execute.kinds import KINDS
 from quorate.model.codec import Value, decode, encode
 from quorate.model.demands import Proof, Timeouts
 from quorate.model.job import DEFAULT_LIMITS, Job, JobCore, JobLimits
 from quorate.model.program import TIER_LIMITS, Program
-from quorate.model.resources import GPU_UNITS_MAX, PLAIN, RANGES, Resources, asked, require_use
+from quorate.model.resources import GPU_UNITS_MAX, PLAIN, RANGES, Resources, asked
 from quorate.model.units import AMOUNT_MAX, COHORT_MAX, MIB
 
 PUBLIC, PRIVATE = samples(JobCore)["least"], samples(JobCore)["full"]
@@ -114,23 +116,23 @@ def test_what_is_not_asked_for_is_plain() -> None:
     assert asked({"cpu_cores": 4, "gpu_units": None}) == msgspec.structs.replace(PLAIN, cpu_cores=4)
 
 
-@pytest.mark.parametrize("kind", ["wasm", "bytecode"])
-def test_a_gpu_for_a_program_that_cannot_reach_one_is_refused(kind: str) -> None:
+@pytest.mark.parametrize("kind", KINDS, ids=lambda kind: type(kind).__name__)
+def test_a_gpu_for_a_program_that_cannot_reach_one_is_refused(kind: ProgramKind) -> None:
     for units in (1, GPU_UNITS_MAX):
         with pytest.raises(ContradictoryOptions) as caught:
-            require_use(msgspec.structs.replace(PLAIN, gpu_units=units), kind, 0)
+            kind.require_use(msgspec.structs.replace(PLAIN, gpu_units=units), 0)
         assert caught.value.field == "gpu_units"
-    require_use(msgspec.structs.replace(PLAIN, gpu_units=1), "container", 0)
+    kind.require_use(PLAIN, 0)
 
 
 def test_storage_for_less_than_the_job_itself_is_refused() -> None:
     for storage_bytes, fits in ((0, True), (999, False), (1_000, True), (AMOUNT_MAX, True)):
         resources = msgspec.structs.replace(PLAIN, storage_bytes=storage_bytes)
         if fits:
-            require_use(resources, "wasm", 1_000)
+            KINDS[0].require_use(resources, 1_000)
             continue
         with pytest.raises(ContradictoryOptions) as caught:
-            require_use(resources, "wasm", 1_000)
+            KINDS[0].require_use(resources, 1_000)
         assert (caught.value.field, "1000" in caught.value.limit) == ("storage_bytes", True)
 
 
@@ -184,8 +186,6 @@ def test_other_demands_are_bounded_and_named(change: dict[str, Any], field: str)
 @pytest.mark.parametrize(
     ("change", "field"),
     [
-        ({"method": "trust", "replicas": 3}, "replicas"),
-        ({"method": "rerun", "replicas": 2}, "replicas"),
         ({"method": "quorum", "replicas": 3, "threshold": 4}, "threshold"),
         ({"method": "quorum", "replicas": 4, "threshold": 2}, "threshold"),
         ({"method": "quorum", "replicas": 3, "threshold": 1}, "threshold"),

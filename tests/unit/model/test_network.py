@@ -12,6 +12,7 @@ from quorate.errors import InvalidField, MalformedBytes, OtherVersion
 from quorate.ledger.state import genesis_state
 from quorate.model.codec import encode
 from quorate.model.network import PROTOCOL_VERSION, read_genesis
+from quorate.verify.methods import method_of
 
 GENESIS = World(providers=1).genesis
 SEVEN_TENTHS = {1: 1, 2: 2, 3: 3, 4: 3, 5: 4, 6: 5, 7: 5, 8: 6, 9: 7, 10: 7, 11: 8, 12: 9, 13: 10, 14: 10, 15: 11}
@@ -22,13 +23,13 @@ TWO_THIRDS = {1: 1, 2: 2, 3: 2, 4: 3, 5: 4, 6: 4, 7: 5, 8: 6, 9: 6, 10: 7, 11: 8
 @pytest.mark.parametrize("replicas", range(1, 16))
 def test_the_table_of_thresholds(replicas: int) -> None:
     other = msgspec.structs.replace(GENESIS, threshold=(2, 3))
-    assert GENESIS.agreed(quorum(replicas)) == quorum(replicas, SEVEN_TENTHS[replicas])
-    assert other.agreed(quorum(replicas)) == quorum(replicas, TWO_THIRDS[replicas])
+    assert method_of(quorum(replicas)).agreed(GENESIS) == quorum(replicas, SEVEN_TENTHS[replicas])
+    assert method_of(quorum(replicas)).agreed(other) == quorum(replicas, TWO_THIRDS[replicas])
 
 
 def test_what_a_job_sets_itself_stays() -> None:
-    assert GENESIS.agreed(quorum(3, 2)) == quorum(3, 2)
-    assert [GENESIS.agreed(proof) for proof in (TRUST, rerun(4))] == [TRUST, rerun(4)]
+    assert method_of(quorum(3, 2)).agreed(GENESIS) == quorum(3, 2)
+    assert [method_of(proof).agreed(GENESIS) for proof in (TRUST, rerun(4))] == [TRUST, rerun(4)]
 
 
 @pytest.mark.parametrize("threshold", [(1, 2), (5, 10), (0, 10), (11, 10), (0, 0), (1, 0)])

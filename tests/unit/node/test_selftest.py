@@ -7,11 +7,14 @@ from pathlib import Path
 
 import msgspec
 import pytest
+import wasmtime
 
+from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField
 from quorate.execute import jail
 from quorate.execute.engine import Execution, Task
 from quorate.execute.isolate import WorkerPool
+from quorate.execute.kinds import wasm
 from quorate.execute.placement import PoolSettings
 from quorate.execute.wasm.wasmtime_engine import engine_version
 from quorate.model.offer import Offer
@@ -68,7 +71,7 @@ async def test_memory_and_tiers_are_what_a_guest_was_seen_to_use(
 
 async def test_a_tier_needs_a_guest_that_got_its_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The machine says that it has enough, and the guest gets one page."""
-    monkeypatch.setattr(selftest, "FILLS", selftest.ANSWERS)
+    monkeypatch.setattr(selftest, "FILLS", wasm.ANSWERS)
     offer = await offer_of(tmp_path)
     assert offer.memory_bytes_max == 0
     assert not [word for word in offer.capabilities if word.startswith("tier:")]
@@ -95,8 +98,9 @@ async def test_the_class_that_the_operator_states_bounds_the_tiers(tmp_path: Pat
 
 
 async def test_what_does_not_pass_its_test_is_not_offered(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    others = tuple(known._replace(output=b"43") if known.word == LINKED else known for known in selftest.KNOWN)
-    monkeypatch.setattr(selftest, "KNOWN", others)
+    answers_43 = f"""(module (import "blake3:{blob_digest(wasm.ANSWERS).hex()}" "run" (func (result i32)))
+        (func (export "run") (result i32) i32.const 43))"""
+    monkeypatch.setattr(wasm, "HANDS_ON", bytes(wasmtime.wat2wasm(answers_43)))
     assert LINKED not in (await offer_of(tmp_path)).capabilities
 
 

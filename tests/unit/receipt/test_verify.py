@@ -17,7 +17,7 @@ from quorate.model.network import Checkpoint
 from quorate.model.outcome import Receipt
 from quorate.model.output import Output
 from quorate.model.settlement import Settlement
-from quorate.privacy.sealed import EXECUTORS_SEE
+from quorate.privacy.tiers.sealed import EXECUTORS_SEE
 from quorate.receipt.verify import FORMAT, STEPS, check, check_json, check_result, from_json, to_json
 
 NAMES = [

@@ -16,7 +16,8 @@ from quorate.model.demands import Proof
 from quorate.model.trap import FAILURES, VOTABLE, RunStatus
 from quorate.model.units import Digest, NodeId
 from quorate.model.verdict import Verdict
-from quorate.verify.verdicts import audited, count_openings, needed, tally, verdict_of, vote_of, width_of
+from quorate.verify.methods import method_of
+from quorate.verify.verdicts import count_openings, tally, verdict_of, vote_of
 
 QUORUM = Proof(method="quorum", replicas=3, threshold=3, one_in=1)
 TWO_OF_THREE = Proof(method="quorum", replicas=3, threshold=2, one_in=1)
@@ -138,18 +139,18 @@ def test_votes_in_another_order_count_the_same() -> None:
 
 
 def test_how_many_must_agree() -> None:
-    assert needed(QUORUM, 3) == 3
-    assert needed(TWO_OF_THREE, 3) == 2
-    assert needed(TRUST, 1) == 1
-    assert (needed(rerun(10), 1), needed(rerun(10), 2)) == (1, 2)
+    assert method_of(QUORUM).needed(3) == 3
+    assert method_of(TWO_OF_THREE).needed(3) == 2
+    assert method_of(TRUST).needed(1) == 1
+    assert (method_of(rerun(10)).needed(1), method_of(rerun(10)).needed(2)) == (1, 2)
 
 
 def test_width_by_method_and_round() -> None:
-    assert width_of(QUORUM, 1, SEED, SEED) == width_of(QUORUM, 3, b"", b"") == 3
-    assert width_of(TRUST, 1, SEED, SEED) == 1
-    assert width_of(rerun(1), 1, SEED, SEED) == 2
-    assert width_of(rerun(1_000_000), 2, SEED, SEED) == 2
-    chosen = [width_of(rerun(4), 1, SEED, digest("claim", bytes([at]))) for at in range(100)]
+    assert method_of(QUORUM).width(1, SEED, SEED) == method_of(QUORUM).width(3, b"", b"") == 3
+    assert method_of(TRUST).width(1, SEED, SEED) == 1
+    assert method_of(rerun(1)).width(1, SEED, SEED) == 2
+    assert method_of(rerun(1_000_000)).width(2, SEED, SEED) == 2
+    chosen = [method_of(rerun(4)).width(1, SEED, digest("claim", bytes([at]))) for at in range(100)]
     assert set(chosen) == {1, 2}
 
 
@@ -213,3 +214,8 @@ def test_the_ledger_computes_the_verdict_that_anyone_computes() -> None:
     assert isinstance(verdict, Verdict)
     assert (verdict.accepted, verdict.vote, verdict.reason) == (True, claims[0].opening.body.vote, "")
     assert verdict.rounds[0].agreed == tuple(claim.member for claim in claims)
+
+
+def audited(proof: Proof, seed: bytes, commitment: bytes) -> bool:
+    method = method_of(proof)
+    return method.reexecuted(method.width(1, seed, commitment))

@@ -19,6 +19,7 @@ from typing import Any, TypeAlias
 import msgspec
 
 from quorate.crypto.digests import body_digest
+from quorate.execute.kinds import blobs_of
 from quorate.jobs.events import Received, Restarted, Settled, TransactionRefused
 from quorate.jobs.member import forcing
 from quorate.jobs.member.state import (
@@ -48,7 +49,8 @@ from quorate.model.ledger_events import WindowsOpened
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Equivocation
 from quorate.model.units import Millis
-from quorate.verify.verdicts import count_openings, vote_of, width_of
+from quorate.verify.methods import method_of
+from quorate.verify.verdicts import count_openings, vote_of
 
 __all__ = [
     "Checked",
@@ -127,9 +129,7 @@ def _checked(state: LeaseState, event: Checked, now: Millis) -> LeaseStep:
         state = _to(state, "done", now, refusal=event.refusal)
         return state, (ack(state),)
     state = _to(state, "fetching", now)
-    core = state.job.core
-    head = (core.call.state,) if core.call else ()
-    blobs = (core.program.digest, *core.program.dependencies, *head, state.job.input_digest)
+    blobs = tuple(digest for _, digest in blobs_of(state.job))
     return state, (Fetch(blobs, (state.node,)),)
 
 
@@ -278,7 +278,7 @@ def _deliver_if_accepted(state: LeaseState, now: Millis) -> LeaseStep:
         return state, ()
     close = close_of(state.close.body)
     proof = state.terms.proof
-    width = width_of(proof, close.round, close.audit_seed, close.commits[0])
+    width = method_of(proof).width(close.round, close.audit_seed, close.commits[0])
     result = count_openings(valid_openings(state), proof, width)
     if result.outcome != "accepted" or result.choice != vote_of(claim(state).opening):
         return state, ()

@@ -18,7 +18,6 @@ from quorate.crypto.signing import node_id
 from quorate.errors import NotFinished
 from quorate.jobs.requester.state import JobState, Round
 from quorate.jobs.requester.statements import openings
-from quorate.market.pricing import places
 from quorate.model.assignment import Assignment
 from quorate.model.claim import RoundAbort, RoundClose
 from quorate.model.codec import decode
@@ -30,6 +29,7 @@ from quorate.model.signature import Stamp
 from quorate.model.units import NodeId
 from quorate.receipt.exam import Exam, signed_parts
 from quorate.receipt.trust import simulated_list, trust_list
+from quorate.verify.methods import method_of
 from quorate.verify.verdicts import verdict_of
 
 
@@ -83,7 +83,7 @@ def receipt(
 def drawn_members(state: JobState) -> tuple[NodeId, ...]:
     """The members that may be asked, in draw order. The receipt shows their offers."""
     terms = state.terms
-    return wrapped_members(state.order, places(terms.proof), terms.rounds, terms.reserves)
+    return wrapped_members(state.order, method_of(terms.proof).places, terms.rounds, terms.reserves)
 
 
 def _offers(state: JobState, offers: Sequence[Signed]) -> tuple[Signed, ...]:

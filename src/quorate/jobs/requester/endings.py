@@ -26,6 +26,7 @@ from quorate.model.transaction import Cancel, CloseForced, Settle
 from quorate.model.trap import RunStatus
 from quorate.model.units import Millis, NodeId
 from quorate.model.verdict import Verdict
+from quorate.verify.methods import method_of
 from quorate.verify.verdicts import verdict_of, vote_of
 
 
@@ -178,7 +179,7 @@ def _verdict(state: JobState) -> Verdict:
     vote, reexecuted = None, False
     if last and last.tally and last.tally.outcome == "accepted":
         vote = vote_of(openings(last)[last.tally.agreed[0]])
-        reexecuted = state.terms.proof.method == "rerun" and last.width == 2
+        reexecuted = method_of(state.terms.proof).reexecuted(last.width)
     return verdict_of(state.terms, state.agreement_id, tallies, vote, reexecuted)
 
 

@@ -144,7 +144,7 @@ def _opened(state: JobState, event: JobEvent, now: Millis) -> JobStep:
         return endings.cancel(state, now)
     state = replace(state, stage="wraps", stage_ms=now, error="", detail="")
     state = note(state, now, f"escrow of {event.event.escrow_micro} micro-credits open at height {event.event.height}")
-    if state.value.private and not state.wraps:
+    if state.wraps_keys and not state.wraps:
         return state, ()
     return rounds.start(state, now)
 

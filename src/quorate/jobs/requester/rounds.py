@@ -41,7 +41,6 @@ from quorate.jobs.requester.state import (
     with_slot,
 )
 from quorate.jobs.requester.statements import assignment, cancel_order, openings
-from quorate.market.pricing import places
 from quorate.model.assignment import Ack, Brief, CancelAck, Started
 from quorate.model.claim import Commit, Delivery, Opening, RoundAbort, RoundClose
 from quorate.model.codec import decode
@@ -49,7 +48,8 @@ from quorate.model.effects import Effect, Fetch, Keep, Post, Send
 from quorate.model.transaction import CallRoll, Equivocation
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.verify.claims import opens
-from quorate.verify.verdicts import audited, count_openings, needed, tally, vote_of, width_at_start
+from quorate.verify.methods import method_of
+from quorate.verify.verdicts import count_openings, tally, vote_of
 
 
 def start(state: JobState, now: Millis) -> JobStep:
@@ -70,10 +70,10 @@ def _next_cohort(state: JobState) -> tuple[list[NodeId], int]:
     """The members of a new round and its width. No members if rounds or members are used up, or the ledger has
     settled."""
     number, proof = len(state.rounds) + 1, state.terms.proof
-    width = width_at_start(proof, number)
+    width = method_of(proof).width_at_start(number)
     former = frozenset(slot.member for past in state.rounds for slot in past.slots)
     pool = [member for member in _eligible(state, former) if member not in former]
-    enough = state.settlement is None and number <= state.terms.rounds and len(pool) >= needed(proof, width)
+    enough = state.settlement is None and number <= state.terms.rounds and len(pool) >= method_of(proof).needed(width)
     return pool[:width] if enough else [], width
 
 
@@ -81,7 +81,7 @@ def _eligible(state: JobState, former: frozenset[NodeId]) -> tuple[NodeId, ...]:
     """The members that may be asked, in draw order. The client has wrapped the key for them, and the ledger knows that
     they were drawn."""
     terms = state.terms
-    allowed = set(wrapped_members(state.order, places(terms.proof), terms.rounds, terms.reserves))
+    allowed = set(wrapped_members(state.order, method_of(terms.proof).places, terms.rounds, terms.reserves))
     return tuple(entry.provider for entry in candidates(state.order, former) if entry.provider in allowed)
 
 
@@ -93,7 +93,7 @@ def _ask(state: JobState, *members: NodeId, again: bool = False) -> tuple[Effect
     assert state.escrow is not None
     assert state.roster is not None
     brief = Brief(job=state.job, agreement=state.agreement_signed, escrow=state.escrow, roster=state.roster)
-    wait = state.value.private and not again
+    wait = state.wraps_keys and not again
     asked: list[Effect] = []
     for member in members:
         asked.append(Send(member, brief, after_save=wait))
@@ -166,7 +166,7 @@ def _counted(state: JobState, now: Millis) -> JobState:
     """Records the time at which enough members have committed. `patience_ends` follows from it for the others."""
     current = state.current
     committed = sum(slot.commit is not None for slot in current.live)
-    if current.enough_ms or committed < needed(state.terms.proof, current.width):
+    if current.enough_ms or committed < method_of(state.terms.proof).needed(current.width):
         return state
     return with_round(state, msgspec.structs.replace(current, enough_ms=now))
 
@@ -174,15 +174,16 @@ def _counted(state: JobState, now: Millis) -> JobState:
 def _close_if_ready(state: JobState, now: Millis) -> JobStep:
     """Closes the round once every member has committed. If places cannot be filled any more, it closes with the members
     it has, if they are enough."""
-    current, proof = state.current, state.terms.proof
+    current, method = state.current, method_of(state.terms.proof)
     live = current.live
     if any(slot.commit is None for slot in live):
         return state, ()
-    if proof.method == "rerun" and current.width == 1 and live and audited(proof, state.audit_seed, live[0].commitment):
-        state = with_round(state, msgspec.structs.replace(current, width=2, enough_ms=Millis(0)))
+    width = method.width(current.number, state.audit_seed, live[0].commitment) if live else 0
+    if width > current.width:
+        state = with_round(state, msgspec.structs.replace(current, width=width, enough_ms=Millis(0)))
         state = note(state, now, "the claim was chosen to be re-executed")
         return _fill(state, now)
-    if len(live) < needed(proof, current.width):
+    if len(live) < method.needed(current.width):
         return _abort(state, now)
     close = RoundClose(
         network=state.terms.network,
@@ -267,7 +268,8 @@ def _fill(state: JobState, now: Millis) -> JobStep:
         state = with_round(state, msgspec.structs.replace(current, slots=(*current.slots, *fresh)))
         state = note(state, now, f"replaced by {', '.join(slot.member.hex()[:8] for slot in fresh)}")
         return state, _ask(state, *(slot.member for slot in fresh))
-    if current.width == 2 and state.terms.proof.method == "rerun" and len(current.live) < 2:
+    method = method_of(state.terms.proof)
+    if method.reexecuted(current.width) and len(current.live) < method.needed(current.width):
         return _abort(state, now)
     return _close_if_ready(state, now)
 

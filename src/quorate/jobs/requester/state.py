@@ -22,6 +22,7 @@ from quorate.model.outcome import Ending
 from quorate.model.settlement import Settlement
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
+from quorate.privacy.tiers import tier_of
 
 Stage = Literal["matching", "escrow", "wraps", "round", "opening", "delivering", "stopping", "settling", "done"]
 StateWord = Literal["pending", "assigned", "running", "completed", "failed", "timed_out", "cancelled", "rejected"]
@@ -165,6 +166,11 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
 
     def cohort_salt(self, number: int) -> Digest:
         return cohort_salt(self.secret, number)
+
+    @property
+    def wraps_keys(self) -> bool:
+        """Whether the members need keys from the client."""
+        return tier_of(self.value.core).wraps_keys
 
     @property
     def audit_seed(self) -> Digest:

@@ -5,19 +5,18 @@ from __future__ import annotations
 
 from quorate.cohort.selection import draw_order, draw_seed, wrapped_members
 from quorate.crypto.digests import body_digest, remembered_digest
-from quorate.crypto.ownership import statement_of
-from quorate.crypto.ownership import verify as verify_ownership
 from quorate.errors import QuorateError
+from quorate.execute.kinds import agreed_engine
 from quorate.jobs.member.lease import LeaseState
 from quorate.mail.postbox import Postbox
-from quorate.market.pricing import places
+from quorate.market.fitting import misfit
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import decode
-from quorate.model.job import Job
-from quorate.model.kinds import agreed_engine
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Millis
+from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import method_of
 
 
 def refusal_of(state: LeaseState, offer: Offer, genesis: Genesis, postbox: Postbox, now_ms: Millis) -> str:
@@ -56,33 +55,17 @@ def _escrow(state: LeaseState, offer: Offer, genesis: Genesis, postbox: Postbox)
     if mine is None:
         return "not in the roster"
     order = draw_order(brief.roster, draw_seed(state.agreement_id, event.beacon))
-    if offer.provider not in wrapped_members(order, places(terms.proof), terms.rounds, terms.reserves):
+    if offer.provider not in wrapped_members(order, method_of(terms.proof).places, terms.rounds, terms.reserves):
         return "not drawn"
     return ""
 
 
 def _job(state: LeaseState, offer: Offer, now_ms: Millis) -> str:
     job, terms = state.job, state.terms
-    if job.private:
-        verify_ownership(statement_of(job), job.ownership_proof)
+    tier_of(job.core).public.verify(job)
     if terms.engine != agreed_engine(job.core.program.kind, offer.engine):
         return "another engine version"
     if job.core.expires_ms + CLOCK_SKEW_MS_MAX < now_ms:
         return "job expired"
-    return unfit(job, offer)
-
-
-def unfit(job: Job, offer: Offer) -> str:
-    """The first demand of the job that the member's own offer does not cover. Empty if it covers everything."""
-    limits = job.core.limits
-    if job.core.privacy:
-        return "privacy tier not offered"
-    if limits.memory_bytes > offer.memory_bytes_max or limits.fuel > offer.fuel_max:
-        return "above the offered limits"
-    if job.core.regions and offer.region not in job.core.regions:
-        return f"in region {offer.region}"[:120]
-    if lacking := offer.lacks(job.core.resources):
-        return f"offered {lacking}"
-    if offer.unfit_for(job.core.program):
-        return "program kind not offered"
-    return ""
+    found = misfit(job.core, offer)
+    return f"it {found.sentence}"[:120] if found else ""

@@ -12,14 +12,16 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import BadCommitment, BadSeal, MalformedBytes, TooLarge, UserError
 from quorate.execute.arrays import Arrays
 from quorate.execute.engine import Module
+from quorate.execute.kind import Guest, ProgramKind
+from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.guard import DEFAULT as GUARD
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseState
 from quorate.node.roles.provider.held import HeldBlobs
-from quorate.node.roles.provider.tasks import Guest, state_after, task_of
 from quorate.node.shell import Shell
 from quorate.privacy.claims import element_inputs
-from quorate.privacy.tier import Place, tier_for
+from quorate.privacy.tier import Place
+from quorate.privacy.tiers import tier_of
 
 log = logging.getLogger("quorate.node")
 
@@ -54,19 +56,20 @@ class Runs:
         self._tellings: dict[bytes, asyncio.TimerHandle] = {}
 
     async def run(self, key: bytes, state: LeaseState) -> Ended:
-        """Runs the guest of a lease. The blobs are its result, its log, and the new state of a contract."""
-        job, tier = state.job, tier_for(state.job)
+        """Runs the guest of a lease. The blobs are its result, its log, and what the run leaves behind."""
+        job = state.job
+        kind, tier = kind_of(job.core.program), tier_of(job.core).member
         try:
             modules, blob = await self._modules(state), await self._held.sound(job.input_digest, state.node)
         except TooLarge as fault:
             return Ended(lease.Unopenable(named(fault)))
-        head = await self._held.sound(job.core.call.state, state.node) if job.core.call else b""
-        if modules is None or blob is None or head is None:
+        further = await self._further(state, kind)
+        if modules is None or blob is None or further is None:
             return Ended(lease.Unopenable("blob_missing"))
         place = Place(self._node.node_id, state.agreement_id, self._seal_key)
         try:
             opened = tier.open(job, place, state.order.wrap, blob)
-            inputs = element_inputs(job.core, opened.plaintext)
+            guest = Guest(modules, element_inputs(job.core, opened.plaintext), further)
         except (BadSeal, BadCommitment, MalformedBytes) as fault:
             log.info("input of %s is not as committed: %s", key.hex()[:8], fault)
             return Ended(
@@ -75,9 +78,9 @@ class Runs:
         # Do not send Started for a run that ends at once, or that still waits for a slot.
         self._tellings[key] = asyncio.get_running_loop().call_later(STARTED_AFTER_S, self._tell_started, key)
         try:
-            task = task_of(key, job.core, Guest(modules, inputs, head))
+            task = kind.task(key, job.core, guest)
             execution = await self.arrays.run(task, job.core.run_ms_most)
-            after = state_after(job.core, head, execution)
+            after = kind.left_behind(guest, execution)
         except (UserError, MalformedBytes) as fault:
             return Ended(lease.Unopenable(named(fault)))
         finally:
@@ -98,6 +101,16 @@ class Runs:
         else:
             self._tell(key, lease.Lingering())
             self._tellings[key] = asyncio.get_running_loop().call_later(QUEUED_LOOK_S, self._tell_started, key)
+
+    async def _further(self, state: LeaseState, kind: ProgramKind) -> dict[str, bytes] | None:
+        """The further blobs that this kind of program needs, None if one is missing."""
+        found = {}
+        for name, digest in kind.blobs(state.job.core).items():
+            data = await self._held.sound(digest, state.node)
+            if data is None:
+                return None
+            found[name] = data
+        return found
 
     async def _modules(self, state: LeaseState) -> tuple[Module, ...] | None:
         """The program's modules, None if one is missing. Raises TooLarge before it holds more than a worker's guard

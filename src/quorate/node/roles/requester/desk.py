@@ -10,12 +10,12 @@ from typing import TypeVar
 from quorate.cohort.selection import wrapped_members
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.errors import ClockSkew, IdempotencyConflict, InvalidField, UnknownJob
+from quorate.execute.kinds import blobs_of
 from quorate.jobs.admission import admit
 from quorate.jobs.bodies import job_of
 from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped
-from quorate.market.pricing import places
 from quorate.model.job import Job
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.submission import Accepted, Await, DeployOrder, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
@@ -26,6 +26,7 @@ from quorate.node.fetching import Shelf
 from quorate.node.roles.requester import views
 from quorate.node.roles.requester.role import Requester
 from quorate.node.turn import Turn
+from quorate.verify.methods import method_of
 
 T = TypeVar("T")
 
@@ -113,10 +114,7 @@ class JobDesk:
 
     async def _require_blobs(self, jobs: Iterable[Job], fresh: set[Digest]) -> None:
         for job in jobs:
-            program = job.core.program
-            needed = [("program", program.digest), *(("dependencies", digest) for digest in program.dependencies)]
-            head = (("state", job.core.call.state),) if job.core.call else ()
-            for field, digest in (*needed, ("input", job.input_digest), *head):
+            for field, digest in blobs_of(job):
                 if digest not in fresh and not await self.blobs.has(digest):
                     raise InvalidField("its bytes are not here", field=field, fix="send the blob first")
 
@@ -183,7 +181,7 @@ class JobDesk:
                 )
             if state.stage == "wraps":
                 terms = state.terms
-                expected = wrapped_members(state.order, places(terms.proof), terms.rounds, terms.reserves)
+                expected = wrapped_members(state.order, method_of(terms.proof).places, terms.rounds, terms.reserves)
                 if {wrap.member for wrap in entry.wraps} != set(expected):
                     raise InvalidField("they are not for the members of the draw", field="wraps")
 

@@ -177,7 +177,7 @@ class Trade:
 
 def _as_if(request: QuoteRequest) -> Job:
     """A job with this core and without an input. That is enough for a quote."""
-    filled = bytes(32) if request.core.privacy_level == "private" else b""
+    filled = bytes(32) if request.core.result_key else b""
     return Job(
         core=request.core,
         input_digest=Digest(bytes(32)),

@@ -166,7 +166,7 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
         price_max_micro=price_max_micro(terms),
         paid_micro=state.settled.paid_micro if state.settled else 0,
         settled=state.stage == "done",
-        needs_wraps=state.stage == "wraps" and job.private and not state.wraps,
+        needs_wraps=state.stage == "wraps" and state.wraps_keys and not state.wraps,
         notes=tuple(NoteView(line.time_ms, line.text) for line in state.notes) if notes else (),
     )
 
@@ -185,7 +185,7 @@ def doing(state: JobState) -> str:
     if state.ended_ms:
         return state.state.replace("_", " ")
     if state.stage == "wraps":
-        return "waiting for the input key" if state.value.private and not state.wraps else "assigning"
+        return "waiting for the input key" if state.wraps_keys and not state.wraps else "assigning"
     if state.stage == "round":
         return "executing" if any(slot.started_ms or slot.commit for slot in state.current.live) else "distributing"
     words = {"escrow": "opening escrow", "opening": VERIFYING, "done": state.state}

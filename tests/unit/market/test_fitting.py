@@ -1,4 +1,4 @@
-"""What a member's own offer does not cover, it does not run, whatever the roster said."""
+"""Whether an offer covers a job."""
 
 from __future__ import annotations
 
@@ -8,11 +8,25 @@ import msgspec
 import pytest
 from tests.support.ledger_world import LIMITS, World
 
+from quorate.errors import PolicyRefused
+from quorate.market.fitting import misfit
+from quorate.model.job import Job
+from quorate.model.offer import Offer
 from quorate.model.resources import asked
-from quorate.node.roles.provider.checking import unfit
 
 WORLD = World(providers=0)
 OFFER = WORLD.offer(WORLD.node, capabilities=("wasm:pure", "tier:light"), region="north")
+
+
+def unfit(job: Job, offer: Offer) -> str:
+    found = misfit(job.core, offer)
+    return found.sentence if found else ""
+
+
+def test_an_offer_cannot_bring_a_tier_that_is_not_built() -> None:
+    offer = msgspec.structs.replace(OFFER, capabilities=(*OFFER.capabilities, "privacy:enclave"))
+    with pytest.raises(PolicyRefused, match="enclave is not available"):
+        unfit(WORLD.job(privacy=("enclave",)), offer)
 
 
 def test_a_job_within_the_offer_is_covered() -> None:
@@ -23,12 +37,12 @@ def test_a_job_within_the_offer_is_covered() -> None:
 @pytest.mark.parametrize(
     ("change", "words"),
     [
-        ({"resources": asked({"cpu_cores": 3})}, "offered 2 cores, the job asks for 3"),
+        ({"resources": asked({"cpu_cores": 3})}, "has 2 cores, the job asks for 3"),
         ({"resources": asked({"storage_bytes": 1 << 40})}, "bytes of storage"),
-        ({"resources": asked({"bandwidth_bytes_per_s": 1})}, "offered 0 bytes per second as stated"),
-        ({"resources": asked({"gpu_units": 1})}, "offered 0 GPUs"),
-        ({"regions": ("south",)}, "in region north"),
-        ({"limits": msgspec.structs.replace(LIMITS, memory_bytes=(1 << 30) + 1)}, "above the offered limits"),
+        ({"resources": asked({"bandwidth_bytes_per_s": 1})}, "has 0 bytes per second as stated"),
+        ({"resources": asked({"gpu_units": 1})}, "has 0 GPUs"),
+        ({"regions": ("south",)}, "is in north"),
+        ({"limits": msgspec.structs.replace(LIMITS, memory_bytes=(1 << 30) + 1)}, "bytes of memory"),
         ({"privacy": ("enclave",)}, "privacy tier"),
     ],
 )
@@ -45,5 +59,5 @@ def test_a_program_of_a_kind_that_is_not_offered_is_refused() -> None:
         (("wasm:pure", "tier:light", "wasm:linked"), True),
     ):
         offer = msgspec.structs.replace(OFFER, capabilities=words)
-        assert unfit(WORLD.job(program=linked), offer) == ("" if fits else "program kind not offered")
+        assert unfit(WORLD.job(program=linked), offer)[:14] == ("" if fits else "does not offer")
     assert unfit(WORLD.job(), msgspec.structs.replace(OFFER, capabilities=("wasm:pure", "tier:light"))) == ""

@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 
 from quorate.errors import InvalidField
 from quorate.model.demands import Proof
-from quorate.verify.quorum import count, odds, threshold
+from quorate.verify.counting import count, odds
+from quorate.verify.methods import method_of
 
 # Thresholds
 
@@ -33,13 +34,13 @@ def test_half_is_no_quorum(replicas: int) -> None:
     for needed in range(1, replicas // 2 + 1):
         with pytest.raises(InvalidField):
             quorum(replicas, needed)
-    assert threshold(quorum(replicas, replicas // 2 + 1)) == replicas // 2 + 1
+    assert method_of(quorum(replicas, replicas // 2 + 1)).least == replicas // 2 + 1
 
 
 def test_a_proof_that_leaves_the_number_open_is_not_counted() -> None:
     """Zero would let nobody win, or anybody."""
     with pytest.raises(InvalidField, match="how many members must agree"):
-        threshold(quorum(3))
+        _ = method_of(quorum(3)).least
 
 
 # Counting

@@ -12,9 +12,6 @@ from fractions import Fraction
 from math import ceil, comb
 from typing import Generic, Literal, NamedTuple, TypeVar
 
-from quorate.errors import InvalidField
-from quorate.model.demands import Proof
-
 Choice = TypeVar("Choice", bound=Hashable)
 Voter = TypeVar("Voter", bound=Hashable)
 
@@ -29,13 +26,6 @@ class VoteCount(NamedTuple, Generic[Voter, Choice]):
     agreed: tuple[Voter, ...]
     dissented: tuple[Voter, ...]
     failed: tuple[Voter, ...]
-
-
-def threshold(proof: Proof) -> int:
-    """The number T of members that must agree, as the agreement states it (`Genesis.agreed`)."""
-    if not proof.threshold:
-        raise InvalidField("0 in an agreement", field="threshold", fix="state how many members must agree")
-    return proof.threshold
 
 
 def count(votes: Mapping[Voter, Choice | None], size: int, needed: int) -> VoteCount[Voter, Choice]:

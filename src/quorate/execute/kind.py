@@ -1,0 +1,112 @@
+"""A kind of program says what a provider needs for a run, and how it shows that it can. Each one is a file in
+`execute/kinds/`.
+
+`ProgramKind` describes the plainest kind: a program reads its input and leaves nothing behind. A kind overrides what
+differs. Admission, matching, members, ledger and receipt ask this object. They never ask for its name.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from typing import NamedTuple
+
+import msgspec
+
+from quorate.errors import ContradictoryOptions
+from quorate.execute.engine import Batch, Execution, Limits, Module, Task
+from quorate.model.job import JobCore
+from quorate.model.resources import Resources
+from quorate.model.units import MIB, Digest
+
+SELF_TEST_LIMITS = Limits(memory_bytes=MIB, fuel=10**6, run_ms=30_000)
+"""The time is generous, because the machine may be busy while a provider starts."""
+
+
+class KnownProgram(NamedTuple):
+    """A program with a known result. If its output `is_right`, the machine has the capability `word`."""
+
+    word: str
+    task: Task
+    is_right: Callable[[bytes], bool]
+
+
+class Guest(NamedTuple):
+    """Everything that a run needs beside the job: the modules (first the program's own), the input of each element, and
+    the bytes of the kind's further `blobs`."""
+
+    modules: tuple[Module, ...]
+    inputs: tuple[bytes, ...]
+    blobs: dict[str, bytes]
+
+
+class ProgramKind(ABC):
+    """A program is of this kind if it has this `word` and one of these `profiles`."""
+
+    word: str
+    profiles: tuple[str, ...]
+    suffix: str
+    """How the names of its files end."""
+    is_module = False
+    """Whether providers compile it as a WebAssembly module, so that a client can validate it first."""
+    reaches_gpu = False
+    any_engine = False
+    """Whether result and fuel are the same on every engine."""
+    trusted: tuple[str, ...] = ()
+    """What the reader of a receipt has to trust because of this kind."""
+
+    @abstractmethod
+    def self_tests(self) -> tuple[KnownProgram, ...]:
+        """A provider runs these at each start, and offers only what has passed."""
+
+    @abstractmethod
+    def admit(self, core: JobCore) -> None:
+        """Raises a UserError if a program of this kind cannot do what the job asks for."""
+
+    def require_use(self, resources: Resources, stored_bytes: int) -> None:
+        """Raises ContradictoryOptions if the program cannot use the GPUs, or if the storage is less than
+        `stored_bytes`, which program, input and outputs can take."""
+        if resources.gpu_units and not self.reaches_gpu:
+            raise ContradictoryOptions(
+                f"{resources.gpu_units} for a program of kind {self.word}",
+                field="gpu_units",
+                limit="0",
+                fix="leave it out: such a program cannot reach a GPU",
+            )
+        if 0 < resources.storage_bytes < stored_bytes:
+            raise ContradictoryOptions(
+                str(resources.storage_bytes),
+                field="storage_bytes",
+                limit=f"at least {stored_bytes}, what program, input and output may take",
+                fix="ask for more storage or lower output_bytes",
+            )
+
+    def blobs(self, core: JobCore) -> dict[str, Digest]:
+        """The blobs that a run needs beside modules and input, by the names that errors use for them."""
+        return {}
+
+    def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
+        """What a worker runs: one run, or a batch with all elements of an array."""
+        program, *dependencies = guest.modules
+        task = Task(
+            id=key,
+            module=program.code,
+            digest=program.digest,
+            profile=core.program.profile,
+            entry=core.program.entry,
+            args=core.arguments,
+            stdin=b"" if core.is_array else guest.inputs[0],
+            limits=Limits(
+                memory_bytes=core.limits.memory_bytes,
+                fuel=core.limits.fuel,
+                run_ms=core.limits.run_ms,
+                output_bytes=core.limits.output_bytes,
+                log_bytes=core.log_bytes,
+            ),
+            dependencies=tuple(dependencies),
+        )
+        return Batch(**msgspec.structs.asdict(task), inputs=guest.inputs) if core.is_array else task
+
+    def left_behind(self, guest: Guest, execution: Execution) -> bytes:
+        """The blob that the member keeps beside result and log, or nothing. Raises MalformedBytes."""
+        return b""

@@ -1,0 +1,47 @@
+"""THE KINDS OF PROGRAMS: one file for each. To add a kind, write its file and add it to `KINDS`.
+
+`Program.kind` may be any word, so that a ledger can hold the money for jobs of kinds that it cannot run.
+"""
+
+from __future__ import annotations
+
+from quorate.errors import InvalidField
+from quorate.execute.kind import ProgramKind
+from quorate.execute.kinds.contract import BytecodeContractKind, WasmContractKind
+from quorate.execute.kinds.wasm import WasmKind
+from quorate.model.job import Job
+from quorate.model.program import Program
+from quorate.model.units import Digest
+
+KINDS: tuple[ProgramKind, ...] = (WasmKind(), BytecodeContractKind(), WasmContractKind())
+_ON_ANY_ENGINE = frozenset(kind.word for kind in KINDS if kind.any_engine)
+
+
+def kind_of(program: Program) -> ProgramKind:
+    """Raises InvalidField for an unknown kind or profile, and lists the known ones."""
+    for kind in KINDS:
+        if kind.word == program.kind and program.profile in kind.profiles:
+            return kind
+    if profiles := [profile for kind in KINDS if kind.word == program.kind for profile in kind.profiles]:
+        raise InvalidField(program.profile, field="profile", limit=f"{', '.join(profiles)}, for {program.kind}")
+    words = ", ".join(sorted({kind.word for kind in KINDS}))
+    raise InvalidField(
+        f"no program of kind {program.kind!r} runs here", field="kind", limit=words, fix="choose one of them"
+    )
+
+
+def agreed_engine(word: str, engine: str) -> str:
+    """What the members of a job with a program of this kind have in common if they run `engine`: the engine itself, or
+    an empty text if each member may run another one."""
+    return "" if word in _ON_ANY_ENGINE else engine
+
+
+def blobs_of(job: Job) -> tuple[tuple[str, Digest], ...]:
+    """All blobs that a member needs to run the job, each with the name of its field."""
+    program = job.core.program
+    return (
+        ("program", program.digest),
+        *(("dependencies", digest) for digest in program.dependencies),
+        *kind_of(program).blobs(job.core).items(),
+        ("input", job.input_digest),
+    )

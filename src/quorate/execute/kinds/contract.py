@@ -1,0 +1,116 @@
+"""Contracts: a job calls one function on a state, and leaves a new state behind. A contract is bytecode or WebAssembly.
+
+`execute/contracts/` and `execute/contract_wasm/` are their engines. `ledger/contracts.py` decides whether a call takes
+effect.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from quorate.crypto.digests import blob_digest
+from quorate.errors import InvalidField
+from quorate.execute.contracts.outcomes import arguments_value, balances_of, next_state, world_of
+from quorate.execute.engine import CONTRACT, Execution, Task
+from quorate.execute.kind import SELF_TEST_LIMITS, Guest, KnownProgram, ProgramKind
+from quorate.language.state import ContractState
+from quorate.model.call import CallOutcome, ContractCall
+from quorate.model.codec import decode, encode
+from quorate.model.contract import ID_BYTES
+from quorate.model.job import JobCore
+from quorate.model.trap import RunStatus
+from quorate.model.units import Digest, MicroCredits
+
+CALL_OUTPUT_BYTES_MIN = 1024
+"""The least output limit of a call: enough to say how it failed."""
+LEDGER_SAYS = (
+    "Only the ledger says that the call ran on the latest state of the contract, that no other call was settled first, "
+    "and which epoch and balances the contract saw. The contract's state is public."
+)
+
+# (module (memory (export "memory") 1) (func (export "run") (result i64) i64.const 42)), and the section in which it
+# declares tier light, one page of memory, 1000 cycles, 64 bytes of state and the function run without parameters
+CALLED_WASM = bytes.fromhex(
+    "0061736d010000000105016000017e030201000503010001071002066d656d6f727902000372756e00000a06010400422a0b"
+    "00cf011071756f726174652e636f6e7472616374aa61760164747970656b6465636c61726174696f6e65737461746558201f"
+    "94cbf313b3ce23257a7251ea0fc95a24556ea611e4f8f475e549971baedb02687363686564756c65016966756e6374696f6e"
+    "7381a2646e616d656372756e6a706172616d657465727380697761736d5f74696572656c696768746a6d61785f6379636c65"
+    "731903e86e617267756d656e745f6279746573006f6d61785f73746174655f62797465731840706d61785f6d656d6f72795f"
+    "62797465731a00010000"
+)
+# .memory 64
+# .cycles 1000
+# .func run() -> 1
+#     PUSH 42
+#     RET
+CALLED = bytes.fromhex(
+    "4d485242010100044000000000000000e80300000000000000000000000003001f94cbf313b3ce23257a7251ea0fc95a2455"
+    "6ea611e4f8f475e549971baedb0201000100000000010001000372756e00012a4417dce1a3"
+)
+
+
+class ContractKind(ProgramKind):
+    """What both forms of contracts share. The function `run` of the contract `known` answers 42."""
+
+    profiles = (CONTRACT,)
+    trusted = (LEDGER_SAYS,)
+    known: bytes
+
+    def self_tests(self) -> tuple[KnownProgram, ...]:
+        word, state = f"{self.word}:{CONTRACT}", ContractState()
+        call = ContractCall(
+            contract=Digest(bytes(32)),
+            state=Digest(state.key),
+            version=0,
+            epoch=0,
+            engine="",
+            deposit_micro=MicroCredits(0),
+            balances=balances_of({bytes(ID_BYTES): 0}),
+        )
+        task = Task(
+            id=b"self-test " + word.encode(),
+            module=self.known,
+            digest=blob_digest(self.known),
+            profile=CONTRACT,
+            entry="run",
+            stdin=encode(arguments_value(())),
+            world=encode(world_of(call, bytes(ID_BYTES), state.encode())),
+            limits=SELF_TEST_LIMITS,
+        )
+        return (KnownProgram(word, task, lambda output: decode(output, CallOutcome).results == (42,)),)
+
+    def admit(self, core: JobCore) -> None:
+        if core.limits.output_bytes < CALL_OUTPUT_BYTES_MIN:
+            limit = f"at least {CALL_OUTPUT_BYTES_MIN} for a call"
+            raise InvalidField(str(core.limits.output_bytes), field="output_bytes", limit=limit)
+
+    def blobs(self, core: JobCore) -> dict[str, Digest]:
+        assert core.call is not None
+        return {"state": core.call.state}
+
+    def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
+        """The contract sees the requester of the job as the sender of the call."""
+        assert core.call is not None
+        world = world_of(core.call, core.requester[:ID_BYTES], guest.blobs["state"])
+        return msgspec.structs.replace(super().task(key, core, guest), world=encode(world))
+
+    def left_behind(self, guest: Guest, execution: Execution) -> bytes:
+        """The state after the call; empty if the call changed nothing. Raises MalformedBytes if the changes in the
+        outcome do not lead to the state that it names."""
+        if execution.status != RunStatus.SUCCESS:
+            return b""
+        return next_state(ContractState.decode(guest.blobs["state"]), decode(execution.output, CallOutcome))
+
+
+class BytecodeContractKind(ContractKind):
+    word = "bytecode"
+    suffix = ".mhb"
+    any_engine = True
+    known = CALLED
+
+
+class WasmContractKind(ContractKind):
+    word = "wasm"
+    suffix = ".wasm"
+    is_module = True
+    known = CALLED_WASM

@@ -1,0 +1,93 @@
+"""Whether an offer covers what a job asks for.
+
+The requester's node asks this when it matches. The client asks again before it gives out keys, a member before it
+works, and the reader of a receipt at the end, because none of them trusts the node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from quorate.model.job import JobCore
+from quorate.model.offer import TIER_CLASSES, Offer, tiers_of
+from quorate.model.program import Program
+from quorate.privacy.tiers import tier_of
+
+
+class Misfit(NamedTuple):
+    """The rule that an offer fails, and the field of the job that asks for more. `sentence` continues "the provider
+    ..."."""
+
+    rule: str
+    field: str
+    sentence: str
+
+
+def misfit(core: JobCore, offer: Offer) -> Misfit | None:
+    """The first rule that the offer fails. Raises PolicyRefused for a privacy tier that is not built."""
+    for rule, field, why in RULES:
+        if sentence := why(core, offer):
+            return Misfit(rule, field, sentence)
+    return None
+
+
+def unfit_for(offer: Offer, program: Program) -> str:
+    """Why the machine cannot run `program`, or an empty text. The text continues "the provider ...". The device
+    class counts more than the capabilities: a Minimal device that claims a tier does not have it."""
+    tier = program.wasm_tier
+    if tier in TIER_CLASSES and tier not in tiers_of(offer.device_class):
+        return f"is of class {offer.device_class}, tier {tier} needs {TIER_CLASSES[tier]} or above"
+    lacking = [word for word in program.capabilities if word not in offer.capabilities]
+    return f"does not offer {', '.join(lacking)}" if lacking else ""
+
+
+def _size(core: JobCore, offer: Offer) -> str:
+    limits = core.limits
+    if limits.memory_bytes > offer.memory_bytes_max:
+        return f"offers {offer.memory_bytes_max} bytes of memory, the job may use {limits.memory_bytes}"
+    return f"offers {offer.fuel_max} fuel, the job may use {limits.fuel}" if limits.fuel > offer.fuel_max else ""
+
+
+def _resources(core: JobCore, offer: Offer) -> str:
+    asked = core.resources
+    for unit, has, wanted in (
+        ("cores", offer.cpu_cores, asked.cpu_cores),
+        ("bytes of storage", offer.storage_bytes, asked.storage_bytes),
+        ("bytes per second as stated", offer.stated_bandwidth_bytes_per_s, asked.bandwidth_bytes_per_s),
+        ("GPUs", offer.gpu_units, asked.gpu_units),
+    ):
+        if has < wanted:
+            return f"has {has} {unit}, the job asks for {wanted}"
+    return ""
+
+
+def _region(core: JobCore, offer: Offer) -> str:
+    wanted, region = core.regions, offer.region
+    return f"is in {region}, the job allows {', '.join(wanted)}" if wanted and region not in wanted else ""
+
+
+def _privacy(core: JobCore, offer: Offer) -> str:
+    lacking = [word for word in core.privacy if f"privacy:{word}" not in offer.capabilities]
+    return f"does not offer privacy tier {', '.join(lacking)}" if lacking else tier_of(core).public.unfit(offer)
+
+
+def _jail(core: JobCore, offer: Offer) -> str:
+    lacking = [layer for layer in core.demands.jail_layers_min if layer not in offer.isolation]
+    return f"lacks jail layers {', '.join(lacking)}" if lacking else ""
+
+
+def _simulated(core: JobCore, offer: Offer) -> str:
+    refused = sorted(set(offer.simulated) - set(core.demands.allow))
+    return f"has simulated parts that the job does not allow by name: {', '.join(refused)}" if refused else ""
+
+
+RULES: tuple[tuple[str, str, Callable[[JobCore, Offer], str]], ...] = (
+    ("capability", "program", lambda core, offer: unfit_for(offer, core.program)),
+    ("size", "limits", _size),
+    ("resources", "resources", _resources),
+    ("region", "regions", _region),
+    ("privacy", "privacy", _privacy),
+    ("jail", "jail_layers_min", _jail),
+    ("simulated", "allow", _simulated),
+)

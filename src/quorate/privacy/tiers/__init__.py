@@ -1,0 +1,42 @@
+"""THE PRIVACY DIAL: one file for each tier. To add a tier, write its file and add it to `TIERS`.
+
+A job that asks for a tier that is not here is refused. It never gets a weaker one.
+"""
+
+from __future__ import annotations
+
+from quorate.errors import PolicyRefused
+from quorate.model.demands import Level
+from quorate.model.job import JobCore
+from quorate.privacy.tier import JobKeys, Tier
+from quorate.privacy.tiers.open import OPEN
+from quorate.privacy.tiers.sealed import SEALED
+
+TIERS = (OPEN, SEALED)
+PLANNED = {
+    "split": "the provider would see activations of a part of a model",
+    "shares": "no single provider would see the data",
+    "enclave": "the data would be open inside attested hardware only",
+}
+"""A quote lists these as not built, until they are in `TIERS`."""
+
+
+def tier_of(core: JobCore) -> Tier:
+    """The tier of a job. Raises PolicyRefused if it is not built."""
+    return tier_named(core.privacy_level, core.privacy)
+
+
+def tier_of_keys(keys: JobKeys | None) -> Tier:
+    """The tier of the job for which a client keeps `keys`."""
+    return tier_of(keys.job.core) if keys else OPEN
+
+
+def tier_named(level: Level, privacy: tuple[str, ...]) -> Tier:
+    for tier in TIERS:
+        if tier.level == level and tier.privacy == privacy:
+            return tier
+    raise PolicyRefused(
+        f"privacy tier {', '.join(privacy)} is not available here, and nothing weaker is used instead",
+        field="privacy",
+        fix="leave it out: the executors see the input",
+    )

@@ -1,0 +1,101 @@
+"""Public jobs: the provider and everyone else may see input and output. Tags are plain digests."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from quorate.crypto.digests import blob_digest, body_digest
+from quorate.crypto.sealing import public_log_tag, public_result_tag
+from quorate.crypto.signing import RandomBytes
+from quorate.execute.engine import Execution
+from quorate.model.codec import encode
+from quorate.model.job import Job, JobCore
+from quorate.model.offer import Offer
+from quorate.model.outcome import Outcome
+from quorate.model.units import Digest, JobId
+from quorate.privacy.claims import claim, plain_outcome
+from quorate.privacy.tier import (
+    CoreKeys,
+    JobKeys,
+    MemberSide,
+    OpenCopy,
+    OpenedInput,
+    OwnerSide,
+    Place,
+    PublicSide,
+    Sealed,
+    SealedJob,
+    Tier,
+    TierWords,
+)
+
+
+class OpenOwner(OwnerSide):
+    blank_keys = CoreKeys()
+
+    def seal(self, core_with: Callable[[CoreKeys], JobCore], plaintext: bytes, draw: RandomBytes) -> SealedJob:
+        job = Job(
+            core=core_with(CoreKeys()),
+            input_digest=blob_digest(plaintext),
+            input_bytes=len(plaintext),
+            pedersen=b"",
+            salted=b"",
+            key_commitment=b"",
+            out_key_commitment=b"",
+            ownership_proof=b"",
+        )
+        body = encode(job)
+        return SealedJob(job, JobId(body_digest("job", body)), body, plaintext, None)
+
+    def wrap(self, job: Job, keys: JobKeys, agreement: Digest, offer: Offer) -> bytes:
+        return b""
+
+    def opener(self, outcome: Outcome, keys: JobKeys | None) -> OpenCopy:
+        return lambda part, member, blob: (blob, public_result_tag(blob) if part == "result" else public_log_tag(blob))
+
+
+class OpenMember(MemberSide):
+    def open(self, job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
+        return OpenedInput(blob, None)
+
+    def seal(self, job: Job, place: Place, opened: OpenedInput, execution: Execution, draw: RandomBytes) -> Sealed:
+        output, log = plain_outcome(execution)
+        tags = public_result_tag(output), public_log_tag(log)
+        return Sealed(claim(execution, tags, (output, log)), output, log)
+
+    def self_test(self, draw: RandomBytes) -> bool:
+        return True  # it needs nothing beyond an engine
+
+
+class OpenPublic(PublicSide):
+    def admit(self, job: Job) -> None:
+        """A public job has no keys."""
+
+    def verify(self, job: Job) -> None:
+        """A public job has no proofs."""
+
+    def unfit(self, offer: Offer) -> str:
+        return ""
+
+    def result_tag(self, job: Job, agreement: Digest, output: bytes, disclosed: bytes) -> Digest:
+        return public_result_tag(output)
+
+
+OPEN = Tier(
+    name="none",
+    level="public",
+    privacy=(),
+    wraps_keys=False,
+    owner=OpenOwner(),
+    member=OpenMember(),
+    public=OpenPublic(),
+    words=TierWords(
+        summary="provider sees input and output",
+        note="public: provider sees input and output, and so may everyone on the network; --private seals them",
+        who_sees=(
+            "provider sees input and output: the job is public, and anyone who is given its input or result may read it"
+        ),
+        asked="{asked} of {drawn} drawn members were asked to run it.",
+        dispute="A wrong result that enough executors agree on is not slashed, because there is no jury.",
+    ),
+)

@@ -1,0 +1,252 @@
+"""Sealed jobs: network, ledger and the requester's node see ciphertext and commitments. The selected executors see the
+plaintext.
+
+Every text about this tier must say that executors see the plaintext. Protocol R1 to R3 define the tier. An executor
+follows message 6: it unwraps the key, checks the key commitment and both input commitments, and then compiles and runs.
+If something does not open, the status is `input_unopenable`, and nobody is punished.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from quorate.crypto.commitments import InputCommitment, check_input, commit_input, input_opening
+from quorate.crypto.digests import KEY_BYTES, body_digest, remembered_digest, value_digest
+from quorate.crypto.ownership import OwnershipKey, OwnershipStatement, prove, statement_of
+from quorate.crypto.ownership import verify as verify_ownership
+from quorate.crypto.ristretto import POINT_BYTES, Point
+from quorate.crypto.sealing import (
+    InputSecret,
+    check_out_key,
+    log_tag,
+    open_from,
+    open_input,
+    out_key,
+    result_tag,
+    seal_input,
+    seal_to,
+    sealed_bytes,
+)
+from quorate.crypto.signing import RandomBytes
+from quorate.crypto.wrapping import (
+    SEAL_PUBLIC_BYTES,
+    SealedPart,
+    SealKey,
+    WrapInfo,
+    check_seal_public,
+    seal_key_digest,
+    unwrap,
+    wrap,
+    wrap_info,
+)
+from quorate.errors import BadSeal, InvalidField, PeerError, WrongKey
+from quorate.execute.engine import Execution
+from quorate.model.codec import encode
+from quorate.model.job import Job, JobCore
+from quorate.model.offer import Offer
+from quorate.model.outcome import Outcome
+from quorate.model.output import Log
+from quorate.model.units import DIGEST_BYTES, Digest, JobId, NodeId
+from quorate.privacy.claims import claim, plain_outcome
+from quorate.privacy.tier import (
+    CoreKeys,
+    JobKeys,
+    MemberSide,
+    OpenCopy,
+    OpenedInput,
+    OutputPart,
+    OwnerSide,
+    Place,
+    PublicSide,
+    Sealed,
+    SealedJob,
+    Tier,
+    TierWords,
+)
+
+EXECUTORS_SEE = (
+    "Sealed jobs hide your input and result from the network, the ledger and the requester's node. "
+    "The executors you selected see them in plaintext."
+)
+
+
+def input_info(job: Job, agreement: Digest, recipient: NodeId, seal_public: bytes) -> bytes:
+    """The context of a wrapped input key (R2). The client wraps with it, and the member must use the same one to
+    unwrap."""
+    return wrap_info(
+        WrapInfo(
+            network=job.core.network,
+            job=remembered_digest(job),
+            agreement=agreement,
+            sender=job.core.requester,
+            recipient=recipient,
+            key=seal_key_digest(seal_public),
+            role="input",
+        )
+    )
+
+
+def output_info(job: Job, agreement: Digest, sender: NodeId, role: SealedPart) -> bytes:
+    """The context of a result or log that `sender` seals for the job's result key."""
+    return wrap_info(
+        WrapInfo(
+            network=job.core.network,
+            job=remembered_digest(job),
+            agreement=agreement,
+            sender=sender,
+            recipient=job.core.requester,
+            key=seal_key_digest(job.core.result_key),
+            role=role,
+        )
+    )
+
+
+class SealedOwner(OwnerSide):
+    """Makes a new content key, salt, result key and ownership key for each job."""
+
+    blank_keys = CoreKeys(bytes(SEAL_PUBLIC_BYTES), bytes(POINT_BYTES))
+
+    def seal(self, core_with: Callable[[CoreKeys], JobCore], plaintext: bytes, draw: RandomBytes) -> SealedJob:
+        result_key, ownership_secret = SealKey.generate(draw), draw(KEY_BYTES)
+        owner = OwnershipKey(ownership_secret)
+        core = core_with(CoreKeys(result_key.public, owner.public))
+        core_digest = value_digest(core)
+        sealed = seal_input(plaintext, core_digest, draw)
+        committed = commit_input(sealed.salt, plaintext)
+        statement = OwnershipStatement(
+            job_core=core_digest,
+            commitment=committed.pedersen,
+            key_commitment=sealed.key_commitment,
+            ciphertext=sealed.ciphertext_digest,
+            owner=owner.public,
+        )
+        job = Job(
+            core=core,
+            input_digest=sealed.ciphertext_digest,
+            input_bytes=len(sealed.ciphertext),
+            pedersen=committed.pedersen,
+            salted=committed.salted,
+            key_commitment=sealed.key_commitment,
+            out_key_commitment=sealed.out_key_commitment,
+            ownership_proof=prove(statement, input_opening(sealed.salt, plaintext), owner, draw(KEY_BYTES)),
+        )
+        body = encode(job)
+        keys = JobKeys(
+            body=body,
+            input_secret=sealed.secret.to_bytes(),
+            result_key=result_key.to_bytes(),
+            ownership_secret=ownership_secret,
+        )
+        return SealedJob(job, JobId(body_digest("job", body)), body, sealed.ciphertext, keys)
+
+    def wrap(self, job: Job, keys: JobKeys, agreement: Digest, offer: Offer) -> bytes:
+        """The wrap is empty if the member's own key is unusable. That member then refuses the job, and the
+        next of the draw takes its place."""
+        try:
+            info = input_info(job, agreement, offer.provider, offer.seal_key)
+            return wrap(offer.seal_key, keys.secret.to_bytes(), info)
+        except BadSeal:
+            return b""
+
+    def opener(self, outcome: Outcome, keys: JobKeys | None) -> OpenCopy:
+        if keys is None or keys.job_id != outcome.job:
+            raise WrongKey("it belongs to another job", field="key", fix="use the key it was submitted with")
+        job, seal_key, tag_key = keys.job, keys.seal_key, keys.out_key  # loading takes longer than opening a copy
+        if seal_key.public != job.core.result_key:
+            raise WrongKey("it is not the result key of this job", field="key", fix="restore the key file from a copy")
+
+        def open_copy(part: OutputPart, member: NodeId, blob: bytes) -> tuple[bytes, Digest]:
+            if part == "log" and not blob:
+                plain = encode(Log(stderr=b""))  # never sealed; the tag shows whether the log was really empty
+            else:
+                plain = open_from(seal_key, blob, output_info(job, outcome.agreement, member, part))
+            tag_of = result_tag if part == "result" else log_tag
+            return plain, tag_of(tag_key, JobId(outcome.job), outcome.agreement, plain)
+
+        return open_copy
+
+
+class SealedMember(MemberSide):
+    def open(self, job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
+        info = input_info(job, place.agreement, place.member, place.seal_key.public)
+        secret = InputSecret.from_bytes(unwrap(place.seal_key, wrapped, info))
+        plaintext = open_input(blob, secret, remembered_digest(job.core), Digest(job.key_commitment))
+        check_out_key(out_key(secret.content_key), Digest(job.out_key_commitment))
+        check_input(InputCommitment(Point(job.pedersen), Digest(job.salted)), secret.salt, plaintext)
+        return OpenedInput(plaintext, secret)
+
+    def seal(self, job: Job, place: Place, opened: OpenedInput, execution: Execution, draw: RandomBytes) -> Sealed:
+        assert opened.secret is not None
+        output, log = plain_outcome(execution)
+        key, job_id = out_key(opened.secret.content_key), remembered_digest(job)
+        tags = result_tag(key, job_id, place.agreement, output), log_tag(key, job_id, place.agreement, log)
+        blobs = (
+            seal_to(job.core.result_key, output, output_info(job, place.agreement, place.member, "result"), draw),
+            # An empty log is not sealed, because its size is public anyway. Its tag is keyed like any other.
+            seal_to(job.core.result_key, log, output_info(job, place.agreement, place.member, "log"), draw)
+            if execution.log or execution.ends
+            else b"",
+        )
+        return Sealed(claim(execution, tags, blobs), *blobs)
+
+    def self_test(self, draw: RandomBytes) -> bool:
+        key = SealKey.generate(draw)
+        return open_from(key, seal_to(key.public, b"a secret", b"self-test", draw), b"self-test") == b"a secret"
+
+
+class SealedPublic(PublicSide):
+    def admit(self, job: Job) -> None:
+        if job.input_bytes < sealed_bytes(0):
+            raise InvalidField(f"{job.input_bytes} bytes cannot be a sealed input", field="input", fix="seal the input")
+        try:
+            check_seal_public(job.core.result_key)
+        except PeerError as fault:
+            raise InvalidField(str(fault), field="result_key", fix="make a fresh result key for the job") from None
+        for name in ("salted", "key_commitment", "out_key_commitment"):
+            if len(getattr(job, name)) != DIGEST_BYTES:
+                raise InvalidField(
+                    f"{len(getattr(job, name))} bytes",
+                    field=name,
+                    limit=f"{DIGEST_BYTES} bytes",
+                    fix="seal the job anew",
+                )
+        try:
+            self.verify(job)
+        except PeerError as fault:
+            raise InvalidField(str(fault), field="ownership_proof", fix="seal the job anew with its own key") from None
+
+    def verify(self, job: Job) -> None:
+        verify_ownership(statement_of(job), job.ownership_proof)
+
+    def unfit(self, offer: Offer) -> str:
+        return "" if offer.seal_key else "has no key for private inputs"
+
+    def result_tag(self, job: Job, agreement: Digest, output: bytes, disclosed: bytes) -> Digest:
+        check_out_key(disclosed, Digest(job.out_key_commitment))
+        return result_tag(disclosed, remembered_digest(job), agreement, output)
+
+
+SEALED = Tier(
+    name="sealed",
+    level="private",
+    privacy=(),
+    wraps_keys=True,
+    owner=SealedOwner(),
+    member=SealedMember(),
+    public=SealedPublic(),
+    words=TierWords(
+        summary="the selected executors see input and output, nobody else does",
+        note="sealed: only the providers drawn for this job can read its input and result",
+        who_sees=EXECUTORS_SEE,
+        asked=(
+            "{drawn} drawn members could get the input key; {asked} were asked to run the job, and could read input "
+            "and output, whether their claims counted or not."
+        ),
+        dispute="A wrong private result cannot be slashed, because the job shows its input to no jury (R12).",
+        others_see=("Network, ledger and the requester's node see ciphertext, commitments, sizes and timing.",),
+        caveats=(
+            "The Pedersen commitment and the ownership proof do not withstand quantum computers. The salted digest "
+            "and the sealing do.",
+        ),
+    ),
+)

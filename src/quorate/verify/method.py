@@ -1,0 +1,107 @@
+"""A proof method says who has to agree on a result, and what that is worth. Each one is a file in `verify/methods/`.
+
+`Method` describes the plainest method: all members run the job, and all must agree. A method overrides what differs,
+and brings its own words. Matching, rounds, ledger, quote and receipt ask this object. They never ask for its name.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from typing import ClassVar, Literal
+
+from quorate.model.demands import Proof
+from quorate.model.network import Genesis
+from quorate.model.verdict import Verdict
+from quorate.verify.counting import Odds, odds
+
+ProofOption = Literal["replication", "threshold", "one_in"]
+
+
+class Method(ABC):
+    """One method, with the numbers of one job. Get it from `method_of`."""
+
+    summary: ClassVar[str]
+    """What the method does, in a few words, for lists of all methods."""
+    options: ClassVar[tuple[ProofOption, ...]] = ()
+    """The numbers that a user may choose. All others are refused."""
+    replicas: ClassVar[int] = 1
+    """How many members run a job if the user does not choose."""
+    has_evidence: ClassVar[bool] = False
+    """Whether a claim carries evidence beside its vote."""
+
+    def __init__(self, proof: Proof) -> None:
+        self.proof = proof
+
+    # Terms
+
+    def agreed(self, genesis: Genesis) -> Proof:
+        """The proof as an agreement states it, with the numbers that the job left to the network."""
+        return self.proof
+
+    def unfit_for_contracts(self) -> str:
+        """Why the owner of a contract may not choose this proof for its calls, or an empty text."""
+        return ""
+
+    # Rounds
+
+    @property
+    def places(self) -> int:
+        """The most members of one round. The escrow covers them all."""
+        return self.proof.replicas
+
+    def width_at_start(self, number: int) -> int:
+        """The number of places with which round `number` starts."""
+        return self.places
+
+    def width(self, number: int, audit_seed: bytes, first_commitment: bytes) -> int:
+        """The number of places of round `number`, once its first commitment is known. Members do not know the seed
+        before the round closes (R13)."""
+        return self.width_at_start(number)
+
+    def needed(self, width: int) -> int:
+        """How many of `width` places must agree."""
+        return width
+
+    def odds(self, pool: int, colluders: int, rounds: int) -> Odds:
+        """The odds of a wrong result and of no result, if `colluders` of `pool` operators vote together."""
+        return odds(pool, colluders, self.places, self.needed(self.places), rounds)
+
+    # What follows from the above. No method overrides it.
+
+    @property
+    def least(self) -> int:
+        """The fewest members that can make a result count."""
+        return self.needed(self.width_at_start(1))
+
+    def reexecuted(self, width: int) -> bool:
+        """Whether a round of `width` places has more members than a job starts with."""
+        return width > self.width_at_start(1)
+
+    @property
+    def may_reexecute(self) -> bool:
+        return self.reexecuted(self.places)
+
+    def runs_in_a_row(self, rounds: int) -> int:
+        """How often a job may have to run, one run after the other."""
+        return rounds + self.may_reexecute
+
+    # Words
+
+    @property
+    @abstractmethod
+    def rule(self) -> str:
+        """The rule with its numbers, as the verdict states it. The ledger hashes this text."""
+
+    @abstractmethod
+    def trusted(self, verdict: Verdict) -> str:
+        """What the reader of a receipt still has to trust."""
+
+    @property
+    def meaning(self) -> str:
+        """The summary for a quote, which may name the numbers of the job."""
+        return self.summary
+
+    @property
+    def further_readers(self) -> str:
+        """Who may see a hidden input beside the first members, or an empty text."""
+        return ""

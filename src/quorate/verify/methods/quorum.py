@@ -1,0 +1,49 @@
+"""Proof `quorum`: K providers of different operators run the job, and T of them must agree (protocol R5, R7)."""
+
+from __future__ import annotations
+
+import msgspec
+
+from quorate.errors import InvalidField
+from quorate.model.demands import Proof
+from quorate.model.network import Genesis
+from quorate.model.verdict import Verdict
+from quorate.verify.method import Method
+
+CONTRACT_REPLICAS_MIN = 3
+
+
+class Quorum(Method):
+    summary = "several providers run the job and vote"
+    options = ("replication", "threshold")
+
+    def agreed(self, genesis: Genesis) -> Proof:
+        if self.proof.threshold:
+            return self.proof
+        part, whole = genesis.threshold
+        return msgspec.structs.replace(self.proof, threshold=-(-part * self.places // whole))
+
+    def unfit_for_contracts(self) -> str:
+        return f"a quorum has at least {CONTRACT_REPLICAS_MIN} members" if self.places < CONTRACT_REPLICAS_MIN else ""
+
+    def needed(self, width: int) -> int:
+        if not self.proof.threshold:
+            raise InvalidField("0 in an agreement", field="threshold", fix="state how many members must agree")
+        return self.proof.threshold
+
+    @property
+    def rule(self) -> str:
+        return f"quorum: {self.proof.threshold} of {self.places} equal claims"
+
+    def trusted(self, verdict: Verdict) -> str:
+        return (
+            f"Proof quorum: the result is right, unless {self.least} of the {self.places} members agreed on a wrong "
+            "one."
+        )
+
+    @property
+    def meaning(self) -> str:
+        return f"{self.least} of {self.places} equal claims, committed before revealed"
+
+
+METHOD = Quorum

@@ -1,0 +1,62 @@
+"""Proof `rerun`: one provider runs the job, and another operator runs one job in N again (protocol R13).
+
+The first member's commitment and a secret seed of the requester's node decide which job. So the member cannot know it
+before it has committed. If the two claims differ, rounds of two members follow.
+"""
+
+from __future__ import annotations
+
+from fractions import Fraction
+from math import ceil
+
+from quorate.crypto.digests import digest
+from quorate.model.verdict import Verdict
+from quorate.verify.counting import Odds
+from quorate.verify.method import Method
+
+
+class Rerun(Method):
+    summary = "1 in N re-executed by another provider: statistical"
+    options = ("one_in",)
+
+    def unfit_for_contracts(self) -> str:
+        return "the caller's node would choose what is re-run"
+
+    @property
+    def places(self) -> int:
+        return 2
+
+    def width_at_start(self, number: int) -> int:
+        return 2 if number > 1 else 1
+
+    def width(self, number: int, audit_seed: bytes, first_commitment: bytes) -> int:
+        lot = int.from_bytes(digest("audit", audit_seed, first_commitment), "big")
+        return 2 if lot % self.proof.one_in == 0 else self.width_at_start(number)
+
+    def odds(self, pool: int, colluders: int, rounds: int) -> Odds:
+        """A colluder's result is accepted if it is not re-executed, or if another colluder re-executes it."""
+        one_in, pair = self.proof.one_in, super().odds(pool, colluders, rounds)
+        alone_ppb = Fraction(colluders, pool) * 10**9
+        return Odds(ceil((alone_ppb * (one_in - 1) + pair.wrong_ppb) / one_in), ceil(Fraction(pair.stall_ppb, one_in)))
+
+    @property
+    def rule(self) -> str:
+        return f"rerun: 1 claim, 1 in {self.proof.one_in} re-executed"
+
+    def trusted(self, verdict: Verdict) -> str:
+        done = "was re-executed" if verdict.reexecuted else "was not re-executed"
+        return f"Proof re-run, 1 job in {self.proof.one_in}: this one {done} by a second operator (R13)."
+
+    @property
+    def meaning(self) -> str:
+        return f"1 in {self.proof.one_in} re-executed by another provider: statistical"
+
+    @property
+    def further_readers(self) -> str:
+        return (
+            f"1 in {self.proof.one_in} jobs is executed again, and then one more executor sees the input. Nobody can "
+            "predict which job, until the first executor has committed to its claim (R13)."
+        )
+
+
+METHOD = Rerun
