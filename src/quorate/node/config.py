@@ -22,7 +22,6 @@ from quorate.model.units import MIB, Count
 
 SOCKET_PATH_BYTES_MAX = 107
 """`sun_path` holds 108 bytes on Linux, the last one zero."""
-NodeRole = Literal["requester", "provider", "sequencer"]
 
 
 class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -31,7 +30,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     `providers_here` is how many providers share the memory of this machine. If less than `free_bytes_min` bytes are
     free on its disk, the node takes no new work, because running work needs the rest."""
 
-    roles: tuple[NodeRole, ...]
+    roles: tuple[str, ...]
+    """Names from `ROLES` in `node/wiring.py`."""
     name: str
     home: str
     listen: str

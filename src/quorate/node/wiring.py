@@ -19,6 +19,7 @@ from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
+from quorate.errors import InvalidField
 from quorate.execute.engine import Engine
 from quorate.execute.isolate import WorkerPool
 from quorate.execute.placement import PoolSettings
@@ -26,7 +27,7 @@ from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer
 from quorate.model.units import NodeId
-from quorate.node.config import NodeConfig, NodeRole, load_genesis
+from quorate.node.config import NodeConfig, load_genesis
 from quorate.node.membership import genesis_members
 from quorate.node.role import Role
 from quorate.node.roles.provider.role import Duty, Provider
@@ -38,6 +39,9 @@ from quorate.node.shell import Ports, Shell
 
 def build(config: NodeConfig) -> Shell:
     """The node that `config` describes, not started yet."""
+    if not config.roles or len(ROLES.keys() & config.roles) < len(config.roles):
+        limit, fix = f"some of {', '.join(ROLES)}, each once", f"correct {config.folder / 'config.json'}"
+        raise InvalidField(", ".join(config.roles) or "none", field="roles", limit=limit, fix=fix)
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s")
     genesis = load_genesis(Path(config.home))
     identity = Identity.from_bytes(read_secret(config.folder / "identity.key"))
@@ -78,9 +82,9 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
     return Provider(node, Duty(engine, seal_key, measure))
 
 
-ROLES: Mapping[NodeRole, Callable[[NodeConfig, Shell], Role]] = {
+ROLES: Mapping[str, Callable[[NodeConfig, Shell], Role]] = {
     "provider": _provider,
     "requester": lambda config, node: Requester(node),
     "sequencer": lambda config, node: Sequencer(node),
 }
-"""How each role of a configuration is made."""
+"""The registry of roles: how each one is made."""
