@@ -259,10 +259,17 @@ def from_json(data: bytes) -> Receipt:
     except MalformedBytes:
         raise
     except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as fault:
-        raise MalformedBytes(f"not a receipt: {fault}", field="receipt", evidence=data[:256]) from None
+        raise _unreadable(data, fault) from None
     if plain.strip() != _plain_json(receipt) or file.format != FORMAT:
         raise MalformedBytes("not the one form of a receipt file", field="receipt", limit=FORMAT, evidence=data[:256])
     return receipt
+
+
+def _unreadable(data: bytes, fault: Exception) -> MalformedBytes:
+    """The words of the JSON reader help only if the file begins like a receipt."""
+    start = data[:256]
+    said = f"the file is damaged: {fault}" if FORMAT.encode() in start else "the file is not a receipt"
+    return MalformedBytes(said, field="receipt", fix="quorate compute receipt JOB writes one", evidence=start)
 
 
 class _Versioned(msgspec.Struct, frozen=True):

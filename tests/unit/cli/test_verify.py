@@ -111,13 +111,19 @@ def test_one_changed_byte_is_invalid(run: Cli, town: Town, path: str) -> None:
     assert run("verify", path, "--network-id", town.network.hex()).code == 12
 
 
-@pytest.mark.parametrize("content", [b"", b"{}", b"# no receipt", b"\xff\xfe", b"[" * 100_000])
+@pytest.mark.parametrize("content", [b"", b'"a"', b"{}", b"# no receipt", b"\xff\xfe", b"[" * 100_000])
 def test_what_is_no_receipt_is_an_invalid_one(run: Cli, tmp_path: Path, content: bytes) -> None:
     path = tmp_path / "receipt.json"
     path.write_bytes(content)
     done = run("verify", str(path))
     assert (done.code, done.err) == (12, "")
-    assert done.out.startswith("INVALID: step 0, form")
+    assert done.out.startswith("INVALID: step 0, form: receipt: the file is not a receipt; fix: quorate compute")
+
+
+def test_a_receipt_that_was_cut_off_is_called_damaged(run: Cli, tmp_path: Path) -> None:
+    path = tmp_path / "receipt.json"
+    path.write_bytes(b'{"format": "quorate receipt 1", "simul')
+    assert "the file is damaged" in run("verify", str(path)).out
 
 
 def test_a_file_that_is_not_there_is_another_matter(run: Cli, tmp_path: Path) -> None:
