@@ -225,6 +225,8 @@ def set_up(level: str) -> None:
         what = f"installing {count} packages from {name}"
         install(pip, what, "--require-hashes", "--only-binary", ":all:", "--requirement", name)
     install(pip, "installing quorate", "--no-deps", "--no-build-isolation", "--editable", ".")
+    # pip compiles every package but an editable one. With PYTHONDONTWRITEBYTECODE each process would compile it again.
+    subprocess.run([str(VENV / "bin" / "python"), "-m", "compileall", "-qq", str(ROOT / "src")], check=False)
     STAMP.write_text(json.dumps({"place": str(ROOT), level: digest_of_inputs(level)}))
     say(f"done in {time.monotonic() - started:.0f} s; the command is .venv/bin/quorate")
 

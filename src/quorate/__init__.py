@@ -16,10 +16,10 @@ Names are loaded when they are first used, so that `import quorate` is cheap.
 
 from __future__ import annotations
 
-import importlib
-from typing import TYPE_CHECKING, Any
-
+TYPE_CHECKING = False  # not from `typing`, which would delay every command
 if TYPE_CHECKING:
+    from typing import Any
+
     from quorate.client.builder import Draft, ResourceLimits
     from quorate.client.builder import NewJob as Job
     from quorate.client.client import Client, Quorate, aconnect, connect
@@ -72,6 +72,8 @@ _CLASSES = {"Job": "NewJob"}
 
 def __getattr__(name: str) -> Any:
     """PEP 562: called for a name that is not here yet."""
+    import importlib
+
     if name not in _PLACES:
         raise AttributeError(f"module 'quorate' has no attribute {name!r}")
     return getattr(importlib.import_module(_PLACES[name]), _CLASSES.get(name, name))

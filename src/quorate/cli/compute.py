@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
-from cyclopts import App, Parameter
+from cyclopts import Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
@@ -17,6 +17,7 @@ from quorate.cli.ends import failed
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ASKED, ENDED, FILES, FOUND, PAID, WORLD, epilogue
 from quorate.cli.options import CLOCKS, PLAIN, JobOptions, OutputOptions, draft_of, per_mille
+from quorate.cli.prepared import PreparedApp
 from quorate.cli.results import LOGS_PAGE, RECEIPT_PAGE, RESULT_PAGE, JobArgument, give, logs, receipt, result
 from quorate.doors.problems import exit_code
 
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 
 PATIENCE_STEPS, PATIENCE_STEP_S = 5, 0.2
 
-app = App(
+app = PreparedApp(
     name="compute",
     help="Submit jobs, follow them, open their results.",
     help_epilogue=epilogue(

@@ -157,6 +157,7 @@ def status(*, output: OutputOptions = PLAIN) -> int:
     """Show every process of the network: whether it is alive, its port, its memory, and the id that jobs name it by."""
     from quorate.node import localnet
     from quorate.node.config import home_folder
+    from quorate.node.processes import warm_processes
 
     home = home_folder()
     processes = localnet.status(home)
@@ -166,12 +167,13 @@ def status(*, output: OutputOptions = PLAIN) -> int:
     alive = all(process.alive for process in processes)
     supervised = localnet.is_supervised(home)
     ids = _node_ids(home)
+    warm = [{"pid": process.pid, "memory_kib": localnet.memory_kib(process.pid)} for process in warm_processes(home)]
     if output.json:
         overview = {**_overview(home, seen), "alive": alive, "supervised": supervised}
         plain = [{**plain_process(item), "node": ids.get(item.name, "")} for item in processes]
-        render.say_json({**overview, "processes": plain})
+        render.say_json({**overview, "processes": plain, "warm": warm})
     else:
-        for line in _lines(home, seen):
+        for line in (*_lines(home, seen), *map(_warm_line, warm)):
             render.say(line)
         rows = [(*_row(item), ids.get(item.name, "")[:8]) for item in processes]
         render.say_table(("process", "role", "state", "pid", "port", "memory", "node"), rows)
@@ -222,6 +224,11 @@ def down(*, purge: bool = False, output: OutputOptions = PLAIN) -> int:
     if was_made:
         render.note(f"removed the network under {home}" if purge else "kept its keys and stores (--purge removes them)")
     return 0
+
+
+def _warm_line(process: dict[str, int]) -> str:
+    memory = render.size(process["memory_kib"] << 10)
+    return f"warm     pid {process['pid']} ({memory}) keeps quorate compute loaded; it ends when idle"
 
 
 def _no_network(home: Path) -> NoNetwork:

@@ -41,7 +41,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
             return 0
         raise
     except KeyboardInterrupt:
-        return _end(INTERRUPTED, "Interrupted", farewell(), given)
+        return interrupted(given)
+
+
+def interrupted(given: list[str]) -> int:
+    """Tells the user what Ctrl-C has left behind; the answer is the exit code."""
+    return _end(INTERRUPTED, "Interrupted", farewell(), given)
 
 
 def _run(given: list[str]) -> int:
@@ -50,17 +55,19 @@ def _run(given: list[str]) -> int:
     from quorate.cli.tree import app
     from quorate.errors import QuorateError
 
+    # `app.meta` only takes --home out, and doubles the time of reading the command line.
+    reader = app.meta if any(word.startswith("--home") for word in given) else app
     try:
-        answer = app.meta(given or ["--help"], exit_on_error=False, print_error=False, result_action="return_value")
+        answer = reader(given or ["--help"], exit_on_error=False, print_error=False, result_action="return_value")
         return answer if isinstance(answer, int) else 0
     except CycloptsError as error:
         return _end(USAGE, "Usage", f"error: {_usage(error)}", given)
     except QuorateError as error:
-        return _ended_with(error, given)
+        return ended_with(error, given)
     except OSError as error:
         if isinstance(error, BrokenPipeError):
             raise
-        return _ended_with(_of_the_world(error), given)
+        return ended_with(_of_the_world(error), given)
     except Exception as error:
         if os.environ.get("QUORATE_DEBUG"):
             raise
@@ -68,7 +75,8 @@ def _run(given: list[str]) -> int:
         return _end(INTERNAL, type(error).__name__, said, given)
 
 
-def _ended_with(error: QuorateError, given: list[str]) -> int:
+def ended_with(error: QuorateError, given: list[str]) -> int:
+    """Prints the error; the answer is its exit code."""
     from quorate.doors.problems import exit_code, problem_of
 
     error.fix = _in_options(error.fix)

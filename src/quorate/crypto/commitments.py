@@ -27,7 +27,6 @@ from quorate.crypto.ristretto import (
     base_times,
     check_point,
     check_scalar,
-    hash_to_point,
     hash_to_scalar,
     scalar,
     scalar_add,
@@ -36,8 +35,8 @@ from quorate.crypto.ristretto import (
 from quorate.errors import BadCommitment, InvalidField
 from quorate.model.units import AMOUNT_MAX, Digest
 
-H: Point = hash_to_point("pedersen H")
-"""The second generator."""
+H: Point = bytes.fromhex("0e954d03d7a7d2e1137201dbee1da858f8f8a81c6c3746d73594ac1c22060775")
+"""The second generator, `hash_to_point("pedersen H")`. It is written out, so that this import loads no library."""
 
 
 @dataclass(frozen=True)

@@ -10,6 +10,7 @@ import signal
 import sys
 from pathlib import Path
 
+from quorate.crypto import ristretto
 from quorate.errors import QuorateError
 from quorate.node.config import NodeConfig, load_config
 from quorate.node.roles.requester.desk import JobDesk
@@ -23,6 +24,7 @@ async def serve(config: NodeConfig) -> int:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
+    ristretto.library()  # now, because loading it writes a file, and the disk may be full at the first private job
     node = build(config)
     # There is almost no cyclic garbage here. Searching for it often would cost more than the jobs themselves.
     gc.freeze()

@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 from quorate.errors import BadContract
-from quorate.execute.contract_wasm import declaration as wasm
-from quorate.language import declaration as bytecode
-from quorate.language.binary import MAGIC
 from quorate.model.contract import Contract
 
 WASM_MAGIC = b"\0asm"
@@ -14,6 +11,11 @@ WASM_MAGIC = b"\0asm"
 def contract_of(program: bytes) -> Contract:
     """The declaration of a contract: from its binary, or from the section of a WebAssembly module. Raises BadContract,
     and for a module also the errors of `contract_wasm.declaration.interface_of`."""
+    # Imported here, because every client imports this file, and few deploy a contract.
+    from quorate.execute.contract_wasm import declaration as wasm
+    from quorate.language import declaration as bytecode
+    from quorate.language.binary import MAGIC
+
     if program.startswith(MAGIC):
         return bytecode.contract_of(program)
     if not program.startswith(WASM_MAGIC):

@@ -63,6 +63,12 @@ def _encoder(kind: type[Value]) -> Write:
     return map_encoder(kind, {"v": VERSION})
 
 
+def prepare(kind: type[Value]) -> None:
+    """Makes the encoder and the reader of `kind` now. Otherwise they are made at their first use."""
+    _encoder(kind)
+    map_reader(kind, VERSION)
+
+
 def encode(value: Value) -> bytes:
     """The canonical bytes of `value`. Raises MalformedBytes when they exceed the value's own size limit, InvalidField
     for text that is not Unicode (such as a command line argument of stray bytes)."""

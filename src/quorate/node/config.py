@@ -6,6 +6,7 @@ QUORATE_HOME/
   client/                   the user's identity key and one key file per job (client-2/ ... of further users)
   node/                     the requester's node, with its door (door.sock)
   sequencer/  provider-1/   one folder for each further process: keys, certificate, store, blobs, log
+  warm/                     the sockets of the processes that keep `quorate compute` loaded
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ import msgspec
 from quorate.errors import InvalidField, NoNetwork, PathTooLong
 from quorate.model.network import Genesis, read_genesis
 from quorate.model.units import MIB, Count
+from quorate.node.home import home_path
 
 SOCKET_PATH_BYTES_MAX = 107
 """`sun_path` holds 108 bytes on Linux, the last one zero."""
@@ -55,12 +57,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 def home_folder(given: str = "") -> Path:
     """QUORATE_HOME, or the XDG data folder."""
-    if given:
-        return Path(given).absolute()
-    if os.environ.get("QUORATE_HOME"):
-        return Path(os.environ["QUORATE_HOME"]).absolute()
-    data = os.environ.get("XDG_DATA_HOME") or str(Path.home() / ".local" / "share")
-    return Path(data) / "quorate"
+    return Path(home_path(given))
 
 
 def load_config(path: Path) -> NodeConfig:

@@ -42,7 +42,8 @@ from quorate.model.job import INPUT_BYTES_MAX, JobLimits
 from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Windows
 from quorate.model.units import MIB, Digest, Fuel, MicroCredits, Millis
 from quorate.node.config import NodeConfig, check_socket_path, load_genesis
-from quorate.node.processes import RECORD, Process, ProcessEnd, is_alive, record, recorded, start_time
+from quorate.node.home import WARM
+from quorate.node.processes import RECORD, Process, ProcessEnd, is_alive, record, recorded, start_time, warm_processes
 
 VALID_MS = 10 * 365 * 24 * 3_600_000
 NODES = 4
@@ -398,9 +399,20 @@ def down(home: Path, *, purge: bool = False) -> list[str]:
     _stop(running)
     (home / RECORD).unlink(missing_ok=True)
     (home / "node" / "door.sock").unlink(missing_ok=True)
+    _end_warm(home)
     if purge and any((home / name).exists() for name in ("network.cbor", "authority.key")):
         _purge(home)
     return [process.name for process in running]
+
+
+def _end_warm(home: Path) -> None:
+    """Ends the warm processes and removes their files. Without a door, no command starts a new one."""
+    _stop(warm_processes(home))
+    with contextlib.suppress(OSError):
+        for path in (home / WARM).iterdir():
+            if path.is_socket() or path.name.startswith(RECORD):
+                path.unlink(missing_ok=True)
+        (home / WARM).rmdir()
 
 
 def _stop(running: Sequence[Process]) -> None:

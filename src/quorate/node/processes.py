@@ -16,6 +16,8 @@ from pathlib import Path
 
 import msgspec
 
+from quorate.node.home import WARM
+
 RECORD = "localnet.json"
 ENTRY = ("-m", "quorate.doors.process")
 """The arguments with which Python starts a process of the network. The path of its configuration follows."""
@@ -59,6 +61,16 @@ def record(home: Path, processes: Sequence[Process]) -> None:
     fresh = home / f"{RECORD}.new"
     fresh.write_bytes(msgspec.json.encode(processes))
     fresh.replace(home / RECORD)
+
+
+def warm_processes(home: Path) -> list[Process]:
+    """The living warm processes of the command line. They have a record of their own, in their folder."""
+    return [process for process in recorded(home / WARM) if is_alive(process)]
+
+
+def record_warm(home: Path, pid: int) -> None:
+    """Adds a warm process to their record. The caller holds the lock of their folder."""
+    record(home / WARM, [*warm_processes(home), Process(WARM, WARM, 0, pid, start_time(pid))])
 
 
 def spawn(home: Path, process: Process, entry: Sequence[str] = ENTRY) -> tuple[Process, subprocess.Popen[bytes]]:

@@ -1,0 +1,33 @@
+"""Commands that can describe their options before they are called.
+
+cyclopts describes all options of a command anew at each call. For the options of a job this takes longer than sealing
+and signing it. A warm process does it once, and each of its forks has a copy.
+"""
+
+from __future__ import annotations
+
+from cyclopts import App, ArgumentCollection, Parameter
+
+READINGS = 2
+"""How often cyclopts asks for the description in one call, if --home is given."""
+
+
+class PreparedApp(App):
+    """Its commands are of this class too."""
+
+    _unused: tuple[ArgumentCollection, ...] = ()
+
+    def prepare(self, inherited: Parameter) -> None:
+        """`inherited` is the `default_parameter` of the commands above this one."""
+        self._unused = tuple(self.assemble_argument_collection(default_parameter=inherited) for _ in range(READINGS))
+
+    def assemble_argument_collection(
+        self, *, default_parameter: Parameter | None = None, parse_docstring: bool = False
+    ) -> ArgumentCollection:
+        """Gives each prepared description only once, because cyclopts writes the words of the user into it."""
+        if self._unused and default_parameter is None and not parse_docstring:
+            described, self._unused = self._unused[0], self._unused[1:]
+            return described
+        return super().assemble_argument_collection(
+            default_parameter=default_parameter, parse_docstring=parse_docstring
+        )

@@ -1,0 +1,159 @@
+"""The process that the user started. It hands its command to a fork of the warm process, passes signals on, and waits
+for the exit code. If anything is in the way before the command has begun, the command runs cold: in this process."""
+
+from __future__ import annotations
+
+import _socket
+import os
+import stat
+import sys
+
+from quorate.cli.warm import circumstances
+from quorate.cli.warm.handover import BEGUN, NUMBER_BYTES_MAX, HandedCommand
+from quorate.errors import InvalidField, WorldError
+from quorate.node.home import WARM, has_door, home_path
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import signal
+else:
+    import _signal as signal
+
+VARIABLE = "QUORATE_WARM_SECONDS"
+IDLE_S, IDLE_S_MAX = 600, 86_400
+PATIENCE_S = 5.0
+"""How long a front waits for a fork. A new warm process needs a part of this time to load."""
+
+
+def hand_over(given: list[str]) -> int | None:
+    """The exit code of the command, or None if it has not begun. Raises InvalidField for a wrong VARIABLE, and
+    WorldError if the fork was killed."""
+    home, words = _without_home(given)
+    if words[:1] != ["compute"] or not (idle_s := _idle_s()):
+        return None
+    try:
+        home, numbers = home_path(home), _inherited()
+        if not has_door(home) or numbers[:3] != [0, 1, 2] or any(map(_is_device, words)) or circumstances.is_traced():
+            return None
+        connection = _connected(os.path.join(home, WARM), idle_s)
+    except OSError:
+        return None
+    try:
+        return _exit_code(connection) if _begins(connection, given, numbers) else None
+    finally:
+        connection.close()
+
+
+def _idle_s() -> int:
+    text = os.environ.get(VARIABLE) or str(IDLE_S)
+    if not (text.isdecimal() and len(text) < 10 and int(text) <= IDLE_S_MAX):
+        fix = "0 runs every command without a warm process"
+        raise InvalidField(repr(text[:20]), field=VARIABLE, limit=f"0 to {IDLE_S_MAX} seconds", fix=fix)
+    return int(text)
+
+
+def _without_home(given: list[str]) -> tuple[str, list[str]]:
+    """The value of --home, and the other words. This only finds the warm process; the fork reads all words again."""
+    words = [part for word in given for part in (word.split("=", 1) if word.startswith("--") else [word])]
+    if "--home" not in words[:-1]:
+        return "", words
+    at = words.index("--home")
+    return words[at + 1], words[:at] + words[at + 2 :]
+
+
+def _is_device(word: str) -> bool:
+    """Whether the word names a terminal or another device. Only a process of the terminal's own session can open
+    /dev/tty, and only such a process is stopped when it reads in the background."""
+    if word == "-":
+        return os.isatty(0)
+    return word != os.devnull and os.path.exists(word) and stat.S_ISCHR(os.stat(word).st_mode)
+
+
+def _inherited() -> list[int]:
+    """The open descriptors, without the one that lists them. `--input <(...)` names one of them."""
+    return sorted(int(name) for name in os.listdir("/proc/self/fd") if os.path.lexists(f"/proc/self/fd/{name}"))
+
+
+def _connected(folder: str, idle_s: int) -> _socket.socket:
+    os.makedirs(folder, 0o700, exist_ok=True)
+    found = os.lstat(folder)
+    if found.st_uid != os.geteuid() or found.st_mode & 0o077:
+        raise PermissionError("others may enter the folder")
+    path = os.path.join(folder, circumstances.socket_name())
+    connection = _socket.socket(_socket.AF_UNIX, _socket.SOCK_SEQPACKET)
+    connection.settimeout(PATIENCE_S)
+    if connection.connect_ex(path):
+        from quorate.cli.warm.launch import connect_or_launch
+
+        connect_or_launch(connection, path, idle_s)
+    return connection
+
+
+def _begins(connection: _socket.socket, given: list[str], numbers: list[int]) -> bool:
+    """Offers the command, and says whether a fork has begun it."""
+    try:
+        circumstances.peer_of(connection)
+        # The fork speaks first. Descriptors that wait in a socket would keep the caller's pipes open.
+        fork = int(connection.recv(NUMBER_BYTES_MAX))
+        circumstances.require_alike(fork)
+    except (OSError, ValueError):
+        return False
+    # From here on only the fork decides who runs the command. So there is no time limit, and Ctrl-C waits.
+    connection.settimeout(None)
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTSTP})
+    try:
+        if begun := _is_taken(connection, given, numbers):
+            _pass_signals_to(fork)
+        return begun
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
+def _is_taken(connection: _socket.socket, given: list[str], numbers: list[int]) -> bool:
+    umask = os.umask(0o077)
+    os.umask(umask)
+    command = HandedCommand(circumstances.interpreter(), umask, numbers, given, dict(os.environb))
+    try:
+        lifeline, _ = os.pipe()  # the other end stays open until this process ends, however it ends
+        descriptors = (lifeline, os.open(".", os.O_PATH), *numbers)
+        packed = b"".join(number.to_bytes(4, sys.byteorder) for number in descriptors)
+        connection.sendmsg([command.to_bytes()], [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, packed)])
+    except OSError:
+        return False
+    return _next_packet(connection) == BEGUN
+
+
+def _pass_signals_to(fork: int) -> None:
+    """Ctrl-C and Ctrl-Z reach the fork. Signals that end this process need nothing: the lifeline ends the fork."""
+
+    def send(number: int, _: object = None) -> None:
+        try:
+            os.kill(fork, number)
+        except ProcessLookupError:
+            return
+
+    def suspend(number: int, _: object) -> None:
+        send(signal.SIGSTOP)
+        signal.signal(number, signal.SIG_DFL)
+        signal.raise_signal(number)  # returns after `fg` or `bg`
+        signal.signal(number, suspend)
+        send(signal.SIGCONT)
+
+    for number, handler in ((signal.SIGINT, send), (signal.SIGTSTP, suspend)):
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, handler)
+
+
+def _exit_code(connection: _socket.socket) -> int:
+    if code := _next_packet(connection):
+        return int(code)
+    fix = "quorate compute list shows whether a job was taken"
+    raise WorldError("the process that ran it was killed", field="command", fix=fix)
+
+
+def _next_packet(connection: _socket.socket) -> bytes:
+    """Empty if the fork has ended."""
+    try:
+        return connection.recv(NUMBER_BYTES_MAX)
+    except ConnectionError:
+        return b""

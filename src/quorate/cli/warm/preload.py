@@ -1,0 +1,40 @@
+"""Does once what every `quorate compute` would do before its work. What is missing here is loaded by the fork.
+
+Nothing here may read a key, draw a secret, start a thread or keep a descriptor: every fork would inherit it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from importlib import import_module
+
+EMPTY_MODULE = b"\0asm\1\0\0\0"
+LATE_IMPORTS = (
+    "concurrent.futures.thread",
+    "cryptography.hazmat.backends.openssl.backend",
+    "cryptography.hazmat.primitives.kdf.hkdf",
+    "quorate.cli.explaining",
+    "quorate.cli.files_out",
+    "quorate.cli.watching",
+    "quorate.client.client",
+    "rich.progress",
+)
+"""Modules that a command imports only when it gets to them."""
+
+
+def preload() -> list[Callable[[], object]]:
+    """Loads the code. Returns small chores that save each fork some work; the first command need not wait for them."""
+    from quorate.cli.prepared import PreparedApp
+    from quorate.cli.tree import OPTIONS, app
+    from quorate.client.programs import outline_of
+    from quorate.crypto import ristretto
+    from quorate.model.codec import Value, prepare
+
+    for name in LATE_IMPORTS:
+        import_module(name)
+    ristretto.library()
+    outline_of(EMPTY_MODULE, "program")  # makes the engine that validates programs
+    commands = (app["compute"][name] for name in ("run", "submit", "quote"))
+    options = [partial(command.prepare, OPTIONS) for command in commands if isinstance(command, PreparedApp)]
+    return [*options, *(partial(prepare, kind) for kind in Value.__subclasses__())]

@@ -1,0 +1,95 @@
+"""The warm process: `python -m quorate.cli.warm.process SOCKET IDLE_SECONDS`, with the listening socket as its input.
+
+It loads the code and forks for each connection. It never reads from a connection and opens no key file, so it has no
+secret to keep. It ends when it is idle, when its socket or the node's door is gone, or when its code has changed.
+Commands that have begun go on without it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import os
+import select
+import signal
+import socket
+import sys
+import time
+from pathlib import Path
+
+from quorate.cli.warm import fork
+from quorate.cli.warm.circumstances import socket_name
+from quorate.cli.warm.preload import preload
+from quorate.node.home import has_door
+
+LOOK_S = 1.0
+
+
+class LoadedFiles:
+    """The files of all loaded modules, as they are now. `since_ns` is a time before the first of them was read."""
+
+    def __init__(self, since_ns: int) -> None:
+        paths = (getattr(module, "__file__", None) for module in list(sys.modules.values()))
+        self._changed_ns = {path: _changed_ns(path) for path in (sys.executable, *paths) if path}
+        loading = range(since_ns, time.time_ns())
+        self._changed_meanwhile = any(at_ns in loading for at_ns in self._changed_ns.values())
+
+    def have_changed(self) -> bool:
+        return self._changed_meanwhile or any(_changed_ns(path) != at_ns for path, at_ns in self._changed_ns.items())
+
+
+def _changed_ns(path: str | Path) -> int:
+    """When the kernel saw the last change; unlike the time of modification, no tool sets it back. 0 without a file."""
+    try:
+        return os.stat(path).st_ctime_ns
+    except OSError:
+        return 0
+
+
+def serve(listener: socket.socket, path: Path, bound_ns: int, idle_s: int) -> None:
+    """Loads the code, and forks for each connection, until there is a reason to end."""
+    gc.set_threshold(50_000, 20, 20)
+    chores = preload()
+    files, used = LoadedFiles(bound_ns), time.monotonic()
+    while _changed_ns(path) == bound_ns and has_door(str(path.parent.parent)) and time.monotonic() - used < idle_s:
+        if select.select([listener], [], [], 0 if chores else LOOK_S)[0]:
+            if files.have_changed():
+                return
+            _fork_for_next(listener)
+            used = time.monotonic()
+        elif chores:
+            chores.pop(0)()
+
+
+def _fork_for_next(listener: socket.socket) -> None:
+    with listener.accept()[0] as connection:
+        if os.fork() == 0:
+            gc.freeze()  # a search for garbage among the inherited objects would copy every page
+            fork.attend(connection, listener)
+
+
+def _reset_signals() -> None:
+    """The first front may ignore or block signals, as background jobs do. Later commands must not inherit that."""
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel removes ended forks
+
+
+def main() -> None:
+    path, idle_s = Path(sys.argv[1]), int(sys.argv[2])
+    bound_ns, listener = _changed_ns(path), socket.socket(fileno=0)
+    _reset_signals()
+    try:
+        # The name differs if the front's Python has options that this one lacks.
+        if bound_ns and path.name == socket_name():
+            serve(listener, path, bound_ns, idle_s)
+    finally:
+        if _changed_ns(path) == bound_ns:
+            with contextlib.suppress(OSError):
+                path.unlink()
+        listener.close()
+
+
+if __name__ == "__main__":
+    main()

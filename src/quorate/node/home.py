@@ -1,0 +1,20 @@
+"""Where QUORATE_HOME is. Every command asks this before it loads anything else, so this file imports only `os`."""
+
+from __future__ import annotations
+
+import os
+
+WARM = "warm"
+"""The folder under QUORATE_HOME with the sockets and records of warm processes (`cli/warm/`)."""
+
+
+def home_path(given: str = "") -> str:
+    """`given`, else QUORATE_HOME, else the XDG data folder. The path is absolute."""
+    data = os.environ.get("XDG_DATA_HOME") or os.path.expanduser("~/.local/share")
+    path = given or os.environ.get("QUORATE_HOME") or os.path.join(data, "quorate")
+    return path if os.path.isabs(path) else os.path.join(os.getcwd(), path)
+
+
+def has_door(home: str) -> bool:
+    """Whether the user's node has opened its door under `home`."""
+    return os.path.exists(os.path.join(home, "node", "door.sock"))
