@@ -29,6 +29,8 @@ def interpreter() -> bytes:
 def confinement(pid: int) -> bytes:
     """What the kernel allows a process: its rights, limits, namespaces and share of the machine. Raises OSError if this
     process may not look into that one, as in a Landlock sandbox."""
+    if os.readlink("/proc/self") != str(os.getpid()):
+        raise PermissionError("/proc belongs to another namespace, so its ids mean other processes")
     place = f"/proc/{pid}"
     rights = [line for line in _read(f"{place}/status").splitlines() if line.startswith(RIGHTS)]
     namespaces = [os.readlink(f"{place}/ns/{name}") for name in sorted(os.listdir(f"{place}/ns"))]
