@@ -111,7 +111,7 @@ def test_what_is_lacking_is_told_on_the_command_line(network: Network) -> None:
     words = ["--wasm", str(guests.ANSWER), "--cpu-cores", "4096", "--region", "local"]
     command = [sys.executable, "-m", "quorate", "compute"]
     quote = subprocess.run(
-        [*command, "quote", *words], capture_output=True, text=True, timeout=60, env=env, check=False
+        [*command, "quote", "--details", *words], capture_output=True, text=True, timeout=60, env=env, check=False
     )
     text = " ".join(quote.stdout.split())
     assert "rule resources removed" in text

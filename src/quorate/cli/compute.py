@@ -310,7 +310,7 @@ def explain(job: JobArgument, *, output: OutputOptions = PLAIN) -> int:
         *WORLD,
     )
 )
-def quote(*, options: JobOptions, colluders: str = "20%", output: OutputOptions = PLAIN) -> int:
+def quote(*, options: JobOptions, colluders: str = "20%", details: bool = False, output: OutputOptions = PLAIN) -> int:
     """Show what a job would cost, who could read its data, and how likely a wrong result is. Nothing is submitted or
     spent.
 
@@ -318,8 +318,10 @@ def quote(*, options: JobOptions, colluders: str = "20%", output: OutputOptions 
     ----------
     colluders
         The share of the providers that you expect to work together against you, such as 20% or 0.2.
+    details
+        Also show the escrow, the providers, other choices, and what you still trust. --json always has them.
     """
-    from quorate.cli.explaining import print_quote, refusal
+    from quorate.cli.explaining import print_quote, print_short_quote, refusal
 
     draft, share = draft_of(options), per_mille(colluders)
 
@@ -327,8 +329,10 @@ def quote(*, options: JobOptions, colluders: str = "20%", output: OutputOptions 
         found = await client.quote(draft, share)
         if output.json:
             render.say_json(found)
-        else:
+        elif details:
             print_quote(found)
+        else:
+            print_short_quote(found)
         error = refusal(found)
         if error is None or output.json:
             return 0 if error is None else exit_code(error)

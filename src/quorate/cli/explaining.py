@@ -54,10 +54,26 @@ def _clock_time(time_ms: int) -> str:
     return datetime.fromtimestamp(time_ms / 1000).strftime("%H:%M:%S.") + f"{time_ms % 1000:03d}"
 
 
+def print_short_quote(found: Quote) -> None:
+    """Prints price, readers and odds. If the job cannot be had, it prints who was left out."""
+    if found.error:
+        _print_left_out(found)
+        return
+    for name, text in _price_rows(found):
+        if name in ("price", "elements", "cohort"):
+            render.say_field(name, text)
+    render.say_field("who sees", " ".join(found.who_sees))
+    if risk := found.risk:
+        render.say_field("odds", f"if {_colluding(risk)}:")
+        render.say_field("", "; ".join(f"{outcome}: {chance}" for outcome, chance in _outcomes(risk)))
+    render.note("--details shows the escrow, the providers, other choices, and what you still trust")
+
+
 def print_quote(found: Quote) -> None:
     """Prints what a job would cost, who could read what, how it could go wrong, and every privacy and proof method."""
     if not found.error:
-        _print_price(found)
+        for name, text in _price_rows(found):
+            render.say_field(name, text)
     render.title("Who sees what")
     for sentence in found.who_sees:
         render.say_wrapped(sentence)
@@ -69,10 +85,7 @@ def print_quote(found: Quote) -> None:
         render.say_table((name, "state", "meaning"), rows)
     if found.offers:
         _print_offers(found.offers)
-    if found.removed:
-        render.title("Left out")
-        for line in found.removed:
-            render.say_wrapped(line)
+    _print_left_out(found)
     render.title("Good to know")
     for sentence in found.sentences:
         render.say_wrapped(sentence)
@@ -89,7 +102,14 @@ def refusal(found: Quote) -> QuorateError | None:
     return error_named(found.error, found.detail, field=field, fix=fix)
 
 
-def _print_price(found: Quote) -> None:
+def _print_left_out(found: Quote) -> None:
+    if found.removed:
+        render.title("Left out")
+        for line in found.removed:
+            render.say_wrapped(line)
+
+
+def _price_rows(found: Quote) -> list[tuple[str, str]]:
     rows = [
         ("price", f"{found.least_micro:,} to {render.money(found.most_micro)}"),
         ("attempts", f"at most {render.money(found.attempts_micro)} to members whose work does not count"),
@@ -103,9 +123,7 @@ def _print_price(found: Quote) -> None:
         ("cohort", _cohort(found)),
         ("engine", found.engine or "any: the result is the same on each"),
     ]
-    for name, text in rows:
-        if name != "elements" or found.elements > 1:
-            render.say_field(name, text)
+    return [(name, text) for name, text in rows if name != "elements" or found.elements > 1]
 
 
 def _cohort(found: Quote) -> str:
@@ -114,12 +132,17 @@ def _cohort(found: Quote) -> str:
     return f"{replicas}, {found.needed} must agree; the roster allows {rounds} and {reserves}"
 
 
+def _colluding(risk: Risk) -> str:
+    return f"{risk.colluders} of the {risk.operators} operators here work together against you"
+
+
+def _outcomes(risk: Risk) -> list[tuple[str, str]]:
+    return [("a wrong result is accepted", odds(risk.wrong_ppb)), ("no result at all", odds(risk.stall_ppb))]
+
+
 def _print_risk(risk: Risk) -> None:
-    render.title(f"If {risk.colluders} of the {risk.operators} operators here work together against you")
-    render.say_table(
-        ("outcome", "odds"),
-        [("a wrong result is accepted", odds(risk.wrong_ppb)), ("no result at all", odds(risk.stall_ppb))],
-    )
+    render.title(f"If {_colluding(risk)}")
+    render.say_table(("outcome", "odds"), _outcomes(risk))
     render.say("These odds assume that every operator is equally likely to be drawn, and that colluders vote together.")
 
 

@@ -111,6 +111,11 @@ def test_a_quote_says_price_eyes_and_odds(town: Town, capsys: pytest.CaptureFixt
     job = town.job(quorum(3), private=True).job
     offers = {listing.offer.provider: listing.offer for listing in town.listings()}
     found = quoted(town.request(job), match(town.request(job), town.listings(), town.standing()), offers, 250)
+    explaining.print_short_quote(found)
+    short = capsys.readouterr().out
+    assert len(short.splitlines()) <= 10
+    for words in ("micro-credits", "see them in plaintext", "accepted: never; no result at all: 75 %"):
+        assert words in " ".join(short.split())
     explaining.print_quote(found)
     shown = " ".join(capsys.readouterr().out.split())
     assert explaining.refusal(found) is None

@@ -30,7 +30,7 @@ STOP_MS = 10_000
 """How long members may take to confirm that the guest is stopped."""
 
 ADVICE = {
-    "MatchTimeout": "raise match_ms; quorate compute quote shows who could run it",
+    "MatchTimeout": "raise match_ms; quorate compute quote --details shows who could run it",
     "TransferTimeout": "raise transfer_ms",
     "RunTimeout": "raise run_ms",
     "VerifyTimeout": "raise verify_ms",
