@@ -14,9 +14,10 @@ from cyclopts import Parameter
 from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.ends import failed
+from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ASKED, ENDED, FILES, FOUND, PAID, WORLD, epilogue
-from quorate.cli.options import CLOCKS, PLAIN, JobOptions, OutputOptions, draft_of, per_mille
+from quorate.cli.options import CLOCKS, JobOptions, draft_of, per_mille
 from quorate.cli.prepared import PreparedApp
 from quorate.cli.results import LOGS_PAGE, RECEIPT_PAGE, RESULT_PAGE, JobArgument, give, logs, receipt, result
 from quorate.doors.problems import exit_code

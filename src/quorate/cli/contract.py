@@ -24,8 +24,8 @@ from quorate.cli.contract_inputs import (
     write_file,
 )
 from quorate.cli.contract_outcomes import exit_code, plain, show
+from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.cli.options import PLAIN, OutputOptions
 from quorate.doors import problems
 from quorate.errors import InvalidField
 

@@ -11,8 +11,8 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.cli import render
 from quorate.cli.contract_inputs import NO_ONE, context_of, load_or_compile, local_arguments, read_state
+from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.cli.options import PLAIN, OutputOptions
 from quorate.doors import problems
 from quorate.errors import InvalidField
 

@@ -9,8 +9,8 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import render
+from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.cli.options import PLAIN, OutputOptions
 from quorate.doors import problems
 
 if TYPE_CHECKING:

@@ -13,8 +13,8 @@ import quorate
 from quorate import errors
 from quorate.cli import render
 from quorate.cli.contract_inputs import read_text
+from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.cli.options import PLAIN, OutputOptions
 from quorate.doors import problems
 from quorate.errors import InvalidField, UnreadableFile
 

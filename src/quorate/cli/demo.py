@@ -22,8 +22,8 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.cli.options import PLAIN, OutputOptions
 
 if TYPE_CHECKING:
     from quorate.cli.onlookers import Onlooker

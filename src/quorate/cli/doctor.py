@@ -13,8 +13,8 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import render
+from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.cli.options import PLAIN, OutputOptions
 from quorate.doors.problems import exit_code
 
 if TYPE_CHECKING:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from cyclopts import App
 
 from quorate.cli import render
+from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.cli.options import PLAIN, OutputOptions
 from quorate.doors import problems
 
 OTHERS = (

@@ -11,8 +11,8 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.cli.options import PLAIN, OutputOptions
 from quorate.doors.problems import exit_code
 from quorate.errors import InvalidField, NoNetwork
 

@@ -32,7 +32,6 @@ CHECKED = Group("Privacy and proof", sort_key=2)
 LIMITS = Group("Limits", sort_key=3)
 NEEDS = Group("The machine it runs on: matched with offers, not enforced", sort_key=4)
 CLOCKS = Group("Clocks and money", sort_key=5)
-EVERYWHERE = Group("Everywhere", sort_key=8)
 
 STANDARD_INPUT = Path("-")
 SECONDS_MAX = 10**6
@@ -50,18 +49,6 @@ OPTION_OF_FIELD = {
     "verify_ms": "--verify-seconds",
 }
 """The option for each field of a job."""
-
-
-@Parameter(name="*")
-@dataclass(frozen=True, kw_only=True)
-class OutputOptions:
-    """The options that every command has."""
-
-    json: Annotated[bool, Parameter(group=EVERYWHERE)] = False
-    """Print one JSON document on standard output, also for errors."""
-
-
-PLAIN = OutputOptions()
 
 
 @Parameter(name="*")

@@ -10,9 +10,9 @@ from cyclopts import Parameter
 from quorate import errors
 from quorate.cli import render
 from quorate.cli.ends import program_error
+from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ENDED, FOUND, WORLD, epilogue
-from quorate.cli.options import PLAIN, OutputOptions
 from quorate.doors.problems import exit_code
 
 if TYPE_CHECKING:

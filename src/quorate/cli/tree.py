@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from cyclopts import App, Parameter
 
-from quorate.cli.options import EVERYWHERE, PLAIN, OutputOptions
+from quorate.cli.everywhere import EVERYWHERE, PLAIN, OutputOptions
 
 if TYPE_CHECKING:
     from cyclopts.help import HelpPanel

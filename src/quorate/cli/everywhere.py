@@ -1,0 +1,22 @@
+"""The options that every command has. They stand apart from those of a job, which need the model."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated
+
+from cyclopts import Group, Parameter
+
+EVERYWHERE = Group("Everywhere", sort_key=8)
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class OutputOptions:
+    """The options that every command has."""
+
+    json: Annotated[bool, Parameter(group=EVERYWHERE)] = False
+    """Print one JSON document on standard output, also for errors."""
+
+
+PLAIN = OutputOptions()
