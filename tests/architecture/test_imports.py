@@ -28,7 +28,7 @@ FAULTS = [  # the module, the import planted in it, and the contract that it bre
     ("adapters/planted.py", "import quorate.jobs", "Adapters know ports, model and crypto"),
     ("adapters/storage/planted.py", "import quorate.ledger", "Adapters know ports, model and crypto"),
     ("adapters/storage/memory.py", "import quorate.adapters.storage.sqlite", "Adapters do not know one another"),
-    ("adapters/storage/memory.py", "import quorate.adapters.transport.inproc", "Adapters do not know one another"),
+    ("adapters/storage/memory.py", "import quorate.adapters.transport.zenoh", "Adapters do not know one another"),
     ("node/planted.py", "import quorate.adapters.clock", "Concrete adapters are named in node.wiring"),
     ("client/planted.py", "import quorate.adapters.keys", "Concrete adapters are named in node.wiring"),
 ]

@@ -11,8 +11,6 @@ from pathlib import Path
 
 import pytest
 from tests.support.meshes import (
-    CalmSimulatedMesh,
-    InprocMesh,
     Mesh,
     Receiver,
     WorldMesh,
@@ -27,7 +25,7 @@ from quorate.errors import InvalidField, TooLarge, WorldError
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.ports import Transport
 
-KINDS = ("inproc", "simulated", "world", "zenoh", "zenoh-open")
+KINDS = ("world", "zenoh", "zenoh-open")
 SECOND = Millis(1000)
 DIGEST = Digest(b"\x07" * 32)
 
@@ -54,8 +52,6 @@ class Stage:
 @pytest.fixture(params=KINDS)
 async def stage(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Stage]:
     meshes = {
-        "inproc": InprocMesh,
-        "simulated": CalmSimulatedMesh,
         "world": WorldMesh,
         "zenoh": lambda: ZenohMesh(tmp_path),
         "zenoh-open": lambda: ZenohMesh(tmp_path, members=False),

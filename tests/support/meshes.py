@@ -1,4 +1,4 @@
-"""The three transports behind one small interface, so that a test can be run over each."""
+"""The transports behind one small interface, so that a test can be run over each."""
 
 from __future__ import annotations
 
@@ -13,10 +13,7 @@ from tests.support import certificates
 from tests.support.ports import free_ports
 from tests.world.wire import Wire
 
-from quorate.adapters.transport.inproc import Hub, InprocTransport
 from quorate.adapters.transport.mesh_settings import MeshSettings
-from quorate.adapters.transport.simulated import Faults, Network
-from quorate.adapters.transport.simulated_mesh import SimulatedMesh, SimulatedTransport
 from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.model.units import Digest, NodeId
 from quorate.ports import Transport
@@ -33,24 +30,6 @@ class Mesh(Protocol):
     """Makes transports that can reach one another. `make` twice for one number stands for a restart."""
 
     def make(self, number: int) -> Transport: ...
-
-
-class InprocMesh:
-    def __init__(self) -> None:
-        self.hub = Hub()
-
-    def make(self, number: int) -> Transport:
-        return InprocTransport(self.hub, node(number))
-
-
-class CalmSimulatedMesh:
-    """Without faults the simulated network keeps the same promises as the others."""
-
-    def __init__(self) -> None:
-        self.mesh = SimulatedMesh(Network(Faults(), random.Random(1)))
-
-    def make(self, number: int) -> Transport:
-        return SimulatedTransport(self.mesh, node(number))
 
 
 class WorldMesh:

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+from random import Random
+
+from tests.world.wire import Wire
+
 from quorate.adapters.blobs import MemoryBlobs
 from quorate.adapters.chain.sequencer import SequencerChain
 from quorate.adapters.clock import SystemClock
 from quorate.adapters.entropy import SystemEntropy
 from quorate.adapters.storage.memory import MemoryStore
-from quorate.adapters.transport.inproc import Hub, InprocTransport
 from quorate.model.network import Genesis
 from quorate.model.units import NodeId
 from quorate.node.membership import genesis_members
 from quorate.node.shell import Ports
 
 
-def node_ports(genesis: Genesis, node: NodeId, store: MemoryStore | None = None, hub: Hub | None = None) -> Ports:
-    """Nodes with the same `hub` hear each other."""
-    end = InprocTransport(hub or Hub(), node)
+def node_ports(genesis: Genesis, node: NodeId, store: MemoryStore | None = None, wire: Wire | None = None) -> Ports:
+    """Nodes with the same `wire` hear each other."""
+    end = (wire or Wire(Random(1))).end(node)
     chain, members = SequencerChain(genesis, end), genesis_members(genesis)
     return Ports(SystemClock(), SystemEntropy(), end, chain, members, store or MemoryStore(), MemoryBlobs())

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, fields
 
-from quorate.adapters.transport.simulated import Faults
+from tests.world.schedule import Faults
+
 from quorate.errors import InvalidField
 from quorate.model.units import Millis
 

@@ -1,8 +1,6 @@
-"""The `Transport` port on virtual time, over the pure scheduler of `quorate.adapters.transport.simulated`: messages are
-lost, doubled, reordered, delayed, cut off and altered.
+"""What lies between the nodes of a world: messages are lost, doubled, reordered, delayed, cut off and altered.
 
-The ends are the `SimulatedTransport` of the product, which keeps the contract of the port; here is what lies between
-them.
+`schedule` decides when a message arrives, and each node holds a `WireEnd`.
 """
 
 from __future__ import annotations
@@ -11,10 +9,10 @@ import asyncio
 from collections.abc import Callable, Iterator
 from random import Random
 
+from tests.world.schedule import Network
 from tests.world.weather import FAIR, Weather
+from tests.world.wire_end import MESSAGE, WireEnd
 
-from quorate.adapters.transport.simulated import Network
-from quorate.adapters.transport.simulated_mesh import SimulatedTransport
 from quorate.errors import WorldError
 from quorate.model.units import Millis, NodeId
 
@@ -22,11 +20,10 @@ Tap = Callable[[NodeId, NodeId, bytes], None]
 """Sees each envelope as it leaves: source, target, bytes."""
 Meddler = Callable[[NodeId, NodeId, bytes], "bytes | None"]
 """What becomes of an envelope on its way: other bytes, or None when it is lost."""
-_MESSAGE = b"\0"
 
 
 class Wire:
-    """What `SimulatedTransport` expects of a mesh. Taps hear what is sent, before anything happens to it."""
+    """It keeps the time of the running loop. Taps hear what is sent, before anything happens to it."""
 
     def __init__(self, dice: Random) -> None:
         self.network = Network(FAIR.network, dice)
@@ -35,12 +32,12 @@ class Wire:
         self.altered = 0
         self._alter_per_mille = 0
         self._dice = dice
-        self._ends: dict[NodeId, SimulatedTransport] = {}
+        self._ends: dict[NodeId, WireEnd] = {}
         self._due = float("inf")
 
-    def end(self, node: NodeId) -> SimulatedTransport:
+    def end(self, node: NodeId) -> WireEnd:
         """A fresh end for a node that starts."""
-        return SimulatedTransport(self, node)  # type: ignore[arg-type]
+        return WireEnd(self, node)
 
     def change(self, weather: Weather) -> None:
         """Holds for what is sent, and what arrives, from now on."""
@@ -49,7 +46,7 @@ class Wire:
 
     # What an end asks for
 
-    def join(self, node: NodeId, end: SimulatedTransport) -> None:
+    def join(self, node: NodeId, end: WireEnd) -> None:
         if node in self._ends:
             raise WorldError("a node of that id is already here", field="node", fix="kill the other one first")
         self._ends[node] = end
@@ -59,7 +56,7 @@ class Wire:
         self._ends.pop(node, None)
         self.network.crash(node)
 
-    def has(self, node: NodeId, end: SimulatedTransport) -> bool:
+    def has(self, node: NodeId, end: WireEnd) -> bool:
         return self._ends.get(node) is end
 
     def reachable(self, node: NodeId) -> Iterator[NodeId]:
@@ -67,20 +64,20 @@ class Wire:
         return (other for other in self._ends if other != node and reaches(node, other) and reaches(other, node))
 
     def send(self, source: NodeId, target: NodeId, envelope: bytes) -> None:
-        if envelope[:1] == _MESSAGE:
+        if envelope[:1] == MESSAGE:
             for tap in self.taps:
                 tap(source, target, envelope[1:])
             for meddler in self.meddlers:
                 changed = meddler(source, target, envelope[1:])
                 if changed is None:
                     return
-                envelope = _MESSAGE + changed
+                envelope = MESSAGE + changed
         self.network.send(self._now_ms(), source, target, envelope)
         self._plan()
 
     def slip(self, source: NodeId, target: NodeId, envelope: bytes) -> None:
         """A message that no tap hears: a lie to one node alone."""
-        self.network.send(self._now_ms(), source, target, _MESSAGE + envelope)
+        self.network.send(self._now_ms(), source, target, MESSAGE + envelope)
         self._plan()
 
     def arm(self, after_ms: Millis, reply: asyncio.Future[tuple[bytes, bytes]]) -> None:

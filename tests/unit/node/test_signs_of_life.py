@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from random import Random
 from typing import Any
 
 import pytest
 from tests.support.job_town import Town
 from tests.support.node_ports import node_ports
+from tests.world.wire import Wire
 
 from quorate.adapters.storage.memory import MemoryStore
-from quorate.adapters.transport.inproc import Hub
 from quorate.crypto.signing import Identity
 from quorate.model.units import NodeId
 from quorate.node import shell
@@ -51,8 +52,8 @@ class Peer(Shell):
             self.put(lambda turn: turn.save("row", b"key", b"value"))
 
 
-def node(town: Town, who: Identity, hub: Hub) -> Peer:
-    return Peer(town.genesis, town.network, who, node_ports(town.genesis, who.node_id, HangingStore(), hub))
+def node(town: Town, who: Identity, wire: Wire) -> Peer:
+    return Peer(town.genesis, town.network, who, node_ports(town.genesis, who.node_id, HangingStore(), wire))
 
 
 async def heard_again(listener: Peer, speaker: Peer) -> None:
@@ -65,8 +66,8 @@ async def heard_again(listener: Peer, speaker: Peer) -> None:
 @pytest.fixture
 def pair(monkeypatch: pytest.MonkeyPatch) -> Callable[[], tuple[Peer, Peer]]:
     monkeypatch.setattr(shell, "HEARTBEAT_MS", BEAT_MS)
-    town, hub = Town(providers=1), Hub()
-    return lambda: (node(town, town.providers[0], hub), node(town, town.node, hub))
+    town, wire = Town(providers=1), Wire(Random(1))
+    return lambda: (node(town, town.providers[0], wire), node(town, town.node, wire))
 
 
 def test_a_node_whose_disk_hangs_and_whose_inbox_is_long_is_heard_by_one_like_it(

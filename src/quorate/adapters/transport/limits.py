@@ -10,7 +10,7 @@ BLOB_RANGE_BYTES_MAX = 4 * MIB
 """The largest answer to `fetch`. Larger blobs are fetched in ranges, so that a lost connection costs only one range."""
 BLOB_OFFSET_MAX = 2**63 - 1
 INBOX_BYTES_MAX = 64 * MIB
-"""The most bytes of waiting messages. If the inbox is full, zenoh makes the senders wait, and inproc drops messages."""
+"""The most bytes of waiting messages. If the inbox is full, the senders have to wait."""
 
 
 def check_node(node: NodeId, field: str = "peer") -> None:

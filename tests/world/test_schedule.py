@@ -5,8 +5,8 @@ from __future__ import annotations
 import random
 
 import pytest
+from tests.world.schedule import Faults, Network
 
-from quorate.adapters.transport.simulated import Faults, Network
 from quorate.errors import InvalidField
 from quorate.model.units import Millis, NodeId
 

@@ -1,0 +1,109 @@
+"""One node's end of the wire: the `Transport` port. `tests/contract` holds it to the same promises as Zenoh."""
+
+from __future__ import annotations
+
+import asyncio
+import struct
+from typing import TYPE_CHECKING
+
+from quorate.adapters.transport.handler_queue import HandlerQueue
+from quorate.adapters.transport.limits import check_message, check_node, check_range
+from quorate.errors import QuorateError, WorldError
+from quorate.model.units import Digest, Millis, NodeId
+from quorate.ports import BlobSource, Handler
+
+if TYPE_CHECKING:
+    from tests.world.wire import Wire
+
+MESSAGE, _REQUEST, _FOUND, _ABSENT, _FAILED = (bytes([kind]) for kind in range(5))
+_RANGE = struct.Struct(">Q32sQI")
+_TICKET = struct.Struct(">Q")
+
+_Reply = asyncio.Future[tuple[bytes, bytes]]
+
+
+class WireEnd:
+    def __init__(self, wire: Wire, node: NodeId) -> None:
+        check_node(node, "node")
+        self._wire = wire
+        self._node = node
+        self._inbox: HandlerQueue | None = None
+        self._blobs: BlobSource | None = None
+        self._replies: dict[int, _Reply] = {}
+        self._tickets = 0
+        self._serving: set[asyncio.Task[None]] = set()
+
+    async def start(self, handler: Handler, blobs: BlobSource) -> None:
+        if self._inbox is not None:
+            raise WorldError("the transport is already started", fix="start it once")
+        self._wire.join(self._node, self)
+        self._inbox, self._blobs = HandlerQueue(handler), blobs
+
+    async def send(self, peer: NodeId, message: bytes) -> None:
+        self._require_open()
+        check_message(peer, message)
+        self._wire.send(self._node, peer, MESSAGE + message)
+
+    async def fetch(self, peer: NodeId, digest: Digest, offset: int, size: int, timeout_ms: Millis) -> bytes | None:
+        self._require_open()
+        check_range(peer, digest, offset, size, timeout_ms)
+        self._tickets += 1
+        ticket = self._tickets
+        reply: _Reply = asyncio.get_running_loop().create_future()
+        self._replies[ticket] = reply
+        self._wire.send(self._node, peer, _REQUEST + _RANGE.pack(ticket, digest, offset, size))
+        self._wire.arm(timeout_ms, reply)
+        try:
+            kind, data = await reply
+        except TimeoutError:
+            raise WorldError(f"the peer did not answer within {timeout_ms} ms", field="peer", fix="try again") from None
+        finally:
+            del self._replies[ticket]
+        if kind == _FAILED:
+            raise WorldError("the peer could not read the blob", field="peer", fix="ask another peer")
+        return data if kind == _FOUND else None
+
+    def peers(self) -> frozenset[NodeId]:
+        return frozenset(self._wire.reachable(self._node)) if self._wire.has(self._node, self) else frozenset()
+
+    async def close(self) -> None:
+        if not self._wire.has(self._node, self):
+            return
+        for reply in self._replies.values():
+            if not reply.done():
+                reply.set_exception(WorldError("the transport was closed", fix="start it again"))
+        for task in self._serving:
+            task.cancel()
+        assert self._inbox is not None
+        await self._inbox.close()
+        await self._wire.leave(self._node)
+
+    def receive(self, sender: NodeId, envelope: bytes) -> None:
+        """One message off the network."""
+        kind, body = envelope[:1], envelope[1:]
+        if kind == MESSAGE:
+            assert self._inbox is not None
+            self._inbox.post(sender, body)
+        elif kind == _REQUEST and len(body) == _RANGE.size:
+            task = asyncio.get_running_loop().create_task(self._serve(sender, body), name="simulated-blob")
+            self._serving.add(task)
+            task.add_done_callback(self._serving.discard)
+        elif kind in (_FOUND, _ABSENT, _FAILED) and len(body) >= _TICKET.size:
+            reply = self._replies.get(_TICKET.unpack_from(body)[0])
+            if reply is not None and not reply.done():  # a copy of an answer finds nobody waiting
+                reply.set_result((kind, body[_TICKET.size :]))
+
+    async def _serve(self, sender: NodeId, body: bytes) -> None:
+        assert self._blobs is not None
+        ticket, digest, offset, size = _RANGE.unpack(body)
+        try:
+            data = await self._blobs(Digest(digest), offset, size)
+        except (QuorateError, OSError):
+            kind, data = _FAILED, b""
+        else:
+            kind = _ABSENT if data is None else _FOUND
+        self._wire.send(self._node, sender, kind + _TICKET.pack(ticket) + (data or b""))
+
+    def _require_open(self) -> None:
+        if not self._wire.has(self._node, self):
+            raise WorldError("the transport is closed", fix="start it first")
