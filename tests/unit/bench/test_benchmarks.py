@@ -7,6 +7,7 @@ import ast
 import importlib
 import os
 import re
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -28,11 +29,8 @@ def load(monkeypatch: pytest.MonkeyPatch):  # type: ignore[no-untyped-def]
     return importlib.import_module
 
 
-def test_the_scripts_are_here() -> None:
-    assert SCRIPTS == [
-        "codec", "contracts", "durable_jobs", "footprint", "older_commit", "private_quorum", "translation",
-        "wasm_overhead",
-    ]  # fmt: skip
+def test_the_scripts_of_the_readme_are_here() -> None:
+    assert sorted(re.findall(r"^\| `(\w+)\.py` \|", (BENCH / "README.md").read_text(), re.MULTILINE)) == SCRIPTS
 
 
 @pytest.mark.parametrize("name", SCRIPTS)
