@@ -83,7 +83,8 @@ class Table(Generic[K, V]):
         return self._size
 
     def items(self) -> Iterator[tuple[K, V]]:
-        return (item for row in self._rows for bucket in row for item in bucket.items())
+        # Most buckets of a small table are empty, and `filter` skips them much faster than a loop does.
+        return (item for row in self._rows for bucket in filter(None, row) for item in bucket.items())
 
     def values(self) -> Iterator[V]:
         return (value for _, value in self.items())
