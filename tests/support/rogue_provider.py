@@ -15,6 +15,7 @@ from typing import Any
 import msgspec
 
 from quorate.crypto.digests import digest
+from quorate.crypto.signing import node_id
 from quorate.doors import process
 from quorate.execute.engine import Execution, Task
 from quorate.jobs.member import lease
@@ -120,7 +121,7 @@ class RogueProvider(Provider):
     def _forge(self, value: Commit, node: NodeId, turn: Turn) -> None:
         """Speaks in the names of all others, to the node and as evidence to the ledger."""
         for bundle in (account.bundle for account in self.node.genesis.accounts if account.role == "provider"):
-            victim = wiring.node_id(bundle)
+            victim = node_id(bundle)
             if victim == self.node.node_id:
                 continue
             first, second = (
