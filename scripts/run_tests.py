@@ -1,8 +1,8 @@
 """Run all tests in three runs of pytest, or, with arguments for pytest, exactly one run with those arguments.
 
 1. What only computes, on all cores.
-2. PROCESSES: tests that start networks and workers, and wait more than they work. As many files at a time as there are
-   cores, each file on one of them.
+2. PROCESSES: tests that start networks and workers, and often wait. They run beside the first run, which uses the time
+   that they leave. Their report follows its report.
 3. ALONE: tests that hold the machine to a clock, one after another.
 
 The last line counts the third run; the sum of all stands a few lines above it.
@@ -13,81 +13,130 @@ busy: it refuses when another test failed too.
 
 from __future__ import annotations
 
+import compileall
 import json
 import os
 import subprocess
 import sys
 import tempfile
+import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-PROCESSES = (
+PROCESSES = (  # begun in this order, so that no long file is left for the end
+    "tests/e2e/test_kills.py",
+    "tests/e2e/test_failover.py",
+    "tests/e2e/test_rounds.py",
     "tests/e2e",
     "tests/docs/test_documents.py",
     "tests/contract/test_transport.py",
     "tests/contract/test_transport_zenoh.py",
     "tests/unit/execute/test_linked_pool.py",
     "tests/unit/execute/test_arrays.py",
+    "tests/unit/execute/test_determinism.py",
+    "tests/unit/execute/contracts/test_runner.py",
+    "tests/unit/node/test_selftest.py",
+    "tests/unit/node/test_supervisor.py",
 )
 ALONE = (
-    "tests/hostile",
+    "tests/hostile/test_escape.py",
+    "tests/hostile/test_host_killers.py",
+    "tests/hostile/test_hostile_guests.py",
     "tests/e2e/test_limits.py",
-    "tests/e2e/test_processes.py",
     "tests/e2e/test_timeouts.py",
     "tests/unit/execute/test_pool.py",
 )
-ON_ALL_CORES = ("--numprocesses=logical", "--maxprocesses=4")
-LAST_FAILED = ROOT / ".pytest_cache" / "v" / "cache" / "lastfailed"
+CORES = min(4, len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1)
+NICE = ("nice", "-n", "5")
+"""The priority of a jailed guest. With a higher one the first run would starve the guests of the second."""
+PYTEST = (sys.executable, "-m", "pytest")
+CACHES = (ROOT / ".pytest_cache", ROOT / ".pytest_cache" / "computing")
+"""Two runs at a time would overwrite each other's list of failed tests, so the first run has its own cache."""
+LAST_FAILED = [cache / "v" / "cache" / "lastfailed" for cache in CACHES]
 FAILED = 1
 """What pytest returns when it ran and a test failed; anything higher means that it could not run."""
 
 
-def runs() -> tuple[list[str], ...]:
-    """The arguments of each run. Worksteal keeps the order of a file, so that its fixtures are rarely made twice."""
-    return (
-        [*ON_ALL_CORES, "--dist=worksteal", *_without(*PROCESSES, *ALONE)],
-        [*ON_ALL_CORES, "--dist=loadfile", *PROCESSES, *_without(*ALONE)],
-        list(ALONE),
-    )
+def computing() -> list[str]:
+    """The arguments of the first run. Worksteal keeps the order of a file, so its fixtures are rarely made twice."""
+    others = [f"--ignore={path}" for path in PROCESSES + ALONE]
+    return [f"--numprocesses={CORES}", "--dist=worksteal", "-o", f"cache_dir={CACHES[1]}", *others]
 
 
-def _without(*paths: str) -> list[str]:
-    return [f"--ignore={path}" for path in paths]
+def processes() -> list[str]:
+    """The arguments of the second run. The tests of a file share a network, so each file stays in one process."""
+    files = dict.fromkeys(file for path in PROCESSES for file in files_of(path) if file not in ALONE)
+    return [f"--numprocesses={CORES + 1}", "--dist=loadfile", "--no-loadscope-reorder", *files]
 
 
-def run(arguments: list[str], totals: Path) -> int:
-    """One run of pytest that adds its counts to the file `totals`."""
-    command = [sys.executable, "-m", "pytest", "-p", "tests.support.totals", *arguments]
-    return subprocess.run(command, cwd=ROOT, env=os.environ | {"QUORATE_TEST_TOTALS": str(totals)}).returncode
+def files_of(path: str) -> list[str]:
+    if path.endswith(".py"):
+        return [path]
+    return sorted(str(file.relative_to(ROOT)) for file in (ROOT / path).rglob("test_*.py"))
+
+
+def all_runs(folder: Path) -> int:
+    """The worst exit status of the runs. One that could not run ends the whole."""
+    # Hundreds of processes start. Without bytecode each would compile what it imports, and workers never write any.
+    compileall.compile_dir(ROOT / "src", quiet=2)
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    os.environ["QUORATE_TEST_TOTALS"] = str(folder / "totals")
+    counted = (*PYTEST, "-p", "tests.support.totals")
+    with (
+        (folder / "report").open("wb") as report,
+        subprocess.Popen([*counted, *processes()], cwd=ROOT, stdout=report, stderr=report) as beside,
+    ):
+        first = subprocess.run([*NICE, *counted, *computing()], cwd=ROOT)
+        follow(beside, folder / "report")
+    status = worst(first.returncode, beside.returncode)
+    return status if status > FAILED else worst(status, subprocess.run([*counted, *ALONE], cwd=ROOT).returncode)
+
+
+def worst(*statuses: int) -> int:
+    """A run that a signal ended has a negative status. It counts as in a shell."""
+    return max(128 - status if status < 0 else status for status in statuses)
+
+
+def follow(run: subprocess.Popen[bytes], report: Path) -> None:
+    """Prints the report of a run while it grows, until the run has ended."""
+    with report.open("rb") as file:
+        while True:
+            ended = run.poll() is not None
+            sys.stdout.buffer.write(file.read())
+            sys.stdout.buffer.flush()
+            if ended:
+                return
+            time.sleep(0.2)
+
+
+def forget_failures() -> None:
+    for path in LAST_FAILED:
+        path.unlink(missing_ok=True)
 
 
 def second_chance() -> int:
     """Status of another run of the tests that failed, or 1 when one of them has no clock to blame."""
-    failed = sorted(json.loads(LAST_FAILED.read_text())) if LAST_FAILED.exists() else []
+    failed = sorted(test for path in LAST_FAILED if path.exists() for test in json.loads(path.read_text()))
     without = [test for test in failed if not test.startswith(PROCESSES + ALONE)]
     if without or not failed:
         print(f"no second chance: no load explains {', '.join(without) or 'a run without a failed test'}", flush=True)
         return FAILED
     # Without their parameters: some are drawn anew in each run.
     functions = dict.fromkeys(test.partition("[")[0] for test in failed)
-    return subprocess.run([sys.executable, "-m", "pytest", *functions], cwd=ROOT).returncode
+    return subprocess.run([*PYTEST, *functions], cwd=ROOT).returncode
 
 
 def main(arguments: list[str]) -> int:
-    """The worst exit status of all runs. One that could not run ends the whole."""
     if arguments == ["--second-chance"]:
         return second_chance()
     if arguments:
-        return subprocess.run([sys.executable, "-m", "pytest", *arguments], cwd=ROOT).returncode
-    LAST_FAILED.unlink(missing_ok=True)  # what failed in runs before this one is history
+        return subprocess.run([*PYTEST, *arguments], cwd=ROOT).returncode
+    forget_failures()  # what failed in runs before this one is history
     with tempfile.TemporaryDirectory() as folder:
-        totals = Path(folder) / "totals.json"
-        statuses = []
-        for arguments in runs():
-            statuses.append(run(arguments, totals))
-            if statuses[-1] > FAILED:
-                break
-    return max(statuses)
+        status = all_runs(Path(folder))
+    if status > FAILED:
+        forget_failures()  # some tests never ran, so a second chance for others must not make a pass of it
+    return status
 
 
 if __name__ == "__main__":

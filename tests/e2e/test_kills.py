@@ -1,7 +1,7 @@
 """SIGKILL of each process at every moment between submission and settlement (design 4.6, protocol R4): the job ends, is
 billed once, nothing acknowledged is lost, nobody honest is slashed.
 
-Several networks run at the same time, because most of the time is waiting for a process to start.
+Several networks run at the same time, because each often waits. More of them would starve the tests beside them.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from quorate.language.verify import load
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
-NETWORKS_AT_ONCE = 5
+NETWORKS_AT_ONCE = 3
 SMALL = b"desserts"
 LARGE = bytes(range(256)) * 800
 ENDLESS = Job.builder().wasm(guests.FOREVER).private_input(b"").with_ownership_proof().replication(3)

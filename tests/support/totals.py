@@ -1,6 +1,6 @@
-"""A plugin of pytest that adds up several runs: each prints the sum of itself and of those before it.
+"""A plugin of pytest that adds up several runs: each prints the sum of itself and of those that ended before it.
 
-The counts go from run to run in the file that QUORATE_TEST_TOTALS names.
+Each run appends one line to the file that QUORATE_TEST_TOTALS names, so runs may go on at the same time.
 """
 
 from __future__ import annotations
@@ -26,10 +26,11 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     if hasattr(terminalreporter.config, "workerinput"):
         return  # one of several processes of this run: the one that started it counts for all
     path = Path(os.environ["QUORATE_TEST_TOTALS"])
-    before = json.loads(path.read_text()) if path.exists() else {}
-    now = {outcome: len(terminalreporter.stats.get(outcome, [])) for outcome in OUTCOMES}
-    now["seconds"] = time.monotonic() - _started
-    totals = {name: before.get(name, 0) + count for name, count in now.items()}
-    path.write_text(json.dumps(totals))
-    if before:
-        terminalreporter.write_line(f"\nall runs together: {line(totals)}")
+    own = {outcome: len(terminalreporter.stats.get(outcome, [])) for outcome in OUTCOMES}
+    with path.open("a") as file:
+        file.write(json.dumps(own | {"started": _started}) + "\n")
+    runs = [json.loads(text) for text in path.read_text().splitlines()]
+    totals = {outcome: sum(run[outcome] for run in runs) for outcome in OUTCOMES}
+    totals["seconds"] = time.monotonic() - min(run["started"] for run in runs)
+    if len(runs) > 1:
+        terminalreporter.write_line(f"\n{len(runs)} runs together: {line(totals)}")

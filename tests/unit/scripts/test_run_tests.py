@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 import subprocess
@@ -12,8 +13,17 @@ from tests.support.repository import ROOT
 
 SCRIPT = "scripts/run_tests.py"
 NEEDED = (SCRIPT, "tests/support/totals.py")
+MEETS = """import pathlib, time
+def test_meets_the_other_run():
+    pathlib.Path("{}").touch()
+    deadline = time.monotonic() + 200
+    while not pathlib.Path("{}").exists():
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+"""
 PLANTED = {
     "tests/unit/test_sums.py": "def test_one(): ...\ndef test_two(): ...\ndef test_wrong(): assert False\n",
+    "tests/unit/test_beside.py": MEETS.format("computing", "waiting"),
     "tests/e2e/test_network.py": "def test_three(): ...\n",
     "tests/e2e/test_limits.py": "def test_four(): ...\n",
 }
@@ -55,19 +65,30 @@ def test_what_runs_alone_is_there() -> None:
 
 def run(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, str(folder / SCRIPT), *arguments]
-    return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=280)
+    plugins = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_PLUGINS": "xdist.plugin"}  # others only cost time
+    return subprocess.run(command, cwd=folder, env=os.environ | plugins, capture_output=True, text=True, timeout=280)
 
 
 def test_every_test_runs_once_and_one_failure_fails_the_whole(tmp_path: Path) -> None:
     checkout(tmp_path)
+    (tmp_path / "tests" / "e2e" / "test_kills.py").write_text(MEETS.format("waiting", "computing") + TOO_BUSY_ONCE)
     done = run(tmp_path)
     assert done.returncode == 1, done.stdout + done.stderr
     lines = done.stdout.splitlines()
-    assert any(re.fullmatch(r"all runs together: 4 passed, 1 failed in \d+ s", line) for line in lines), done.stdout
+    assert any(re.fullmatch(r"3 runs together: 6 passed, 2 failed in \d+ s", line) for line in lines), done.stdout
     assert re.fullmatch(r"=+ 1 passed in [\d.]+s =+", lines[-1])
+    assert "too late" in done.stdout, "the report of the second run is shown"
     again = run(tmp_path, "--second-chance")
     assert again.returncode == 1
     assert "no load explains tests/unit/test_sums.py::test_wrong" in again.stdout
+
+
+def test_a_run_that_is_killed_fails_the_whole_without_a_second_chance(tmp_path: Path) -> None:
+    checkout(tmp_path)
+    (tmp_path / "tests" / "e2e" / "test_busy.py").write_text(TOO_BUSY_ONCE)
+    (tmp_path / "conftest.py").write_text("import os, sys\nif '--dist=worksteal' in sys.argv: os.kill(os.getpid(), 9)")
+    assert run(tmp_path).returncode == 128 + 9
+    assert run(tmp_path, "--second-chance").returncode == 1
 
 
 def test_what_waits_on_a_clock_gets_a_second_chance(tmp_path: Path) -> None:
@@ -84,4 +105,4 @@ def test_arguments_make_one_plain_run(tmp_path: Path) -> None:
     done = run(tmp_path, "tests/unit/test_sums.py", "-k", "one or two")
     assert done.returncode == 0, done.stdout + done.stderr
     assert re.fullmatch(r"=+ 2 passed, 1 deselected in [\d.]+s =+", done.stdout.splitlines()[-1])
-    assert "all runs together" not in done.stdout
+    assert "runs together" not in done.stdout
