@@ -6,6 +6,7 @@ On a user's machine a test whose system package is absent skips with the reason.
 
 from __future__ import annotations
 
+import gc
 import os
 import random
 import signal
@@ -49,8 +50,13 @@ def pytest_configure(config: pytest.Config) -> None:
         os.environ.pop(name, None)
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:  # as in the background; processes of tests would inherit it
         signal.signal(signal.SIGINT, signal.default_int_handler)
+    gc.set_threshold(50_000, 20, 20)  # as in a node's process
     for marker in MARKERS:
         config.addinivalue_line("markers", marker)
+
+
+def pytest_collection_finish() -> None:
+    gc.freeze()  # thousands of collected tests are no garbage, so the collector need not search them again and again
 
 
 def pytest_report_header() -> str:

@@ -38,9 +38,14 @@ def test_every_file_says_what_it_is_for(path: Path) -> None:
     assert budgets.docstring_faults(Module.read(path, ROOT)) == []
 
 
+@pytest.fixture(scope="module")
+def shipped() -> list[Module]:
+    return [Module.read(path, ROOT) for path in SHIPPED]
+
+
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.__name__)
-def test_shipped_code_keeps_its_sizes(rule: Callable[[Module], list[str]]) -> None:
-    faults = [fault for path in SHIPPED for fault in rule(Module.read(path, ROOT))]
+def test_shipped_code_keeps_its_sizes(shipped: list[Module], rule: Callable[[Module], list[str]]) -> None:
+    faults = [fault for module in shipped for fault in rule(module)]
     assert not faults, "\n".join(faults)
 
 

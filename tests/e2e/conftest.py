@@ -1,7 +1,8 @@
 """Networks of separate processes for the tests of this folder; a failed test shows the last lines of their logs.
 
 A module says what it needs: `NODES = 7` providers (default 4), `WIRE_LOG = True` to keep everything that is sent,
-`USERS = 3` with an account each (default 1), `EPOCH_MS = 2000` for how long an epoch of contracts is.
+`USERS = 3` with an account each (default 1), `EPOCH_MS = 2000` for how long an epoch of contracts is,
+`WINDOWS = QUICK_REFUNDS` if it would wait for the settlements of failed jobs.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
-from tests.support.network import Network, running
+from tests.support.network import WINDOWS, Network, running
 
 from quorate import Quorate
 from quorate.node import localnet
@@ -43,7 +44,8 @@ def network(request: pytest.FixtureRequest) -> Iterator[Network]:
     nodes, wire_log = getattr(request.module, "NODES", 4), getattr(request.module, "WIRE_LOG", False)
     users = getattr(request.module, "USERS", 1)
     epoch_ms = getattr(request.module, "EPOCH_MS", localnet.EPOCH_MS)
-    with running(nodes, wire_log=wire_log, epoch_ms=epoch_ms, users=users) as started:
+    windows = getattr(request.module, "WINDOWS", WINDOWS)
+    with running(nodes, wire_log=wire_log, epoch_ms=epoch_ms, users=users, windows=windows) as started:
         _networks.append(started)
         yield started
         _networks.remove(started)

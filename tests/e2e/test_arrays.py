@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 from tests.support import guests
-from tests.support.network import Network, is_gone, until
+from tests.support.network import QUICK_REFUNDS, Network, is_gone, until
 
 from quorate import Draft, Job, Quorate, ResourceLimits
 from quorate.client.results import Result
@@ -17,6 +17,7 @@ from quorate.model.codec import decode
 from quorate.model.output import ArrayInput
 from quorate.receipt.verify import check
 
+WINDOWS = QUICK_REFUNDS
 SMALL = ResourceLimits(fuel=10**7, memory_bytes=1 << 20, run_ms=20_000)
 LONG = ResourceLimits(fuel=2 * 10**9, run_ms=20_000)
 MANY = 600

@@ -14,7 +14,7 @@ from typing import TypeVar
 
 import msgspec
 import pytest
-from tests.support.network import Network, running, until
+from tests.support.network import QUICK_REFUNDS, Network, running, until
 
 from quorate import Draft, Job, Quorate
 from quorate.crypto.digests import value_digest
@@ -34,6 +34,7 @@ from quorate.language.compiler.program import compile_contract
 from quorate.model.call import CallOutcome
 from quorate.receipt.verify import check
 
+WINDOWS = QUICK_REFUNDS
 T = TypeVar("T")
 
 ROOT = Path(__file__).parents[2]

@@ -8,12 +8,14 @@ from collections.abc import Iterator
 
 import pytest
 from tests.support import guests
-from tests.support.network import Network, running, soonest, until
+from tests.support.network import QUICK_REFUNDS, Network, running, soonest, until
 
 from quorate import Draft, Job, Quorate, ResourceLimits
 from quorate.client.builder import Builder
 from quorate.errors import CohortTooLarge, MatchTimeout, RunTimeout, TransferTimeout, WorldError
 from quorate.jobs.requester.clocks import RUN_GRACE_MS
+
+WINDOWS = QUICK_REFUNDS
 
 
 @pytest.fixture(autouse=True)

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from tests.support import wasm_contracts
 from tests.support.deployed import Deployed, id_of
-from tests.support.network import Network, until
+from tests.support.network import QUICK_REFUNDS, Network, until
 from tests.support.shipped import compiled, source_of
 
 from quorate import Job, Quorate
@@ -29,6 +29,7 @@ from quorate.model.contract import Deployment
 from quorate.model.submission import DeployOrder
 from quorate.receipt.verify import check
 
+WINDOWS = QUICK_REFUNDS
 USERS = 2
 EPOCH_MS = 31_536_000_000
 """A year: no epoch ends between two calls that are to lead to one state."""

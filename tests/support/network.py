@@ -38,6 +38,8 @@ from quorate.node.processes import ENTRY, Process, is_alive, record, recorded, s
 T = TypeVar("T")
 WINDOWS = Windows(commit_ms=Millis(5_000), reveal_ms=Millis(10_000), cancel_ms=Millis(10_000))
 """Shorter than those of a local network, so that forced rounds do not take a minute."""
+QUICK_REFUNDS = Windows(commit_ms=WINDOWS.commit_ms, reveal_ms=WINDOWS.reveal_ms, cancel_ms=Millis(2_000))
+"""A job without a result is settled after `cancel_ms`. This suits tests in which no member has to claim a fee."""
 COUNTED_S_MAX = 0.1
 SHORT = 8
 """Hexadecimal digits by which notes and logs name a node."""
@@ -111,7 +113,7 @@ class Network:
         return next(process for process in recorded(self.home) if process.name == name)
 
     def alive(self, name: str) -> bool:
-        return any(process.name == name and process.alive for process in localnet.status(self.home))
+        return any(process.name == name and is_alive(process) for process in recorded(self.home))
 
     def workers(self, name: str) -> list[int]:
         """The jailed worker processes of a provider."""
@@ -190,13 +192,14 @@ def running(
     epoch_ms: int = localnet.EPOCH_MS,
     users: int = 1,
     supervised: bool = False,
+    windows: Windows = WINDOWS,
 ) -> Iterator[Network]:
     """A fresh network in a folder with a short name (a socket's path has 107 bytes at most); nothing is left of it. It
     has no supervisor, unless it is `supervised`: the test decides who lives."""
     home = Path(tempfile.mkdtemp(prefix="q-", dir="/tmp"))
     network = None
     try:
-        localnet.up(home, nodes, wire_log=wire_log, founding=localnet.Founding(WINDOWS, epoch_ms, users))
+        localnet.up(home, nodes, wire_log=wire_log, founding=localnet.Founding(windows, epoch_ms, users))
         if not supervised:
             localnet.end_supervisor(home)
         network = Network(home)

@@ -33,8 +33,6 @@ from quorate.model.units import MicroCredits
 
 Path = tuple[str | int, ...]
 LIST_ENTRIES = 2
-FIXED_BYTES_MAX = 64
-"""Limits above this are limits, not sizes: samples stay far below them."""
 
 
 def value_types() -> list[type[Value]]:

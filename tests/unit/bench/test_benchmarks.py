@@ -7,7 +7,6 @@ import ast
 import importlib
 import os
 import re
-import re
 import subprocess
 import sys
 from pathlib import Path

@@ -4,13 +4,12 @@ There are 200 programs, a thousand in continuous integration; QUORATE_LONG=N mak
 """
 
 import asyncio
-import os
 import random
 import sys
 from collections import Counter
 
 import pytest
-from tests.support.long_mode import LONG
+from tests.support.long_mode import sample
 
 from quorate.crypto.digests import blob_digest
 from quorate.execute import jail
@@ -24,7 +23,7 @@ pytestmark = pytest.mark.skipif(
     bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
 )
 
-PROGRAMS = LONG * (1_000 if os.environ.get("CI") == "true" else 200)
+PROGRAMS = sample(200, in_ci=1_000)
 LIMITS = Limits(memory_bytes=2**20, fuel=300_000, run_ms=20_000, output_bytes=4096, log_bytes=512)
 
 UNARY = {

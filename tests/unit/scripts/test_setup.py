@@ -12,6 +12,7 @@ import os
 import shutil
 import subprocess
 import sys
+import venv
 import zipfile
 from pathlib import Path
 from types import ModuleType
@@ -101,6 +102,16 @@ def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return folder
 
 
+@pytest.fixture
+def borrowed_pip(checkout: Path) -> None:
+    """Gives the checkout an empty `.venv` with the pip of the tests, because installing a pip takes seconds."""
+    pip = importlib.util.find_spec("pip")
+    if pip is not None and pip.origin is not None:
+        venv.create(checkout / ".venv", symlinks=True)
+        (site,) = checkout.glob(".venv/lib/*/site-packages")
+        (site / "pip").symlink_to(Path(pip.origin).parent)
+
+
 def make(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(["make", *arguments], cwd=folder, capture_output=True, text=True, timeout=120)
 
@@ -124,6 +135,7 @@ def test_setup_makes_the_command_once(checkout: Path) -> None:
     assert not any("making" in line for line in lines_of_setup(third))
 
 
+@pytest.mark.usefixtures("borrowed_pip")
 def test_a_level_holds_the_lower_ones(checkout: Path) -> None:
     script = ["sh", "scripts/setup"]
     done = subprocess.run([*script, "guests"], cwd=checkout, capture_output=True, text=True, timeout=120)
@@ -133,6 +145,7 @@ def test_a_level_holds_the_lower_ones(checkout: Path) -> None:
     assert (refused.returncode, len(lines_of_setup(refused))) == (2, 1)
 
 
+@pytest.mark.usefixtures("borrowed_pip")
 def test_a_moved_or_broken_environment_is_made_again(checkout: Path) -> None:
     assert make(checkout, "setup").returncode == 0
     moved = checkout.rename(checkout.with_name("moved here"))
@@ -147,6 +160,7 @@ def test_a_moved_or_broken_environment_is_made_again(checkout: Path) -> None:
     assert any("making .venv" in line for line in lines_of_setup(again))
 
 
+@pytest.mark.usefixtures("borrowed_pip")
 def test_a_file_with_another_hash_is_refused(checkout: Path) -> None:
     (checkout / "requirements.lock").write_text(f"spoken==1.0 --hash=sha256:{'0' * 64}\n")
     done = make(checkout, "setup")
@@ -156,6 +170,7 @@ def test_a_file_with_another_hash_is_refused(checkout: Path) -> None:
     assert not (checkout / ".venv" / "quorate-setup.json").exists()
 
 
+@pytest.mark.usefixtures("borrowed_pip")
 def test_an_index_out_of_reach_is_one_line(checkout: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("PIP_NO_INDEX")
     monkeypatch.delenv("PIP_FIND_LINKS")
