@@ -105,7 +105,7 @@ def test_a_result_key_that_nobody_can_seal_to_is_refused_at_submission(monkeypat
 
     async def story(world: World) -> None:
         with monkeypatch.context() as patched:
-            patched.setattr("quorate.client.sealing.SealKey", SpoiltKey)
+            patched.setattr("quorate.privacy.tiers.sealed.SealKey", SpoiltKey)
             with pytest.raises(InvalidField, match="result_key"):
                 await world.submit(world.draft(b"poison", private=True))
         await serves(world)
@@ -119,7 +119,7 @@ def test_a_job_whose_result_cannot_be_sealed_ends_no_provider(monkeypatch: pytes
 
     async def story(world: World) -> None:
         with monkeypatch.context() as patched:
-            patched.setattr("quorate.client.sealing.SealKey", SpoiltKey)
+            patched.setattr("quorate.privacy.tiers.sealed.SealKey", SpoiltKey)
             job = await world.submit(world.draft(b"poison", private=True), 1)
         with pytest.raises(JobError):
             await world.result(job, 1)
