@@ -17,7 +17,7 @@ from quorate.crypto.digests import value_digest
 from quorate.jobs.requester.state import JobState
 from quorate.ledger.blocks import Block, reapply
 from quorate.ledger.invariants import faults
-from quorate.ledger.state import genesis_state
+from quorate.ledger.state import RETAIN_MS, genesis_state
 from quorate.mail.nouns import EVENTS, VALUES
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import decode, noun_in
@@ -186,6 +186,8 @@ class Jobs:
 
     def _settled(self, state: JobState) -> None:
         settled, verdict = state.settled, state.verdict
+        if settled is None and state.notes[-1].time_ms > state.notes[0].time_ms + RETAIN_MS:
+            return  # its node was away for longer than the ledger remembers a settlement
         must(settled is not None, "an opened escrow is settled")
         assert settled is not None
         if verdict is None or settled.cause != "settle":

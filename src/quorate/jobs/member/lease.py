@@ -293,6 +293,12 @@ def _settled(state: LeaseState, event: Settled, now: Millis) -> LeaseStep:
     return _to(state, "done", now, settlement=event.proof, force_due_ms=Millis(0)), stop
 
 
+def _ledger_refused(state: LeaseState, event: TransactionRefused, now: Millis) -> LeaseStep:
+    if event.status == "unknown_agreement":  # it was settled more than a day ago, while this member was away
+        return _to(state, "done", now, force_due_ms=Millis(0)), ()
+    return forcing.refused(state, event, now)
+
+
 def _restarted(state: LeaseState, event: Restarted, now: Millis) -> LeaseStep:
     """Continues from the saved state: repeats messages, and starts unfinished work again. But if the process ended
     twice while it ran this job, the job may be the cause, so it is refused."""
@@ -328,9 +334,9 @@ TABLE: dict[tuple[LeaseStage, type[LeaseEvent]], LeaseHandler] = {
     ("committed", LeaseTick): forcing.tick,
     ("opened", LeaseTick): forcing.tick,
     ("delivered", LeaseTick): forcing.tick,
-    ("committed", TransactionRefused): forcing.refused,
-    ("opened", TransactionRefused): forcing.refused,
-    ("delivered", TransactionRefused): forcing.refused,
+    ("committed", TransactionRefused): _ledger_refused,
+    ("opened", TransactionRefused): _ledger_refused,
+    ("delivered", TransactionRefused): _ledger_refused,
     ("new", WindowsOpened): forcing.windows,
     ("fetching", WindowsOpened): forcing.windows,
     ("running", WindowsOpened): forcing.windows,

@@ -269,10 +269,23 @@ def _called(state: JobState, call: CallSettled) -> JobState:
     return replace(state, ending="failed", error=ending[0], detail=ending[1])
 
 
+FORGOTTEN = "the ledger settled this job more than a day ago and no longer says how"
+
+
+def _forgotten(state: JobState, now: Millis) -> JobState:
+    """Stops waiting for a settlement that this node has missed. Only a call has not ended by now."""
+    if not state.ended_ms:
+        detail = f"{FORGOTTEN}; the call may have taken effect, so read the contract before you call again"
+        state = replace(state, ending="failed", error="JobFailed", detail=detail)
+    return _end(note(replace(state, stage="done"), now, FORGOTTEN), now)
+
+
 def refused(state: JobState, event: object, now: Millis) -> JobStep:
     """Notes that the ledger refused to close the escrow. Either this node made a mistake, or a member posted first. The
     ledger's event decides. While windows are open, the node only has to ask again."""
     assert isinstance(event, TransactionRefused)
+    if event.status == "unknown_agreement":
+        return _forgotten(state, now), ()
     if event.noun == "close_forced" or event.status == "window_open":
         return state, ()
     return note(state, now, f"ledger refused {event.noun}: {event.status} {event.detail}".rstrip()), ()
