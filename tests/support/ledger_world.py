@@ -26,7 +26,9 @@ from quorate.ledger.ballots import JudgedTerms, Verify
 from quorate.ledger.blocks import Block, Produced, Reply, encode_block, next_context, produce, replay
 from quorate.ledger.call import AuthenticatedTx, read_transaction
 from quorate.ledger.journal import Journal
+from quorate.ledger.snapshot import opened, packed, read_head, signed_head
 from quorate.ledger.state import State, genesis_state
+from quorate.ledger.table import Table
 from quorate.market.pricing import price_at_most, term_ms_least
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.assignment import Assignment, CancelAck
@@ -216,10 +218,15 @@ class World:
         self.now += ms
 
     def crash(self) -> None:
-        """The process is gone; the rows lead back to the same state."""
-        before = self.state.digest, self.journal.root()
+        """The process is gone; the rows lead back to the same state. With an archive, it goes on from a snapshot."""
+        before, root = self.state, self.journal.root()
+        content = packed(before, self.journal.edge())
         self.state, self.journal = replay(self.genesis, self.rows, archive=self.archive)
-        assert (self.state.digest, self.journal.root()) == before
+        assert packed(self.state, self.journal.edge()) == content
+        if self.archive:
+            head = read_head(signed_head(before, content, root, self.sequencer), self.genesis)
+            self.state, self.journal = opened(head, content, self.genesis, self.archive)
+        assert (_comparable(self.state), self.journal.root()) == (_comparable(before), root)
 
     def balance(self, who: Identity | NodeId) -> int:
         return self.state.accounts[who if isinstance(who, bytes) else who.node_id].balance_micro
@@ -345,6 +352,10 @@ class World:
         reply = self.post(self.node, self.order(job, agreement, roster))
         assert reply.answer.status == "ok", reply.answer
         return Deal(self, agreement, decode(reply.events[0].event, EscrowOpened))
+
+
+def _comparable(state: State) -> list[object]:
+    return [dict(part.items()) if isinstance(part, Table) else part for part in msgspec.structs.astuple(state)]
 
 
 class Deal:

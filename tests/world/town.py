@@ -21,6 +21,7 @@ from quorate.model.offer import Offer
 from quorate.model.units import NodeId
 from quorate.node.roles.provider.role import Duty, Provider
 from quorate.node.roles.requester.role import Requester
+from quorate.node.roles.sequencer.pace import USUAL_PACE, HistoryPace
 from quorate.node.roles.sequencer.role import Sequencer
 from quorate.node.shell import Ports, Shell
 
@@ -30,7 +31,7 @@ class Cast:
     """`members` and `requesters` say how many are liars of which kind (`liars.KINDS`, `cheats.KINDS`); the others are
     honest. Every `shared`-th provider has the operator of the one before it (0: none). `strangers` have an account
     and a certificate, and no node. `draw_blocks` is a rule of the genesis. The first `both` nodes of requesters are
-    providers too."""
+    providers too. `pace` is that of the sequencer."""
 
     providers: int = 6
     nodes: int = 1
@@ -38,6 +39,7 @@ class Cast:
     shared: int = 0
     strangers: int = 0
     draw_blocks: int = 0
+    pace: HistoryPace = USUAL_PACE
     members: Mapping[str, int] = field(default_factory=dict)
     requesters: Mapping[str, int] = field(default_factory=dict)
 
@@ -81,7 +83,7 @@ class Town:
         """The node of `name`, not started yet."""
         node, way = Shell(self.genesis, self.network, self.identities[name], ports), self.ways.get(name, "")
         if name == "sequencer":
-            node.take(Sequencer(node))
+            node.take(Sequencer(node, self.cast.pace))
         if name in self.nodes:
             node.take(cheats.KINDS.get(way, Requester)(node))
         if name in self.offering:

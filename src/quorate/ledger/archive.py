@@ -8,7 +8,7 @@ the state depends only on its history:
 
 * A row names the block that wrote it. When a block is applied, only rows of earlier blocks count. So a replay sees the
   same rows as the first time, although later rows are in the store too.
-* A row says until when it counts. After that it is ignored, but stays in the store with its block.
+* A row says until when it counts. After that it is ignored, and the sequencer removes it some days later.
 * If a party of a settled escrow is slashed, the escrow returns to the state and stays there until it expires. Its
   archived row does not change. This cannot fill the memory, because each time somebody loses a bond.
 """
@@ -22,7 +22,7 @@ from typing import Any, Literal, NamedTuple
 import msgspec
 
 from quorate.errors import MalformedBytes
-from quorate.ledger.journal import Journal, Tile
+from quorate.ledger.journal import Tile
 from quorate.ledger.state import HOUR_MS, Escrow, State, Taken, replace
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value
@@ -42,10 +42,12 @@ class Final(NamedTuple):
 
 
 _KINDS = {"jobs": "past_job", "escrows": "past_escrow"}
+ROW_KINDS = tuple(_KINDS.values())
 _DECODERS: dict[str, msgspec.msgpack.Decoder[Any]] = {
     "jobs": msgspec.msgpack.Decoder(tuple[int, int, Taken]),
     "escrows": msgspec.msgpack.Decoder(tuple[int, int, Escrow]),
 }
+_DATES = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw])
 _ENCODER = msgspec.msgpack.Encoder()
 
 
@@ -93,17 +95,20 @@ class Archive:
     def tile(self, level: int, number: int) -> bytes:
         """Loads an archived tile of the log."""
         found = self._load(TILE_KIND, _tile_key(level, number))
-        assert found is not None, "a tile that was put away is durable"
+        if found is None:
+            raise MalformedBytes("a row of the store is missing", field=TILE_KIND)
         return found
 
-    def holds(self, rows: Iterable[Final], height: int) -> list[Final]:
-        """Those of `rows` that the archive has with the same content. Block `height` wrote them."""
-        return [row for row in rows if self._load(_KINDS[row.table], row.key) == _packed(row, height)]
+    def check(self, finals: Sequence[Final], height: int, tiles: Iterable[Tile]) -> None:
+        """Raises MalformedBytes unless the archive has everything that block `height` wrote."""
+        for kind, key, row in rows(finals, height, tiles):
+            if self._load(kind, key) != row:
+                raise MalformedBytes("a row of the store is missing or damaged", field=kind)
 
-    def holds_tiles(self, journal: Journal) -> bool:
-        """Whether the archive has all full tiles of the log, with the same content."""
-        tiles = journal.full_tiles()
-        return all(self._load(TILE_KIND, _tile_key(tile.level, tile.number)) == tile.nodes for tile in tiles)
+
+def ignored_from_ms(stored: bytes) -> int:
+    """The time from which a stored row counts for no block: the first full hour after its end."""
+    return (_DATES.decode(stored)[1] // HOUR_MS + 1) * HOUR_MS
 
 
 def rows(finals: Sequence[Final], height: int, tiles: Iterable[Tile]) -> Iterator[tuple[str, bytes, bytes]]:
@@ -115,7 +120,7 @@ def rows(finals: Sequence[Final], height: int, tiles: Iterable[Tile]) -> Iterato
 
 
 def _packed(row: Final, height: int) -> bytes:
-    """The stored form of a row. Each version of the program has its own."""
+    """The stored form of a row."""
     return _ENCODER.encode((height, row.value.until_ms, row.value))
 
 

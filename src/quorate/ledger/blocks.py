@@ -101,6 +101,14 @@ class Produced(NamedTuple):
     final: tuple[Final, ...] = ()
 
 
+class Replayed(NamedTuple):
+    """A stored block, the state after it, and its events."""
+
+    state: State
+    block: Block
+    events: tuple[bytes, ...]
+
+
 def next_context(state: State, now_ms: int, entropy32: bytes) -> BlockContext:
     """The context of the next block. Its time is never earlier than the last one, even if the clock goes back. Pass 32
     new random bytes as `entropy32`."""
@@ -160,18 +168,18 @@ def produce(
     drawn = tuple(_late_replies(state.network, journal, begun)) if begun else ()
     said = [event for _, applied in results for event in applied.said]
     said = [*begun.applied.said, *said] if begun else said
-    return Produced(after, block, checkpoint_of(block), replies, size_before, drawn, tuple(final(after, said)))
+    return Produced(after, block, checkpoint_of(after, journal), replies, size_before, drawn, tuple(final(after, said)))
 
 
-def checkpoint_of(block: Block) -> Checkpoint:
-    """The checkpoint to sign after `block`. Its `state` is the running digest over the whole history."""
+def checkpoint_of(state: State, journal: Journal) -> Checkpoint:
+    """The checkpoint to sign after a block. Its `state` is the running digest over the whole history."""
     return Checkpoint(
-        network=block.network,
-        height=block.height,
-        size=block.size,
-        root=block.root,
-        state=block.state,
-        time_ms=block.time_ms,
+        network=state.network,
+        height=state.height,
+        size=len(journal),
+        root=journal.root(),
+        state=state.digest,
+        time_ms=Millis(state.time_ms),
     )
 
 
@@ -209,31 +217,44 @@ def replay(
     archive: Archive | None = None,
     signers: Signers | None = None,
 ) -> tuple[State, Journal]:
-    """Replays all blocks, from the first, and returns the state and the log. Raises MalformedBytes if a block leads to
-    another state than it records, and BadSignature if `signers` finds a wrong signature. Calls `seen` with each block
-    and its events, so that the caller can keep an index. Rows that are in the `archive` are removed from memory on the
-    way."""
+    """Replays all blocks, from the first, and returns the state and the log. Raises as `replay_block` does. Calls
+    `seen` with each block and its events, so that the caller can keep an index."""
     state = genesis_state(genesis, archive)
     journal = Journal(archive.tile) if archive else Journal()
     for row in rows:
-        block = decode(row, Block)
-        if block.network != state.network or block.height != state.height + 1:
-            raise MalformedBytes(f"height {block.height} after {state.height}", field="height", evidence=row[:256])
-        if signers:
-            signers.check(state, (posted.transaction for posted in block.transactions), block.stamps)
-        state, results = reapply(state, block, verify)
-        events = tuple(event for applied in results for event in applied.events)
-        journal.extend(events)
-        if (state.digest, len(journal), journal.root()) != (block.state, block.size, block.root):
-            raise MalformedBytes(f"block {block.height} leads to another state", field="state", evidence=row[:256])
+        state, block, events = replay_block(state, journal, row, verify, archive, signers)
         if seen:
             seen(block, events)
-        if archive:
-            said = (event for applied in results for event in applied.said)
-            state = put_away(state, archive.holds(final(state, said), block.height))
-            if archive.holds_tiles(journal):
-                journal.put_away(len(journal))
     return state, journal
+
+
+def replay_block(
+    state: State,
+    journal: Journal,
+    row: bytes,
+    verify: Verify = _trusted,
+    archive: Archive | None = None,
+    signers: Signers | None = None,
+) -> Replayed:
+    """Replays one stored block and appends to the journal. Rows of the `archive` leave the memory. Raises
+    MalformedBytes if the block leads to another state than it records, or to other rows than the archive has. Raises
+    BadSignature if `signers` finds a wrong signature."""
+    block = decode(row, Block)
+    if block.network != state.network or block.height != state.height + 1:
+        raise MalformedBytes(f"height {block.height} after {state.height}", field="height", evidence=row[:256])
+    if signers:
+        signers.check(state, (posted.transaction for posted in block.transactions), block.stamps)
+    state, results = reapply(state, block, verify)
+    events = tuple(event for applied in results for event in applied.events)
+    journal.extend(events)
+    if (state.digest, len(journal), journal.root()) != (block.state, block.size, block.root):
+        raise MalformedBytes(f"block {block.height} leads to another state", field="state", evidence=row[:256])
+    if archive:
+        finals = [*final(state, (event for applied in results for event in applied.said))]
+        archive.check(finals, block.height, journal.full_tiles())
+        state = put_away(state, finals)
+        journal.put_away(len(journal))
+    return Replayed(state, block, events)
 
 
 def reapply(state: State, block: Block, verify: Verify = _trusted) -> tuple[State, list[Applied]]:

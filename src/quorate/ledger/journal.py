@@ -10,7 +10,7 @@ loaded again when an old path is needed.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from quorate.crypto.digests import digest
@@ -56,6 +56,20 @@ class Journal:
         self._size = 0
         self._edge: list[Digest | None] = []
         self._edge_size = -1
+
+    @classmethod
+    def resumed(cls, find_tile: FindTile, size: int, edge: Sequence[bytes]) -> Journal:
+        """The log of `size` events that had this `edge`. `find_tile` has all of its full tiles."""
+        journal = cls(find_tile)
+        journal._size = size
+        journal._levels = [bytearray(nodes) for nodes in edge]
+        journal._away = [(size >> level) // TILE_NODES * TILE_NODES for level in range(len(edge))]
+        return journal
+
+    def edge(self) -> tuple[bytes, ...]:
+        """The nodes of each level that are in no full tile."""
+        levels = self._levels[: max(1, self._size.bit_length())]
+        return tuple(bytes(nodes[len(nodes) - len(nodes) % _TILE_BYTES :]) for nodes in levels)
 
     def __len__(self) -> int:
         return self._size

@@ -1,4 +1,4 @@
-"""Hourly quotas for what costs its signer nothing. The ledger keeps each transaction in its blocks for ever, and in
+"""Hourly quotas for what costs its signer nothing. The ledger keeps each transaction in its blocks for days, and in
 memory for a day or longer, so nobody may add free ones without end.
 
 All counts start again with each full hour of the ledger's time. The limits are far above ordinary use.

@@ -9,12 +9,11 @@ message costs a member its place, and a member whose link was down has its place
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from quorate.ledger.call import Done, Incoming
 from quorate.ledger.closing import open_escrow_of
-from quorate.ledger.state import State, with_account
+from quorate.ledger.state import LatestRoll, State, replace, with_account
 from quorate.ledger.status import Status, refuse_if
+from quorate.model.codec import Value, encode
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.transaction import CallRoll, Present
 from quorate.model.units import Millis, NodeId
@@ -40,7 +39,7 @@ def call_roll(state: State, call: Incoming[CallRoll]) -> Done:
         height=call.block.height,
         time_ms=Millis(now),
     )
-    return Done(state, (event,))
+    return Done(replace(state, roll=LatestRoll(encode(event), state.events)), (event,))
 
 
 def present(state: State, call: Incoming[Present]) -> Done:
@@ -51,29 +50,17 @@ def present(state: State, call: Incoming[Present]) -> Done:
     return Done(with_account(state, call.signer, answer_by_ms=0))
 
 
-class LatestRoll(NamedTuple):
-    """The event of a roll call, and the place of the event in the log."""
-
-    event: bytes
-    place: int
-
-
 class RollCalls:
-    """The latest roll call, and the members that still have to answer one. An answer to the latest counts for all
-    earlier ones too. This is not part of the state: call `note` for every event, and after a restart again for the
-    event of the latest roll call."""
+    """The members that still have to answer a roll call. This is not part of the state: call `note` for every event."""
 
     def __init__(self, state: State) -> None:
-        self.latest: LatestRoll | None = None
         self._asked = {member for member, account in state.accounts.items() if account.answer_by_ms}
 
-    def note(self, state: State, opened: WindowsOpened, event: bytes, place: int) -> None:
-        """Call this for each opening of windows in the block that led to `state`. `event` is its encoding."""
-        if opened.cause != "roll":
-            return
-        self.latest = LatestRoll(event, place)
-        escrow = state.escrows.get(opened.agreement)
-        self._asked.update(escrow.terms.members if escrow else ())
+    def note(self, state: State, event: Value) -> None:
+        """Call this for each event of the block that led to `state`."""
+        if isinstance(event, WindowsOpened) and event.cause == "roll":
+            escrow = state.escrows.get(event.agreement)
+            self._asked.update(escrow.terms.members if escrow else ())
 
     def unanswered(self, state: State) -> list[NodeId]:
         """The members that still have to answer, also those that are late: they are back as soon as they do. Leaves out

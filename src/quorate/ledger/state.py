@@ -188,6 +188,13 @@ class Answered(msgspec.Struct, frozen=True):
     until_ms: int
 
 
+class LatestRoll(msgspec.Struct, frozen=True):
+    """The event of the latest roll call, and its place in the log. An answer to it counts for all earlier ones too."""
+
+    event: bytes
+    place: int
+
+
 class Past(Protocol):
     """The archive of rows that are no longer in memory (`ledger.archive`)."""
 
@@ -222,6 +229,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     jobs: Table[JobId, Taken]
     answered: Table[bytes, Answered]
     used: Table[tuple[bytes, str], int]
+    roll: LatestRoll | None
     events: int
     swept_hour: int
     past: Past | None
@@ -309,6 +317,7 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
         jobs=Table(),
         answered=Table(),
         used=Table(),
+        roll=None,
         events=0,
         swept_hour=genesis.created_ms // HOUR_MS,
         past=past,

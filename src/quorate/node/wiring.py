@@ -33,6 +33,7 @@ from quorate.node.role import Role
 from quorate.node.roles.provider.role import Duty, Provider
 from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
+from quorate.node.roles.sequencer.pace import USUAL_PACE
 from quorate.node.roles.sequencer.role import Sequencer
 from quorate.node.shell import Ports, Shell
 
@@ -85,6 +86,6 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
 ROLES: Mapping[str, Callable[[NodeConfig, Shell], Role]] = {
     "provider": _provider,
     "requester": lambda config, node: Requester(node),
-    "sequencer": lambda config, node: Sequencer(node),
+    "sequencer": lambda config, node: Sequencer(node, USUAL_PACE.keeping(config.keep_days)),
 }
 """The registry of roles: how each one is made."""

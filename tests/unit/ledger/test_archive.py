@@ -137,16 +137,14 @@ def test_rows_of_later_blocks_do_not_change_a_replay() -> None:
 
 
 @pytest.mark.parametrize("damage", ["lost", "altered"])
-def test_a_replay_keeps_in_memory_what_the_archive_does_not_hold(damage: str) -> None:
-    world, deal, _, settle = settled(archived=True)
+def test_a_replay_reports_what_the_archive_does_not_hold(damage: str) -> None:
+    world, *_ = settled(archived=True)
     for kind, key in [*world.disk]:
         height, until_ms, value = msgspec.msgpack.decode(world.disk.pop((kind, key)))
         if damage == "altered":
             world.disk[kind, key] = msgspec.msgpack.encode((height, until_ms + 1, value))
-    world.crash()
-    assert world.state.escrows[deal.id].settlement is not None
-    assert (len(world.state.escrows), len(world.state.jobs)) == (1, 1)
-    assert world.post(world.node, settle).fresh is False
+    with pytest.raises(MalformedBytes, match="missing or damaged"):
+        world.crash()
 
 
 def test_a_row_that_cannot_be_read_is_reported() -> None:

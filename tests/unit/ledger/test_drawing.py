@@ -13,7 +13,7 @@ from tests.support.ledger_world import BALANCE, Deal, World
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.merkle import verify
 from quorate.errors import MalformedBytes
-from quorate.ledger.blocks import Block, Overdue, checkpoint_of, replay
+from quorate.ledger.blocks import Block, Overdue, replay
 from quorate.ledger.drawing import NEXT_BLOCK_DRAWS
 from quorate.ledger.invariants import check
 from quorate.ledger.journal import event_leaf
@@ -95,7 +95,7 @@ def test_the_event_answers_the_first_transaction_and_is_proven() -> None:
     tx = world.tx(world.node, order)
     assert (reply.answer.transaction, reply.answer.account, reply.answer.status) == (tx.id, tx.signer, "ok")
     assert made.block is not None
-    verify(checkpoint_of(made.block).root, event_leaf(logged.event), logged.place, len(world.journal), logged.path)
+    verify(made.block.root, event_leaf(logged.event), logged.place, len(world.journal), logged.path)
     again = world.post(world.node, order)
     assert (again.answer.status, again.fresh, again.events[0].event) == ("ok", False, logged.event)
     other_bytes = msgspec.structs.replace(order, roster=None)

@@ -3,17 +3,21 @@ then answers.
 
 `quorate.ledger` has the rules of the ledger. This file adds its disk, clock, randomness and key. If a block cannot be
 saved, the process ends. Nobody has been told about the state of this block, so nothing is lost.
+
+The sequencer starts from a snapshot (`snapshots`). Beside its loop it checks older blocks (`checking`) and removes them
+after some days (`pruning`).
 """
 
 from __future__ import annotations
 
+import contextlib
 import logging
 from collections import defaultdict
 from collections.abc import Mapping
 from functools import partial
 
-from quorate.errors import BadSignature
-from quorate.ledger.archive import Archive, put_away, rows
+from quorate.errors import BadSignature, DiskFull
+from quorate.ledger.archive import Final, put_away, rows
 from quorate.ledger.blocks import (
     Block,
     Logged,
@@ -25,13 +29,12 @@ from quorate.ledger.blocks import (
     encode_block,
     next_context,
     produce,
-    replay,
 )
 from quorate.ledger.call import KINDS, AuthenticatedTx, read_transaction
 from quorate.ledger.contracts import head_of
 from quorate.ledger.panels import is_absent
 from quorate.ledger.roll import RollCalls
-from quorate.ledger.state import State
+from quorate.ledger.state import NEVER_MS, State
 from quorate.ledger.status import Status
 from quorate.mail.nouns import EVENTS
 from quorate.mail.postbox import Letter
@@ -58,6 +61,11 @@ from quorate.model.transaction import (
 )
 from quorate.model.units import Millis, NodeId
 from quorate.node.role import LetterReader, Role
+from quorate.node.roles.sequencer.checking import HistoryCheck
+from quorate.node.roles.sequencer.pace import USUAL_PACE, HistoryPace
+from quorate.node.roles.sequencer.pruning import Pruner
+from quorate.node.roles.sequencer.records import BLOCK, LedgerRecords, height_key
+from quorate.node.roles.sequencer.snapshots import Snapshots, replay_work
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 
@@ -70,37 +78,39 @@ class Sequencer(Role):
 
     name = "sequencer"
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Shell, pace: HistoryPace = USUAL_PACE) -> None:
         self.node = node
         self._batch: list[AuthenticatedTx] = []
         self._stamps: dict[bytes, Stamp] = {}
         """The stamps of this turn's transactions, by digest."""
         self._couriers: defaultdict[bytes, set[NodeId]] = defaultdict(set)
         """The nodes that brought the transactions of this turn, by signer and id. They get the answers."""
-        blocks = (row for _, row in node.ports.store.scan("block"))
-        last: list[Block] = []
-        rolls: list[tuple[int, bytes]] = []
-
-        def seen(block: Block, events: tuple[bytes, ...]) -> None:
-            last[:] = [block]
-            opened = (item for item in enumerate(events, block.size - len(events)) if _is_roll(item[1]))
-            rolls[:] = [*rolls, *opened][-1:]
-
-        self.state, self.journal = replay(node.genesis, blocks, seen=seen, archive=Archive(node.ports.store.load))
+        self._unsaved: dict[int, tuple[Final, ...]] = {}
+        """The rows for the archive that are still in the state, by the height of their block."""
+        self._pace = pace
+        self.records = LedgerRecords(node.ports.store, node.genesis)
+        self.snapshots = Snapshots(self.records, node.identity, pace)
+        self.state, self.journal = self.snapshots.resume()
+        self._check = HistoryCheck(self.records, pace)
+        self._pruner = Pruner(self.records, pace, lambda: self.state.height)
+        self._resumed_ms = self.state.time_ms
         self.overdue = Overdue(self.state)
         self.rolls = RollCalls(self.state)
-        for place, event in rolls:
-            self._note_roll(event, place)
         self._checkpoint: Signed | None = None
-        self._last_block = last[0] if last else None
         self._close_overdue = node.alarm("overdue", self._overdue)
         self._call_roll = node.alarm("roll", self._call_again)
+        self._next_look = node.alarm("history", self._look_back)
         for key, account in self.state.accounts.items():
             self.node.postbox.directory.hold(key, account.bundle)
 
+    async def open(self) -> None:
+        while self.records.marks.failed and await self._check.step(NEVER_MS):
+            pass
+
     def restore(self, turn: Turn) -> None:
-        if self._last_block is not None:
-            self._checkpoint = self.node.postbox.sign([checkpoint_of(self._last_block)])[0]
+        if self.state.height:
+            self._checkpoint = self.node.postbox.sign([checkpoint_of(self.state, self.journal)])[0]
+        self._next_look.set(Millis(self.node.now() + self._pace.look_ms))
         self._schedule()
         self._call_roll.set(Millis(self.node.now() + ROLL_AGAIN_MS) if self.rolls else None)
 
@@ -120,7 +130,7 @@ class Sequencer(Role):
 
     def _call_again(self, key: bytes, turn: Turn) -> None:
         """Tells the members again that have not answered a roll call, if they can be reached."""
-        waiting, asked = self.rolls.unanswered(self.state), self.rolls.latest
+        waiting, asked = self.rolls.unanswered(self.state), self.state.roll
         there = (self.node.peers() | {self.node.node_id}).intersection(waiting)
         if there and asked is not None:
             assert self._checkpoint is not None
@@ -129,9 +139,25 @@ class Sequencer(Role):
                 turn.send(member, logged.proven((self._checkpoint,)), after_save=True)
         self._call_roll.set(Millis(self.node.now() + ROLL_AGAIN_MS) if self.rolls else None)
 
-    def _note_roll(self, event: bytes, place: int) -> None:
-        if _is_roll(event):
-            self.rolls.note(self.state, decode(event, WindowsOpened), event, place)
+    # History --------
+
+    def _look_back(self, key: bytes, turn: Turn) -> None:
+        """On a quiet ledger, the end of this turn also takes the last snapshot of a period."""
+        self.node.spawn(self._tend_history())
+
+    async def _tend_history(self) -> None:
+        """Checks and removes old blocks. Those from before this start are checked however young they are."""
+        now_ms = self.node.ports.clock.now_ms
+        with contextlib.suppress(DiskFull):  # the next look tries again
+            await self._pruner.prune(now_ms())
+            while await self._check.step(max(self._resumed_ms, now_ms() - self._pace.check_after_ms)):
+                await self._pruner.prune(now_ms())
+        self._next_look.set(Millis(self.node.now() + self._pace.look_ms))
+
+    def _snapshot_if_due(self, turn: Turn) -> None:
+        if self.snapshots.is_due(self.state, self.node.ports.clock.now_ms()):
+            state = put_away(self.state, (row for final in self._unsaved.values() for row in final))
+            self.snapshots.take(state, self.journal.edge(), turn)
 
     # Letters --------
 
@@ -194,6 +220,7 @@ class Sequencer(Role):
     # Blocks --------
 
     def end_of_turn(self, turn: Turn) -> None:
+        self._snapshot_if_due(turn)  # a period ends before the first block of the next one
         pending, self._batch = self._batch, []
         only_draws: list[list[AuthenticatedTx]] = [[]] if self.state.awaits_block else []
         for batch in [*batches(pending)] or only_draws:
@@ -201,6 +228,7 @@ class Sequencer(Role):
                 self._one_by_one(batch, turn)
         self._couriers.clear()
         self._stamps.clear()
+        self._snapshot_if_due(turn)
 
     def _one_by_one(self, batch: list[AuthenticatedTx], turn: Turn) -> None:
         """Applies the transactions one by one, because one of them caused an unforeseen error. That one is refused."""
@@ -210,8 +238,11 @@ class Sequencer(Role):
                     turn.send(courier, _unforeseen(tx), after_save=False)
 
     def _make_block(self, batch: list[AuthenticatedTx], turn: Turn) -> None:
-        turn.undoing.append(partial(self._go_back, self.state, self._checkpoint, len(self.journal)))
-        context = next_context(self.state, self.node.ports.clock.now_ms(), self.node.ports.entropy.draw(32))
+        turn.undoing.append(
+            partial(self._go_back, self.state, self._checkpoint, len(self.journal), self.snapshots.work)
+        )
+        now_ms = max(self.node.ports.clock.now_ms(), self.records.marks.floor_ms)
+        context = next_context(self.state, now_ms, self.node.ports.entropy.draw(32))
         produced = produce(self.state, self.journal, batch, context, self._verify)
         self.state = produced.state
         if produced.block is not None:
@@ -226,23 +257,26 @@ class Sequencer(Role):
         if self.state.awaits_block:
             self.node.put(_at_once)
 
-    def _go_back(self, state: State, checkpoint: Signed | None, events: int) -> None:
+    def _go_back(self, state: State, checkpoint: Signed | None, events: int, work: int) -> None:
         """Undoes a failed block. Nobody has been told about it."""
-        self.state, self._checkpoint = state, checkpoint
+        self.state, self._checkpoint, self.snapshots.work = state, checkpoint, work
         self.journal.truncate(events)
 
     def _save_block(self, produced: Produced, block: Block, turn: Turn) -> None:
         """Saves the block and the rows that will never change again. These rows are removed from memory after the
         save."""
         stamps = [self._stamps[key] for key in dict.fromkeys(posted.transaction.stamp for posted in block.transactions)]
-        turn.save("block", block.height.to_bytes(8, "big"), encode_block(block, stamps))
+        stored = encode_block(block, stamps)
+        turn.save(BLOCK, height_key(block.height), stored)
+        self.snapshots.work += replay_work(block, stored)
         for kind, key, row in rows(produced.final, block.height, self.journal.full_tiles()):
             turn.save(kind, key, row)
-        turn.after.append(lambda: self._put_away(produced, block.size))
+        turn.put(self._unsaved, block.height, produced.final)
+        turn.after.append(lambda: self._put_away(block))
 
-    def _put_away(self, produced: Produced, size: int) -> None:
-        self.state = put_away(self.state, produced.final)
-        self.journal.put_away(size)
+    def _put_away(self, block: Block) -> None:
+        self.state = put_away(self.state, self._unsaved.pop(block.height))
+        self.journal.put_away(block.size)
 
     def _note(self, produced: Produced) -> None:
         known = len(self.rolls)
@@ -250,8 +284,9 @@ class Sequencer(Role):
         for logged in (logged for reply in replies if reply.fresh for logged in reply.events):
             kind = EVENTS.of(logged.event)
             if kind is not None:
-                self.overdue.note(self.state, decode(logged.event, kind))
-            self._note_roll(logged.event, logged.place)
+                event = decode(logged.event, kind)
+                self.overdue.note(self.state, event)
+                self.rolls.note(self.state, event)
         self._schedule()
         if self.rolls and not known:
             self._call_roll.set(Millis(self.node.now() + ROLL_AGAIN_MS))
@@ -296,10 +331,6 @@ class Sequencer(Role):
             return {node, *escrow.terms.members}
         took_part = {*(paid.account for paid in value.payments), *(moved.account for moved in value.reputation)}
         return {node, *(took_part - {requester})}
-
-
-def _is_roll(event: bytes) -> bool:
-    return EVENTS.of(event) is WindowsOpened and decode(event, WindowsOpened).cause == "roll"
 
 
 def _at_once(turn: Turn) -> None:

@@ -1,0 +1,105 @@
+"""Removes old history in small portions: blocks behind a checked snapshot, and rows of the archive that have expired.
+
+No answer of the ledger changes, and what stays can be replayed from the oldest snapshot:
+
+* A row goes only if it counts for no block that is kept.
+* It must not count for a future block either, even if the clock is set back: a job without its mark could be paid
+  again. So the save that removes a row also moves `floor_ms` beyond its end.
+* The tiles of the log stay for ever. They prove every old event under every new checkpoint.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import takewhile
+
+from quorate.errors import PeerError
+from quorate.ledger.archive import ROW_KINDS, ignored_from_ms
+from quorate.ledger.blocks import Block
+from quorate.model.codec import decode
+from quorate.model.units import MIB
+from quorate.node.kept import own_row
+from quorate.node.roles.sequencer.pace import HistoryPace
+from quorate.node.roles.sequencer.records import BLOCK, LedgerRecords, height_key, log_refused
+from quorate.ports import Row
+
+PORTION_ROWS = 256
+PORTION_BYTES = 2 * MIB
+
+
+class Pruner:
+    """`height` returns the height of the newest block, saved or not."""
+
+    def __init__(self, records: LedgerRecords, pace: HistoryPace, height: Callable[[], int]) -> None:
+        self._records = records
+        self._pace = pace
+        self._height = height
+        self._done_for: tuple[int, int] | None = None
+
+    async def prune(self, now_ms: int) -> None:
+        """Removes what belongs to periods that are old enough."""
+        before_ms = self._period_start(now_ms - self._pace.keep_ms)
+        task = before_ms, self._records.marks.checked
+        if task != self._done_for:
+            await self._move_base(before_ms)
+            await self._remove_blocks()
+            if await self._remove_rows(before_ms):
+                self._done_for = task
+
+    def _period_start(self, time_ms: int) -> int:
+        return time_ms - time_ms % self._pace.period_ms
+
+    async def _move_base(self, before_ms: int) -> None:
+        records = self._records
+        for height in takewhile(lambda height: height <= records.marks.checked, records.heights(records.marks.base)):
+            try:
+                head = records.head(height)
+                if head.time_ms >= before_ms:
+                    return
+                records.content(head)  # its check may be days old, and soon nothing else has this state
+            except PeerError as fault:
+                log_refused(height, fault)
+                continue
+            older = takewhile(height.__gt__, records.heights())
+            await records.mark([row for old in older for row in records.removal(old)], base=height)
+
+    async def _remove_blocks(self) -> None:
+        while rows := self._oldest_blocks():
+            async with self._pace.portion():
+                await self._records.mark(rows)
+
+    def _oldest_blocks(self) -> list[Row]:
+        rows, size = [], 0
+        for key, block in self._records.store.scan(BLOCK, limit=PORTION_ROWS):
+            if key > height_key(self._records.marks.base) or size >= PORTION_BYTES:
+                break
+            rows.append(Row(BLOCK, key, None))
+            size += len(block)
+        return rows
+
+    async def _remove_rows(self, before_ms: int) -> bool:
+        """Reads all rows, once in a period. An index by time would cost each job more. Returns whether it finished."""
+        records = self._records
+        if not records.marks.base:
+            return True
+        oldest = records.store.load(BLOCK, height_key(records.marks.base + 1))
+        if oldest is not None:
+            before_ms = min(before_ms, self._period_start(own_row(lambda: decode(oldest, Block)).time_ms))
+        if before_ms == records.marks.swept_ms:
+            return True
+        for kind in ROW_KINDS:
+            after = b""
+            while rows := [*records.store.scan(kind, after=after, limit=PORTION_ROWS)]:
+                if oldest is None and self._height() > records.marks.base:
+                    return False  # a new block has come, and its time decides which rows may go
+                async with self._pace.portion():
+                    await self._remove_expired(kind, rows, before_ms)
+                after = rows[-1][0]
+        await records.mark(swept_ms=before_ms)
+        return True
+
+    async def _remove_expired(self, kind: str, rows: list[tuple[bytes, bytes]], before_ms: int) -> None:
+        ends = own_row(lambda: {key: end for key, row in rows if (end := ignored_from_ms(row)) <= before_ms})
+        if ends:
+            floor_ms = max(self._records.marks.floor_ms, *ends.values())
+            await self._records.mark([Row(kind, key, None) for key in ends], floor_ms=floor_ms)

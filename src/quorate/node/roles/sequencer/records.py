@@ -1,0 +1,134 @@
+"""What the sequencer keeps in its store: blocks, snapshots, and how far it has checked and removed them.
+
+removed │ checked, and kept for some days │ not checked yet │ replayed at a start │
+      base                             checked        newest snapshot         last block
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator, Sequence
+
+import msgspec
+
+from quorate.crypto.digests import blob_digest
+from quorate.errors import MalformedBytes, PeerError, WorldError
+from quorate.ledger.archive import Archive
+from quorate.ledger.journal import Journal
+from quorate.ledger.snapshot import SnapshotHead, check_content, opened, read_head
+from quorate.ledger.state import State, genesis_state
+from quorate.model.network import Genesis
+from quorate.model.units import DIGEST_BYTES, MIB
+from quorate.ports import Row, Store
+
+log = logging.getLogger("quorate.node")
+
+BLOCK, HEAD, PART = "block", "snapshot", "snapshot_part"
+MARKS = ("ledger_marks", b"marks")
+PART_BYTES = MIB
+
+
+class Marks(msgspec.Struct, frozen=True):
+    """`base` and `checked` are heights of snapshots, or 0 for the genesis. `failed`: the blocks after `checked` did not
+    lead to the next snapshot. Rows of the archive that expired before `swept_ms` are removed. No new block may be
+    earlier than `floor_ms`, because removed rows would count for it."""
+
+    base: int = 0
+    checked: int = 0
+    failed: bool = False
+    swept_ms: int = 0
+    floor_ms: int = 0
+
+
+def height_key(height: int) -> bytes:
+    return height.to_bytes(8, "big")
+
+
+def broken(what: str) -> WorldError:
+    """The error that ends a sequencer whose store contradicts itself."""
+    return WorldError(what, field="ledger history", fix="restore the sequencer's store.db from a copy")
+
+
+class LedgerRecords:
+    """Reads and writes the rows of one ledger."""
+
+    def __init__(self, store: Store, genesis: Genesis) -> None:
+        self.store = store
+        self.archive = Archive(store.load)
+        self.marks = _read_marks(store.load(*MARKS))
+        self._genesis = genesis
+
+    async def mark(self, rows: Sequence[Row] = (), **changes: int) -> None:
+        """Changes the marks at once, and saves them together with `rows`."""
+        self.marks = msgspec.structs.replace(self.marks, **changes)
+        data = msgspec.msgpack.encode(self.marks)
+        await self.store.save([*rows, Row(*MARKS, blob_digest(data) + data)])
+
+    def block(self, height: int) -> bytes:
+        row = self.store.load(BLOCK, height_key(height))
+        if row is None:
+            raise broken(f"block {height} is missing")
+        return row
+
+    def heights(self, after: int = 0) -> Iterator[int]:
+        """The heights of the snapshots, from the oldest."""
+        return (int.from_bytes(key, "big") for key, _ in self.store.scan(HEAD, after=height_key(after)))
+
+    def head(self, height: int) -> SnapshotHead:
+        """Raises PeerError unless this ledger has signed it for this height."""
+        head = read_head(self.store.load(HEAD, height_key(height)) or b"", self._genesis)
+        if head.height != height:
+            raise MalformedBytes(str(head.height), field="height", limit=str(height))
+        return head
+
+    def content(self, head: SnapshotHead) -> bytes:
+        """Raises PeerError if the snapshot is damaged, or if it belongs to another history."""
+        block = self.store.load(BLOCK, height_key(head.height))
+        if block is not None and blob_digest(block) != head.block:
+            raise MalformedBytes("the store has another block at this height", field="block")
+        keys = (_part_key(head.height, start) for start in range(0, head.content_bytes, PART_BYTES))
+        content = b"".join(self.store.load(PART, key) or b"" for key in keys)
+        check_content(head, content)
+        return content
+
+    def ledger_at(self, height_max: int) -> tuple[State, Journal]:
+        """The ledger of the newest good snapshot up to this height. The genesis serves only if no block is removed."""
+        for height in reversed([height for height in self.heights() if self.marks.base <= height <= height_max]):
+            try:
+                head = self.head(height)
+                return opened(head, self.content(head), self._genesis, self.archive)
+            except PeerError as fault:
+                log_refused(height, fault)
+        if self.marks.base:
+            raise broken(f"no good snapshot is left, and the blocks up to {self.marks.base} are removed")
+        return genesis_state(self._genesis, self.archive), Journal(self.archive.tile)
+
+    async def add(self, height: int, head: bytes, content: bytes) -> None:
+        """Saves a snapshot completely or not at all."""
+        starts = range(0, len(content), PART_BYTES)
+        parts = (Row(PART, _part_key(height, start), content[start : start + PART_BYTES]) for start in starts)
+        await self.store.save([Row(HEAD, height_key(height), head), *parts])
+
+    def removal(self, height: int) -> Iterator[Row]:
+        """The rows that remove a snapshot."""
+        yield Row(HEAD, height_key(height), None)
+        for key, _ in self.store.scan(PART, after=height_key(height)):
+            if not key.startswith(height_key(height)):
+                return
+            yield Row(PART, key, None)
+
+
+def log_refused(height: int, fault: PeerError) -> None:
+    log.error("the snapshot after block %d is refused: %s", height, fault)
+
+
+def _part_key(height: int, start: int) -> bytes:
+    return height_key(height) + start.to_bytes(8, "big")
+
+
+def _read_marks(row: bytes | None) -> Marks:
+    if row is None:
+        return Marks()
+    if blob_digest(row[DIGEST_BYTES:]) != row[:DIGEST_BYTES]:
+        raise broken("the row that says which blocks are checked is damaged")
+    return msgspec.msgpack.decode(row[DIGEST_BYTES:], type=Marks)

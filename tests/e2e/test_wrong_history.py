@@ -1,0 +1,37 @@
+"""What the operator sees if the blocks of the sequencer do not lead to its snapshot."""
+
+from __future__ import annotations
+
+import asyncio
+
+from tests.support.commands import quorate
+from tests.support.network import Network, running, until
+
+from quorate.adapters.storage.sqlite import SqliteStore
+from quorate.crypto.digests import blob_digest
+from quorate.crypto.signing import Identity
+from quorate.ledger.snapshot import packed, signed_head
+from quorate.ledger.state import credited
+from quorate.node import localnet
+from quorate.node.roles.sequencer.records import LedgerRecords
+
+
+async def plant_wrong_snapshot(network: Network) -> None:
+    folder, state = network.home / "sequencer", credited(network.book().state, network.ids["client"], 1)
+    records = LedgerRecords(SqliteStore(folder / "store.db"), network.genesis)
+    content, key = packed(state, [b""]), Identity.from_bytes((folder / "identity.key").read_bytes())
+    await records.add(state.height, signed_head(state, content, blob_digest(records.block(state.height)), key), content)
+    await records.mark(failed=True)  # the check then runs at the start, and not ten seconds later
+    await records.store.close()
+
+
+def test_status_and_doctor_say_why_the_sequencer_ends() -> None:
+    with running(nodes=1) as network:
+        network.kill("sequencer")
+        asyncio.run(plant_wrong_snapshot(network))
+        localnet.up(network.home)
+        until(lambda: network.process("sequencer").ends > 1, 20)
+        for command in (("localnet", "status"), ("doctor",)):
+            shown = " ".join(quorate(network.home, *command).stdout.split())
+            assert "ledger history: the blocks 1 to 1 do not lead to the snapshot" in shown
+            assert "restore the sequencer's store.db from a copy" in shown
