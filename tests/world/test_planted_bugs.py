@@ -24,7 +24,8 @@ from quorate.ledger import closing, settle
 from quorate.model.effects import Run
 from quorate.node.disk import Disk
 from quorate.node.roles.requester.desk import JobDesk
-from quorate.verify import quorum, verdicts
+from quorate.verify import counting, verdicts
+from quorate.verify.methods.quorum import Quorum
 
 CAST = {"providers": 10, "nodes": 1}
 KILLS = {"kills_per_minute": 300, "drop_per_mille": 30, "slow_save_per_mille": 300}
@@ -70,12 +71,12 @@ def failures_as_votes(patch: pytest.MonkeyPatch) -> None:
 
 
 def threshold_off_by_one(patch: pytest.MonkeyPatch) -> None:
-    true = quorum.threshold
-    patch.setattr(verdicts, "threshold", lambda proof: true(proof) - 1)
+    true = Quorum.needed
+    patch.setattr(Quorum, "needed", lambda method, width: true(method, width) - 1)
 
 
 def most_voted_wins(patch: pytest.MonkeyPatch) -> None:
-    true = quorum.count
+    true = counting.count
 
     def count(votes: Any, size: int, needed: int) -> Any:
         return true(votes, size, needed if len(votes) < size else 1)

@@ -9,7 +9,8 @@ from tests.support.values import quorum
 from quorate.jobs.explain import explain, removal_note
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobState, Matched, Note, Unmatched
-from quorate.market.matching import RULES, Match, NoMatch, Removal, match
+from quorate.market.fitting import RULES
+from quorate.market.matching import PROVIDER, VALIDITY, Match, NoMatch, Removal, match
 from quorate.model.units import JobId, Millis
 
 
@@ -36,7 +37,7 @@ def test_it_names_the_rule_that_removed_each_node(town: Town) -> None:
 
 
 def test_every_rule_is_recognised_in_the_notes() -> None:
-    names = [name for name, _ in RULES] + ["engine", "roster", "price"]
+    names = [name for name, *_ in (*VALIDITY, *RULES, *PROVIDER)] + ["engine", "roster", "price"]
     notes = tuple(removal_note(Removal(bytes([n]) * 32, name, f"why {n}"), Millis(n)) for n, name in enumerate(names))
     town = Town(providers=1)
     state = msgspec.structs.replace(begun(town), notes=notes)
