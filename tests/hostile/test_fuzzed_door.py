@@ -73,7 +73,7 @@ def _kind_of(body: bytes):  # type: ignore[no-untyped-def]
         return None
 
 
-@pytest.mark.parametrize("seed", seeds(2))
+@pytest.mark.parametrize("seed", seeds(5))
 def test_no_question_finds_the_door_at_a_loss(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     print(f"seed {seed}")
     statuses: set[int] = set()

@@ -56,7 +56,7 @@ def book() -> Book:
     return Book(world.town.genesis, [decode(row, Block) for _, row in rows])
 
 
-@pytest.mark.parametrize("seed", seeds(2))
+@pytest.mark.parametrize("seed", seeds(5))
 def test_altered_transactions_leave_the_ledger_whole(book: Book, seed: int) -> None:
     print(f"seed {seed}")
     dice = Random(seed)

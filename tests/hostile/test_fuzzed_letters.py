@@ -14,7 +14,7 @@ from tests.support.long_mode import seeds
 from tests.world.world import Habits, World, play
 
 
-@pytest.mark.parametrize("seed", seeds(4))
+@pytest.mark.parametrize("seed", seeds(10))
 def test_no_letter_ends_a_node_or_finds_it_at_a_loss(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     print(f"seed {seed}")
     admit_mutants(monkeypatch)
