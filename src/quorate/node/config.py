@@ -30,7 +30,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """The settings of one process. Other paths follow from `home` and `name`. The operator may state a bandwidth here;
     nothing measures it. `contract_engine` runs bytecode contracts; restart the process after changing it.
     `providers_here` is how many providers share the memory of this machine. If less than `free_bytes_min` bytes are
-    free on its disk, the node takes no new work, because running work needs the rest."""
+    free on its disk, the node takes no new work, because running work needs the rest. The node keeps everything
+    for at least `keep_days`, also what it would remove earlier."""
 
     roles: tuple[str, ...]
     """Names from `ROLES` in `node/wiring.py`."""
@@ -48,6 +49,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     per_mega_fuel_micro: int = 10
     attempt_micro: int = 20
     free_bytes_min: Count = 64 * MIB
+    keep_days: Count = 0
     wire_log: bool = False
 
     @property

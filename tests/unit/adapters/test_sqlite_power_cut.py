@@ -146,6 +146,9 @@ class ApswConnection:
             named.sqlite_errorcode = sqlite3.SQLITE_FULL if isinstance(fault, apsw.FullError) else fault.extendedresult
             raise named from None
 
+    def executescript(self, sql: str, /) -> object:
+        return list(self.execute(sql))
+
     def close(self) -> None:
         self._database.close()
 

@@ -257,3 +257,13 @@ async def test_a_killed_process_loses_nothing_acknowledged(path: Path) -> None:
         assert sorted(left) == [b"%08d" % count for count in range(len(left))], "no later save without an earlier one"
         first = len(left)
     assert first > KILLS
+
+
+async def test_the_files_shrink_when_many_rows_are_deleted(tmp_path: Path) -> None:
+    store = SqliteStore(tmp_path / "store.db")
+    await store.save([Row("job", b"%d" % count, bytes(5_000)) for count in range(700)])
+    await store.save([Row("job", b"%d" % count, None) for count in range(699)])
+    await store.save([])  # the writer tidies up before it takes the next save
+    assert sum(file.stat().st_size for file in tmp_path.iterdir()) < 100_000
+    assert list(store.scan("job")) == [(b"699", bytes(5_000))]
+    await store.close()

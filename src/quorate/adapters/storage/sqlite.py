@@ -14,6 +14,8 @@ write lock at its start, as BEGIN IMMEDIATE does for the larger groups.
 Rows are stored in the order in which they were first saved, with an index on their keys. So rows of jobs that run at
 the same time share pages. Keys are digests: if rows were sorted by key, almost every row would change another page.
 (Measured: a third fewer writes, a fifth of the reads, and 0.15 to 0.25 ms less processor time for each job and node.)
+
+New rows take the pages of deleted ones. If many pages stay free, the writer gives them back to the file system.
 """
 
 from __future__ import annotations
@@ -39,13 +41,15 @@ from quorate.adapters.storage import check_rows
 from quorate.errors import DiskFull, QuorateError, WorldError
 from quorate.ports import Row
 
-SCHEMA_VERSION = 1
+SCHEMA_VERSION = 2
 APPLICATION_ID = 0x51554F52  # "QUOR", so that another program's database is not taken for ours
 STATEMENT_ROWS_MAX = 512
 SCAN_ROWS_MAX = 256
 SCAN_BYTES_MAX = 1 << 20
 CHECKPOINT_BYTES = 8 << 20
 BUSY_MS_MAX = 5000
+FREE_PAGES_MAX = 256
+"""So many free pages may stay in the file. Running jobs free and take fewer, so they pay for no shrinking."""
 
 _SETTINGS = (
     "PRAGMA synchronous=FULL",
@@ -77,6 +81,7 @@ class SqlConnection(Protocol):
     @property
     def in_transaction(self) -> bool: ...
     def execute(self, sql: str, parameters: Sequence[Any] = ..., /) -> Cursor: ...
+    def executescript(self, sql: str, /) -> object: ...
     def close(self) -> None: ...
 
 
@@ -106,6 +111,7 @@ class SqliteStore:
             self._lock.release()
             raise
         self._log_bytes = 0
+        self._has_deleted = False
         self._closed = False
         self._writer: GroupWriter[Sequence[Row], None] = GroupWriter("store", self._commit, self._tidy)
 
@@ -177,8 +183,10 @@ class SqliteStore:
         self._write.execute("BEGIN IMMEDIATE")
         for start in range(0, len(upserts), 3 * STATEMENT_ROWS_MAX):
             self._upsert(upserts[start : start + 3 * STATEMENT_ROWS_MAX])
-        for name in deletes:
-            self._write.execute("DELETE FROM rows WHERE kind = ? AND key = ?", name)
+        for kind in sorted({kind for kind, _ in deletes}):
+            keys = [key for of, key in deletes if of == kind]
+            for start in range(0, len(keys), STATEMENT_ROWS_MAX):
+                self._delete(kind, keys[start : start + STATEMENT_ROWS_MAX])
         self._write.execute("COMMIT")
 
     def _upsert(self, parameters: list[Any]) -> None:
@@ -188,10 +196,23 @@ class SqliteStore:
         size = 1 << (count - 1).bit_length()
         self._write.execute(_UPSERTS[size], parameters + parameters[-3:] * (size - count))
 
+    def _delete(self, kind: str, keys: list[bytes]) -> None:
+        size = 1 << (len(keys) - 1).bit_length()
+        self._write.execute(_DELETES[size], [kind, *keys, *keys[-1:] * (size - len(keys))])
+        self._has_deleted = True
+
     def _tidy(self) -> None:
-        if self._log_bytes >= CHECKPOINT_BYTES:
+        has_deleted, self._has_deleted = self._has_deleted, False
+        if has_deleted and self._write.execute("PRAGMA freelist_count").fetchone()[0] > FREE_PAGES_MAX:
+            self._shrink()
+        elif self._log_bytes >= CHECKPOINT_BYTES:
             self._log_bytes = 0
             self._write.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
+
+    def _shrink(self) -> None:
+        # The statement frees one page with each step. Only a script takes all steps in one call.
+        self._write.executescript("PRAGMA incremental_vacuum; PRAGMA wal_checkpoint(TRUNCATE)")
+        self._log_bytes = 0
 
     def _value(self, kind: str, key: bytes) -> bytes | None:
         found = self._read.execute(_LOAD, (kind, key)).fetchone()
@@ -240,6 +261,7 @@ def _upsert_statement(size: int) -> str:
 
 
 _UPSERTS = {1 << power: _upsert_statement(1 << power) for power in range(STATEMENT_ROWS_MAX.bit_length())}
+_DELETES = {size: f"DELETE FROM rows WHERE kind = ? AND key IN ({', '.join('?' * size)})" for size in _UPSERTS}
 
 
 def _claim(path: Path) -> ProcessLock:
@@ -264,6 +286,8 @@ def _prepare(connection: SqlConnection, path: Path) -> None:
         raise WorldError(f"{path} is not a store of Quorate", field="store", fix="choose another QUORATE_HOME")
     if tables:
         _refuse_other_schema(connection, path)
+    else:
+        connection.execute("PRAGMA auto_vacuum=INCREMENTAL").close()  # possible only before the first page is written
     for setting in _SETTINGS:
         connection.execute(setting).close()
     journal = connection.execute("PRAGMA journal_mode=WAL").fetchone()[0]
@@ -284,7 +308,7 @@ def _refuse_other_schema(connection: SqlConnection, path: Path) -> None:
             f"{path} has schema version {found}",
             field="store",
             limit=f"version {SCHEMA_VERSION}",
-            fix="upgrade quorate" if newer else "restore the store from a copy",
+            fix="upgrade quorate" if newer else "use the version of quorate that made it, or another QUORATE_HOME",
         )
 
 
