@@ -23,6 +23,7 @@
     │   ├── UnknownJob            no job of that id here
     │   ├── UnknownContract       no contract of that id on this ledger
     │   ├── UnknownBlob           no bytes of that digest here
+    │   ├── ResultGone            the result was removed because of its age
     │   ├── WrongKey              the key does not open the result
     │   ├── MissingKey            no key for this job in the caller's files
     │   ├── NotFinished           the result is asked for before there is one
@@ -163,6 +164,10 @@ class UnknownContract(UserError):
 
 class UnknownBlob(UserError):
     pass
+
+
+class ResultGone(UserError):
+    """The node has removed an old result. The state and the receipt of its job are still there."""
 
 
 class WrongKey(UserError):

@@ -102,7 +102,7 @@ class Store(Protocol):
 
 class Blobs(Protocol):
     """Bytes under their digests. After `put` returns, the blob survives a power cut. `get` checks the digest on every
-    read, and removes a corrupt blob.
+    read, and removes a corrupt blob. After `remove` returns, the blobs and their unfinished downloads stay gone.
 
     Blobs of at most `row_bytes_max` bytes are rows of the node's Store (-1: none are). If all blobs of a `put_many` are
     that small, it queues them there before it first waits. So a later save never reaches the disk before them. `small`
@@ -123,7 +123,7 @@ class Blobs(Protocol):
 
     async def read_range(self, digest: Digest, offset: int, size: int) -> bytes | None: ...
 
-    async def remove(self, digest: Digest) -> None: ...
+    async def remove(self, *digests: Digest) -> None: ...
 
 
 class Downloads(Protocol):

@@ -440,8 +440,8 @@ class BoxedDesk:
             raise UnknownJob(f"no job {job.hex()[:16]} here", field="job")
         return self.jobs[job]
 
-    def states(self) -> Iterable[JobState]:
-        return reversed(list(self.jobs.values()))
+    def states(self, account: bytes | None, beginning: str) -> Iterable[JobState]:
+        return [state for job, state in reversed(self.jobs.items()) if job.hex().startswith(beginning)]
 
     async def wait(self, ask: Await) -> list[JobState]:
         until = asyncio.get_running_loop().time() + ask.wait_ms / 1000

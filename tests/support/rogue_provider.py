@@ -164,7 +164,8 @@ class RogueProvider(Provider):
     def _vote(self, line: str, turn: Turn) -> None:
         """For an agreement in which it has no place, with a claim it once made itself."""
         agreement, number, node = line.split()
-        own = next((state for state in self.leases.all() if state.body is not None), None)
+        known = (*self.leases.live.values(), *self.leases._ended.values())
+        own = next((state for state in known if state.body is not None), None)
         if line in self._voted or own is None or self.leases.get(bytes.fromhex(agreement)) is not None:
             return
         self._voted.add(line)

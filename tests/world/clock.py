@@ -49,6 +49,11 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return self.now_s
 
+    def leap(self, seconds: float) -> None:
+        """Lets a long time pass in which nothing happens."""
+        self.now_s += seconds
+        self._clock_resolution = 1e-6  # after half a year, a float has no room for asyncio's nanosecond
+
     def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
         done = self.create_future()
         try:

@@ -125,9 +125,9 @@ class SyncedBlobs(MemoryBlobs):
         data = self._rows.load(BLOB_KIND, digest)
         return await super().read_range(digest, offset, size) if data is None else data[offset : offset + size]
 
-    async def remove(self, digest: Digest) -> None:
-        await self._rows.save([Row(BLOB_KIND, digest, None)])
-        await super().remove(digest)
+    async def remove(self, *digests: Digest) -> None:
+        await super().remove(*digests)
+        await self._rows.save([Row(BLOB_KIND, digest, None) for digest in digests])
 
     def _refuse_closed(self) -> None:
         if self._rows._closed:

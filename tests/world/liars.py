@@ -219,7 +219,8 @@ class UnassignedVoter(Listener):
             self.node.put(lambda turn: self._vote(value, turn))
 
     def _vote(self, heard: Commit, turn: Turn) -> None:
-        own = next((state for state in self.leases.all() if state.body is not None), None)
+        known = (*self.leases.live.values(), *self.leases._ended.values())
+        own = next((state for state in known if state.body is not None), None)
         if own is None:
             self._acted.discard(heard.agreement)
             return

@@ -54,6 +54,7 @@ class Town:
         self.cast = cast
         self.weather = weather
         self.seed = seed
+        self.keep_days = 0
         self.nodes = [f"node{number}" for number in range(cast.nodes)]
         self.providers = [f"p{number:02}" for number in range(cast.providers)]
         self.customers = [f"customer{number}" for number in range(cast.nodes)]
@@ -79,7 +80,8 @@ class Town:
 
     def node(self, name: str, ports: Ports) -> Shell:
         """The node of `name`, not started yet."""
-        node, way = Shell(self.genesis, self.network, self.identities[name], ports), self.ways.get(name, "")
+        node = Shell(self.genesis, self.network, self.identities[name], ports, self.keep_days)
+        way = self.ways.get(name, "")
         if name == "sequencer":
             node.take(Sequencer(node))
         if name in self.nodes:

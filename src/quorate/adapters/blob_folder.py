@@ -8,6 +8,7 @@ lock           held by the process that has the folder open
 
 from __future__ import annotations
 
+import contextlib
 import os
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -104,12 +105,19 @@ class BlobFolder:
         unsynced = dict(zip(shards, each(partial(self.attempt, sync_folder), shards), strict=True))
         return [faults[put.digest] or unsynced[self.path(put.digest).parent] for put in puts]
 
-    def remove(self, digest: Digest) -> None:
-        self.path(digest).unlink(missing_ok=True)
+    def remove(self, digests: Sequence[Digest]) -> None:
+        """Syncs the folders too, because nobody would look again for a file that came back after a power cut."""
+        changed = set[Path]()
+        for path in (*map(self.path, digests), *(self._partial / digest.hex() for digest in digests)):
+            with contextlib.suppress(FileNotFoundError):
+                path.unlink()
+                changed.add(path.parent)
+        for folder in changed:
+            sync_folder(folder)
 
     def remove_corrupt(self, digest: Digest) -> None:
         if not _matches(self.path(digest), digest):
-            self.remove(digest)
+            self.path(digest).unlink(missing_ok=True)
 
     def received(self, digest: Digest) -> int:
         try:

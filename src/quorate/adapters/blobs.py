@@ -106,10 +106,12 @@ class MemoryBlobs:
         data = self._blobs.get(digest)
         return None if data is None else data[offset : offset + size]
 
-    async def remove(self, digest: Digest) -> None:
-        check_digest(digest)
+    async def remove(self, *digests: Digest) -> None:
         self._refuse_closed()
-        self._blobs.pop(digest, None)
+        for digest in digests:
+            check_digest(digest)
+            self._blobs.pop(digest, None)
+            self._partial.pop(digest, None)
 
     def received(self, digest: Digest) -> int:
         check_digest(digest)
@@ -229,14 +231,14 @@ class FileBlobs:
         data = self._row(digest)
         return self._files.read_range(digest, offset, size) if data is None else data[offset : offset + size]
 
-    async def remove(self, digest: Digest) -> None:
-        check_digest(digest)
+    async def remove(self, *digests: Digest) -> None:
+        for digest in digests:
+            check_digest(digest)
         self._refuse_closed()
+        # Files first: on a full disk, the store needs room to delete a row.
+        await self._writer.submit(lambda: self._files.remove(digests), 0)
         if self._rows is not None:
-            await self._rows.save([Row(BLOB_KIND, digest, None)])
-        await self._writer.submit(
-            lambda: self._files.remove(digest), 0
-        )  # not synced: it does no harm if the blob comes back after a power cut
+            await self._rows.save([Row(BLOB_KIND, digest, None) for digest in digests])
 
     def received(self, digest: Digest) -> int:
         """How many bytes of a download have arrived. This is the offset of the next range."""

@@ -54,6 +54,7 @@ def up(
     threshold: str | None = None,
     reputation_gate: int | None = None,
     draw_blocks: int | None = None,
+    keep: int | None = None,
     output: OutputOptions = PLAIN,
 ) -> int:
     """Start a network: providers, a ledger sequencer and your own node, each a process with its own keys and store.
@@ -73,6 +74,9 @@ def up(
     draw_blocks
         For a new network: the block of the ledger that draws the providers of a job. 0 is the block that takes the
         money, 1 the next one, so that nobody who makes blocks can choose a draw (default: 0).
+    keep
+        Keep everything for at least so many days; later starts remember it. Otherwise inputs and results go 2 days
+        after the settlement at providers and 30 at your node, and jobs with their receipts after a year.
     """
     from quorate.node import localnet
     from quorate.node.config import home_folder, load_genesis
@@ -83,7 +87,7 @@ def up(
     home = home_folder()
     foreground.on_interruption("interrupted; the processes that were started are stopped again")
     began = time.monotonic()
-    net = localnet.up(home, nodes, progress=render.note, founding=founding)
+    net = localnet.up(home, nodes, progress=render.note, founding=founding, keep_days=keep)
     took_ms = 1000 * (time.monotonic() - began)
     if output.json:
         processes = [plain_process(item) for item in localnet.status(home)]

@@ -29,6 +29,7 @@ RESULT_PAGE = epilogue(
     errors.NotFinished,
     errors.MissingKey,
     errors.WrongKey,
+    errors.ResultGone,
     *ENDED,
     *WORLD,
 )
@@ -38,6 +39,7 @@ LOGS_PAGE = epilogue(
     errors.NotFinished,
     errors.MissingKey,
     errors.WrongKey,
+    errors.ResultGone,
     *ENDED,
     *WORLD,
 )

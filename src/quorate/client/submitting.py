@@ -36,6 +36,8 @@ INLINE_BYTES_MAX = 256 * KIB
 DRAW_WAIT_MS = 500
 FINISHED_MAX = 4_096
 KEY_CHARACTERS_MAX = 128
+THERE_NS = 24 * 3_600 * 10**9
+"""How long the client relies on it that the node still has a program. The node removes programs that nobody uses."""
 CLAIM_S, CLAIM_AGAIN_S = 60.0, 0.02
 
 
@@ -51,6 +53,7 @@ class Submitter:
         self._courier = courier
         self._draw = draw
         self._there: set[Digest] = set()
+        self._there_since_ns = time.time_ns()
         self._fresh: dict[JobId, tuple[Job, JobKeys]] = {}
         self._finished: OrderedDict[JobId, None] = OrderedDict()
 
@@ -176,6 +179,8 @@ class Submitter:
         """Sends the large blobs that the node lacks, and returns the small ones for the submission itself. Dependencies
         are always sent alone, because together they might not fit into one submission."""
         modules = {digest: code for draft in drafts for digest, code in draft.modules.items()}
+        if abs(time.time_ns() - self._there_since_ns) > THERE_NS:
+            self._there, self._there_since_ns = set(), time.time_ns()
         programs = {digest: code for digest, code in modules.items() if digest not in self._there}
         libraries = {digest for draft in drafts for digest in draft.program.dependencies}
         inputs = {blob_digest(job.blob): job.blob for job in sealed}

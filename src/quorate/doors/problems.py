@@ -8,7 +8,7 @@ Exit codes, in bands that say who is at fault:
      0       done
      2       wrong usage of the command line
     10-12    outcomes of `quorate verify`
-    20-49    the caller can fix it
+    20-49    the caller can fix it; also 90-99
     50-59    the job ended without a result
     60-69    disk, network, clock, another process; also 71-79
     70       a bug in this program
@@ -76,6 +76,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.WrongArguments: ErrorCodes(47, 422),
     errors.CompileError: ErrorCodes(48, 422),
     errors.OtherVersion: ErrorCodes(49, 422),
+    errors.ResultGone: ErrorCodes(90, 410),
     errors.JobError: ErrorCodes(50, 410),
     errors.JobFailed: ErrorCodes(51, 410),
     errors.JobRejected: ErrorCodes(52, 410),

@@ -337,8 +337,8 @@ def _require_own(desk: JobDesk, caller: Caller, jobs: Iterable[JobId]) -> None:
 
 
 def _jobs_of(desk: JobDesk, caller: Caller, prefix: str = "") -> Iterator[JobState]:
-    """The caller's jobs whose ids begin with `prefix`, newest first."""
-    return (state for state in desk.states() if state.job_id.hex().startswith(prefix) and caller.owns(state.job))
+    """The caller's jobs, newest first, or those whose ids begin with `prefix`."""
+    return (state for state in desk.states(caller.account, prefix) if caller.owns(state.job))
 
 
 def _blobs_of(desk: JobDesk, caller: Caller) -> Iterator[Digest]:

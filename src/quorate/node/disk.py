@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from quorate.errors import DiskFull
+from quorate.model.units import Digest
 from quorate.ports import Blobs, Row, Store
 
 log = logging.getLogger("quorate.node")
@@ -25,10 +26,11 @@ Rows = Mapping[tuple[str, bytes], bytes | None]
 
 @dataclass(eq=False)
 class Saving:
-    """The rows and blobs of one turn."""
+    """The rows and blobs of one turn, and the blobs that it removes."""
 
     rows: Rows
     blobs: Sequence[bytes]
+    removed: Sequence[Digest]
     is_done: bool = False
 
 
@@ -60,15 +62,16 @@ class Disk:
         if self.lack:
             raise DiskFull(self.lack, field="disk", fix="free some space on the machine of this node, then try again")
 
-    async def save(self, rows: Rows, blobs: Sequence[bytes]) -> None:
+    async def save(self, rows: Rows, blobs: Sequence[bytes], removed: Sequence[Digest] = ()) -> None:
         """Returns when this save and all earlier ones are on disk. Waits as long as the disk is full. Raises all other
         errors of the store."""
         earlier, done = self._last, asyncio.get_running_loop().create_future()
         self._last = done
-        mine = Saving(rows, blobs)
+        mine = Saving(rows, blobs, removed)
+        could_overtake = any(map(self._has_steps, self._under_way))
         self._under_way.append(mine)
-        if self.lack and earlier:
-            await earlier  # a small save may succeed although an earlier, larger one still waits
+        if could_overtake and earlier:
+            await earlier  # or the older rows would replace the newer ones
         try:
             if not mine.is_done:
                 await self._attempt(mine)
@@ -100,8 +103,9 @@ class Disk:
             if one.is_done:
                 rows = {name: value for name, value in rows.items() if name not in one.rows}
         waiting = [one for one in self._under_way if not one.is_done]
+        removed = [digest for one in waiting for digest in one.removed]
         try:
-            await self._attempt(Saving(rows, [data for one in waiting for data in one.blobs]))
+            await self._attempt(Saving(rows, [data for one in waiting for data in one.blobs], removed))
         except DiskFull:
             return
         for one in waiting:
@@ -114,7 +118,9 @@ class Disk:
         full: then they come first too."""
         self._attempts += 1
         try:
-            if self.lack or any(len(data) > self._blobs.row_bytes_max for data in saving.blobs):
+            if saving.removed:
+                await self._blobs.remove(*saving.removed)
+            if self._has_steps(saving):
                 await self._save_blobs(saving.blobs)
                 await self._save_rows(saving.rows)
             else:
@@ -122,6 +128,10 @@ class Disk:
             saving.is_done = True
         finally:
             self._attempts -= 1
+
+    def _has_steps(self, saving: Saving) -> bool:
+        """Whether the rows of a save wait for its blobs, or may have to wait for room."""
+        return bool(self.lack or saving.removed) or any(len(data) > self._blobs.row_bytes_max for data in saving.blobs)
 
     async def _save_blobs(self, blobs: Sequence[bytes]) -> None:
         if blobs:

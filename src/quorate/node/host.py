@@ -2,21 +2,26 @@
 
 A machine is a set of pure functions and a frozen state (see ARCHITECTURE.md). `MachineKind` names the functions of one
 kind. `Machines` has all states of this kind at one node. Live ones are in memory. Ended ones are read from the store
-when somebody asks for them again, so a node starts as fast after a million jobs as after one.
+when somebody asks for them again, so a node starts as fast after a million jobs as after one. After some days only
+their remains are left, and after a year nothing (`Ageing`).
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from itertools import takewhile
 from typing import Generic, NamedTuple, TypeVar
 
 import msgspec
 
 from quorate.model.effects import Effect
-from quorate.model.units import Millis
-from quorate.node.kept import own_row
+from quorate.model.evidence import Signed
+from quorate.model.units import Digest, Millis
+from quorate.node.retention.calendar import YEAR_DAYS, Thing, blob_things
+from quorate.node.retention.remains import Volumes
+from quorate.node.rows import keys_after, pack, unpack
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 
@@ -30,9 +35,28 @@ TICK_PAUSE_MS = 50
 """The shortest time between two ticks of one machine, in case a tick does not change when the next one is due."""
 
 
+class Needs(NamedTuple):
+    """What a machine needs on disk and may share with others: blobs, the stamps and keys of statements, and rows."""
+
+    blobs: Sequence[Digest] = ()
+    statements: Sequence[Signed] = ()
+    rows: Sequence[Thing] = ()
+
+
+class Ageing(NamedTuple, Generic[State]):
+    """What stays of a machine. Its state and what it `needs` stay while it lives, and for `days` after its end. Its
+    `remains`, and what the `remains_need`, stay for a year after its end."""
+
+    days: int
+    needs: Callable[[State], Needs] = lambda state: Needs()
+    remains: Callable[[State], bytes] = lambda state: b""
+    remains_need: Callable[[State], Needs] = lambda state: Needs()
+
+
 class MachineKind(NamedTuple, Generic[State, Event]):
     """One kind of machine. `noun` names its rows in the store. `tick` makes the event for a deadline that has passed,
-    `restarted` is the event for a machine that continues after a restart."""
+    `restarted` is the event for a machine that continues after a restart. `listings` names empty rows by whose keys a
+    machine can be found; they are the same for all its states, and go with its remains."""
 
     noun: str
     form: type[State]
@@ -42,6 +66,8 @@ class MachineKind(NamedTuple, Generic[State, Event]):
     is_over: Callable[[State], bool]
     tick: Callable[[], Event]
     restarted: Event
+    ageing: Ageing[State]
+    listings: Callable[[State], Sequence[Thing]] = lambda state: ()
 
 
 class Machines(Generic[State, Event]):
@@ -56,32 +82,43 @@ class Machines(Generic[State, Event]):
     ) -> None:
         self.machine = machine
         self.live: dict[bytes, State] = {}
+        self.old = Volumes(node.calendar, machine.noun)
         self._node = node
         self._carry_out = carry_out
         self._changed = changed
         self._ended: OrderedDict[bytes, State] = OrderedDict()
         self._ended_noun = f"ended_{machine.noun}"
-        self._decoder = msgspec.msgpack.Decoder(machine.form)
+        self._rows = node.calendar.rows
         node.keep(machine.noun, self.tick, self.restore)
+        node.calendar.usual_days = min(node.calendar.usual_days, machine.ageing.days)
+        node.sweeper.needs.append(self._live_needs)
+        node.sweeper.shrinks[self._ended_noun] = self._shrink
 
     def get(self, key: bytes) -> State | None:
-        """The state of a machine, also of one that ended long ago."""
+        """The state of a machine, also of one that has ended. None once only its remains are left, in `old`."""
         state = self.live.get(key) or self._ended.get(key)
         if state is None:
-            row = self._node.ports.store.load(self._ended_noun, key)
-            state = self._decoded(row) if row else None
+            row = self._rows.load(self._ended_noun, key)
+            state = unpack(row, self.machine.form) if row else None
         return state
 
-    def all(self) -> Iterator[State]:
-        """The states of all machines, live ones first."""
-        yield from self.live.values()
-        yield from (state for key, state in self._ended.items() if key not in self.live)
-        for key, row in self._node.ports.store.scan(self._ended_noun):
-            if key not in self.live and key not in self._ended:
-                yield self._decoded(row)
+    def knows(self, key: bytes) -> bool:
+        """Whether there is such a machine, or was one within the last year."""
+        return self.get(key) is not None or self.old.has(key)
+
+    def keys_beginning(self, text: str) -> list[bytes]:
+        """The keys of all known machines that begin with these hexadecimal digits."""
+        found = {key for key in (*self.live, *self._ended) if key.hex().startswith(text)}
+        lowest = bytes.fromhex(text + "0" * (len(text) % 2))
+        for kind in (self._ended_noun, self.old.kind):
+            following = keys_after(self._rows.store, kind, lowest)
+            found.update(takewhile(lambda key: key.hex().startswith(text), following))
+        return sorted((found | {lowest}) if self.knows(lowest) else found)
 
     def begin(self, key: bytes, state: State, effects: tuple[Effect, ...], turn: Turn) -> None:
         """Adds a new machine in its first state."""
+        for row in self.machine.listings(state):
+            turn.save(*row, b"")
         self._became(key, state, turn, is_saved=True)
         self._carry_out(key, effects, turn)
 
@@ -96,9 +133,10 @@ class Machines(Generic[State, Event]):
         self._carry_out(key, effects, turn)
 
     def forget(self, key: bytes, turn: Turn) -> None:
-        """Leaves nothing on disk of a machine that began in this turn."""
-        turn.rows.pop((self.machine.noun, key), None)
-        turn.rows.pop((self._ended_noun, key), None)
+        """Leaves nothing on disk of a machine that began and ended in this turn."""
+        for row in ((self.machine.noun, key), (self._ended_noun, key), *self.machine.listings(self._ended[key])):
+            turn.rows.pop(row, None)
+        turn.ended.pop((self.machine.noun, key), None)
 
     def _became(self, key: bytes, state: State, turn: Turn, *, is_saved: bool) -> None:
         is_over = self.machine.is_over(state)
@@ -107,6 +145,8 @@ class Machines(Generic[State, Event]):
             is_saved = True
         if is_saved:
             turn.save(self._ended_noun if is_over else self.machine.noun, key, pack(state))
+        if is_saved and is_over:
+            turn.ended[self.machine.noun, key] = partial(self._note_end, key, *self._needs(state))
         if is_over:
             turn.put(self._ended, key, state)
             if len(self._ended) > ENDED_IN_MEMORY_MAX:
@@ -128,18 +168,33 @@ class Machines(Generic[State, Event]):
     def restore(self, turn: Turn) -> None:
         """Lets every saved machine that has not ended continue."""
         for key, row in self._node.ports.store.scan(self.machine.noun):
-            # An older version kept ended machines here. They count as live for a moment, and so move to their own rows.
-            self.live[key] = self._decoded(row)
-            self._became(key, self.live[key], turn, is_saved=False)
+            self._became(key, unpack(row, self.machine.form), turn, is_saved=False)
             self._node.attempt(key, partial(self.step, key, self.machine.restarted), turn)
 
-    def _decoded(self, row: bytes) -> State:
-        return own_row(lambda: self._decoder.decode(row))
+    # Ageing
 
+    def _needs(self, state: State) -> tuple[list[Thing], list[Thing]]:
+        """What a state needs, and what its remains need."""
+        ageing = self.machine.ageing
+        return self._things(ageing.needs(state)), self._things(ageing.remains_need(state))
 
-def pack(state: msgspec.Struct) -> bytes:
-    """The stored form of a machine's state. Only this node reads it, in this version; it is never sent or hashed."""
-    return _encoder.encode(state)
+    def _things(self, needs: Needs) -> list[Thing]:
+        return [*blob_things(needs.blobs), *self._node.kept.things(needs.statements), *needs.rows]
 
+    def _live_needs(self) -> Iterator[Thing]:
+        return (thing for state in self.live.values() for things in self._needs(state) for thing in things)
 
-_encoder = msgspec.msgpack.Encoder()
+    def _note_end(self, key: bytes, for_days: list[Thing], for_a_year: list[Thing]) -> None:
+        calendar, days = self._node.calendar, self.machine.ageing.days
+        calendar.plan([(self._ended_noun, key)], days, calendar.hour())
+        calendar.use(for_a_year, YEAR_DAYS)
+        calendar.use(for_days, days)
+
+    def _shrink(self, keys: Sequence[bytes], ended_hour: int) -> None:
+        """Saves the remains of machines whose states go now."""
+        states = {key: state for key in keys if (state := self.get(key)) is not None}
+        remains = {key: self.machine.ageing.remains(state) for key, state in states.items()}
+        self.old.add(remains, ended_hour, self._node.ports.clock.now_ms())
+        for key, state in states.items():
+            self._node.calendar.plan(self.machine.listings(state), YEAR_DAYS, ended_hour)
+            self._ended.pop(key, None)

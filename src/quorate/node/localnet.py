@@ -30,6 +30,7 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import (
     DISK_FULL_CODES,
     DiskFull,
+    InvalidField,
     NetworkRunning,
     PolicyRefused,
     PortTaken,
@@ -41,12 +42,13 @@ from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.job import INPUT_BYTES_MAX, JobLimits
 from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Windows
 from quorate.model.units import MIB, Digest, Fuel, MicroCredits, Millis
-from quorate.node.config import NodeConfig, check_socket_path, load_genesis
+from quorate.node.config import NodeConfig, check_socket_path, load_config, load_genesis
 from quorate.node.home import WARM
 from quorate.node.processes import RECORD, Process, ProcessEnd, is_alive, record, recorded, start_time, warm_processes
 
 VALID_MS = 10 * 365 * 24 * 3_600_000
 NODES = 4
+KEEP_DAYS_MAX = 36_500
 START_TIMEOUT_S = 50.0
 STOP_TIMEOUT_S = 6.0
 CREDITS_MICRO = 10**12
@@ -108,16 +110,18 @@ def up(
     progress: Callable[[str], None] = lambda line: None,
     wire_log: bool = False,
     founding: Founding = FOUNDING,
+    keep_days: int | None = None,
 ) -> LocalNet:
     """Starts the network under `home`, and creates its keys and genesis if there are none. Returns when the ledger has
     the offer of every provider. Does nothing to a running network; `nodes` must then be None or the number of its
-    providers."""
+    providers. Each process keeps everything for at least `keep_days`; None leaves that as it was."""
     check_socket_path(home / "node" / "door.sock")
     was_up = any(is_alive(process) for process in (*recorded(home), _supervisor(home)))
+    keep_days = _keep_days(home, keep_days, was_up=was_up)
     if was_up:
         _require_shape(home, nodes)
     else:
-        _prepare(home, nodes or NODES, progress, wire_log=wire_log, founding=founding)
+        _prepare(home, nodes or NODES, progress, wire_log=wire_log, founding=founding, keep_days=keep_days)
     try:
         with _uninterrupted():
             if not is_supervised(home):
@@ -140,7 +144,28 @@ def _require_shape(home: Path, nodes: int | None) -> None:
         )
 
 
-def _prepare(home: Path, nodes: int, progress: Callable[[str], None], *, wire_log: bool, founding: Founding) -> None:
+def _keep_days(home: Path, asked: int | None, *, was_up: bool) -> int:
+    """The days that were asked for, or else those of the last start: a forgotten option must not remove anything."""
+    if asked is not None and not 0 <= asked <= KEEP_DAYS_MAX:
+        limit = f"0 to {KEEP_DAYS_MAX} days"
+        raise InvalidField(str(asked), field="keep", limit=limit, fix="choose a number in this range")
+    if asked is not None and not was_up:
+        return asked
+    path = home / "node" / "config.json"
+    with _disk_errors(home):
+        before = load_config(path).keep_days if path.exists() else 0
+    if asked not in (None, before):
+        raise NetworkRunning(
+            f"the network under {home} is up with --keep {before}, not {asked}",
+            field="keep",
+            fix="quorate localnet down, then start it again",
+        )
+    return before
+
+
+def _prepare(
+    home: Path, nodes: int, progress: Callable[[str], None], *, wire_log: bool, founding: Founding, keep_days: int
+) -> None:
     """Prepares everything that the supervisor needs: keys, genesis, and a configuration and a record for each
     process."""
     names = ["sequencer", "node", *(f"provider-{number}" for number in range(1, nodes + 1))]
@@ -150,7 +175,7 @@ def _prepare(home: Path, nodes: int, progress: Callable[[str], None], *, wire_lo
         progress("making keys and the genesis")
         _create_whole(home, names, founding)
     with _disk_errors(home):
-        configs = _configure(home, _existing(home), wire_log=wire_log)
+        configs = _configure(home, _existing(home), wire_log=wire_log, keep_days=keep_days)
         record(home, [Process(one.name, "+".join(one.roles), int(one.listen.rsplit(":", 1)[1])) for one in configs])
     progress(f"starting {len(configs)} processes")
 
@@ -263,8 +288,7 @@ def _existing(home: Path) -> list[str]:
     return ["sequencer", "node", *providers]
 
 
-def _configure(home: Path, names: list[str], *, wire_log: bool) -> list[NodeConfig]:
-
+def _configure(home: Path, names: list[str], *, wire_log: bool, keep_days: int) -> list[NodeConfig]:
     ports = _free_ports(len(names))
     endpoints = tuple(f"127.0.0.1:{port}" for port in ports)
     configs = []
@@ -277,9 +301,12 @@ def _configure(home: Path, names: list[str], *, wire_log: bool) -> list[NodeConf
             connect=tuple(other for other in endpoints if other != endpoint),
             providers_here=len(names) - 2,
             slots=slots_default(),
+            keep_days=keep_days,
             wire_log=wire_log,
         )
-        (home / name / "config.json").write_bytes(msgspec.json.encode(config))
+        fresh = home / name / "config.json.new"  # the next start reads `keep_days`, so never leave half a file
+        fresh.write_bytes(msgspec.json.encode(config))
+        fresh.replace(home / name / "config.json")
         configs.append(config)
     return configs
 

@@ -20,6 +20,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from typing import NamedTuple, TypeVar
 
+from quorate.crypto.digests import blob_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import QuorateError
 from quorate.mail.postbox import Letter, Outgoing, Postbox
@@ -33,7 +34,11 @@ from quorate.node.disk import Disk
 from quorate.node.fetching import Fetcher, Shelf
 from quorate.node.inbox import Inbox, Message, Work
 from quorate.node.kept import KeptEvidence
+from quorate.node.retention.blobs import DatedBlobs
+from quorate.node.retention.calendar import Calendar, blob_things
+from quorate.node.retention.sweeper import SWEEP_EVERY_MS, Sweeper
 from quorate.node.role import LetterReader, Role
+from quorate.node.rows import SideRows
 from quorate.node.timers import Alarm, SteadyClock, TimerKey, Timers
 from quorate.node.transactions import Transactions, signed_first
 from quorate.node.turn import Turn
@@ -48,6 +53,8 @@ TICK_AGAIN_MS = 5_000
 """If a tick fails, it is repeated after this time."""
 HEARTBEAT_MS = 1_000
 TURN_ITEMS_MAX = 32
+DATES_WAIT_MS = 1_000
+"""How long the date of a new blob waits for a save that it can share."""
 STALL_MS = 1_000
 """If the clock loop wakes later than this, this process itself stalled: peers are not counted as silent."""
 
@@ -66,23 +73,27 @@ class Ports(NamedTuple):
 
 
 class Shell:
-    """One node. Everything runs on one event loop, one turn at a time. Give it its roles before the start."""
+    """One node. Everything runs on one event loop, one turn at a time. Give it its roles before the start. It
+    keeps everything for at least `keep_days`."""
 
-    def __init__(self, genesis: Genesis, network: Digest, identity: Identity, ports: Ports) -> None:
+    def __init__(self, genesis: Genesis, network: Digest, identity: Identity, ports: Ports, keep_days: int = 0) -> None:
         self.genesis = genesis
         self.network = network
         self.identity = identity
         self.node_id = identity.node_id
-        self.ports = ports
+        self._wake = asyncio.Event()
+        self.calendar = Calendar(SideRows(ports.store), ports.clock, genesis.created_ms)
+        self.sweeper = Sweeper(self.calendar, keep_days, self._wake.set)
+        self.ports = ports._replace(blobs=DatedBlobs(ports.blobs, self.calendar, self.sweeper, self._save_dates_soon))
         self.roles: list[Role] = []
         self.steady = SteadyClock(ports.clock)
         self.disk = Disk(ports.store, ports.blobs, ports.lacking, lambda: self.put(self._room_changed))
         self.timers = Timers()
-        self.fetcher = Fetcher(ports.blobs, ports.transport, genesis.caps.input_bytes + (1 << 20))
+        self.fetcher = Fetcher(self.ports.blobs, ports.transport, genesis.caps.input_bytes + (1 << 20))
         self.heard: dict[NodeId, Millis] = {}
         self.skewed: dict[NodeId, int] = {}
         pinned = [*genesis.ledger, *(account.bundle for account in genesis.accounts), identity.bundle]
-        self.kept = KeptEvidence(ports.store, pinned)
+        self.kept = KeptEvidence(self.calendar, pinned)
         self.stamps = self.kept.stamps
         self.postbox = Postbox(identity, network, self.kept.directory, self.stamps, ports.entropy.draw)
         self.complaints = Complaints(self.now)
@@ -91,13 +102,15 @@ class Shell:
         self.transactions = Transactions(
             genesis, ports.chain, self.postbox, self.kept, self.now, self.alarm("transactions", self._resend)
         )
+        self.sweeper.needs.append(self.transactions.needs)
+        self._next_sweep = self.alarm("sweep", self._begin_sweep)
+        self._dates = self.alarm("dates", self._save_dates)
         self._readers: dict[str, list[LetterReader]] = {
             noun(Hello): [self._greeted],
             noun(Answer): [self.transactions.answered],
             noun(Proven): [self._proven],
         }
         self._inbox = Inbox()
-        self._wake = asyncio.Event()
         self._idle_saves = asyncio.Semaphore(SAVES_IN_FLIGHT_MAX)
         self._background: set[asyncio.Task[None]] = set()
         self._known_peers: frozenset[NodeId] = frozenset()
@@ -133,6 +146,7 @@ class Shell:
             role.restore(turn)
         for restore in self._restores:
             restore(turn)
+        self._next_sweep.set(Millis(self.now() + SWEEP_EVERY_MS))
 
     def _room_changed(self, turn: Turn) -> None:
         for role in self.roles:
@@ -140,6 +154,32 @@ class Shell:
 
     def _resend(self, key: bytes, turn: Turn) -> None:
         self.transactions.resend(key, turn)
+
+    # Retention
+
+    def _begin_sweep(self, key: bytes, turn: Turn) -> None:
+        self._next_sweep.set(Millis(self.now() + SWEEP_EVERY_MS))
+        self.sweeper.begin()
+
+    def _save_dates_soon(self) -> None:
+        if not self._dates.is_set:
+            self._dates.set(Millis(self.now() + DATES_WAIT_MS))
+
+    def _save_dates(self, key: bytes, turn: Turn) -> None:
+        turn.saves_side_rows = True
+
+    def _retain(self, turn: Turn) -> None:
+        """Notes how long the things of this turn stay, removes old ones, and adds the side rows if the turn saves."""
+        for note_end in turn.ended.values():
+            note_end()
+        if turn.blobs:
+            self.calendar.use(blob_things(map(blob_digest, turn.blobs)), self.calendar.usual_days)
+        self.sweeper.sweep(turn)
+        if turn.rows or turn.blobs or turn.saves_side_rows:
+            self.calendar.write_pages()
+            turn.rows = self.calendar.rows.take() | turn.rows
+            turn.saves_side_rows = True
+            self._dates.set(None)
 
     # Running
 
@@ -240,9 +280,8 @@ class Shell:
             self.timers.set(key, due())
         self._post_now(turn)
         self.stamps.drop_brought()
-        if turn.rows:
-            turn.rows = self.kept.take_rows() | turn.rows
-        if turn.rows or turn.later or turn.posts or turn.after or turn.blobs:
+        self._retain(turn)
+        if turn.saves_side_rows or turn.later or turn.posts or turn.after:
             self.spawn(self._finish(turn))
         else:
             self._idle_saves.release()
@@ -271,8 +310,9 @@ class Shell:
     async def _finish(self, turn: Turn) -> None:
         try:
             # Wait for earlier turns too, because a turn may repeat a statement whose state is still being saved.
-            await self.disk.save(turn.rows, turn.blobs)
-            self.kept.saved(turn.rows)
+            await self.disk.save(turn.rows, turn.blobs, turn.removed)
+            if turn.saves_side_rows:
+                self.calendar.rows.saved()
         except QuorateError as fault:
             # Tell everybody who waits for this turn. Then stop the node, because its memory no longer matches its disk.
             for told in turn.failed:

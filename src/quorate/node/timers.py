@@ -43,6 +43,9 @@ class Timers:
                 self._heap = [(when, one) for one, when in self._due.items()]
                 heapq.heapify(self._heap)
 
+    def __contains__(self, key: TimerKey) -> bool:
+        return key in self._due
+
     def next(self) -> Millis | None:
         while self._heap and self._due.get(self._heap[0][1]) != self._heap[0][0]:
             heapq.heappop(self._heap)
@@ -62,6 +65,10 @@ class Alarm(NamedTuple):
 
     name: str
     timers: Timers
+
+    @property
+    def is_set(self) -> bool:
+        return (self.name, b"") in self.timers
 
     def set(self, due: Millis | None) -> None:
         """Sets when the task is due next; None switches the alarm off."""

@@ -13,11 +13,12 @@ from quorate.errors import DiskFull, QuorateError
 from quorate.mail.postbox import Letter, Outgoing, Postbox
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
-from quorate.model.evidence import Proven, Signed
+from quorate.model.evidence import Proven, Signed, quoted
 from quorate.model.network import Genesis
 from quorate.model.transaction import NOT_NOW, Answer, Cancel, Equivocation, Settle
 from quorate.model.units import Digest, Millis
 from quorate.node.kept import KeptEvidence
+from quorate.node.retention.calendar import Thing
 from quorate.node.timers import Alarm
 from quorate.node.turn import Asker, Turn, Wish
 from quorate.ports import Chain
@@ -100,6 +101,10 @@ class Transactions:
             self.pending[key] = Pending(wish.asker, wish.key, transaction, statement.body, due)
             yield Outgoing(self._chain.address, transaction, signed=statement)
         self._again.set(self._due())
+
+    def needs(self) -> Iterable[Thing]:
+        """What the node needs to repeat its transactions."""
+        return self._kept.things(signed for waiting in self.pending.values() for signed in quoted(waiting.transaction))
 
     def _due(self) -> Millis | None:
         # All transactions wait equally long, so the first one in the dict is the oldest.

@@ -11,7 +11,7 @@ from quorate.model.codec import Value
 from quorate.model.effects import Post
 from quorate.model.evidence import Signed
 from quorate.model.transaction import Answer
-from quorate.model.units import Millis, NodeId
+from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.timers import TimerKey
 
 K = TypeVar("K")
@@ -39,7 +39,9 @@ class Wish(NamedTuple):
 class Turn:
     """A turn has the blobs and rows to save, letters to send now and after the save, transactions to post, and work to
     start after the save. `signed` has functions that get the signed evidence, by the `id()` of its value. `due` has
-    functions that return when a changed machine needs its next tick; they are called at the end of the turn.
+    functions that return when a changed machine needs its next tick; they are called at the end of the turn. So are
+    those in `ended`, which note in the calendar that a machine has ended. `removed` has blobs that go before the save.
+    With `saves_side_rows`, the turn saves the node's `SideRows` even if it has no rows of its own.
 
     Each item of the inbox gets its own turn. If the item succeeds, `take` merges this turn into the turn of the loop.
     If it fails, `undo` restores the node's memory, and nothing of the item remains."""
@@ -56,6 +58,9 @@ class Turn:
         self.blobs: list[bytes] = []
         self.failed: list[Callable[[QuorateError], None]] = []
         self.due: dict[TimerKey, Callable[[], Millis | None]] = {}
+        self.ended: dict[TimerKey, Callable[[], None]] = {}
+        self.removed: list[Digest] = []
+        self.saves_side_rows = False
         self.undoing: list[Callable[[], object]] = []
 
     def save(self, kind: str, key: bytes, value: bytes | None) -> None:
@@ -99,6 +104,9 @@ class Turn:
             self.rows |= part.rows
         if part.due:
             self.due |= part.due
+        if part.ended:
+            self.ended |= part.ended
+        self.saves_side_rows |= part.saves_side_rows
         self.now += part.now
         self.later += part.later
         self.posts += part.posts

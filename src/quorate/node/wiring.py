@@ -45,7 +45,7 @@ def build(config: NodeConfig) -> Shell:
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s")
     genesis = load_genesis(Path(config.home))
     identity = Identity.from_bytes(read_secret(config.folder / "identity.key"))
-    node = Shell(genesis, value_digest(genesis), identity, _ports(config, genesis, identity.node_id))
+    node = Shell(genesis, value_digest(genesis), identity, _ports(config, genesis, identity.node_id), config.keep_days)
     for role in config.roles:
         node.take(ROLES[role](config, node))
     return node

@@ -99,3 +99,13 @@ def test_another_fault_of_the_store_is_not_waited_for(play: Callable[[Story], No
 def test_new_work_stops_before_the_disk_is_full(tmp_path: Path) -> None:
     assert lack_of_room(tmp_path, 0) == ""
     assert "1099511627776 MiB must stay free" in lack_of_room(tmp_path, 1 << 60)
+
+
+def test_rows_do_not_overtake_a_save_that_waits_for_its_files(play: Callable[[Story], None]) -> None:
+    async def story(store: SqliteStore, disk: Disk) -> None:
+        await asyncio.gather(disk.save({("job", b"k"): b"older"}, [LARGE]), disk.save({("job", b"k"): b"newer"}, []))
+        assert store.load("job", b"k") == b"newer"
+        await asyncio.gather(disk.save({}, [], [blob_digest(b"again")]), disk.save({}, [b"again"]))
+        assert store.load("blob", blob_digest(b"again")) == b"again"
+
+    play(story)

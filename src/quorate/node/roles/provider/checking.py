@@ -67,5 +67,7 @@ def _job(state: LeaseState, offer: Offer, now_ms: Millis) -> str:
         return "another engine version"
     if job.core.expires_ms + CLOCK_SKEW_MS_MAX < now_ms:
         return "job expired"
+    if terms.settle_by_ms + CLOCK_SKEW_MS_MAX < now_ms:
+        return "agreement expired"  # the ledger limits this date, and not the job's
     found = misfit(job.core, offer)
     return f"it {found.sentence}"[:120] if found else ""

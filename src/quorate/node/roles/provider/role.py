@@ -40,13 +40,16 @@ from quorate.model.settlement import Settlement
 from quorate.model.transaction import POSTED_RESULT_BYTES_MAX, Answer, AskOffer, ForceReveal, Present, Settle
 from quorate.model.units import Digest, NodeId
 from quorate.node.complaints import ends_node
-from quorate.node.host import MachineKind, Machines, pack
+from quorate.node.host import MachineKind, Machines
+from quorate.node.retention.heads import hold_head_after
 from quorate.node.role import LetterReader, Role
+from quorate.node.roles.provider.ageing import LEASE_AGEING
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.checking import refusal_of
 from quorate.node.roles.provider.held import HeldBlobs
 from quorate.node.roles.provider.promise import Promise
 from quorate.node.roles.provider.runs import Ended, Runs, named
+from quorate.node.rows import pack
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 from quorate.ports import Row
@@ -62,6 +65,7 @@ LEASE: MachineKind[LeaseState, LeaseEvent] = MachineKind(
     is_over=lambda state: state.stage == "done",
     tick=lease.LeaseTick,
     restarted=lease.Restarted(),
+    ageing=LEASE_AGEING,
 )
 
 
@@ -147,7 +151,7 @@ class Provider(Role):
         value = decode(letter.body, Assignment)
         if value.member != self.node.node_id or value.network != self.node.network:
             return
-        if self.leases.get(value.agreement) is not None:
+        if self.leases.knows(value.agreement):
             self._received(value.agreement, letter, value, turn)
             return
         brief = self.briefs.take(letter.sender, value.agreement)
@@ -162,7 +166,7 @@ class Provider(Role):
 
     def _ordered_to_stop(self, letter: Letter, turn: Turn) -> None:
         order = decode(letter.body, CancelOrder)
-        if self.leases.get(order.agreement) is None:
+        if not self.leases.knows(order.agreement):
             turn.send(letter.sender, nothing_runs(order, self.node.node_id), after_save=False)
         self._received(order.agreement, letter, order, turn)
 
@@ -302,6 +306,10 @@ class Provider(Role):
         def ran(turn: Turn) -> None:
             turn.blobs.extend(blob for blob in blobs if blob)
             self.leases.step(key, event, turn)
+            after = self.leases.live.get(key)
+            if after is not None and after.body is not None and after.job.core.call:
+                # The lease does not name the new state, which may be the head long before this node hears of it.
+                self.node.calendar.hold(key, map(blob_digest, blobs))
 
         self.node.put(ran)
 
@@ -324,6 +332,9 @@ class Provider(Role):
             if state is not None and state.stage != "done":
                 self.node.kept.keep(proven.checkpoints)
                 self.leases.step(settlement.agreement, lease.Settled(settlement, proven), turn)
+                if state.job.core.call:
+                    hold_head_after(self.node.calendar, state.job, settlement)
+                    self.node.calendar.hold(settlement.agreement, ())
         elif kind is WindowsOpened:
             opened = decode(event, WindowsOpened)
             if opened.cause == "roll":

@@ -30,6 +30,7 @@ from quorate.model.offer import Prices
 from quorate.model.submission import DeployOrder
 from quorate.model.transaction import Answer, AskContract, ContractHead, Deploy, DrawPanel, Panel, Settle
 from quorate.model.units import Digest
+from quorate.node.retention.heads import hold_head
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 
@@ -39,6 +40,7 @@ ASK_AGAIN_S = 1.0
 ANSWER_S = 10.0
 PANELS_MAX = 1_000
 """Of how many contracts a node remembers the prices of the panel."""
+DEPLOYING = b"deploying "
 DEPLOYED = ("ok", "already_deployed")
 
 
@@ -63,6 +65,7 @@ class ContractDesk:
             )
         await self._shell.ports.blobs.put(EMPTY_STATE)
         contract, head = answer.head.deployment.contract, answer.head
+        hold_head(self._shell.calendar, ask.contract, head.version, contract.program, head.state)
         others = (*head.holders, head.deployment.deployer, *sorted(self._shell.peers()))
         sources = tuple(dict.fromkeys(peer for peer in others if peer != self._shell.node_id))
         for field, digest in (("program", contract.program), ("state", head.state)):
@@ -136,15 +139,20 @@ class ContractDesk:
             if blob_digest(data) != digest:
                 raise InvalidField("has another digest than the contract names", field=field)
         await shell.ports.blobs.put_many((order.program, order.state))
-        await self._post(order.deployment)
         key = body_digest("deployment", order.deployment.body)
-        return await self.head(AskContract(network=shell.network, contract=key, accounts=()))
+        # If this node never hears the answer, the contract may still exist, and nobody else has its bytes.
+        shell.calendar.hold(DEPLOYING + key, (contract.program, contract.state))
+        await self._post(key, order.deployment)
+        head = await self.head(AskContract(network=shell.network, contract=key, accounts=()))
+        shell.calendar.hold(DEPLOYING + key, ())
+        return head
 
-    async def _post(self, signed: Signed) -> None:
+    async def _post(self, key: Digest, signed: Signed) -> None:
         """Returns once the ledger has the contract."""
         transaction = Deploy(network=self._shell.network, deployment=signed)
-        answer = await self._answer_to(bytes(body_digest("deployment", signed.body)), transaction)
+        answer = await self._answer_to(key, transaction)
         if answer.status not in DEPLOYED:
+            self._shell.calendar.hold(DEPLOYING + key, ())
             raise PolicyRefused(
                 f"the ledger refused the deployment: {answer.status} {answer.detail}".rstrip(), field="contract"
             )
@@ -155,7 +163,7 @@ class ContractDesk:
         waiting = self._posting.get(key)
         if waiting is None:
             waiting = self._posting[key] = asyncio.get_running_loop().create_future()
-            self._shell.put(lambda turn: self._shell.transactions.post(self, key, Post(transaction), turn))
+            self._shell.put(lambda turn: self._post_in(turn, key, transaction))
         try:
             async with asyncio.timeout(ANSWER_S):
                 return await asyncio.shield(waiting)
@@ -164,6 +172,10 @@ class ContractDesk:
         finally:
             if waiting.done():
                 self._posting.pop(key, None)
+
+    def _post_in(self, turn: Turn, key: bytes, transaction: Deploy | DrawPanel) -> None:
+        turn.saves_side_rows = True  # what is held for the transaction is on disk before it is sent
+        self._shell.transactions.post(self, key, Post(transaction), turn)
 
     def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
         self.note_prices(answer)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
 
@@ -20,10 +19,12 @@ from quorate.model.job import Job
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.submission import Accepted, Await, DeployOrder, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
 from quorate.model.transaction import AskContract, ContractHead
-from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId
+from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId, NodeId
 from quorate.model.views import Explanation, JobView, NetworkView, Quote
 from quorate.node.fetching import Shelf
+from quorate.node.retention.calendar import YEAR_DAYS
 from quorate.node.roles.requester import views
+from quorate.node.roles.requester.ageing import RESULT_DAYS
 from quorate.node.roles.requester.role import Requester
 from quorate.node.turn import Turn
 from quorate.verify.methods import method_of
@@ -35,9 +36,6 @@ CANCEL_MS = 60_000
 CHECKED_AT_ONCE = 32
 """How many submitted jobs are checked before the node does something else. A private job takes 2 ms, and one submission
 may have thousands."""
-CLIENT_KEYS_MAX = 1_000
-"""How many client keys stay in memory. It must exceed the number of those in unfinished saves, which the store does not
-have yet."""
 
 
 class JobDesk:
@@ -47,7 +45,7 @@ class JobDesk:
         self._node = requester.node
         self._requester = requester
         self._jobs = requester.jobs
-        self._client_keys: OrderedDict[bytes, bytes] = OrderedDict()
+        self._unsaved_keys: dict[bytes, bytes] = {}
         self.genesis = self._node.genesis
         self.node_id = self._node.node_id
 
@@ -127,23 +125,29 @@ class JobDesk:
         job_id = JobId(body_digest("job", order.job.body))
         if order.key:
             key = _client_key(order)
-            row = self._client_keys.get(key) or self._node.ports.store.load("client_key", key)
+            row = self._unsaved_keys.get(key) or self._node.ports.store.load("client_key", key)
             if row is not None and row != job_id:
                 raise IdempotencyConflict("this key was used for another job", field="key", fix="choose another key")
             if row is not None:
                 return job_id
-        return job_id if self._jobs.get(job_id) is not None else None
+        return job_id if self._jobs.knows(job_id) else None
 
     def _begin(self, order: Order, turn: Turn) -> JobId:
         job_id = JobId(body_digest("job", order.job.body))
         if order.key:
-            turn.save("client_key", _client_key(order), job_id)
-            turn.put(self._client_keys, _client_key(order), job_id)
-            if len(self._client_keys) > CLIENT_KEYS_MAX:
-                self._client_keys.popitem(last=False)
+            self._save_key(_client_key(order), job_id, turn)
         secret = self._node.ports.entropy.draw(32)
         self._jobs.begin(job_id, *lifecycle.begin(order.job, job_id, secret, self._node.now()), turn)
         return job_id
+
+    def _save_key(self, key: bytes, job_id: JobId, turn: Turn) -> None:
+        def saved() -> None:
+            del self._unsaved_keys[key]
+
+        turn.save("client_key", key, job_id)
+        turn.put(self._unsaved_keys, key, job_id)
+        turn.after.append(saved)
+        self._node.calendar.use([("client_key", key)], YEAR_DAYS)
 
     async def _in_turn(self, work: Callable[[Turn], T]) -> T:
         """Runs `work` in the next turn. Returns its result after the turn is saved, or raises its exception."""
@@ -195,14 +199,17 @@ class JobDesk:
     # Jobs
 
     def state(self, job: JobId) -> JobState:
-        state = self._jobs.get(job)
+        state = self._requester.history.get(job)
         if state is None:
-            raise UnknownJob(f"no job {job.hex()[:16]} here", field="job", fix="quorate compute list")
+            kept = f"kept for {max(YEAR_DAYS, self._node.sweeper.keep_days)} days"
+            raise UnknownJob(f"no job {job.hex()[:16]} here", field="job", limit=kept, fix="quorate compute list")
         return state
 
-    def states(self) -> Iterable[JobState]:
-        """The present states of all jobs, newest first. Jobs that ended long ago are read from the store."""
-        return sorted(self._jobs.all(), key=lambda state: (state.submitted_ms, state.job_id), reverse=True)
+    def states(self, account: NodeId | None, beginning: str) -> Iterable[JobState]:
+        """The jobs of one account or of all, newest first. With a `beginning`, the jobs of any account whose ids begin
+        so. Each is read when the caller takes it."""
+        history = self._requester.history
+        return history.beginning(beginning) if beginning else history.newest(account)
 
     def view(self, state: JobState, *, notes: bool = True) -> JobView:
         return views.view_of(state, self._node.ports.clock.now_ms(), notes=notes)
@@ -230,7 +237,10 @@ class JobDesk:
         return views.receipt(state, self.genesis, self._node.postbox, self._requester.trade, outcome)
 
     def result(self, job: JobId) -> Outcome:
-        return views.result(self.state(job))
+        outcome = views.result(self.state(job))
+        if self._jobs.get(job) is None and (remains := self._jobs.old.get(job)):
+            raise views.gone(job, remains.since_ms, max(RESULT_DAYS, self._node.sweeper.keep_days))
+        return outcome
 
     def quote(self, request: QuoteRequest) -> Quote:
         call = request.core.call

@@ -9,8 +9,6 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-import msgspec
-
 from quorate.crypto.digests import body_digest
 from quorate.crypto.wrapping import check_seal_public
 from quorate.mail.postbox import Letter
@@ -21,11 +19,13 @@ from quorate.model.offer import Offer
 from quorate.model.signature import Stamp
 from quorate.model.transaction import AskOffer
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.node.kept import own_row
 from quorate.node.roles.requester.trade import Trade
+from quorate.node.rows import pack, unpack
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 
+OFFER_DAYS = 30
+"""How long an offer stays that no job names. The ledger lets none stand longer."""
 WAITING_MAX = 1_024
 STANDS_WITHIN_MS = 60_000
 ASK_SOON_MS = 100
@@ -76,12 +76,12 @@ class Offers:
 
     def restore(self) -> None:
         for _, row in self._shell.ports.store.scan("offer"):
-            self._trade.restore_offer(_read(row))
+            self._trade.restore_offer(unpack(row, Signed))
 
     def kept(self, offer: Digest) -> Signed | None:
         """A saved offer. It was valid once, but may have expired long ago."""
         row = self._shell.ports.store.load("offer", offer)
-        return _read(row) if row else None
+        return unpack(row, Signed) if row else None
 
     def heard(self, letter: Letter, turn: Turn) -> None:
         """Handles an offer from a provider. Raises BadSeal if its seal key cannot be used."""
@@ -101,7 +101,8 @@ class Offers:
             if self._trade.stands(key):
                 self._shell.stamps.add(waiting.stamp)
                 self._shell.kept.keep((waiting.signed,))
-                turn.save("offer", key, msgspec.msgpack.encode(waiting.signed))
+                turn.save("offer", key, pack(waiting.signed))
+                self._shell.calendar.use((("offer", key), *self._shell.kept.things((waiting.signed,))), OFFER_DAYS)
                 self._trade.learn(waiting.signed, waiting.offer)
                 self._unposted.pop(key)
             elif now > waiting.came_ms + STANDS_WITHIN_MS:
@@ -123,7 +124,3 @@ class Offers:
         just = self._shell.now() - JUST_MS
         fresh = any(waiting.came_ms > just for _, waiting in self._unposted.items())
         return ASK_SOON_MS if fresh else self._trade.ask_again_ms
-
-
-def _read(row: bytes) -> Signed:
-    return own_row(lambda: msgspec.msgpack.decode(row, type=Signed))

@@ -28,8 +28,11 @@ from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer, AskContract, ContractHead, Standing
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.node.host import MachineKind, Machines
+from quorate.node.retention.heads import hold_head_after
 from quorate.node.role import LetterReader, Role
+from quorate.node.roles.requester.ageing import job_ageing
 from quorate.node.roles.requester.contracts import ContractDesk
+from quorate.node.roles.requester.history import JobHistory, listing
 from quorate.node.roles.requester.offers import Offers
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.waiting import Waiting
@@ -60,6 +63,7 @@ class Requester(Role):
         self.contracts = ContractDesk(node)
         self.waiting = Waiting()
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
+        self.history = JobHistory(self.jobs, node.ports.store)
         self.by_agreement: dict[bytes, JobId] = {}
         self._agreements: dict[bytes, Signed] = {}
 
@@ -73,6 +77,8 @@ class Requester(Role):
             is_over=lambda state: state.stage == "done",
             tick=lambda: Tick(self.node.heard),
             restarted=Restarted(),
+            ageing=job_ageing(self.trade),
+            listings=listing,
         )
 
     def restore(self, turn: Turn) -> None:
@@ -196,6 +202,7 @@ class Requester(Role):
             job_id = self.by_agreement.get(settlement.agreement)
             if job_id is not None:
                 self.node.kept.keep(proven.checkpoints)
+                hold_head_after(self.node.calendar, self.jobs.live[job_id].value, settlement)
                 self.jobs.step(job_id, Settled(settlement, proven), turn)
 
     def _escrow_opened(self, event: EscrowOpened, proven: Proven, turn: Turn) -> None:

@@ -4,10 +4,11 @@ code only reads."""
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import UTC, datetime
 
 from quorate import errors
 from quorate.crypto.digests import body_digest
-from quorate.errors import JobError, NotFinished, QuorateError
+from quorate.errors import JobError, NotFinished, QuorateError, ResultGone
 from quorate.jobs.requester.clocks import ADVICE, running_clock
 from quorate.jobs.requester.conclude import KeptKeys
 from quorate.jobs.requester.conclude import receipt as concluded
@@ -75,6 +76,17 @@ def result(state: JobState) -> Outcome:
     )
 
 
+def gone(job: bytes, since_ms: int, days: int) -> ResultGone:
+    """The error for a result that the node has removed. It keeps results for `days`."""
+    when = datetime.fromtimestamp(since_ms // 1000, UTC)
+    return ResultGone(
+        f"the result and log of job {job.hex()[:12]} were removed on {when:%Y-%m-%d at %H:%M} UTC",
+        field="job",
+        limit=f"kept for {days} days",
+        fix="run the job again; `quorate localnet up --keep DAYS` keeps results longer",
+    )
+
+
 def error_of(state: JobState) -> QuorateError:
     """The typed error of a job that ended without a result."""
     kind = getattr(errors, state.error, None)
@@ -93,7 +105,7 @@ def receipt(state: JobState, genesis: Genesis, postbox: Postbox, trade: Trade, o
         )
     own = tuple(postbox.sign(own_statements(state)))
     offers = tuple(trade.signed_offer(entry.offer) for entry in state.roster.entries)
-    quoted = (*_quoted(state), *own, *offers)
+    quoted = (*quoted_by(state), *own, *offers)
     return concluded(
         state,
         genesis=genesis,
@@ -107,12 +119,11 @@ def receipt(state: JobState, genesis: Genesis, postbox: Postbox, trade: Trade, o
     )
 
 
-def _quoted(state: JobState) -> list[Signed]:
-    assert state.agreement_signed is not None
-    assert state.escrow is not None
-    found = [state.job, state.agreement_signed, *state.escrow.checkpoints]
-    if state.settlement:
-        found.extend(state.settlement.checkpoints)
+def quoted_by(state: JobState) -> list[Signed]:
+    """The signed statements in a state that its receipt shows."""
+    found = [signed for signed in (state.job, state.agreement_signed) if signed]
+    for proven in filter(None, (state.escrow, state.settlement)):
+        found.extend(proven.checkpoints)
     for past in state.rounds:
         for slot in past.slots:
             found.extend(signed for signed in (slot.ack, slot.commit) if signed)

@@ -1,0 +1,75 @@
+"""The blobs of a node as its roles and its door see them: each use is noted in the calendar.
+
+So an upload or a part of a download goes although no job ever names it. And whoever was told that a blob is here can
+rely on that for a day.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from quorate.crypto.digests import blob_digest
+from quorate.model.units import Digest
+from quorate.node.fetching import Shelf
+from quorate.node.retention.calendar import Calendar, blob_things
+from quorate.node.retention.sweeper import Sweeper
+
+ASKED_DAYS = 1
+
+
+class DatedBlobs:
+    """A `Shelf` around another one. `save_soon` is called when new bytes wait for their date to be saved."""
+
+    def __init__(self, shelf: Shelf, calendar: Calendar, sweeper: Sweeper, save_soon: Callable[[], None]) -> None:
+        self.row_bytes_max = -1  # a put may wait for the sweeper, so it promises no place among the saves
+        self._shelf = shelf
+        self._calendar = calendar
+        self._sweeper = sweeper
+        self._save_soon = save_soon
+
+    async def _use(self, digests: Sequence[Digest], days: int) -> None:
+        """Afterwards each blob is either missing or stays."""
+        self._calendar.use(blob_things(digests), days)
+        await self._sweeper.until_gone(digests)
+
+    async def _arriving(self, digests: Sequence[Digest]) -> None:
+        self._save_soon()
+        await self._use(digests, self._calendar.usual_days)
+
+    async def put(self, data: bytes) -> Digest:
+        return (await self.put_many([data]))[0]
+
+    async def put_many(self, blobs: Sequence[bytes]) -> list[Digest]:
+        await self._arriving([blob_digest(data) for data in blobs])
+        return await self._shelf.put_many(blobs)
+
+    async def get(self, digest: Digest) -> bytes | None:
+        await self._use([digest], ASKED_DAYS)
+        return await self._shelf.get(digest)
+
+    async def has(self, digest: Digest) -> bool:
+        await self._use([digest], ASKED_DAYS)
+        return await self._shelf.has(digest)
+
+    def small(self, digest: Digest) -> bytes | None:
+        return None if digest in self._sweeper.leaving else self._shelf.small(digest)
+
+    async def read_range(self, digest: Digest, offset: int, size: int) -> bytes | None:
+        """Peers read ranges. That is no use, or any of them could keep the disk full."""
+        return await self._shelf.read_range(digest, offset, size)
+
+    async def remove(self, *digests: Digest) -> None:
+        await self._shelf.remove(*digests)
+
+    def received(self, digest: Digest) -> int:
+        return self._shelf.received(digest)
+
+    async def append(self, digest: Digest, offset: int, data: bytes) -> int:
+        await self._arriving([digest])
+        return await self._shelf.append(digest, offset, data)
+
+    async def finish(self, digest: Digest) -> bool:
+        return await self._shelf.finish(digest)
+
+    async def discard(self, digest: Digest) -> None:
+        await self._shelf.discard(digest)

@@ -1,0 +1,154 @@
+"""Notes when each row and blob of a node may go. What was never noted here is never removed.
+
+    calendar   days, hour, ...   the things that were noted in this hour for so many days: the index by time
+    last_use   thing, days       the last hour in which a shared thing was noted for so many days
+    holding    holder            the blobs that stay until this holder names others
+    holders    blob              how many holders name it
+
+The rows have hour and days apart, and not their sum, so that another `keep_days` also holds for what was noted before.
+To note a thing reads nothing from the store and causes no save.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import TypeAlias
+
+import msgspec
+
+from quorate.crypto.digests import blob_digest
+from quorate.model.units import DIGEST_BYTES, Digest
+from quorate.node.rows import SideRows, beginnings, pack, unpack
+from quorate.ports import Clock
+
+Thing: TypeAlias = tuple[str, bytes]
+"""A row by its kind and key, or a blob by `BLOB` and its digest."""
+
+BLOB = "blob"
+HOUR_MS = 3_600_000
+YEAR_DAYS = 365
+PAGE_THINGS_MAX = 128
+REMEMBERED_MAX = 4_096
+CATCH_UP = 12
+"""The calendar follows the wall clock at most so many times faster than time passes while the node runs. So a clock
+that is set years ahead by mistake costs half a day of old results for each hour until somebody mends it. And a year of
+the calendar always lasts longer than the 30 days for which an agreement can be valid."""
+
+
+class CalendarPage(msgspec.Struct, array_like=True):
+    """`own` things go when the page is due. `shared` things go then unless they were noted again."""
+
+    own: list[Thing] = []
+    shared: list[Thing] = []
+
+
+class Calendar:
+    """The calendar of one node. `usual_days` is how long a thing stays that no machine has asked for. `believed_ms` is
+    the time by which things are due; it never goes back."""
+
+    def __init__(self, rows: SideRows, clock: Clock, founded_ms: int) -> None:
+        self.rows = rows
+        self.usual_days = YEAR_DAYS
+        self._clock = clock
+        saved = rows.load("believed", b"time")
+        self._believe(int.from_bytes(saved) if saved else max(founded_ms, clock.now_ms()))
+        self._spans = {int.from_bytes(days) for days in beginnings(rows.store, "calendar", 2)}
+        self._pages: defaultdict[tuple[int, int], CalendarPage] = defaultdict(CalendarPage)
+        self._noted: dict[Thing, int] = {}
+        self._noted_hour = 0
+
+    # Time
+
+    def hour(self) -> int:
+        """The next full hour. A wall clock that went back does not make new things old."""
+        return max(self._clock.now_ms(), self.believed_ms) // HOUR_MS + 1
+
+    def catch_up(self) -> None:
+        most_ms = self.believed_ms + CATCH_UP * (self._clock.monotonic_ms() - self._looked_ms)
+        self._believe(max(self.believed_ms, min(self._clock.now_ms(), most_ms)))
+
+    def _believe(self, time_ms: int) -> None:
+        self.believed_ms, self._looked_ms = time_ms, self._clock.monotonic_ms()
+        self.rows.put("believed", b"time", time_ms.to_bytes(8))
+
+    # Noting
+
+    def plan(self, things: Iterable[Thing], days: int, hour: int) -> None:
+        """Lets rows that have a single owner go `days` after `hour`."""
+        self._spans.add(days)
+        self._pages[days, hour].own += things
+
+    def use(self, things: Iterable[Thing], days: int) -> None:
+        """Keeps things that others may need too for at least `days` from now."""
+        hour = self.hour() + 1  # an hour after the rows that name them, so that these always go first
+        if hour != self._noted_hour or len(self._noted) > REMEMBERED_MAX:
+            self._noted, self._noted_hour = {}, hour
+        for thing in things:
+            if self._noted.get(thing, 0) < days:
+                self._noted[thing] = days
+                self._spans.add(days)
+                self._pages[days, hour].shared.append(thing)
+                self.rows.put("last_use", _use_key(thing, days), hour.to_bytes(4))
+
+    def hold(self, holder: bytes, blobs: Iterable[Digest]) -> None:
+        """Keeps `blobs` without a time limit, in the place of those that `holder` named before."""
+        row = self.rows.load("holding", holder) or b""
+        before = {row[start : start + DIGEST_BYTES] for start in range(0, len(row), DIGEST_BYTES)}
+        after = set[bytes](blobs)
+        for digest in sorted(before ^ after):
+            count = int.from_bytes(self.rows.load("holders", digest) or b"") + (1 if digest in after else -1)
+            self.rows.put("holders", digest, count.to_bytes(8) if count else None)
+        self.use(blob_things(sorted(before - after)), self.usual_days)
+        if before != after:
+            self.rows.put("holding", holder, b"".join(sorted(after)) or None)
+
+    def write_pages(self) -> None:
+        """Turns everything that was noted since the last save into rows."""
+        for (days, hour), page in self._pages.items():
+            when = days.to_bytes(2) + hour.to_bytes(4) + self._clock.now_ms().to_bytes(8)
+            for start in range(0, max(len(page.own), len(page.shared)), PAGE_THINGS_MAX):
+                part = slice(start, start + PAGE_THINGS_MAX)
+                row = pack(CalendarPage(page.own[part], page.shared[part]))
+                self.rows.put("calendar", when + blob_digest(row)[:8], row)
+        self._pages.clear()
+
+    # What is due
+
+    def take_due(self, keep_days: int) -> tuple[int, CalendarPage] | None:
+        """Takes a few due pages of one hour out of the calendar. Returns this hour and the things that may go, or None
+        if nothing is due. Call it again only after the next save."""
+        for days in sorted(self._spans):
+            for key, _ in self.rows.store.scan("calendar", after=days.to_bytes(2), limit=1):
+                hour = int.from_bytes(key[2:6])
+                if key[:2] == days.to_bytes(2) and (hour + 24 * max(days, keep_days)) * HOUR_MS <= self.believed_ms:
+                    due = self._take_pages(key[:6])
+                    return hour, CalendarPage(due.own, [one for one in due.shared if self._end_use(one, days, hour)])
+        return None
+
+    def _take_pages(self, when: bytes) -> CalendarPage:
+        due = CalendarPage()
+        for key, row in self.rows.store.scan("calendar", after=when, limit=PAGE_THINGS_MAX):
+            if not key.startswith(when) or len(due.own) + len(due.shared) >= PAGE_THINGS_MAX:
+                break
+            page = unpack(row, CalendarPage)
+            due.own += page.own
+            due.shared += page.shared
+            self.rows.put("calendar", key, None)
+        return due
+
+    def _end_use(self, thing: Thing, days: int, hour: int) -> bool:
+        """Ends one use of a thing. Returns whether it was the last one."""
+        if self.rows.load("last_use", _use_key(thing, days)) != hour.to_bytes(4):
+            return False
+        self.rows.put("last_use", _use_key(thing, days), None)
+        is_used = any(self.rows.load("last_use", _use_key(thing, other)) for other in self._spans)
+        return not is_used and not self.rows.load("holders", thing[1])
+
+
+def blob_things(digests: Iterable[bytes]) -> list[Thing]:
+    return [(BLOB, digest) for digest in digests]
+
+
+def _use_key(thing: Thing, days: int) -> bytes:
+    return thing[1] + thing[0].encode() + days.to_bytes(2)

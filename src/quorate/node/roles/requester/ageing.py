@@ -1,0 +1,47 @@
+"""What a requester's node keeps of a job: everything for 30 days after its settlement, and for a year what `status`,
+`explain` and the receipt need."""
+
+from __future__ import annotations
+
+import contextlib
+from functools import partial
+
+import msgspec
+
+from quorate.errors import NoNetwork
+from quorate.execute.kinds import blobs_of
+from quorate.jobs.requester.state import JobState
+from quorate.model.units import Digest
+from quorate.node.host import Ageing, Needs
+from quorate.node.roles.requester.trade import Trade
+from quorate.node.roles.requester.views import quoted_by
+from quorate.node.rows import pack
+
+RESULT_DAYS = 30
+
+
+def job_ageing(trade: Trade) -> Ageing[JobState]:
+    return Ageing(days=RESULT_DAYS, needs=_needs, remains=_remains, remains_need=partial(_receipt_needs, trade))
+
+
+def _needs(state: JobState) -> Needs:
+    copies = (digest for arrival in state.arrivals for digest in (arrival.result_digest, arrival.log_digest))
+    given = (digest for _, digest in blobs_of(state.value))
+    return Needs((*given, *copies), state.cancel_acks)
+
+
+def _receipt_needs(trade: Trade, state: JobState) -> Needs:
+    offers = [Digest(entry.offer) for entry in state.roster.entries] if state.roster else []
+    statements = quoted_by(state)
+    for offer in offers:
+        with contextlib.suppress(NoNetwork):  # the ledger names the offers of a call, and one may not have come yet
+            statements.append(trade.signed_offer(offer))
+    outcomes = [arrival.result_digest for arrival in state.arrivals] if state.value.core.call else []
+    return Needs(outcomes, statements, [("offer", offer) for offer in offers])
+
+
+def _remains(state: JobState) -> bytes:
+    """The receipt has the assignment of each member that was asked, with its wrap. No other wrap is needed."""
+    asked = {slot.member for past in state.rounds for slot in past.slots}
+    wraps = tuple(wrap for wrap in state.wraps if wrap.member in asked)
+    return pack(msgspec.structs.replace(state, wraps=wraps, cancel_acks=()))
