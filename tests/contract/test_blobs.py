@@ -271,3 +271,11 @@ async def test_closed_blobs_refuse(shelf: Shelf) -> None:
             await ask()
     with pytest.raises(WorldError, match="closed"):
         await shelf.blobs.has(digest)
+
+
+async def test_removing_takes_many_blobs_and_unfinished_downloads(blobs: Blobs) -> None:
+    *going, staying = await blobs.put_many([b"small", bytes(300_000), b"stays"])
+    await blobs.append(address(b"whole"), 0, b"who")
+    await blobs.remove(*going, address(b"whole"))
+    assert [await blobs.has(digest) for digest in (*going, staying)] == [False, False, True]
+    assert blobs.received(address(b"whole")) == 0
