@@ -18,7 +18,7 @@ from quorate.errors import InvalidField, NoNetwork
 
 if TYPE_CHECKING:
     from quorate.model.network import Genesis
-    from quorate.node.localnet import Founding, ProcessStatus
+    from quorate.node.localnet import Founding, LocalNet, ProcessStatus
 
 app = App(
     name="localnet",
@@ -79,7 +79,7 @@ def up(
         after the settlement at providers and 30 at your node, and jobs with their receipts after a year.
     """
     from quorate.node import localnet
-    from quorate.node.config import home_folder, load_genesis
+    from quorate.node.config import home_folder
 
     if nodes is not None and not 1 <= nodes <= PROVIDERS_MAX:
         raise InvalidField(str(nodes), field="nodes", limit=f"1 to {PROVIDERS_MAX}", fix="choose a number in between")
@@ -94,6 +94,14 @@ def up(
         where = {"network": net.network.hex(), "home": str(home), "door": str(net.door)}
         render.say_json({**where, "processes": processes})
         return 0
+    _say_up(net, home, took_ms, nodes, founding)
+    return 0
+
+
+def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, founding: Founding) -> None:
+    """Says what runs now, and where that differs from what was asked for."""
+    from quorate.node.config import load_genesis
+
     providers = sum(process.role == "provider" for process in net.processes)
     render.say(f"network {net.network.hex()}")
     since = "was up already" if net.was_up else f"up in {render.duration(took_ms)}"
@@ -108,7 +116,6 @@ def up(
     render.note(f"home {home}")
     replicas = f" --replication {min(providers, 4)}" if providers > 2 else ""
     render.note(f"next: quorate compute run --wasm ./my_program.wasm --input ./input.json --private{replicas}")
-    return 0
 
 
 def _founding(threshold: str | None, reputation_gate: int | None, draw_blocks: int | None) -> Founding:
