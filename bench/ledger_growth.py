@@ -34,7 +34,7 @@ from quorate.node.roles.sequencer.records import LedgerRecords
 
 ROOT = Path(__file__).resolve().parent.parent
 LARGE_BLOCK_JOBS = 1_000
-MONTH_MS = 30 * DAY_MS
+MONTH_MS = 31 * DAY_MS
 UNCHECKED = USUAL_PACE._replace(look_ms=DAY_MS)
 HURRIED = USUAL_PACE._replace(look_ms=100, rest=0)
 GOALS = {"start_cpu_s_goal_max": 2, "disk_ratio_goal_max": 2}
@@ -97,7 +97,7 @@ async def a_month_later(home: Path, jobs: int) -> dict[str, float]:
     """The sequencer checks and removes its history, without its usual rests."""
     async with lone_sequencer(home, HURRIED, MONTH_MS) as ledger:
         began, failed = time.process_time(), asyncio.ensure_future(ledger.node.failed())
-        while ledger.records.marks.swept_ms < ledger.state.time_ms + MONTH_MS // 2:
+        while ledger.records.marks.swept_ms < ledger.state.time_ms + 2 * DAY_MS:
             await asyncio.wait([failed], timeout=0.2)
             if failed.done():
                 raise failed.result()

@@ -33,7 +33,7 @@ from quorate.node.roles.sequencer.records import BLOCK, HEAD, MARKS, PART, heigh
 from quorate.node.roles.sequencer.role import Sequencer
 from quorate.receipt.verify import check
 
-OFTEN = HistoryPace(snapshot_work=6, look_ms=500)
+OFTEN = HistoryPace(snapshot_work=6, keep_ms=3 * DAY_MS, look_ms=500)
 FORGETFUL = HistoryPace(snapshot_work=6, period_ms=1_000, keep_ms=1_000, check_after_ms=0, look_ms=100)
 Rows = dict[str, dict[bytes, bytes]]
 
@@ -118,7 +118,7 @@ def test_a_quiet_ledger_empties_its_disk_and_pays_nobody_twice_if_its_clock_goes
     play(story, providers=1, pace=OFTEN._replace(look_ms=50))
 
 
-@pytest.mark.parametrize(("keep_days", "kept_days"), [(0, 3), (1, 3), (40, 40)])
+@pytest.mark.parametrize(("keep_days", "kept_days"), [(0, 28), (1, 28), (40, 40)])
 def test_everything_stays_as_long_as_the_operator_says(keep_days: int, kept_days: int) -> None:
     async def story(world: World) -> None:
         ledger = await after_jobs(world, 1)
@@ -127,7 +127,7 @@ def test_everything_stays_as_long_as_the_operator_says(keep_days: int, kept_days
             await asyncio.sleep(2)
             assert history_rows(ledger) == rows
 
-    play(story, providers=1, pace=OFTEN.keeping(keep_days))
+    play(story, providers=1, pace=HistoryPace(snapshot_work=6, look_ms=500).keeping(keep_days))
 
 
 def test_the_mark_of_a_job_stays_until_the_job_expires() -> None:

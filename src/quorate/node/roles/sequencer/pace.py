@@ -21,7 +21,8 @@ class HistoryPace(NamedTuple):
     """A snapshot follows after this much work for a replay (`snapshots.replay_work`)."""
     period_ms: int = DAY_MS
     """Each period with blocks ends with a snapshot. The blocks of a period are removed together."""
-    keep_ms: int = 3 * DAY_MS
+    keep_ms: int = 28 * DAY_MS
+    """Whoever doubts a balance needs time to ask for the blocks."""
     check_after_ms: int = HOUR_MS
     """New blocks are checked at this age, so that a burst of jobs does not share the processor with its own check."""
     look_ms: int = 10_000
