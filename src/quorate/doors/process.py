@@ -10,6 +10,8 @@ import signal
 import sys
 from pathlib import Path
 
+import uvloop
+
 from quorate.crypto import ristretto
 from quorate.errors import QuorateError
 from quorate.node.config import NodeConfig, load_config
@@ -55,7 +57,7 @@ def _profiled(config: NodeConfig) -> int:
 
     profile = cProfile.Profile()
     try:
-        return profile.runcall(asyncio.run, serve(config))
+        return profile.runcall(uvloop.run, serve(config))
     finally:
         profile.dump_stats(Path(os.environ["QUORATE_PROFILE"]) / f"{config.name}.prof")
 
@@ -65,7 +67,7 @@ def main() -> None:
         sys.exit("quorate: refuses to run with assertions switched off (-O)")
     try:
         config = load_config(Path(sys.argv[1]))
-        code = _profiled(config) if os.environ.get("QUORATE_PROFILE") else asyncio.run(serve(config))
+        code = _profiled(config) if os.environ.get("QUORATE_PROFILE") else uvloop.run(serve(config))
     except QuorateError as fault:
         sys.exit(f"quorate: {fault}")
     sys.exit(code)

@@ -86,6 +86,7 @@ class Child:
         self.halted = False
         self.runs_sent = 0
         self.timer: asyncio.TimerHandle | None = None
+        self.timer_due = 0.0
         self.gone = asyncio.Event()
         self._on_frame, self._on_gone = on_frame, on_gone
         self._loop = asyncio.get_running_loop()

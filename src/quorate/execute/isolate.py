@@ -284,9 +284,10 @@ class WorkerPool:
         if due is None or child.verdict is not None:
             return
         if child.timer is not None:
-            if child.timer.when() <= due:
+            if child.timer_due <= due:
                 return
             child.timer.cancel()
+        child.timer_due = due  # uvloop's handle does not say this if the time has come already
         child.timer = asyncio.get_running_loop().call_at(due, self._look_at, child)
 
     def _look_at(self, child: Child) -> None:

@@ -123,7 +123,7 @@ class Disk:
             if self._has_steps(saving):
                 await self._save_blobs(saving.blobs)
                 await self._save_rows(saving.rows)
-            else:
+            elif saving.blobs or saving.rows:
                 await asyncio.gather(self._save_blobs(saving.blobs), self._save_rows(saving.rows))
             saving.is_done = True
         finally:
