@@ -373,6 +373,30 @@ def test_briefs_that_no_assignment_follows_fill_no_memory() -> None:
     play(story, strangers=1)
 
 
+class Usurper(Liar):
+    """Assigns its job to everybody else in its own name, before the requester's node asks them."""
+
+    def _check(self, key: bytes, turn: Turn) -> None:
+        state = self.leases.live[key]
+        for peer in sorted(self.node.peers()):
+            turn.send(peer, state.context, after_save=False)
+            turn.send(peer, msgspec.structs.replace(state.order, member=peer), after_save=False)
+        super()._check(key, turn)
+
+
+def test_a_false_assignment_does_not_shut_out_the_true_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise a member could keep all but its friends from re-executing its claim."""
+
+    async def story(world: World) -> None:
+        for _ in range(6):
+            assert await world.result(await world.submit(world.draft(b"abc", "rerun 1 in 1"))) == b"cba"
+        asked = {state.rounds[0].slots[0].member for state in world.jobs.states.values()}
+        assert world.computers["p00"].node_id in asked
+
+    monkeypatch.setitem(liars.KINDS, "usurper", Usurper)
+    play(story, providers=2, members={"usurper": 1})
+
+
 def stamps_by(eve: Stranger, computer: Computer) -> int:
     """How many stamps of hers a node has saved."""
     rows = computer.node.ports.store.scan("stamp")

@@ -133,10 +133,11 @@ class Machines(Generic[State, Event]):
         self._carry_out(key, effects, turn)
 
     def forget(self, key: bytes, turn: Turn) -> None:
-        """Leaves nothing on disk of a machine that began and ended in this turn."""
+        """Leaves nothing of a machine that began and ended in this turn, so that its key is free again."""
         for row in ((self.machine.noun, key), (self._ended_noun, key), *self.machine.listings(self._ended[key])):
             turn.rows.pop(row, None)
         turn.ended.pop((self.machine.noun, key), None)
+        turn.drop(self._ended, key)
 
     def _became(self, key: bytes, state: State, turn: Turn, *, is_saved: bool) -> None:
         is_over = self.machine.is_over(state)

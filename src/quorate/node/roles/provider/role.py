@@ -161,7 +161,7 @@ class Provider(Role):
         self.leases.begin(value.agreement, *lease.begin(letter.evidence, brief.body, self.node.now()), turn)
         after = self.leases.get(value.agreement)
         if after is not None and after.refusal:
-            # Strangers must not be able to fill the disk. If the assignment comes again, it is checked again.
+            # A stranger must neither fill the disk nor shut out the true assignment. The next one is checked again.
             self.leases.forget(value.agreement, turn)
 
     def _ordered_to_stop(self, letter: Letter, turn: Turn) -> None:
