@@ -7,6 +7,7 @@ node has ended by an exception, when money is lost, or when honest work does not
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
@@ -27,12 +28,12 @@ from quorate.crypto.digests import body_digest
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import InvalidField, JobError
 from quorate.jobs.bodies import job_of
-from quorate.jobs.member.state import LeaseState
+from quorate.jobs.member.state import LeaseState, brief_of
 from quorate.mail import postbox, stamps
 from quorate.model.agreement import Roster
 from quorate.model.assignment import Ack, Brief, CancelOrder
 from quorate.model.claim import Commit, DeliveryAck, RoundClose
-from quorate.model.codec import Value, decode
+from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Effect, Send
 from quorate.model.evidence import Proven, Signed
 from quorate.model.job import Job
@@ -362,6 +363,9 @@ def test_briefs_that_no_assignment_follows_fill_no_memory() -> None:
         await eve.start()
         provider = world.computers["p00"].role
         await asyncio.sleep(1)
+        first = encode(large_brief(eve, world.town.network, 99))
+        references = sys.getrefcount(first)
+        brief_of(first)
         for number in range(12):
             await eve.say("p00", large_brief(eve, world.town.network, number))
             await asyncio.sleep(0.2)
@@ -369,6 +373,8 @@ def test_briefs_that_no_assignment_follows_fill_no_memory() -> None:
         await serves(world)
         await asyncio.sleep(WAITS_MS / 1000 + 5)
         assert provider.briefs.size == 0
+        left = sys.getrefcount(first)
+        assert left == references, "the decoder does not keep them either"
 
     play(story, strangers=1)
 

@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
-from functools import lru_cache
+from collections.abc import Callable
+from functools import lru_cache, partial
 
 from quorate.model.agreement import Agreement
-from quorate.model.codec import decode
+from quorate.model.codec import V, decode
 from quorate.model.job import Job
+from quorate.model.units import KIB
+
+SMALL_BYTES_MAX = 32 * KIB
+SMALL_BODIES_MAX = 1024
+LARGE_BODIES_MAX = 8
 
 
-@lru_cache(maxsize=1024)
-def job_of(body: bytes) -> Job:
-    return decode(body, Job)
+def remembering(kind: type[V]) -> Callable[[bytes], V]:
+    """A decoder that remembers its last values. It remembers only a few large ones, because any peer can send them."""
+    small = lru_cache(SMALL_BODIES_MAX)(partial(decode, kind=kind))
+    large = lru_cache(LARGE_BODIES_MAX)(partial(decode, kind=kind))
+    return lambda body: small(body) if len(body) <= SMALL_BYTES_MAX else large(body)
 
 
-@lru_cache(maxsize=1024)
-def agreement_of(body: bytes) -> Agreement:
-    return decode(body, Agreement)
+job_of = remembering(Job)
+agreement_of = remembering(Agreement)

@@ -8,7 +8,7 @@ from typing import Literal, TypeAlias
 import msgspec
 
 from quorate.crypto.digests import body_digest
-from quorate.jobs.bodies import agreement_of, job_of
+from quorate.jobs.bodies import agreement_of, job_of, remembering
 from quorate.jobs.events import Received, Restarted, Settled, TransactionRefused
 from quorate.model.agreement import Agreement
 from quorate.model.assignment import Assignment, Brief
@@ -87,9 +87,7 @@ def assignment_id_of(body: bytes) -> Digest:
     return body_digest("assignment", body)
 
 
-@lru_cache(maxsize=512)
-def brief_of(body: bytes) -> Brief:
-    return decode(body, Brief)
+brief_of = remembering(Brief)
 
 
 @lru_cache(maxsize=512)
