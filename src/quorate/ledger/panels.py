@@ -25,7 +25,7 @@ from quorate.model.contract import Contract
 from quorate.model.ledger_events import PanelDrawn
 from quorate.model.offer import Offer
 from quorate.model.transaction import DrawPanel, Panel
-from quorate.model.units import COHORT_MAX, ROSTER_MAX, Digest, Millis, NodeId
+from quorate.model.units import AMOUNT_MAX, COHORT_MAX, ROSTER_MAX, Digest, Millis, NodeId
 from quorate.verify.methods import method_of
 
 PANEL_MS = 24 * HOUR_MS
@@ -187,6 +187,7 @@ def _eligible(offers: list[Offer], record: ContractRecord) -> tuple[list[Offer],
     more than half of `offers`. Raises Refusal if these are too few, or if there is no common engine."""
     contract, least = record.deployment.contract, least_of(record)
     cost_max = dear_above(call_cost(offer.prices, contract) for offer in offers) if offers else 0
+    cost_max = min(cost_max, AMOUNT_MAX)  # nobody can pay more, and a snapshot has only 64 bits for a number
     cheap = [offer for offer in offers if call_cost(offer.prices, contract) <= cost_max]
     refuse_if(len(cheap) < least, Status.PANEL_TOO_SMALL, f"{len(cheap)} operators, {least} must agree")
     offered = [(offer.provider, agreed_engine(contract.kind, offer.engine)) for offer in cheap]

@@ -14,7 +14,7 @@ from quorate.ledger.panels import panel_of
 from quorate.model.codec import decode
 from quorate.model.ledger_events import PanelDrawn
 from quorate.model.offer import Prices
-from quorate.model.units import Digest, NodeId
+from quorate.model.units import AMOUNT_MAX, Digest, NodeId
 
 FREE = made(Prices)
 
@@ -134,6 +134,13 @@ def test_half_of_the_operators_cannot_underbid_the_others_away() -> None:
     assert len(drawn(calls, deployed(calls)).candidates) == 12
     upgrades(calls.world, 6, engine="engine 1", prices=FREE)
     assert len(drawn(calls, deployed(calls)).candidates) == 7
+
+
+def test_a_panel_with_an_absurd_price_fits_into_a_snapshot() -> None:
+    calls = Calls(town("engine 1", "engine 1"))
+    upgrades(calls.world, 0, prices=msgspec.structs.replace(FREE, base_micro=AMOUNT_MAX))
+    drawn(calls, deployed(calls, proof=TRUST))
+    calls.world.crash()
 
 
 def test_price_and_engine_together_leave_out_no_half() -> None:
