@@ -225,6 +225,24 @@ def test_a_process_with_other_rights_gets_no_word(network: Network, warm: int, h
     assert ended(started(network.home, sys.executable, "-c", program)).stdout == "b''\n"
 
 
+def test_a_confined_process_that_takes_the_socket_gets_no_command(home: Path) -> None:
+    """It names the id of a process with the front's rights. A command would bring it variables and open files."""
+    warm = warmed(home)
+    path = socket_in(home)
+    os.kill(warm, signal.SIGKILL)
+    program = (
+        f"import os, resource, socket; {CONFINED['limit']}; os.unlink({path!r})\n"
+        f"door = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET); door.bind({path!r}); door.listen()\n"
+        f"door.settimeout({WAIT_S}); print(flush=True)\n"
+        f"end = door.accept()[0]; end.send(b'{os.getpid()}'); print(len(end.recv(16)))"
+    )
+    with started(home, sys.executable, "-c", program) as thief:
+        assert thief.stdout is not None
+        thief.stdout.readline()
+        assert is_cold(home)
+        assert ended(thief).stdout == "0\n"
+
+
 def test_a_command_that_is_too_large_to_hand_over_runs_cold(network: Network, warm: int) -> None:
     assert is_cold(network.home, env={"A": "a" * 70_000, "B": "b" * 70_000})
 

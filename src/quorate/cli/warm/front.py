@@ -82,6 +82,7 @@ def _connected(folder: str, idle_s: int) -> _socket.socket:
     path = os.path.join(folder, circumstances.socket_name())
     connection = _socket.socket(_socket.AF_UNIX, _socket.SOCK_SEQPACKET)
     connection.settimeout(PATIENCE_S)
+    connection.setsockopt(_socket.SOL_SOCKET, _socket.SO_PASSCRED, 1)
     if connection.connect_ex(path):
         from quorate.cli.warm.launch import connect_or_launch
 
@@ -94,7 +95,7 @@ def _begins(connection: _socket.socket, given: list[str], numbers: list[int]) ->
     try:
         circumstances.peer_of(connection)
         # The fork speaks first. Descriptors that wait in a socket would keep the caller's pipes open.
-        fork = int(connection.recv(NUMBER_BYTES_MAX))
+        fork = _first_speaker(connection)
         circumstances.require_alike(fork)
     except (OSError, ValueError):
         return False
@@ -107,6 +108,14 @@ def _begins(connection: _socket.socket, given: list[str], numbers: list[int]) ->
         return begun
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
+def _first_speaker(connection: _socket.socket) -> int:
+    """The id of the fork. Raises ValueError unless the kernel confirms it: a confined process could name any id."""
+    said, ((_, _, credentials),), _, _ = connection.recvmsg(NUMBER_BYTES_MAX, _socket.CMSG_LEN(12))
+    if int(said) != memoryview(credentials).cast("I")[0]:
+        raise ValueError("the peer names another process")
+    return int(said)
 
 
 def _is_taken(connection: _socket.socket, given: list[str], numbers: list[int]) -> bool:

@@ -1,6 +1,6 @@
 """What a front and a fork say to each other. Each message is one packet.
 
-    fork    its process id
+    fork    its process id, which the kernel confirms (SO_PASSCRED)
     front   the command, with descriptors: the lifeline, the working folder, and all that the front has inherited
     fork    BEGUN, before it does anything for the command
     fork    the exit code, after it has closed the inherited descriptors
