@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 
+from tests.world.test_contract_calls import KEEPER, panel
 from tests.world.world import World, play
 
+from quorate import Job
 from quorate.model.units import JobId
 
 
@@ -27,6 +29,21 @@ def test_a_node_with_both_roles_works_for_others_and_has_jobs_of_its_own() -> No
         assert all("node0" in members(world, job) for job in others), "no other member is left"
 
     play(story, providers=3, nodes=2, both=1, shared=3)
+
+
+def test_a_node_on_the_panel_can_cancel_the_call_of_its_user() -> None:
+    async def story(world: World) -> None:
+        client = world.customers[0]
+        contract = await client.deploy(KEEPER)
+        assert world.nodes[0].node_id in (await panel(world, contract)).members
+        job = await client.submit(Job.builder().call(await client.contract(contract), "keep").build())
+        while not world.money.open:
+            await asyncio.sleep(0.0005)
+        await client.cancel(job)
+
+    (state,) = play(story, providers=3, both=1).jobs.states.values()
+    assert state.settled is not None
+    assert state.settled.cause == "cancel"
 
 
 def test_both_roles_continue_after_kills() -> None:

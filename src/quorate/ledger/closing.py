@@ -79,10 +79,12 @@ def cancel(state: State, call: Incoming[Cancel]) -> Done:
     """Cancels the agreement for the requester's side. Members that had started get the attempt fee. They have a window
     to show their commitments, or that they had started."""
     escrow = open_escrow_of(state, call.value.agreement)
-    if call.signer in escrow.terms.members:
+    own_side = call.signer in (escrow.agreement.node, escrow.agreement.requester)
+    is_cancelled = escrow.pending is not None and escrow.pending.cause == "cancel"
+    # The caller's node may be on the panel of a contract. It speaks as a member only after it has cancelled.
+    if call.signer in escrow.terms.members and (is_cancelled or not own_side):
         return _had_started(state, escrow, call)
-    agreement = escrow.agreement
-    refuse_if(call.signer not in (agreement.node, agreement.requester), Status.NOT_AUTHORISED)
+    refuse_if(not own_side, Status.NOT_AUTHORISED)
     refuse_if(escrow.pending is not None and not may_go_on(escrow, call.block), Status.WINDOW_OPEN)
     ballots = gathered(escrow.terms, call.value.evidence, (), call.verify)
     committed = any(ballot.seats for ballot in ballots.rounds)
