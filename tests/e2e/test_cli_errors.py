@@ -111,6 +111,7 @@ def test_a_wrong_key_and_a_missing_one_are_told_apart(network: Network) -> None:
 def test_a_network_of_another_shape_is_not_started_beside_it(network: Network) -> None:
     done = quorate(network.home, "localnet", "up", "--nodes", "7")
     is_refused(done, "NetworkRunning", "nodes: ", "fix: leave --nodes out")
+    is_refused(quorate(network.home, "localnet", "up", "--keep", "7"), "NetworkRunning", "keep: ", "fix: ")
 
 
 def test_no_network_is_told_with_the_way_out(tmp_path: Path) -> None:

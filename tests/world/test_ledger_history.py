@@ -248,3 +248,17 @@ def test_nodes_that_were_away_for_a_month_come_to_an_end() -> None:
 
     (job,) = play(story, providers=3, pace=OFTEN).jobs.states.values()
     assert "no longer says how" in job.notes[-1].text
+
+
+def test_blocks_stay_if_their_snapshot_was_damaged_after_its_check() -> None:
+    async def story(world: World) -> None:
+        ledger = await after_jobs(world, 1)
+        ledger.clock.ahead_ms = DAY_MS
+        await asyncio.sleep(2)
+        assert ledger.role.records.marks.checked == world.money.state.height
+        stored(ledger)[PART].clear()
+        ledger.clock.ahead_ms = 30 * DAY_MS
+        await asyncio.sleep(2)
+        assert len(stored(ledger)[BLOCK]) == world.money.state.height
+
+    play(story, providers=1, pace=OFTEN)

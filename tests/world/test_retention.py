@@ -293,3 +293,13 @@ def test_a_start_a_list_and_a_prefix_read_no_other_old_job() -> None:
         assert not list(node.role.history.newest(node.node_id)), "another account has no jobs"
 
     live(story)
+
+
+def test_a_client_key_stays_for_a_year() -> None:
+    async def story(world: World) -> None:
+        await done(world, b"abc")
+        for days, keys in ((364.9, 1), (0.3, 0)):
+            await later(days)
+            assert rows(world.nodes[0])["client_key"] == keys
+
+    live(story)

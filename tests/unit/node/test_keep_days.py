@@ -9,6 +9,7 @@ import pytest
 from quorate.errors import InvalidField, NetworkRunning
 from quorate.node import localnet, wiring
 from quorate.node.config import load_config
+from quorate.node.roles.sequencer.pace import DAY_MS
 
 
 async def test_a_later_start_remembers_the_days_and_a_running_network_refuses_others(tmp_path: Path) -> None:
@@ -17,6 +18,9 @@ async def test_a_later_start_remembers_the_days_and_a_running_network_refuses_ot
     node = wiring.build(load_config(tmp_path / "node" / "config.json"))
     await node.close()
     assert node.sweeper.keep_days == 90
+    ledger = wiring.build(load_config(tmp_path / "sequencer" / "config.json"))
+    await ledger.close()
+    assert ledger.roles[0]._pace.keep_ms == 90 * DAY_MS
     assert localnet._keep_days(tmp_path, None, was_up=False) == 90
     assert localnet._keep_days(tmp_path, 0, was_up=False) == 0
     with pytest.raises(NetworkRunning, match=r"--keep 90, not 7.*localnet down"):
