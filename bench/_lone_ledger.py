@@ -84,6 +84,7 @@ async def lone_sequencer(home: Path, pace: HistoryPace = USUAL_PACE, ahead_ms: i
     store = SqliteStore(home / "sequencer" / "store.db")
     ports = node_ports(genesis, who.node_id)._replace(store=store, clock=LaterClock(ahead_ms))
     node = Shell(genesis, value_digest(genesis), who, ports)
+    node.calendar.believed_ms = ports.clock.now_ms()  # as if the node had run all the time
     sequencer = node.take(LoneSequencer(node, pace))
     await node.start()
     try:

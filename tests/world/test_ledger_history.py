@@ -28,6 +28,7 @@ from quorate.ledger.state import credited
 from quorate.mail.postbox import Outgoing
 from quorate.model.codec import decode
 from quorate.model.transaction import OpenEscrow
+from quorate.node.retention import calendar
 from quorate.node.roles.sequencer.pace import DAY_MS, HistoryPace
 from quorate.node.roles.sequencer.records import BLOCK, HEAD, MARKS, PART, height_key
 from quorate.node.roles.sequencer.role import Sequencer
@@ -36,6 +37,12 @@ from quorate.receipt.verify import check
 OFTEN = HistoryPace(snapshot_work=6, keep_ms=3 * DAY_MS, look_ms=500)
 FORGETFUL = HistoryPace(snapshot_work=6, period_ms=1_000, keep_ms=1_000, check_after_ms=0, look_ms=100)
 Rows = dict[str, dict[bytes, bytes]]
+
+
+@pytest.fixture
+def believed_clock(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A story can let days pass by setting the wall clock."""
+    monkeypatch.setattr(calendar, "CATCH_UP", 1 << 40)
 
 
 def stored(ledger: Computer) -> Rows:
@@ -97,6 +104,7 @@ def test_a_start_replays_few_blocks_and_the_check_goes_on_where_it_was() -> None
     play(story, providers=1, pace=OFTEN)
 
 
+@pytest.mark.usefixtures("believed_clock")
 def test_a_quiet_ledger_empties_its_disk_and_pays_nobody_twice_if_its_clock_goes_back() -> None:
     async def story(world: World) -> None:
         ledger, node = await after_jobs(world), world.nodes[0].node
@@ -119,6 +127,7 @@ def test_a_quiet_ledger_empties_its_disk_and_pays_nobody_twice_if_its_clock_goes
 
 
 @pytest.mark.parametrize(("keep_days", "kept_days"), [(0, 28), (1, 28), (40, 40)])
+@pytest.mark.usefixtures("believed_clock")
 def test_everything_stays_as_long_as_the_operator_says(keep_days: int, kept_days: int) -> None:
     async def story(world: World) -> None:
         ledger = await after_jobs(world, 1)
@@ -130,6 +139,7 @@ def test_everything_stays_as_long_as_the_operator_says(keep_days: int, kept_days
     play(story, providers=1, pace=HistoryPace(snapshot_work=6, look_ms=500).keeping(keep_days))
 
 
+@pytest.mark.usefixtures("believed_clock")
 def test_the_mark_of_a_job_stays_until_the_job_expires() -> None:
     async def story(world: World) -> None:
         draft = replace(world.draft(b"abc", "trust"), expires_in_ms=20 * DAY_MS)
@@ -231,6 +241,7 @@ def test_a_ledger_without_its_old_blocks_never_begins_anew(damage: Callable[[Row
     play(story, providers=1, pace=FORGETFUL)
 
 
+@pytest.mark.usefixtures("believed_clock")
 def test_nodes_that_were_away_for_a_month_come_to_an_end() -> None:
     async def story(world: World) -> None:
         await world.submit(world.draft(b"abc"))
@@ -250,6 +261,7 @@ def test_nodes_that_were_away_for_a_month_come_to_an_end() -> None:
     assert "no longer says how" in job.notes[-1].text
 
 
+@pytest.mark.usefixtures("believed_clock")
 def test_blocks_stay_if_their_snapshot_was_damaged_after_its_check() -> None:
     async def story(world: World) -> None:
         ledger = await after_jobs(world, 1)
@@ -262,3 +274,21 @@ def test_blocks_stay_if_their_snapshot_was_damaged_after_its_check() -> None:
         assert len(stored(ledger)[BLOCK]) == world.money.state.height
 
     play(story, providers=1, pace=OFTEN)
+
+
+def test_a_clock_that_is_wrong_for_a_moment_removes_nothing() -> None:
+    async def story(world: World) -> None:
+        ledger = await after_jobs(world, 1)
+        rows, ledger.clock.ahead_ms = history_rows(ledger), 400 * DAY_MS
+        await asyncio.sleep(15)
+        await restart(ledger)
+        await asyncio.sleep(15)
+        ledger.clock.ahead_ms = 0
+        assert history_rows(ledger) == rows
+        await ledger.kill()  # its peers compare the clocks when it comes back
+        await asyncio.sleep(5)
+        await ledger.start()
+        await asyncio.sleep(5)
+        assert await world.result(await world.submit(world.draft(b"abc", "trust"))) == b"cba"
+
+    play(story, providers=1, pace=HistoryPace())

@@ -149,10 +149,15 @@ class Sequencer(Role):
         """Checks and removes old blocks. Those from before this start are checked however young they are."""
         now_ms = self.node.ports.clock.now_ms
         with contextlib.suppress(DiskFull):  # the next look tries again
-            await self._pruner.prune(now_ms())
+            await self._pruner.prune(self._believed_ms())
             while await self._check.step(max(self._resumed_ms, now_ms() - self._pace.check_after_ms)):
-                await self._pruner.prune(now_ms())
+                await self._pruner.prune(self._believed_ms())
         self._next_look.set(Millis(self.node.now() + self._pace.look_ms))
+
+    def _believed_ms(self) -> int:
+        """Removal cannot be undone, so it follows the calendar, which distrusts a wall clock that leaps ahead."""
+        self.node.calendar.catch_up()
+        return self.node.calendar.believed_ms
 
     def _snapshot_if_due(self, turn: Turn) -> None:
         if self.snapshots.is_due(self.state, self.node.ports.clock.now_ms()):
