@@ -131,6 +131,9 @@ class Network:
         with contextlib.suppress(ProcessLookupError):
             os.kill(process.pid, signal.SIGKILL)
         until(lambda: not self.alive(name), 5)
+        # The first thread may end before the others, and the lock of the store goes only with the last one.
+        with contextlib.suppress(OSError):
+            until(lambda: len(list(Path(f"/proc/{process.pid}/task").iterdir())) <= 1, 5)
 
     def hold(self, name: str) -> None:
         os.kill(self.process(name).pid, signal.SIGSTOP)
