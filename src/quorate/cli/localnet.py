@@ -102,7 +102,7 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
     """Says what runs now, and where that differs from what was asked for."""
     from quorate.node.config import load_genesis
 
-    providers = sum(process.role == "provider" for process in net.processes)
+    providers = sum("provider" in process.role.split("+") for process in net.processes)
     render.say(f"network {net.network.hex()}")
     since = "was up already" if net.was_up else f"up in {render.duration(took_ms)}"
     render.say(

@@ -66,7 +66,8 @@ def load_config(path: Path) -> NodeConfig:
     try:
         return msgspec.json.decode(path.read_bytes(), type=NodeConfig)
     except (OSError, msgspec.MsgspecError) as fault:
-        raise InvalidField(f"{path}: {fault}", field="config", fix="quorate localnet up writes it") from None
+        fix = "correct it, or remove it: quorate localnet up then writes a new one"
+        raise InvalidField(f"{path}: {fault}", field="config", fix=fix) from None
 
 
 def load_genesis(home: Path) -> Genesis:

@@ -289,26 +289,32 @@ def _existing(home: Path) -> list[str]:
 
 
 def _configure(home: Path, names: list[str], *, wire_log: bool, keep_days: int) -> list[NodeConfig]:
+    """Gives each process new ports. Its roles, prices and other settings stay as its operator left them."""
     ports = _free_ports(len(names))
     endpoints = tuple(f"127.0.0.1:{port}" for port in ports)
     configs = []
     for name, endpoint in zip(names, endpoints, strict=True):
-        config = NodeConfig(
-            roles=("sequencer" if name == "sequencer" else "requester" if name == "node" else "provider",),
+        path = home / name / "config.json"
+        config = msgspec.structs.replace(
+            load_config(path) if path.exists() else _first_config(name),
             name=name,
             home=str(home),
             listen=endpoint,
             connect=tuple(other for other in endpoints if other != endpoint),
             providers_here=len(names) - 2,
-            slots=slots_default(),
             keep_days=keep_days,
             wire_log=wire_log,
         )
-        fresh = home / name / "config.json.new"  # the next start reads `keep_days`, so never leave half a file
+        fresh = home / name / "config.json.new"  # the next start reads it, so never leave half a file
         fresh.write_bytes(msgspec.json.encode(config))
-        fresh.replace(home / name / "config.json")
+        fresh.replace(path)
         configs.append(config)
     return configs
+
+
+def _first_config(name: str) -> NodeConfig:
+    role = "sequencer" if name == "sequencer" else "requester" if name == "node" else "provider"
+    return NodeConfig(roles=(role,), name=name, home="", listen="", connect=(), slots=slots_default())
 
 
 def _free_ports(count: int) -> list[int]:

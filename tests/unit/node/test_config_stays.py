@@ -1,0 +1,35 @@
+"""What an operator writes into `config.json` outlasts a start of the local network."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from quorate.errors import InvalidField
+from quorate.node import localnet
+from quorate.node.config import load_config
+
+
+def prepare(home: Path) -> Path:
+    localnet._prepare(home, 1, print, wire_log=False, founding=localnet.FOUNDING, keep_days=0)
+    return home / "provider-1" / "config.json"
+
+
+def test_roles_and_prices_stay_and_ports_are_new(tmp_path: Path) -> None:
+    path = prepare(tmp_path)
+    edited = msgspec.structs.replace(load_config(path), roles=("provider", "requester"), base_micro=7, listen="old")
+    path.write_bytes(msgspec.json.encode(edited))
+    after = load_config(prepare(tmp_path))
+    assert (after.roles, after.base_micro) == (edited.roles, 7)
+    assert after.listen in load_config(tmp_path / "node" / "config.json").connect
+
+
+def test_a_mistake_is_refused_until_the_file_is_removed(tmp_path: Path) -> None:
+    path = prepare(tmp_path)
+    path.write_text(path.read_text().replace("region", "regoin"))
+    with pytest.raises(InvalidField, match=r"regoin.*remove it"):
+        prepare(tmp_path)
+    path.unlink()
+    assert load_config(prepare(tmp_path)).roles == ("provider",)
