@@ -47,7 +47,7 @@ class Cheat(Requester):
         if letter.noun not in self.ignored:
             reader(letter, turn)
 
-    def machine(self) -> MachineKind[JobState, JobEvent]:
+    def machine(self) -> MachineKind[JobState, JobEvent, Effect]:
         return super().machine()._replace(step=self._step)
 
     def _step(self, before: JobState, event: JobEvent, now: Millis) -> Step:

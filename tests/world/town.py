@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from random import Random
@@ -19,6 +19,7 @@ from quorate.execute.engine import Engine
 from quorate.model.identity import Suite
 from quorate.model.offer import Offer
 from quorate.model.units import NodeId
+from quorate.node.role import Role
 from quorate.node.roles.provider.role import Duty, Provider
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer.pace import USUAL_PACE, HistoryPace
@@ -31,7 +32,7 @@ class Cast:
     """`members` and `requesters` say how many are liars of which kind (`liars.KINDS`, `cheats.KINDS`); the others are
     honest. Every `shared`-th provider has the operator of the one before it (0: none). `strangers` have an account
     and a certificate, and no node. `draw_blocks` is a rule of the genesis. The first `both` nodes of requesters are
-    providers too. `pace` is that of the sequencer."""
+    providers too. `pace` is that of the sequencer. `roles` gives nodes one more role, by their names."""
 
     providers: int = 6
     nodes: int = 1
@@ -40,6 +41,7 @@ class Cast:
     strangers: int = 0
     draw_blocks: int = 0
     pace: HistoryPace = USUAL_PACE
+    roles: Mapping[str, Callable[[Shell], Role]] = field(default_factory=dict)
     members: Mapping[str, int] = field(default_factory=dict)
     requesters: Mapping[str, int] = field(default_factory=dict)
 
@@ -91,6 +93,8 @@ class Town:
         if name in self.offering:
             engine = self.guests(name, Random(ports.entropy.draw(8)))
             node.take(liars.KINDS.get(way, Provider)(node, self._duty(name, engine, ports)))
+        if name in self.cast.roles:
+            node.take(self.cast.roles[name](node))
         return node
 
     def guests(self, name: str, dice: Random) -> Guests:

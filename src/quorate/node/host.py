@@ -16,7 +16,6 @@ from typing import Generic, NamedTuple, TypeVar
 
 import msgspec
 
-from quorate.model.effects import Effect
 from quorate.model.evidence import Signed
 from quorate.model.units import Digest, Millis
 from quorate.node.retention.calendar import YEAR_DAYS, Thing, blob_things
@@ -27,6 +26,7 @@ from quorate.node.turn import Turn
 
 State = TypeVar("State", bound=msgspec.Struct)
 Event = TypeVar("Event")
+Effect = TypeVar("Effect")
 
 ENDED_IN_MEMORY_MAX = 1_000
 """How many ended machines of one kind stay in memory. It must exceed the number of those in unfinished saves, which the
@@ -53,7 +53,7 @@ class Ageing(NamedTuple, Generic[State]):
     remains_need: Callable[[State], Needs] = lambda state: Needs()
 
 
-class MachineKind(NamedTuple, Generic[State, Event]):
+class MachineKind(NamedTuple, Generic[State, Event, Effect]):
     """One kind of machine. `noun` names its rows in the store. `tick` makes the event for a deadline that has passed,
     `restarted` is the event for a machine that continues after a restart. `listings` names empty rows by whose keys a
     machine can be found; they are the same for all its states, and go with its remains."""
@@ -70,13 +70,13 @@ class MachineKind(NamedTuple, Generic[State, Event]):
     listings: Callable[[State], Sequence[Thing]] = lambda state: ()
 
 
-class Machines(Generic[State, Event]):
+class Machines(Generic[State, Event, Effect]):
     """All machines of one kind. `carry_out` does what a step asks for. `changed` is called with each new state."""
 
     def __init__(
         self,
         node: Shell,
-        machine: MachineKind[State, Event],
+        machine: MachineKind[State, Event, Effect],
         carry_out: Callable[[bytes, tuple[Effect, ...], Turn], None],
         changed: Callable[[bytes, State, Turn], None] = lambda key, state, turn: None,
     ) -> None:

@@ -56,7 +56,7 @@ from quorate.ports import Row
 
 log = logging.getLogger("quorate.node")
 
-LEASE: MachineKind[LeaseState, LeaseEvent] = MachineKind(
+LEASE: MachineKind[LeaseState, LeaseEvent, Effect] = MachineKind(
     noun="lease",
     form=LeaseState,
     step=lease.step,

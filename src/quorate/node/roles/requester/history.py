@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from itertools import takewhile
 
 from quorate.jobs.requester.state import JobEvent, JobState
+from quorate.model.effects import Effect
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.host import Machines
 from quorate.node.retention.calendar import Thing
@@ -24,7 +25,7 @@ def listing(state: JobState) -> tuple[Thing]:
 
 
 class JobHistory:
-    def __init__(self, jobs: Machines[JobState, JobEvent], store: Store) -> None:
+    def __init__(self, jobs: Machines[JobState, JobEvent, Effect], store: Store) -> None:
         self._jobs = jobs
         self._store = store
 

@@ -67,7 +67,7 @@ class Requester(Role):
         self.by_agreement: dict[bytes, JobId] = {}
         self._agreements: dict[bytes, Signed] = {}
 
-    def machine(self) -> MachineKind[JobState, JobEvent]:
+    def machine(self) -> MachineKind[JobState, JobEvent, Effect]:
         return MachineKind(
             noun="job",
             form=JobState,

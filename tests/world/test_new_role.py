@@ -1,0 +1,81 @@
+"""A whole role, which reads a letter and has a machine with its own effect. Copy it to begin a new one."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+
+import msgspec
+from tests.world.world import World, play
+
+from quorate.mail.postbox import Letter
+from quorate.model.codec import Value, decode
+from quorate.model.evidence import Hello
+from quorate.model.units import Millis, NodeId
+from quorate.node.host import Ageing, MachineKind, Machines
+from quorate.node.role import LetterReader, Role
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+
+WAIT_MS = 60_000
+
+
+class Reminder(msgspec.Struct, frozen=True):
+    due_ms: Millis | None
+
+
+class Ring(msgspec.Struct, frozen=True):
+    """The effect."""
+
+
+def step(state: Reminder, event: str, now: Millis) -> tuple[Reminder, tuple[Ring, ...]]:
+    return (Reminder(None), (Ring(),)) if event == "tick" else (state, ())
+
+
+REMINDER: MachineKind[Reminder, str, Ring] = MachineKind(
+    noun="reminder",
+    form=Reminder,
+    step=step,
+    deadline=lambda state: state.due_ms,
+    must_save=lambda before, after: True,
+    is_over=lambda state: state.due_ms is None,
+    tick=lambda: "tick",
+    restarted="restarted",
+    ageing=Ageing(days=2),
+)
+
+
+class Bell(Role):
+    """Rings once, a minute after the first greeting of a sequencer."""
+
+    name = "bell"
+
+    def __init__(self, node: Shell) -> None:
+        self.node = node
+        self.reminders = Machines(node, REMINDER, self._carry_out)
+        self.rung: list[NodeId] = []
+
+    def letters(self) -> Mapping[type[Value], LetterReader]:
+        return {Hello: self._greeted}
+
+    def _greeted(self, letter: Letter, turn: Turn) -> None:
+        if decode(letter.body, Hello).role == "sequencer" and not self.reminders.knows(letter.sender):
+            self.reminders.begin(letter.sender, Reminder(Millis(self.node.now() + WAIT_MS)), (), turn)
+
+    def _carry_out(self, key: bytes, effects: tuple[Ring, ...], turn: Turn) -> None:
+        for _ in effects:
+            turn.after.append(lambda: self.rung.append(NodeId(key)))
+
+
+def test_its_machine_outlasts_a_kill_and_the_world_waits_for_its_end() -> None:
+    async def story(world: World) -> None:
+        computer = world.computers["p00"]
+        await asyncio.sleep(5)
+        before = dict(computer.node.roles[-1].reminders.live)
+        await computer.kill()
+        await computer.start()
+        assert await world.result(await world.submit(world.draft(b"abc", "trust"))) == b"cba"
+        assert computer.node.roles[-1].reminders.live == before != {}
+
+    world = play(story, providers=1, roles={"p00": Bell})
+    assert world.computers["p00"].node.roles[-1].rung == [world.computers["sequencer"].node_id]
