@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Mapping
 
 import msgspec
+import pytest
 from tests.world.world import World, play
 
 from quorate.mail.postbox import Letter
@@ -79,3 +80,14 @@ def test_its_machine_outlasts_a_kill_and_the_world_waits_for_its_end() -> None:
 
     world = play(story, providers=1, roles={"p00": Bell})
     assert world.computers["p00"].node.roles[-1].rung == [world.computers["sequencer"].node_id]
+
+
+def test_a_name_that_another_role_has_is_refused() -> None:
+    async def story(world: World) -> None:
+        node = world.computers["p00"].node
+        with pytest.raises(AssertionError, match="offer"):
+            node.alarm("offer", lambda key, turn: None)
+        with pytest.raises(AssertionError, match="lease"):
+            Machines(node, REMINDER._replace(noun="lease"), lambda key, effects, turn: None)
+
+    play(story, providers=1)

@@ -128,11 +128,12 @@ class Shell:
 
     def keep(self, name: str, tick: Callable[[bytes, Turn], None], restore: Work) -> None:
         """Hosts machines: calls `restore` in the first turn, and `tick` for each timer with this name."""
-        self._ticks[name] = tick
+        self.alarm(name, tick)
         self._restores.append(restore)
 
     def alarm(self, name: str, tick: Callable[[bytes, Turn], None]) -> Alarm:
-        """An alarm that calls `tick`."""
+        """An alarm that calls `tick`. Alarms and kinds of machines of all roles need different names."""
+        assert name not in self._ticks, f"this node already has an alarm or a kind of machine called {name}"
         self._ticks[name] = tick
         return Alarm(name, self.timers)
 
