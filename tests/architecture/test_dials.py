@@ -110,6 +110,7 @@ METHOD = Pair
 """
 STORY = """
 import dataclasses
+from quorate.cli.main import main
 from quorate.receipt.verify import check
 from quorate.verify.methods import chosen
 from tests.world.world import play
@@ -123,6 +124,7 @@ async def story(world):
     print(len(receipt.verdict.rounds[0].agreed), receipt.verdict.rule, checked.outcome, *receipt.trust)
 
 play(story, providers=3)
+main(["compute", "run", "--help"])
 """
 
 
@@ -135,4 +137,5 @@ def test_a_new_method_is_one_file_and_its_name_in_the_registry(tmp_path: Path) -
     done = subprocess.run([sys.executable, "-c", STORY], cwd=ROOT, env=environment, capture_output=True, text=True)
     assert done.stdout.startswith("b'cba'\n2 pair: 2 equal claims valid"), done.stderr
     assert "unless both members lie" in done.stdout
+    assert "pair (two providers must agree)" in " ".join(done.stdout.replace("│", "").split())
     assert done.returncode == 0, done.stderr

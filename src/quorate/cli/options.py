@@ -22,6 +22,7 @@ from cyclopts import Group, Parameter
 from quorate.cli import render
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, UserError
 from quorate.model.demands import ProofMethod
+from quorate.verify.methods import DEFAULT_FOR_ONE, DEFAULT_FOR_SEVERAL, METHODS, chosen, method_of
 
 if TYPE_CHECKING:
     from quorate.client.builder import Builder, Draft, ResourceLimits
@@ -33,6 +34,10 @@ LIMITS = Group("Limits", sort_key=3)
 NEEDS = Group("The machine it runs on: matched with offers, not enforced", sort_key=4)
 CLOCKS = Group("Clocks and money", sort_key=5)
 
+PROOF_HELP = (
+    f"How the result is checked: {', '.join(f'{name} ({method.summary})' for name, method in METHODS.items())}. "
+    f"The default is {DEFAULT_FOR_ONE}, or {DEFAULT_FOR_SEVERAL} with several providers."
+)
 STANDARD_INPUT = Path("-")
 SECONDS_MAX = 10**6
 AMOUNT_MAX = 2**63 - 1
@@ -80,9 +85,7 @@ class JobOptions:
     """Seal input and result: only the providers drawn for this job can read them."""
     replication: Annotated[int | None, Parameter(group=CHECKED)] = None
     """How many providers run the job (default 1). With more than one they vote on the result."""
-    proof: Annotated[ProofMethod | None, Parameter(group=CHECKED)] = None
-    """How the result is checked: trust (not at all), rerun (one job in N runs again elsewhere; the default), quorum (by
-    vote)."""
+    proof: Annotated[ProofMethod | None, Parameter(group=CHECKED, help=PROOF_HELP)] = None
     threshold: Annotated[int | None, Parameter(group=CHECKED)] = None
     """How many of the providers must agree (only with quorum; default: the network's share, usually 7 in 10, rounded
     up)."""
@@ -299,8 +302,6 @@ def _demands(allow: tuple[str, ...]) -> Demands:
 
 
 def _give_proof(builder: Builder, options: JobOptions) -> None:
-    from quorate.verify.methods import chosen, method_of
-
     if options.threshold is not None and options.threshold < 1:
         fix = "leave it out for the threshold of the network"
         raise InvalidField(str(options.threshold), field="threshold", limit="1 to the number of replicas", fix=fix)
