@@ -27,7 +27,8 @@ class Method(ABC):
     replicas: ClassVar[int] = 1
     """How many members run a job if the user does not choose."""
     has_evidence: ClassVar[bool] = False
-    """Whether a claim carries evidence beside its vote."""
+    """Whether a claim carries evidence beside its vote. Nothing makes or checks evidence yet, so a method that sets
+    this accepts any."""
 
     def __init__(self, proof: Proof) -> None:
         self.proof = proof
