@@ -24,7 +24,7 @@ from quorate.ledger import closing, settle
 from quorate.model.effects import Run
 from quorate.node.disk import Disk
 from quorate.node.roles.requester.desk import JobDesk
-from quorate.verify import counting, verdicts
+from quorate.verify import verdicts
 from quorate.verify.methods.quorum import Quorum
 
 CAST = {"providers": 10, "nodes": 1}
@@ -76,7 +76,7 @@ def threshold_off_by_one(patch: pytest.MonkeyPatch) -> None:
 
 
 def most_voted_wins(patch: pytest.MonkeyPatch) -> None:
-    true = counting.count
+    true = verdicts.count
 
     def count(votes: Any, size: int, needed: int) -> Any:
         return true(votes, size, needed if len(votes) < size else 1)

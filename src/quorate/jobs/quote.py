@@ -22,8 +22,8 @@ from quorate.privacy import tiers
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.trust import OPERATORS, TLS, machine
 from quorate.verify import methods
-from quorate.verify.counting import panel_odds
 from quorate.verify.methods import method_of
+from quorate.verify.odds import panel_odds
 
 PROGRAM_SEEN = "Program and arguments are not sealed: the requester's node and everyone who is asked may read them."
 

@@ -30,9 +30,8 @@ from quorate.model.evidence import Signed
 from quorate.model.settlement import CallSettled, Payment, ReputationEvent, Settlement
 from quorate.model.units import COHORT_MAX, MicroCredits, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
-from quorate.verify.counting import contradictory
 from quorate.verify.methods import method_of
-from quorate.verify.verdicts import tally, verdict_of, vote_of
+from quorate.verify.verdicts import contradictory, tally, verdict_of, vote_of
 
 Cause = Literal["settle", "cancel", "expire", "force"]
 

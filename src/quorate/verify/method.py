@@ -12,7 +12,7 @@ from typing import ClassVar, Literal
 from quorate.model.demands import Proof
 from quorate.model.network import Genesis
 from quorate.model.verdict import Verdict
-from quorate.verify.counting import Odds, odds
+from quorate.verify.odds import Odds, odds
 
 ProofOption = Literal["replication", "threshold", "one_in"]
 

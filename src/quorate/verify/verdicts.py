@@ -2,12 +2,15 @@
 code.
 
 A vote counts only if its status is votable (R5). The members of a round are those in its RoundClose. The proof
-method says how wide a round is, and how many of its members must agree.
+method says how wide a round is, and how many of its members must agree. This threshold stays the same if members
+are missing. An outcome below it never wins, even if it has the most votes (protocol message 9, R7).
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Collection, Hashable, Mapping, Sequence
+from typing import Generic, Literal, NamedTuple, TypeVar
 
 from quorate.model.agreement import Agreement
 from quorate.model.claim import Opening, Vote
@@ -15,8 +18,49 @@ from quorate.model.demands import Proof
 from quorate.model.trap import is_votable
 from quorate.model.units import Digest, NodeId
 from quorate.model.verdict import Tally, Verdict
-from quorate.verify.counting import VoteCount, count
 from quorate.verify.methods import method_of
+
+Choice = TypeVar("Choice", bound=Hashable)
+Voter = TypeVar("Voter", bound=Hashable)
+
+
+class VoteCount(NamedTuple, Generic[Voter, Choice]):
+    """The result of a count. `outcome` is accepted if `choice` has reached the threshold, split if no choice can reach
+    it any more, and open otherwise. `agreed` voted for `choice`, `dissented` for something else, and `failed` reported
+    a failure."""
+
+    outcome: Literal["accepted", "split", "open"]
+    choice: Choice | None
+    agreed: tuple[Voter, ...]
+    dissented: tuple[Voter, ...]
+    failed: tuple[Voter, ...]
+
+
+def count(votes: Mapping[Voter, Choice | None], size: int, needed: int) -> VoteCount[Voter, Choice]:
+    """Counts the votes of a round of `size` members, of which `needed` must agree. None is a failure. Voters keep their
+    order."""
+    groups: dict[Choice, list[Voter]] = {}
+    failed: list[Voter] = []
+    for voter, choice in votes.items():
+        if choice is None:
+            failed.append(voter)
+        else:
+            groups.setdefault(choice, []).append(voter)
+    best = max(groups, key=lambda choice: len(groups[choice]), default=None)
+    top = len(groups[best]) if best is not None else 0
+    if best is not None and top >= needed:
+        others = tuple(voter for choice, voters in groups.items() if choice != best for voter in voters)
+        return VoteCount("accepted", best, tuple(groups[best]), others, tuple(failed))
+    awaited = size - len(votes)
+    everyone = tuple(voter for voters in groups.values() for voter in voters)
+    return VoteCount("open" if top + awaited >= needed else "split", None, (), everyone, tuple(failed))
+
+
+def contradictory(votes: Collection[Choice | None], size: int, needed: int) -> bool:
+    """Whether so many voters contradict the leading choice that it could not have won, even with the votes of all who
+    failed or stayed silent. Honest voters agree, so this takes at least `size - needed + 1` dishonest ones."""
+    groups = Counter(vote for vote in votes if vote is not None)
+    return size - (groups.total() - max(groups.values(), default=0)) < needed
 
 
 def vote_of(opening: Opening) -> Vote | None:

@@ -11,8 +11,8 @@ from math import ceil
 
 from quorate.crypto.digests import digest
 from quorate.model.verdict import Verdict
-from quorate.verify.counting import Odds
 from quorate.verify.method import Method
+from quorate.verify.odds import Odds
 
 
 class Rerun(Method):
