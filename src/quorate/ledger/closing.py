@@ -23,8 +23,9 @@ from quorate.ledger.call import BlockContext, Done, Incoming
 from quorate.ledger.contracts import agreed_output, effect_of, moved
 from quorate.ledger.drawing import NEXT_BLOCK_DRAWS
 from quorate.ledger.panels import with_divided_panel
+from quorate.ledger.reputation import with_reputation
 from quorate.ledger.settle import Cause, Judgement, examined, judged, payments, settlement_value
-from quorate.ledger.slashing import slash_stake, with_reputation
+from quorate.ledger.slashing import slash_stake
 from quorate.ledger.state import Escrow, OpenWindows, State, credited, with_escrow
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.ledger_events import WindowsOpened

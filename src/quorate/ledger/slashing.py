@@ -24,8 +24,8 @@ import msgspec
 from quorate.errors import PeerError
 from quorate.ledger.ballots import check_signatures
 from quorate.ledger.call import Done, Incoming
-from quorate.ledger.reputation import moved
-from quorate.ledger.state import Escrow, State, credited, with_account, with_escrow, withdrawn
+from quorate.ledger.reputation import with_reputation, withdraw_unbacked
+from quorate.ledger.state import Escrow, State, credited, with_account, with_escrow
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.claim import Commit, DeliveryAck, RoundAbort, RoundClose
 from quorate.model.codec import decode
@@ -118,7 +118,7 @@ def slash_stake(state: State, escrow: Escrow, offender: NodeId) -> tuple[State, 
     requester = escrow.agreement.requester
     state = with_account(state, offender, stake_micro=state.accounts[offender].stake_micro - amount)
     state = credited(state, requester, amount)
-    return _withdraw_unbacked(state, offender), (Payment(offender, requester, MicroCredits(amount), "slash"),)
+    return withdraw_unbacked(state, offender), (Payment(offender, requester, MicroCredits(amount), "slash"),)
 
 
 def _slash_requester(state: State, escrow: Escrow, harmed: tuple[NodeId, ...]) -> tuple[State, tuple[Payment, ...]]:
@@ -130,7 +130,7 @@ def _slash_requester(state: State, escrow: Escrow, harmed: tuple[NodeId, ...]) -
     else:
         amount = min(state.accounts[requester].stake_micro, bond)
         state = with_account(state, requester, stake_micro=state.accounts[requester].stake_micro - amount)
-        state = _withdraw_unbacked(state, requester)
+        state = withdraw_unbacked(state, requester)
     share, rest = divmod(amount, len(harmed))
     lost = []
     for place, member in enumerate(harmed):
@@ -139,22 +139,3 @@ def _slash_requester(state: State, escrow: Escrow, harmed: tuple[NodeId, ...]) -
             state = credited(state, member, part)
             lost.append(Payment(requester, member, MicroCredits(part), "slash"))
     return state, tuple(lost)
-
-
-def with_reputation(state: State, events: tuple[ReputationEvent, ...]) -> State:
-    """Changes the scores by `events`. Offers of accounts that fall below the gate become invalid."""
-    for event in events:
-        account = state.accounts[event.account]
-        score = moved(account.score, event)
-        if score != account.score:
-            state = with_account(state, event.account, score=score)
-            state = _withdraw_unbacked(state, event.account)
-    return state
-
-
-def _withdraw_unbacked(state: State, key: NodeId) -> State:
-    account, genesis = state.accounts[key], state.genesis
-    backed = account.stake_micro >= genesis.bond_micro and account.score >= genesis.reputation_gate
-    if backed or not account.offers:
-        return state
-    return withdrawn(state, key, max(state.offers[offer].issued_ms for offer in account.offers))

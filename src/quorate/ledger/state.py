@@ -22,7 +22,6 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import InvalidField
 from quorate.ledger.ballots import Ballots, JudgedTerms
-from quorate.ledger.reputation import START
 from quorate.ledger.status import Status
 from quorate.ledger.table import K, Table, V
 from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers, Roster
@@ -37,6 +36,7 @@ from quorate.model.units import AMOUNT_MAX, Digest, JobId, NodeId
 HOUR_MS = 3_600_000
 RETAIN_MS = 24 * HOUR_MS
 NEVER_MS = 1 << 62
+SCORE_AT_START = 5_000
 
 
 class Account(msgspec.Struct, frozen=True):
@@ -50,7 +50,7 @@ class Account(msgspec.Struct, frozen=True):
     operator: str
     balance_micro: int
     stake_micro: int
-    score: int = START
+    score: int = SCORE_AT_START
     offers: tuple[Digest, ...] = ()
     withdrawn_ms: int = 0
     answer_by_ms: int = 0

@@ -10,8 +10,8 @@ from tests.support.seal_keys import SOME_SEAL_KEY
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField
 from quorate.ledger.invariants import check
-from quorate.ledger.reputation import START, moved
-from quorate.ledger.state import HOUR_MS, RETAIN_MS, genesis_state
+from quorate.ledger.reputation import moved
+from quorate.ledger.state import HOUR_MS, RETAIN_MS, SCORE_AT_START, genesis_state
 from quorate.model.codec import decode
 from quorate.model.ledger_events import Registered
 from quorate.model.settlement import ReputationEvent
@@ -129,7 +129,7 @@ def test_an_offer_with_a_key_that_nobody_can_seal_to_does_not_stand() -> None:
     assert value_digest(spoilt) not in world.state.offers
 
 
-@pytest.mark.parametrize(("gate", "status"), [(START, "ok"), (START + 1, "reputation_too_low")])
+@pytest.mark.parametrize(("gate", "status"), [(SCORE_AT_START, "ok"), (SCORE_AT_START + 1, "reputation_too_low")])
 def test_each_network_has_its_own_gate_and_it_is_exact(gate: int, status: str) -> None:
     world = World(gate=gate)
     provider = world.providers[0]
@@ -139,10 +139,16 @@ def test_each_network_has_its_own_gate_and_it_is_exact(gate: int, status: str) -
 
 def test_scores_move_as_documented() -> None:
     node = seeded("node").node_id
-    kinds = {"agreed": START + 79, "withheld": START // 2, "equivocated": 0, "attempted": START, "dissented": START}
+    kinds = {
+        "agreed": SCORE_AT_START + 79,
+        "withheld": SCORE_AT_START // 2,
+        "equivocated": 0,
+        "attempted": SCORE_AT_START,
+        "dissented": SCORE_AT_START,
+    }
     for kind, after in kinds.items():
-        assert moved(START, ReputationEvent(node, kind)) == after  # type: ignore[arg-type]
-    score = START
+        assert moved(SCORE_AT_START, ReputationEvent(node, kind)) == after  # type: ignore[arg-type]
+    score = SCORE_AT_START
     for _ in range(2_000):
         score = moved(score, ReputationEvent(node, "agreed"))
     assert score == 10_000
