@@ -19,7 +19,7 @@ from quorate.model.views import Quote
 from quorate.privacy.tiers.sealed import EXECUTORS_SEE
 from quorate.receipt.trust import RESOURCES
 from quorate.receipt.verify import check
-from quorate.verify.methods import method_of
+from quorate.verify.methods import METHODS, method_of
 
 
 def quote_of(town: Town, job: Job, colluders_per_mille: int = 200) -> Quote:
@@ -98,12 +98,9 @@ def test_both_dials_are_shown_whole(town: Town) -> None:
         "enclave": "not built",
     }
     assert {row.name: row.state for row in found.proof} == {
-        "trust": "available",
-        "spot": "not built",
-        "rerun": "available",
+        **dict.fromkeys(("spot", "stark", "attestation"), "not built"),
+        **dict.fromkeys(("trust", "rerun", *METHODS), "available"),
         "quorum": "chosen",
-        "stark": "not built",
-        "attestation": "not built",
     }
 
 
