@@ -44,7 +44,7 @@ def claim_of(order: Assignment, assignment: Digest, body: ClaimBody, nonce: byte
 def opens(opening: Opening, commitment: bytes, proof: Proof) -> bool:
     """Whether `opening` matches `commitment`, for the member and assignment that the opening names. A claim with
     evidence never matches if the proof method does not use evidence, because nobody would check it."""
-    if opening.body.evidence and not method_of(proof).has_evidence:
+    if not method_of(proof).accepts_evidence(opening.body):
         return False
     found = commit_digest(opening.network, opening.assignment, opening.member, opening.body, opening.nonce)
     return found == commitment
