@@ -98,12 +98,12 @@ def is_alive(process: Process) -> bool:
 
 def start_time(pid: int) -> int:
     """The start time of a process from the kernel (proc(5), stat field 22). 0 if there is no such process or it is a
-    zombie."""
+    zombie. A zombie still has its files and locks until its last thread has ended (field 20)."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
     except OSError:
         return 0
-    return 0 if fields[0] in ("Z", "X") else int(fields[19])
+    return 0 if fields[0] in ("Z", "X") and int(fields[17]) <= 1 else int(fields[19])
 
 
 def last_line(folder: Path) -> str:
