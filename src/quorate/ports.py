@@ -1,6 +1,7 @@
 """Interfaces to the outside world. Adapters implement them and nodes use them. Machines never see them.
 
-Each interface states its guarantees. Every adapter has to pass the tests of its port in `tests/contract/`.
+Each interface states its guarantees. Every adapter has to pass the tests of its port in `tests/contract/`. Chain and
+Membership have one adapter each, which `tests/world/` tests.
 """
 
 from __future__ import annotations

@@ -31,6 +31,8 @@ Effect = TypeVar("Effect")
 ENDED_IN_MEMORY_MAX = 1_000
 """How many ended machines of one kind stay in memory. It must exceed the number of those in unfinished saves, which the
 store does not have yet."""
+UNNAMED_DAYS_MIN = 2
+"""An upload that no machine names yet stays at least so long, also beside a role that keeps nothing."""
 TICK_PAUSE_MS = 50
 """The shortest time between two ticks of one machine, in case a tick does not change when the next one is due."""
 
@@ -90,7 +92,7 @@ class Machines(Generic[State, Event, Effect]):
         self._ended_noun = f"ended_{machine.noun}"
         self._rows = node.calendar.rows
         node.keep(machine.noun, self.tick, self.restore)
-        node.calendar.usual_days = min(node.calendar.usual_days, machine.ageing.days)
+        node.calendar.usual_days = min(node.calendar.usual_days, max(machine.ageing.days, UNNAMED_DAYS_MIN))
         node.sweeper.needs.append(self._live_needs)
         node.sweeper.shrinks[self._ended_noun] = self._shrink
 
