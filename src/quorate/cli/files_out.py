@@ -14,18 +14,28 @@ PUBLIC_MODE = 0o644
 
 def write_whole(path: Path, data: bytes, *, secret: bool, field: str = "out") -> None:
     """Replaces the file with `data`. If that fails, the file stays as it was. Raises DiskFull or InvalidField for
-    `field`."""
+    `field`. Pipes, devices and links are written in place."""
     try:
         if path.exists() and not path.is_file():
             path.write_bytes(data)  # a pipe or a device: there is nothing to replace
             return
-        _replace(path, data, SECRET_MODE if secret else PUBLIC_MODE)
+        write = _write_through if path.is_symlink() else _replace
+        write(path, data, SECRET_MODE if secret else PUBLIC_MODE)
     except OSError as fault:
         if fault.errno in DISK_FULL_CODES:
             raise DiskFull(f"{path}: {fault.strerror}", field=field, fix="free some space and ask again") from None
         raise InvalidField(
             f"{path}: {fault.strerror}", field=field, fix="name a file in a folder that you may write to"
         ) from None
+
+
+def _write_through(link: Path, data: bytes, mode: int) -> None:
+    """The link may be /dev/stdout, so neither the link nor its target may be replaced."""
+    with os.fdopen(os.open(link, os.O_WRONLY | os.O_CREAT, mode), "wb") as file:
+        if mode == SECRET_MODE:
+            os.fchmod(file.fileno(), mode)
+        file.truncate()
+        file.write(data)
 
 
 def _replace(path: Path, data: bytes, mode: int) -> None:

@@ -264,3 +264,13 @@ def test_a_file_is_written_whole_or_not_at_all(tmp_path: Path) -> None:
         write_whole(tmp_path / "folder", b"x", secret=True)
     assert caught.value.field == "out"
     assert sorted(item.name for item in tmp_path.iterdir()) == ["folder", "out"]
+
+
+def test_a_link_like_dev_stdout_is_followed_and_not_replaced(tmp_path: Path) -> None:
+    link, target = tmp_path / "stdout", tmp_path / "target"
+    target.write_bytes(b"an older and longer result")
+    with target.open("rb") as file:
+        link.symlink_to(f"/proc/self/fd/{file.fileno()}")
+        write_whole(link, b"result", secret=True)
+        assert (link.is_symlink(), file.read()) == (True, b"result")
+    assert target.stat().st_mode & 0o777 == 0o600
