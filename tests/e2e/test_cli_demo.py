@@ -94,7 +94,7 @@ def test_an_interrupted_demo_leaves_nothing(folder: Path, words: str, number: si
         next(line for line in process.stdout if words in line and not line[:1].isdigit())
         process.send_signal(number)
         _, err = process.communicate(timeout=60)
-    assert process.returncode == 130
+    assert process.returncode == -signal.SIGINT
     assert err == "quorate: interrupted; the network is stopped and its folder is removed\n"
     assert is_clean(folder)
 

@@ -134,7 +134,7 @@ def test_a_terminal_keeps_its_width_and_is_read_only_by_the_front(network: Netwo
 def test_ctrl_c_is_one_line(reading: tuple[subprocess.Popen[str], int]) -> None:
     front, _ = reading
     front.send_signal(signal.SIGINT)
-    assert front.wait(WAIT_S) == 130
+    assert front.wait(WAIT_S) == -signal.SIGINT
     assert ended(front).stderr == "quorate: interrupted; nothing was changed\n"
 
 

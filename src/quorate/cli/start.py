@@ -12,6 +12,8 @@ import sys
 from quorate.cli.warm.front import hand_over
 from quorate.errors import QuorateError
 
+INTERRUPTED = 130
+
 
 def start() -> int:
     """Runs the command of this process; the answer is the exit code."""
@@ -20,10 +22,10 @@ def start() -> int:
     given = sys.argv[1:]
     try:
         if (code := hand_over(given)) is not None:
-            os._exit(code)  # this process has written nothing, so it has nothing to flush
+            os._exit(_unless_interrupted(code))  # this process has written nothing, so it has nothing to flush
         from quorate.cli.main import main
 
-        return main(given)
+        return _unless_interrupted(main(given))
     except QuorateError as error:
         from quorate.cli.main import ended_with
 
@@ -31,6 +33,16 @@ def start() -> int:
     except KeyboardInterrupt:
         from quorate.cli.main import interrupted
 
-        return interrupted(given)
+        return _unless_interrupted(interrupted(given))
     finally:
         gc.freeze()
+
+
+def _unless_interrupted(code: int) -> int:
+    """Ends an interrupted command by SIGINT. A shell shows 130 either way, but only the signal stops its loop."""
+    if code == INTERRUPTED:
+        import signal
+
+        signal.signal(signal.SIGINT, signal.SIG_DFL)
+        signal.raise_signal(signal.SIGINT)
+    return code

@@ -330,3 +330,13 @@ def test_the_advice_on_a_job_names_options(run: Cli, monkeypatch: pytest.MonkeyP
         "quorate.node.localnet.status", broken(AboveCap("300", field="memory_bytes", fix="lower memory_bytes"))
     )
     assert run("localnet", "status").err == "quorate: error: memory_bytes: 300; fix: lower --memory-mib\n"
+
+
+def test_ctrl_c_ends_a_loop_of_the_shell() -> None:
+    program = (
+        "import os, signal, time\nfrom quorate.cli import main, start\n"
+        "main._run = lambda given: (os.killpg(0, signal.SIGINT), time.sleep(20))\nraise SystemExit(start.start())"
+    )
+    script = f"for turn in 1 2; do {shlex.join((sys.executable, '-c', program))}; done"
+    done = subprocess.run(["bash", "-c", script], capture_output=True, text=True, timeout=60, start_new_session=True)
+    assert done.stderr == "quorate: interrupted; nothing was changed\n"
