@@ -71,6 +71,8 @@ def result(job: JobArgument, *, decrypt: bool = False, out: Path | None = None, 
     async def work(client: Client) -> int:
         view = await client.status(job)
         if view.private and not decrypt:
+            if out is not None:
+                raise errors.InvalidField("the result is sealed", field="out", fix="add --decrypt")
             return await _print_sealed(view, output)
         return give(await client.result(view.job), view, out, output)
 

@@ -385,3 +385,12 @@ async def test_a_program_that_needs_more_fuel_is_told_how_much_time_that_takes(
     assert program_error(view, "out_of_fuel").fix == "--fuel 100000000000 --run-seconds 300"
     patient = msgspec.structs.replace(view, run_ms_max=600_000)
     assert program_error(patient, "out_of_fuel").fix == "--fuel 100000000000 --run-seconds 600"
+
+
+async def test_a_sealed_result_goes_to_a_file_only_with_decrypt(
+    ask: Asked, desk: BoxedDesk, private: tuple[str, ...], tmp_path: Path
+) -> None:
+    await ask("submit", *private)
+    done = await ask("result", only_job(desk), "--out", str(tmp_path / "result"))
+    assert (done.code, done.out) == (29, "")
+    assert "add --decrypt" in done.err
