@@ -62,7 +62,7 @@ def print_short_quote(found: Quote) -> None:
     for name, text in _price_rows(found):
         if name in ("price", "elements", "cohort"):
             render.say_field(name, text)
-    render.say_field("who sees", " ".join(found.who_sees))
+    render.say_field("who sees", " ".join(sentence.removesuffix(".") + "." for sentence in found.who_sees))
     if risk := found.risk:
         render.say_field("odds", f"if {_colluding(risk)}:")
         render.say_field("", "; ".join(f"{outcome}: {chance}" for outcome, chance in _outcomes(risk)))

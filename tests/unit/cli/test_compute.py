@@ -394,3 +394,7 @@ async def test_a_sealed_result_goes_to_a_file_only_with_decrypt(
     done = await ask("result", only_job(desk), "--out", str(tmp_path / "result"))
     assert (done.code, done.out) == (29, "")
     assert "add --decrypt" in done.err
+
+
+async def test_a_short_quote_ends_each_sentence(ask: Asked, module: str) -> None:
+    assert "may read it. Program" in " ".join((await ask("quote", "--wasm", module)).out.split())
