@@ -2,14 +2,25 @@
 
 The parts, in the order in which a job passes them:
 
-    errors.py     every error, with field, limit and fix ports.py      interfaces to the outside world model/        the
-    values that parties exchange crypto/       digests, signatures, sealing, commitments language/ the language of
-    contracts execute/      a program under hard limits, in a jailed process privacy/      how an input is opened for a
-    run and its result sealed market/       Job -> Agreement cohort/       Agreement -> Assignment verify/ Claim ->
-    Verdict ledger/       Verdict -> Settlement mail/         signed statements, and proofs of the ledger receipt/
-    checks a receipt offline jobs/         the path itself, from admission to settlement adapters/     SQLite, files,
-    Zenoh and other dependencies node/         the processes of a network doors/        the HTTP door client/ the Python
-    client cli/ the command line
+    errors.py     every error, with field, limit and fix
+    ports.py      interfaces to the outside world
+    model/        the values that parties exchange
+    crypto/       digests, signatures, sealing, commitments
+    language/     the language of contracts
+    execute/      a program under hard limits, in a jailed process
+    privacy/      how an input is opened for a run and its result sealed
+    verify/       Claim -> Verdict
+    market/       Job -> Agreement
+    cohort/       Agreement -> Assignment
+    ledger/       Verdict -> Settlement
+    mail/         signed statements, and proofs of the ledger
+    receipt/      checks a receipt offline
+    jobs/         the path itself, from admission to settlement
+    adapters/     SQLite, files, Zenoh and other dependencies
+    node/         the processes of a network
+    doors/        the HTTP door
+    client/       the Python client
+    cli/          the command line
 
 Names are loaded when they are first used, so that `import quorate` is cheap.
 """
