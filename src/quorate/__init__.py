@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from quorate.errors import JobError, PeerError, QuorateError, UserError, WorldError
     from quorate.model.demands import Demands
     from quorate.model.outcome import Receipt
-    from quorate.model.views import JobView
+    from quorate.model.views import JobView, Quote
 
 __all__ = [
     "Client",
@@ -50,6 +50,7 @@ __all__ = [
     "PeerError",
     "Quorate",
     "QuorateError",
+    "Quote",
     "Receipt",
     "ResourceLimits",
     "Result",
@@ -65,6 +66,7 @@ _PLACES = {
     "Job": "quorate.client.builder",
     "JobError": "quorate.errors",
     "JobView": "quorate.model.views",
+    "Quote": "quorate.model.views",
     "PeerError": "quorate.errors",
     "Demands": "quorate.model.demands",
     "Quorate": "quorate.client.client",

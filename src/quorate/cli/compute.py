@@ -141,8 +141,11 @@ def run(*, options: JobOptions, key: Key = "", out: Path | None = None, output: 
     out
         Write the result to this file (mode 0600) instead of standard output.
     """
+    from quorate.cli.files_out import require_place
     from quorate.cli.watching import ending, follow, teller
 
+    if out is not None:
+        require_place(out)
     draft = draft_of(options)
 
     async def work(client: Client) -> int:

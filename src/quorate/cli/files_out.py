@@ -29,6 +29,13 @@ def write_whole(path: Path, data: bytes, *, secret: bool, field: str = "out") ->
         ) from None
 
 
+def require_place(path: Path) -> None:
+    """Raises InvalidField if `path` cannot become a file. Call it before anything is paid for."""
+    if path.is_dir() or not path.parent.is_dir():
+        why = "it is a folder" if path.is_dir() else "its folder does not exist"
+        raise InvalidField(f"{path}: {why}", field="out", fix="name a file in a folder that you may write to")
+
+
 def _write_through(link: Path, data: bytes, mode: int) -> None:
     """The link may be /dev/stdout, so neither the link nor its target may be replaced."""
     with os.fdopen(os.open(link, os.O_WRONLY | os.O_CREAT, mode), "wb") as file:

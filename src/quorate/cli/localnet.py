@@ -100,7 +100,7 @@ def up(
 
 def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, founding: Founding) -> None:
     """Says what runs now, and where that differs from what was asked for."""
-    from quorate.node.config import load_genesis
+    from quorate.node.config import load_config, load_genesis
 
     providers = sum("provider" in process.role.split("+") for process in net.processes)
     render.say(f"network {net.network.hex()}")
@@ -113,6 +113,8 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
         render.note(f"the network exists already and keeps its {kept}")
     if nodes not in (None, providers):
         render.note(f"the network exists already and keeps its {render.plural(providers, 'provider')}")
+    if days := load_config(home / "node" / "config.json").keep_days:
+        render.note(f"everything is kept for at least {render.plural(days, 'day')}")
     render.note(f"home {home}")
     replicas = f" --replication {min(providers, 4)}" if providers > 2 else ""
     render.note(f"next: quorate compute run --wasm ./my_program.wasm --input ./input.json --private{replicas}")

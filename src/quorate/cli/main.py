@@ -12,6 +12,7 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from quorate.cli import render
 from quorate.cli.foreground import farewell
 
 if TYPE_CHECKING:
@@ -27,14 +28,15 @@ INTERRUPTED = 130
 def main(arguments: Sequence[str] | None = None) -> int:
     """Runs one command; the answer is the exit code."""
     given = list(sys.argv[1:] if arguments is None else arguments)
+    code = 0
     try:
         code = _run(given)
         sys.stdout.flush()
         return code
-    except BrokenPipeError:
-        # The reader of the output has gone (`| head`). Without this, Python would complain at exit.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return 0
+    except OSError as error:
+        render.silence(sys.stdout)
+        # With a broken pipe, the reader of the output has seen enough (`| head`).
+        return code or (0 if isinstance(error, BrokenPipeError) else ended_with(_of_the_world(error), given))
     except SystemExit as end:
         # The same at a help page, which cyclopts prints: rich turns the error into this one.
         if isinstance(end.__context__, BrokenPipeError):
@@ -99,11 +101,9 @@ def _end(code: int, title: str, said: str, given: list[str], **more: str) -> int
     """Prints one line on standard error and, with --json, the same as JSON on standard output."""
     line = " ".join(f"quorate: {said}".split())
     if "--json" in given:
-        from quorate.cli.render import say_json
-
         told = more or {"detail": line.removeprefix("quorate: ").removeprefix("error: ")}
-        say_json({"error": {"title": title, "exit_code": code, **told}})
-    print(line, file=sys.stderr, flush=True)
+        render.say_json({"error": {"title": title, "exit_code": code, **told}})
+    render.note(line)
     return code
 
 

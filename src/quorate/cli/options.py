@@ -10,6 +10,7 @@ import dataclasses
 import fcntl
 import math
 import os
+import re
 import stat
 import sys
 import termios
@@ -22,7 +23,7 @@ from cyclopts import Group, Parameter
 from quorate.cli import render
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, UserError
 from quorate.model.demands import ProofMethod
-from quorate.verify.methods import DEFAULT_FOR_ONE, DEFAULT_FOR_SEVERAL, METHODS, chosen, method_of
+from quorate.verify.methods import DEFAULT_FOR_ONE, DEFAULT_FOR_SEVERAL, METHODS, chosen
 
 if TYPE_CHECKING:
     from quorate.client.builder import Builder, Draft, ResourceLimits
@@ -305,15 +306,14 @@ def _give_proof(builder: Builder, options: JobOptions) -> None:
     if options.threshold is not None and options.threshold < 1:
         fix = "leave it out for the threshold of the network"
         raise InvalidField(str(options.threshold), field="threshold", limit="1 to the number of replicas", fix=fix)
+    replicas = None if options.replication == 1 else options.replication
     try:
-        proof = chosen(options.proof, options.replication, options.threshold or 0, options.one_in)
+        proof = chosen(options.proof, replicas, options.threshold or 0, options.one_in)
     except UserError as fault:
-        fault.field, fault.fix = fault.field.replace("_", "-"), fault.fix.replace(" proof ", " --proof ")
+        fault.field, fault.fix = fault.field.replace("_", "-"), re.sub(" (proof|replication) ", r" --\1 ", fault.fix)
         raise
-    if proof.replicas == 1 and "replication" in method_of(proof).options:
-        fix = "add --replication 3, or choose --proof trust"
-        raise ContradictoryOptions(f"one provider is no {proof.method}: nobody would check it", field="proof", fix=fix)
-    builder.replication(proof.replicas).proof(proof.method, threshold=proof.threshold, one_in=options.one_in)
+    builder.replication(options.replication or proof.replicas)
+    builder.proof(proof.method, threshold=proof.threshold, one_in=options.one_in)
 
 
 def _in_profile(draft: Draft, profile: Literal["pure", "command"] | None) -> Draft:

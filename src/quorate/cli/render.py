@@ -47,8 +47,16 @@ def say(line: str = "") -> None:
 
 
 def note(line: str) -> None:
-    """A line about the answer: progress, hints, warnings."""
-    print(line, file=sys.stderr, flush=True)
+    """A line about the answer: progress, hints, warnings. If nobody reads these any more, the command goes on."""
+    try:
+        print(line, file=sys.stderr, flush=True)
+    except OSError:
+        silence(sys.stderr)
+
+
+def silence(stream: IO[str]) -> None:
+    """Drops all that is written to a stream that has failed. Python would otherwise complain at its exit."""
+    os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
 
 
 def say_json(plain: Any) -> None:

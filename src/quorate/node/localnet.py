@@ -158,7 +158,7 @@ def _keep_days(home: Path, asked: int | None, *, was_up: bool) -> int:
         raise NetworkRunning(
             f"the network under {home} is up with --keep {before}, not {asked}",
             field="keep",
-            fix="quorate localnet down, then start it again",
+            fix=f"quorate localnet down, then quorate localnet up --keep {asked}",
         )
     return before
 

@@ -366,6 +366,7 @@ REFUSED: dict[str, tuple[type[QuorateError], str, Callable[[Path], object]]] = {
         "one_in",
         lambda tmp: private().proof("quorum", one_in=5),
     ),
+    "a quorum without members": (ContradictoryOptions, "proof", lambda tmp: private().proof("quorum").build()),
     "votes for a single run": (ContradictoryOptions, "threshold", lambda tmp: private().proof("trust", threshold=1)),
 }
 

@@ -50,6 +50,9 @@ def chosen(
     name = name or (DEFAULT_FOR_SEVERAL if (replicas or 1) > 1 else DEFAULT_FOR_ONE)
     require_options(name, {"threshold": bool(threshold), "one_in": one_in is not None})
     usual = METHODS[name].replicas
+    if replicas is None and usual == 1 and "replication" in METHODS[name].options:
+        fix = "add replication 3, or choose proof trust"
+        raise ContradictoryOptions(f"one provider is no {name}: nobody would check it", field="proof", fix=fix)
     replicas = usual if replicas is None else replicas
     one_in = ONE_IN_DEFAULT if one_in is None else one_in
     _require_between("replication", replicas, COHORT_MAX)
