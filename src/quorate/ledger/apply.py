@@ -100,7 +100,7 @@ def begin(state: State, block: BlockContext) -> Begun | None:
     said, place = tuple(item.event for item in late), now.events
     events = tuple(encode(event) for event in said)
     for number, (event, keys) in enumerate(late):
-        answer = Answered(Status.OK, "", (events[number],), place + number, now.time_ms + RETAIN_MS)
+        answer = Answered(Status.OK, (events[number],), place + number, now.time_ms + RETAIN_MS)
         for key in keys:
             after = _remembered(after, key, answer, (event,))
     chained = digest("ledger draw", now.digest, _when(now), *events)
@@ -115,7 +115,7 @@ def apply(state: State, tx: AuthenticatedTx, block: BlockContext, verify: Verify
     key = tx.signer + tx.id
     known = now.answered.get(key)
     if known is not None:
-        return Applied(state, known.status, known.events, known.place, known.detail, fresh=False)
+        return Applied(state, known.status, known.events, known.place, "", fresh=False)
     try:
         done = _ruled(now, tx, block, verify)
     except Refusal as refusal:
@@ -158,7 +158,7 @@ def _recorded(state: State, tx: AuthenticatedTx, status: Status, detail: str, sa
     needs no signatures (R10)."""
     events, place = tuple(encode(event) for event in said), state.events
     chained = digest("ledger step", state.digest, _when(state), tx.signer, tx.id, status.encode(), *events)
-    answer = Answered(status, detail, events, place, state.time_ms + RETAIN_MS)
+    answer = Answered(status, events, place, state.time_ms + RETAIN_MS)
     state = _remembered(state, tx.signer + tx.id, answer, said)
     state = replace(state, digest=chained, events=place + len(events))
     return Applied(state, status, events, place, detail, fresh=True, said=said)

@@ -14,24 +14,26 @@ from quorate.model.units import Digest, NodeId
 
 
 class Quota(NamedTuple):
-    """An account may do this at most `most` times in an hour. `what` completes "256 ... an hour"."""
+    """An account may do this at most `most` times in an hour. `what` completes "256 ... an hour". Snapshots
+    have the `key`, so it must never change."""
 
+    key: str
     most: int
     what: str
 
 
-REFUSALS = Quota(64, "refused transactions")
+REFUSALS = Quota("refusals", 64, "refused transactions")
 """Beyond this, refusals are not recorded. The account is still answered."""
-REGISTRATIONS = Quota(256, "accounts that register themselves")
+REGISTRATIONS = Quota("registrations", 256, "accounts that register themselves")
 """For the whole network."""
-OFFERS = Quota(256, "offers and withdrawals")
-MOVES = Quota(1_000, "transfers and deposits")
-UNRUN_JOBS = Quota(10_000, "jobs that no provider has run")
+OFFERS = Quota("offers", 256, "offers and withdrawals")
+MOVES = Quota("moves", 1_000, "transfers and deposits")
+UNRUN_JOBS = Quota("unrun_jobs", 10_000, "jobs that no provider has run")
 """Counted when the escrow opens, and given back if the settlement names a provider that worked for the job."""
 
 
 def used_up(state: State, quota: Quota, owner: NodeId | Digest) -> bool:
-    return (state.used.get((owner, quota.what)) or 0) >= quota.most
+    return (state.used.get((owner, quota.key)) or 0) >= quota.most
 
 
 def used(state: State, quota: Quota, owner: NodeId | Digest) -> State:
@@ -50,6 +52,6 @@ def given_back(state: State, quota: Quota, owner: NodeId | Digest) -> State:
 
 
 def _changed(state: State, quota: Quota, owner: NodeId | Digest, step: int) -> State:
-    key = owner, quota.what
+    key = owner, quota.key
     count = (state.used.get(key) or 0) + step
     return replace(state, used=state.used.put(key, count) if count > 0 else state.used.without(key))

@@ -222,5 +222,5 @@ def settlement_value(
         reputation=ruling.reputation,
         height=block.height,
         time_ms=Millis(block.time_ms),
-        note="accepted, not delivered" if undelivered else "",
+        note="accepted, not delivered" if undelivered else "",  # hashed into the log: never reword it
     )

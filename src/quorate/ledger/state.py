@@ -179,10 +179,10 @@ class Taken(msgspec.Struct, frozen=True):
 
 class Answered(msgspec.Struct, frozen=True):
     """The first answer to a transaction: the bytes of its events, and the place of the first one in the log. Answers
-    that opened or closed an escrow are kept in the escrow instead."""
+    that opened or closed an escrow are kept in the escrow instead. The words of a refusal are not kept, because the
+    next version must reach the same state with other words."""
 
     status: Status
-    detail: str
     events: tuple[bytes, ...]
     place: int
     until_ms: int

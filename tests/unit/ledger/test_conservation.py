@@ -79,7 +79,7 @@ class Simulation:
             world.crash()
             self.crashes += 1
             again = world.post(who, value)
-            assert (again.answer, again.fresh) == (reply.answer, False)
+            assert (again.answer.status, again.fresh) == (reply.answer.status, False)
             assert [event.event for event in again.events] == [event.event for event in reply.events]
         if reply.answer.status == "ok":
             self.done.append((who, value))

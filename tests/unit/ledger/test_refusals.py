@@ -215,7 +215,7 @@ def test_ordinary_use_meets_no_quota() -> None:
     world = World(signatures=Notes)
     for _ in range(20):
         assert world.status(world.node, world.open().cancel()) == "ok"
-    counted = world.state.used[world.requester.node_id, UNRUN_JOBS.what]
+    counted = world.state.used[world.requester.node_id, UNRUN_JOBS.key]
     assert counted / 20 * 5 * 1_000 < UNRUN_JOBS.most
     calls = Calls(world)
     for _ in range(50):

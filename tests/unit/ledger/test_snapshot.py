@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from typing import Any, get_args, get_origin, get_type_hints
 
@@ -9,9 +10,11 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 from tests.support.ledger_world import World
+from tests.support.snapshot_vector import VECTOR, busy_ledger, digests
 
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, MalformedBytes, PeerError
+from quorate.ledger import accounts, status
 from quorate.ledger.ballots import Ballots
 from quorate.ledger.journal import TILE_NODES, Journal
 from quorate.ledger.snapshot import HEAD_BYTES_MAX, opened, packed, read_head, signed_head
@@ -111,3 +114,17 @@ def test_a_log_goes_on_from_its_edge_and_still_proves_old_events(size: int) -> N
     for log in (whole, resumed):
         log.extend(events[size:])
     assert (resumed.root(), resumed.path(0), resumed.edge()) == (whole.root(), whole.path(0), whole.edge())
+
+
+def test_snapshot_and_archive_keep_their_form() -> None:
+    """If this fails, an upgrade stops every ledger at its next check, unless it converts the store (ADR 0055)."""
+    world = busy_ledger()
+    assert any(b"accepted, not delivered" in row for row in world.disk.values())
+    assert digests(world) == json.loads(VECTOR.read_text())
+
+
+def test_other_words_in_messages_change_no_stored_byte(monkeypatch: pytest.MonkeyPatch) -> None:
+    before = digests(busy_ledger())
+    monkeypatch.setattr(accounts, "OFFERS", accounts.OFFERS._replace(what="other words"))
+    monkeypatch.setattr(status, "DETAIL_CHARS_MAX", 3)
+    assert digests(busy_ledger()) == before
