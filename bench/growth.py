@@ -30,14 +30,14 @@ from _network import ROOT, descendants, processor_s
 from older_commit import OLDER, interpreter, unpacked
 
 from quorate.adapters.clock import SystemClock
-from quorate.model.units import Millis
+from quorate.model.units import DAY_MS, Millis
 from quorate.node import wiring
 from quorate.node.config import load_config
 from quorate.node.retention.calendar import CalendarPage
 from quorate.node.rows import pack, unpack
 
 TIMES = 10
-MONTH_MS = 31 * 86_400_000
+MONTH_MS = 31 * DAY_MS
 FOLDERS = {"node": "node", "provider": "provider-1"}
 INPUT_BYTES_MAX = 30_000
 """Larger blobs are files, which this script does not copy."""

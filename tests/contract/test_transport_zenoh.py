@@ -20,14 +20,14 @@ import pytest
 import zenoh
 from tests.support import certificates
 from tests.support.capture import Recorder, Tee, read_wire_log, shared_windows
-from tests.support.certificates import DAY_MS, lifetime
+from tests.support.certificates import lifetime
 from tests.support.mesh_process import to_json
 from tests.support.meshes import NETWORK_ID, Receiver, ZenohMesh, node, started, until
 
 from quorate.adapters.transport.mesh_settings import Credentials, KeyNames, session_options
 from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.errors import BadSignature, InvalidField, PortTaken, QuorateError, UnreadableFile, WorldError
-from quorate.model.units import Digest, Millis, NodeId
+from quorate.model.units import DAY_MS, Digest, Millis, NodeId
 
 ROOT = Path(__file__).resolve().parents[2]
 STRANGER_GIVEN_UP_S = 1.0

@@ -8,9 +8,7 @@ from pathlib import Path
 
 from quorate.adapters.transport.mesh_settings import Credentials
 from quorate.crypto.credentials import Authority, Lifetime, TlsKey
-from quorate.model.units import Millis, NodeId
-
-DAY_MS = 86_400_000
+from quorate.model.units import DAY_MS, Millis, NodeId
 
 
 def lifetime(*, begins_ms_from_now: int = 0, valid_ms: int = DAY_MS) -> Lifetime:

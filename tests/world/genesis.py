@@ -14,9 +14,8 @@ from quorate.crypto.signing import Identity
 from quorate.model.job import JobLimits
 from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Windows
 from quorate.model.offer import Offer, Prices
-from quorate.model.units import MIB, Digest, Fuel, MicroCredits, Millis, NodeId
+from quorate.model.units import DAY_MS, MIB, Digest, Fuel, MicroCredits, Millis, NodeId
 
-DAY_MS = 86_400_000
 BOND_MICRO = 1_000
 KIBIBYTE_MICRO = 1_000
 STAKE_MICRO = 1_000_000

@@ -28,8 +28,9 @@ from quorate.ledger.state import credited
 from quorate.mail.postbox import Outgoing
 from quorate.model.codec import decode
 from quorate.model.transaction import OpenEscrow
+from quorate.model.units import DAY_MS
 from quorate.node.retention import calendar
-from quorate.node.roles.sequencer.pace import DAY_MS, HistoryPace
+from quorate.node.roles.sequencer.pace import HistoryPace
 from quorate.node.roles.sequencer.records import BLOCK, HEAD, MARKS, PART, height_key
 from quorate.node.roles.sequencer.role import Sequencer
 from quorate.receipt.verify import check

@@ -16,12 +16,12 @@ from quorate.model.contract import ID_BYTES
 from quorate.model.ledger_events import Registered
 from quorate.model.offer import Offer
 from quorate.model.transaction import DepositStake, PostOffer, Register, TransferCredits, WithdrawOffer
-from quorate.model.units import Millis
+from quorate.model.units import DAY_MS, Millis
 
 ROLES = ("provider", "requester", "node")
 OFFERS_MAX = 16
 """The most valid offers of one account. An offer is binding until it expires; a newer one does not end it."""
-OFFER_TERM_MS_MAX = 30 * 24 * 3_600_000
+OFFER_TERM_MS_MAX = 30 * DAY_MS
 
 
 def register(state: State, call: Incoming[Register]) -> Done:

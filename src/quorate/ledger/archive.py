@@ -23,10 +23,11 @@ import msgspec
 
 from quorate.errors import MalformedBytes
 from quorate.ledger.journal import Tile
-from quorate.ledger.state import HOUR_MS, Escrow, State, Taken, replace
+from quorate.ledger.state import Escrow, State, Taken, replace
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value
 from quorate.model.settlement import Settlement
+from quorate.model.units import HOUR_MS
 
 LoadRow = Callable[[str, bytes], bytes | None]
 """Loads a saved row by its kind and key."""

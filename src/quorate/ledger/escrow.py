@@ -36,10 +36,10 @@ from quorate.model.evidence import Signed
 from quorate.model.job import Job
 from quorate.model.offer import Offer
 from quorate.model.transaction import OpenEscrow
-from quorate.model.units import ROUNDS_MAX, Digest, JobId
+from quorate.model.units import DAY_MS, ROUNDS_MAX, Digest, JobId
 from quorate.verify.methods import method_of
 
-TERM_MS_MAX = 30 * 24 * 3_600_000
+TERM_MS_MAX = 30 * DAY_MS
 
 
 class AlreadyOpen(Refusal):

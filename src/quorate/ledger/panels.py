@@ -15,7 +15,7 @@ from quorate.cohort.selection import panel_order
 from quorate.crypto.digests import digest
 from quorate.execute.kinds import agreed_engine
 from quorate.ledger.call import BlockContext, Done, Incoming
-from quorate.ledger.state import HOUR_MS, Account, ContractRecord, Escrow, PanelRecord, State, replace, with_contract
+from quorate.ledger.state import Account, ContractRecord, Escrow, PanelRecord, State, replace, with_contract
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.market.fitting import unfit_for
 from quorate.market.majority import common_engine, dear_above, no_common_engine
@@ -25,10 +25,10 @@ from quorate.model.contract import Contract
 from quorate.model.ledger_events import PanelDrawn
 from quorate.model.offer import Offer
 from quorate.model.transaction import DrawPanel, Panel
-from quorate.model.units import AMOUNT_MAX, COHORT_MAX, ROSTER_MAX, Digest, Millis, NodeId
+from quorate.model.units import AMOUNT_MAX, COHORT_MAX, DAY_MS, ROSTER_MAX, Digest, Millis, NodeId
 from quorate.verify.methods import method_of
 
-PANEL_MS = 24 * HOUR_MS
+PANEL_MS = DAY_MS
 """How long a panel stays. Somebody who controls several operators gets only one draw in this time, whatever they
 pay."""
 NO_PANEL = Panel(members=(), prices=(), engine="", drawn_ms=Millis(0), due=True)

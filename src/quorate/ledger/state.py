@@ -31,10 +31,9 @@ from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis, require_spoken
 from quorate.model.offer import Offer, Prices
 from quorate.model.settlement import Settlement
-from quorate.model.units import AMOUNT_MAX, Digest, JobId, NodeId
+from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, Digest, JobId, NodeId
 
-HOUR_MS = 3_600_000
-RETAIN_MS = 24 * HOUR_MS
+RETAIN_MS = DAY_MS
 NEVER_MS = 1 << 62
 SCORE_AT_START = 5_000
 

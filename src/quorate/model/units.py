@@ -22,6 +22,8 @@ AMOUNT_MAX = 2**63 - 1
 DIGEST_BYTES = 32
 KIB = 1 << 10
 MIB = 1 << 20
+HOUR_MS = 3_600_000
+DAY_MS = 24 * HOUR_MS
 LOG_BYTES_MAX = 65_536
 """How many bytes of the error output of one run are kept."""
 ROSTER_MAX = 4096

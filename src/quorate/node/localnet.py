@@ -41,12 +41,12 @@ from quorate.model.codec import encode
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.job import INPUT_BYTES_MAX, JobLimits
 from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Windows
-from quorate.model.units import MIB, Digest, Fuel, MicroCredits, Millis
+from quorate.model.units import DAY_MS, MIB, Digest, Fuel, MicroCredits, Millis
 from quorate.node.config import NodeConfig, check_socket_path, load_config, load_genesis
 from quorate.node.home import WARM
 from quorate.node.processes import RECORD, Process, ProcessEnd, is_alive, record, recorded, start_time, warm_processes
 
-VALID_MS = 10 * 365 * 24 * 3_600_000
+VALID_MS = 10 * 365 * DAY_MS
 NODES = 4
 KEEP_DAYS_MAX = 36_500
 START_TIMEOUT_S = 50.0
@@ -57,7 +57,7 @@ EPOCH_MS = 60_000
 STAKE_MICRO = 10**9
 BOND_MICRO = 1_000
 KIBIBYTE_MICRO = 1_000
-LIMITS_MAX = JobLimits(memory_bytes=256 * MIB, fuel=Fuel(10**15), run_ms=Millis(24 * 3_600_000), output_bytes=16 * MIB)
+LIMITS_MAX = JobLimits(memory_bytes=256 * MIB, fuel=Fuel(10**15), run_ms=Millis(DAY_MS), output_bytes=16 * MIB)
 """The most that a job may ask for: a day, and fuel for about as long (a second takes up to 10^10)."""
 WINDOWS = Windows(commit_ms=Millis(10_000), reveal_ms=Millis(60_000), cancel_ms=Millis(10_000))
 """`reveal_ms` is longer than a restart of the network, because a committed member that is away for this whole window

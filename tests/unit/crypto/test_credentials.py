@@ -16,8 +16,8 @@ from quorate.crypto.did import did_key
 from quorate.crypto.digests import digest
 from quorate.errors import BadSignature, InvalidField
 from quorate.model.identity import Suite
+from quorate.model.units import DAY_MS
 
-DAY_MS = 86_400_000
 NOW_MS = 1_795_000_000_000
 LIFETIME = Lifetime(NOW_MS, 30 * DAY_MS)
 NODE, OTHER = digest("node one"), digest("node two")

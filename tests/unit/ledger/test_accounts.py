@@ -11,11 +11,12 @@ from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField
 from quorate.ledger.invariants import check
 from quorate.ledger.reputation import moved
-from quorate.ledger.state import HOUR_MS, RETAIN_MS, SCORE_AT_START, genesis_state
+from quorate.ledger.state import RETAIN_MS, SCORE_AT_START, genesis_state
 from quorate.model.codec import decode
 from quorate.model.ledger_events import Registered
 from quorate.model.settlement import ReputationEvent
 from quorate.model.transaction import DepositStake, PostOffer, Register, TransferCredits, WithdrawOffer
+from quorate.model.units import HOUR_MS
 
 
 def transfer(world: World, to: bytes, amount: int, nonce: int = 0) -> TransferCredits:

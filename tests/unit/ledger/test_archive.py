@@ -10,8 +10,9 @@ from quorate.errors import InvalidField, MalformedBytes
 from quorate.ledger.blocks import replay
 from quorate.ledger.invariants import check
 from quorate.ledger.journal import TILE_NODES, Journal
-from quorate.ledger.state import HOUR_MS, RETAIN_MS
+from quorate.ledger.state import RETAIN_MS
 from quorate.model.transaction import Equivocation, Settle, TransferCredits
+from quorate.model.units import HOUR_MS
 
 PLACES = [False, True]
 

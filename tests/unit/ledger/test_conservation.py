@@ -31,12 +31,12 @@ from quorate.model.transaction import (
     Settle,
     TransferCredits,
 )
-from quorate.model.units import Digest
+from quorate.model.units import DAY_MS, Digest
 from quorate.verify.methods import method_of
 
 OPERATIONS = 10_000
 JOBS = 10_000
-MONTH_MS = 25 * 24 * 3_600_000
+MONTH_MS = 25 * DAY_MS
 
 
 class Simulation:

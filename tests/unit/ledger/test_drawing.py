@@ -18,12 +18,11 @@ from quorate.ledger.drawing import NEXT_BLOCK_DRAWS
 from quorate.ledger.invariants import check
 from quorate.ledger.journal import event_leaf
 from quorate.ledger.signers import Signers
-from quorate.ledger.state import HOUR_MS
 from quorate.model.agreement import Agreement, EscrowOpened
 from quorate.model.codec import Value, decode, encode
 from quorate.model.ledger_events import PanelDrawn
 from quorate.model.transaction import Cancel, CloseForced, Expire, ForceRound, OpenEscrow, Settle, TransferCredits
-from quorate.model.units import Digest
+from quorate.model.units import HOUR_MS, Digest
 
 Place: TypeAlias = dict[str, Any]
 OFFER_MS = 1_000_000

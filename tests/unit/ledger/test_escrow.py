@@ -9,12 +9,13 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.merkle import verify
 from quorate.ledger.invariants import check
 from quorate.ledger.journal import event_leaf
-from quorate.ledger.state import HOUR_MS, RETAIN_MS, genesis_state
+from quorate.ledger.state import RETAIN_MS, genesis_state
 from quorate.market.pricing import escrow_micro
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import decode
 from quorate.model.demands import OWN_SEQUENCER, Proof
 from quorate.model.transaction import DepositStake, Equivocation
+from quorate.model.units import HOUR_MS
 
 
 def test_the_escrow_holds_the_worst_case_and_the_bond() -> None:

@@ -14,7 +14,7 @@ from quorate.cohort.selection import panel_order
 from quorate.crypto.digests import value_digest
 from quorate.ledger import panels
 from quorate.ledger.panels import PANEL_MS, is_absent, panel_of
-from quorate.ledger.state import HOUR_MS, with_account
+from quorate.ledger.state import with_account
 from quorate.model.agreement import EscrowOpened, Roster, RosterEntry
 from quorate.model.codec import decode
 from quorate.model.contract import ID_BYTES
@@ -24,7 +24,7 @@ from quorate.model.offer import Prices
 from quorate.model.program import Program
 from quorate.model.resources import PLAIN
 from quorate.model.transaction import CallRoll, Expire, Present, Settle
-from quorate.model.units import Digest, Millis, NodeId
+from quorate.model.units import HOUR_MS, Digest, Millis, NodeId
 
 CALLED = made(Program, kind="bytecode", digest=PROGRAM, size_bytes=100, profile="contract", entry="run")
 

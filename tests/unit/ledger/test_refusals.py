@@ -11,11 +11,10 @@ from quorate.crypto.signing import Identity
 from quorate.ledger.blocks import replay
 from quorate.ledger.invariants import check
 from quorate.ledger.quotas import MOVES, OFFERS, REFUSALS, REGISTRATIONS, UNRUN_JOBS, used, used_up
-from quorate.ledger.state import HOUR_MS
 from quorate.model.codec import encode
 from quorate.model.contract import FunctionSignature
 from quorate.model.transaction import Cancel, PostOffer, Register, TransferCredits, WithdrawOffer
-from quorate.model.units import Digest, Millis
+from quorate.model.units import HOUR_MS, Digest, Millis
 
 
 def nothing(world: World, number: int) -> TransferCredits:

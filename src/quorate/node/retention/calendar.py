@@ -18,7 +18,7 @@ from typing import TypeAlias
 import msgspec
 
 from quorate.crypto.digests import blob_digest
-from quorate.model.units import DIGEST_BYTES, Digest
+from quorate.model.units import DIGEST_BYTES, HOUR_MS, Digest
 from quorate.node.rows import SideRows, beginnings, pack, unpack
 from quorate.ports import Clock
 
@@ -26,7 +26,6 @@ Thing: TypeAlias = tuple[str, bytes]
 """A row by its kind and key, or a blob by `BLOB` and its digest."""
 
 BLOB = "blob"
-HOUR_MS = 3_600_000
 YEAR_DAYS = 365
 PAGE_THINGS_MAX = 128
 REMEMBERED_MAX = 4_096

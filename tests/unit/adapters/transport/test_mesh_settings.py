@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.support.certificates import DAY_MS, Network
+from tests.support.certificates import Network
 from tests.support.meshes import NETWORK_ID, node
 
 from quorate.adapters.transport.mesh_settings import (
@@ -19,7 +19,7 @@ from quorate.adapters.transport.mesh_settings import (
     session_options,
 )
 from quorate.errors import InvalidField, QuorateError
-from quorate.model.units import Millis, NodeId
+from quorate.model.units import DAY_MS, Millis, NodeId
 
 KEYS = KeyNames.of(NETWORK_ID)
 NOW_MS = 1_000_000_000_000

@@ -21,13 +21,13 @@ from quorate.execute.kinds import KINDS
 from quorate.model.offer import Offer, Prices, tiers_of
 from quorate.model.program import TIER_LIMITS
 from quorate.model.trap import RunStatus
-from quorate.model.units import Digest, Fuel, MicroCredits, Millis, NodeId
+from quorate.model.units import DAY_MS, Digest, Fuel, MicroCredits, Millis, NodeId
 from quorate.node.config import NodeConfig
 from quorate.node.roles.provider.memory import memory_for_a_guest
 
 log = logging.getLogger("quorate.node")
 
-OFFER_VALID_MS = 7 * 24 * 3_600_000
+OFFER_VALID_MS = 7 * DAY_MS
 FUEL_OFFERED = 10**15
 """Enough for about a day. The time limit of a job ends a long run, not the provider's fuel limit."""
 

@@ -7,9 +7,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import NamedTuple
 
-from quorate.ledger.state import HOUR_MS
+from quorate.model.units import DAY_MS, HOUR_MS
 
-DAY_MS = 24 * HOUR_MS
 REST_S_MAX = 5
 """A portion may seem long only because the process stood still."""
 
