@@ -21,6 +21,7 @@ from tests.world.world import Habits, World, play
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import WorldError
+from quorate.ledger import snapshot
 from quorate.ledger.archive import ROW_KINDS
 from quorate.ledger.blocks import Block
 from quorate.ledger.snapshot import packed, signed_head
@@ -293,3 +294,16 @@ def test_a_clock_that_is_wrong_for_a_moment_removes_nothing() -> None:
         assert await world.result(await world.submit(world.draft(b"abc", "trust"))) == b"cba"
 
     play(story, providers=1, pace=HistoryPace())
+
+
+def test_blocks_stay_if_the_snapshot_after_them_cannot_be_opened(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(snapshot._FIELDS, "events", str)  # it is written, signed and checked, but does not decode
+
+    async def story(world: World) -> None:
+        ledger = await after_jobs(world, 1)
+        await asyncio.sleep(4)
+        assert len(stored(ledger)[BLOCK]) == ledger.role.records.marks.checked > 0
+        await restart(ledger)
+        await after_jobs(world, 1)
+
+    play(story, providers=1, pace=FORGETFUL)

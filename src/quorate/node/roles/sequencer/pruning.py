@@ -56,7 +56,7 @@ class Pruner:
                 head = records.head(height)
                 if head.time_ms >= before_ms:
                     return
-                records.content(head)  # its check may be days old, and soon nothing else has this state
+                records.ledger_of(head)  # the check only compared its bytes, and soon nothing else has this state
             except PeerError as fault:
                 log_refused(height, fault)
                 continue

@@ -91,12 +91,15 @@ class LedgerRecords:
         check_content(head, content)
         return content
 
+    def ledger_of(self, head: SnapshotHead) -> tuple[State, Journal]:
+        """The ledger of one snapshot. Raises PeerError if a start could not use it."""
+        return opened(head, self.content(head), self._genesis, self.archive)
+
     def ledger_at(self, height_max: int) -> tuple[State, Journal]:
         """The ledger of the newest good snapshot up to this height. The genesis serves only if no block is removed."""
         for height in reversed([height for height in self.heights() if self.marks.base <= height <= height_max]):
             try:
-                head = self.head(height)
-                return opened(head, self.content(head), self._genesis, self.archive)
+                return self.ledger_of(self.head(height))
             except PeerError as fault:
                 log_refused(height, fault)
         if self.marks.base:
