@@ -30,7 +30,10 @@ from quorate.ledger.state import Escrow, OpenWindows, State, with_escrow
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.transaction import ForceCommit, ForceReveal, ForceRound
-from quorate.model.units import Millis, NodeId
+from quorate.model.units import ROUNDS_MAX, Millis, NodeId
+
+UNSTAKED_MAX = ROUNDS_MAX
+"""How often one signer may add evidence in a window without staking a bond: enough for the closing of each round."""
 
 
 def force_round(state: State, call: Incoming[ForceRound]) -> Done:
@@ -97,10 +100,17 @@ def force_commit(state: State, call: Incoming[ForceCommit]) -> Done:
     refuse_if(call.block.time_ms > pending.commit_by_ms, Status.TOO_LATE)
     own = gathered(escrow.terms, call.value.evidence, (), call.verify)
     ballots = merged(escrow.terms, pending.ballots, own)
-    if call.signer != escrow.agreement.node:
+    # The caller's node may be on the panel of a contract. With its own commitment, it speaks as a member.
+    commits = any(seat.signed and seat.member == call.signer for ballot in own.rounds for seat in ballot.seats)
+    as_member = commits or call.signer != escrow.agreement.node
+    if as_member:
         staked = _at_stake(ballots, call.value.round, call.signer)
         # During a Cancel, a commitment earns the attempt fee. No bond is at stake, because there is no reveal window.
         ballots = staked if pending.forced else ballots
+    if not (as_member and pending.forced):
+        is_used_up = pending.unstaked.count(call.signer) >= UNSTAKED_MAX
+        refuse_if(is_used_up, Status.ALREADY_COMMITTED, f"{UNSTAKED_MAX} times in one window")
+        pending = msgspec.structs.replace(pending, unstaked=(*pending.unstaked, call.signer))
     pending = msgspec.structs.replace(pending, ballots=ballots)
     return Done(with_escrow(state, msgspec.structs.replace(escrow, pending=pending)))
 

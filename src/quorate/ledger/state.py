@@ -101,7 +101,7 @@ class RosterRecord(msgspec.Struct, frozen=True):
 
 class OpenWindows(msgspec.Struct, frozen=True):
     """An agreement with open windows: the evidence so far, and until when members may add to it. `outputs` are the
-    outputs of a call that members posted."""
+    outputs of a call that members posted. `unstaked` has the signer of each ForceCommit that staked no bond."""
 
     cause: Literal["force", "cancel", "settle"]
     forced: bool
@@ -109,6 +109,7 @@ class OpenWindows(msgspec.Struct, frozen=True):
     reveal_by_ms: int
     ballots: Ballots
     outputs: tuple[bytes, ...] = ()
+    unstaked: tuple[NodeId, ...] = ()
 
 
 class Told(msgspec.Struct, frozen=True):

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import pytest
+from msgspec.structs import replace
+from tests.support.ledger_calls import Calls
 from tests.support.ledger_world import BALANCE, BOND, TIMEOUTS, Claim, Deal, World
 
 from quorate.ledger.blocks import Overdue, Reply
 from quorate.ledger.invariants import check
+from quorate.ledger.quotas import REFUSALS
 from quorate.market.pricing import term_ms_least
+from quorate.model.assignment import Assignment
 from quorate.model.codec import decode
 from quorate.model.demands import Proof
 from quorate.model.ledger_events import WindowsOpened
@@ -332,3 +337,35 @@ def test_the_term_of_a_rerun_covers_both_runs() -> None:
     for settle_by_ms, status in ((least - 1, "term_too_short"), (least, "ok")):
         agreement = world.agreement(job, roster, rounds=1, settle_by_ms=settle_by_ms)
         assert world.status(world.node, world.order(job, agreement, roster)) == status
+
+
+@pytest.mark.parametrize("by_node", [True, False])
+def test_who_stakes_no_bond_cannot_add_evidence_without_end(by_node: bool) -> None:
+    world = World()
+    deal = world.open(k=3)
+    claim = deal.claim(deal.members[0])
+    world.post(world.node, deal.cancel())
+    who, before = world.node if by_node else world.identities[claim.member], len(world.rows)
+    answers = []
+    for number in range(REFUSALS.most + 10):
+        fresh = deal.sign(world.node, replace(decode(claim.assignment.body, Assignment), wrap=bytes([number])))
+        padded = replace(deal.force_commit(claim), evidence=(claim.assignment, claim.commit, fresh))
+        answers.append(world.status(who, padded))
+    assert answers[:4] == ["ok", "ok", "ok", "already_committed"]
+    assert len(world.rows) - before == 3 + REFUSALS.most
+    assert world.status(world.identities[claim.member], deal.force(claim)) == "ok"
+
+
+def test_a_node_on_the_panel_stakes_its_bond_like_every_member() -> None:
+    world = World(providers=4)
+    world.node = world.providers[0]
+    book = Calls(world)
+    deal = book.open(book.call(book.deploy()))
+    claims = [deal.claim(who.node_id) for who in reversed(world.providers)]
+    forced(world, deal, claims, closed=False)
+    assert world.status(world.node, deal.pin(deal.close(claims))) == "ok"
+    world.wait(2_001)
+    reveal(world, deal, claims[:3])
+    world.wait(2_000)
+    ended(deal, world.post(world.node, close(deal)))
+    assert world.stake(world.node) == 20_000 - BOND
