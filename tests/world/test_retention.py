@@ -15,15 +15,17 @@ from tests.world.world import Story, World, play
 
 from quorate import Job
 from quorate.crypto.digests import blob_digest
-from quorate.errors import ResultGone, UnknownJob
+from quorate.errors import NoNetwork, ResultGone, UnknownJob
 from quorate.jobs import admission
 from quorate.language.assembler import assemble
+from quorate.ledger import contracts
 from quorate.model.units import JobId, NodeId
 from quorate.node.retention import calendar
 from quorate.receipt.verify import check
 
 DAY_S = 86_400
 LARGE = b"large enough for a file" * 2_000
+COUNTER = assemble((Path(__file__).parents[2] / "examples" / "contracts" / "counter.mha").read_text())
 FOR_EVER = {"believed", "own_offer"}
 OF_OFFERS = {"offer", "stamp", "calendar", "last_use"}
 """Providers go on making offers."""
@@ -257,11 +259,9 @@ def test_a_wrong_wall_clock_removes_nothing_at_once(years: int) -> None:
 
 
 def test_a_contract_keeps_its_program_and_its_last_state() -> None:
-    code = assemble((Path(__file__).parents[2] / "examples" / "contracts" / "counter.mha").read_text())
-
     async def story(world: World) -> None:
         client = world.customers[0]
-        contract = await client.deploy(code)
+        contract = await client.deploy(COUNTER)
 
         async def call() -> str:
             job = await client.submit(Job.builder().call(await client.contract(contract), "add", 1).build())
@@ -274,8 +274,8 @@ def test_a_contract_keeps_its_program_and_its_last_state() -> None:
         await later(40)
         assert await has_valid_receipt(world, first), "it shows the outcome of the call"
         await later(400)
-        assert blobs(world.nodes[0]) == {blob_digest(code), head}
-        assert sum(blobs(world.computers[name]) == {blob_digest(code), head} for name in world.town.providers) >= 3
+        assert blobs(world.nodes[0]) == {blob_digest(COUNTER), head}
+        assert sum(blobs(world.computers[name]) == {blob_digest(COUNTER), head} for name in world.town.providers) >= 3
         await call()
 
     live(story, providers=4)
@@ -303,3 +303,53 @@ def test_a_client_key_stays_for_a_year() -> None:
             assert rows(world.nodes[0])["client_key"] == keys
 
     live(story)
+
+
+def test_a_state_whose_settlement_was_missed_stays_until_a_newer_head_is_known() -> None:
+    async def story(world: World) -> None:
+        client, provider = world.customers[0], world.computers["p00"]
+        contract = await client.deploy(COUNTER)
+
+        async def call() -> str:
+            return await client.submit(Job.builder().call(await client.contract(contract), "add", 1).build())
+
+        async def head_after(job: str) -> bytes:
+            assert (await client.wait(job)).ok
+            return world.jobs.states[bytes.fromhex(job)].settled.call.state
+
+        job = await call()
+        while not rows(provider)["holding"]:
+            await asyncio.sleep(0.0005)
+        await provider.kill()
+        missed = await head_after(job)
+        await later(2)
+        await provider.start()
+        while provider.role.leases.live:
+            await asyncio.sleep(1)
+        await later(40)
+        kept = blobs(provider)
+        head = await head_after(await call())
+        await later(40)
+        assert blobs(provider) == {blob_digest(COUNTER), head}
+        assert kept >= {blob_digest(COUNTER), missed}
+
+    live(story, providers=4)
+
+
+@pytest.mark.parametrize("is_refused", [True, False])
+def test_a_late_answer_ends_the_hold_of_a_deployment(is_refused: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    if is_refused:
+        monkeypatch.setattr(contracts, "storage_price", lambda genesis, size: 1 << 62)
+
+    async def story(world: World) -> None:
+        node, sequencer = world.nodes[0], world.computers["sequencer"]
+        await sequencer.kill()
+        with pytest.raises(NoNetwork):
+            await world.customers[0].deploy(COUNTER)
+        await sequencer.start()
+        await asyncio.sleep(10)
+        await later(40)
+        assert (blob_digest(COUNTER) in blobs(node)) != is_refused
+        assert dict(node.disk.store.scan("holding")).keys() == dict(sequencer.role.state.contracts.items()).keys()
+
+    live(story, providers=4)

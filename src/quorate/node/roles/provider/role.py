@@ -41,7 +41,7 @@ from quorate.model.transaction import POSTED_RESULT_BYTES_MAX, Answer, AskOffer,
 from quorate.model.units import Digest, NodeId
 from quorate.node.complaints import ends_node
 from quorate.node.host import MachineKind, Machines
-from quorate.node.retention.heads import hold_head_after
+from quorate.node.retention.heads import hold_head_after, hold_until_newer_head
 from quorate.node.role import LetterReader, Role
 from quorate.node.roles.provider.ageing import LEASE_AGEING
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
@@ -320,6 +320,8 @@ class Provider(Role):
     # The ledger
 
     def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
+        if answer.status == "unknown_agreement" and (state := self.leases.live.get(key)):
+            hold_until_newer_head(self.node.calendar, state.job, key)
         if answer.status != "ok":
             log.info("ledger on %s: %s %s", key.hex()[:8], answer.status, answer.detail)
             self.leases.step(key, lease.TransactionRefused(noun(transaction), answer.status, answer.detail), turn)

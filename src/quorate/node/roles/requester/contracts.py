@@ -143,16 +143,13 @@ class ContractDesk:
         # If this node never hears the answer, the contract may still exist, and nobody else has its bytes.
         shell.calendar.hold(DEPLOYING + key, (contract.program, contract.state))
         await self._post(key, order.deployment)
-        head = await self.head(AskContract(network=shell.network, contract=key, accounts=()))
-        shell.calendar.hold(DEPLOYING + key, ())
-        return head
+        return await self.head(AskContract(network=shell.network, contract=key, accounts=()))
 
     async def _post(self, key: Digest, signed: Signed) -> None:
         """Returns once the ledger has the contract."""
         transaction = Deploy(network=self._shell.network, deployment=signed)
         answer = await self._answer_to(key, transaction)
         if answer.status not in DEPLOYED:
-            self._shell.calendar.hold(DEPLOYING + key, ())
             raise PolicyRefused(
                 f"the ledger refused the deployment: {answer.status} {answer.detail}".rstrip(), field="contract"
             )
@@ -169,9 +166,6 @@ class ContractDesk:
                 return await asyncio.shield(waiting)
         except TimeoutError:
             raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate localnet status") from None
-        finally:
-            if waiting.done():
-                self._posting.pop(key, None)
 
     def _post_in(self, turn: Turn, key: bytes, transaction: Deploy | DrawPanel) -> None:
         turn.saves_side_rows = True  # what is held for the transaction is on disk before it is sent
@@ -179,9 +173,18 @@ class ContractDesk:
 
     def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
         self.note_prices(answer)
-        waiting = self._posting.get(key)
-        if waiting is not None and not waiting.done():
+        if isinstance(transaction, Deploy):
+            self._end_deploying(Digest(key), transaction, answer, turn)
+        if waiting := self._posting.pop(key, None):
             waiting.set_result(answer)
+
+    def _end_deploying(self, key: Digest, transaction: Deploy, answer: Answer, turn: Turn) -> None:
+        """Ends the hold of a deployment, also if nobody waits for the answer any more."""
+        if answer.status in DEPLOYED:
+            contract = decode(transaction.deployment.body, Deployment).contract
+            hold_head(self._shell.calendar, key, 0, contract.program, contract.state)
+        self._shell.calendar.hold(DEPLOYING + key, ())
+        turn.saves_side_rows = True
 
     def spoke(self, key: bytes, beside: Signed) -> None:
         """Its transactions are posted alone."""
