@@ -31,10 +31,9 @@ from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis, require_spoken
 from quorate.model.offer import Offer, Prices
 from quorate.model.settlement import Settlement
-from quorate.model.units import AMOUNT_MAX, Digest, JobId, NodeId
+from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, Digest, JobId, NodeId
 
-HOUR_MS = 3_600_000
-RETAIN_MS = 24 * HOUR_MS
+RETAIN_MS = DAY_MS
 NEVER_MS = 1 << 62
 SCORE_AT_START = 5_000
 
@@ -102,7 +101,7 @@ class RosterRecord(msgspec.Struct, frozen=True):
 
 class OpenWindows(msgspec.Struct, frozen=True):
     """An agreement with open windows: the evidence so far, and until when members may add to it. `outputs` are the
-    outputs of a call that members posted."""
+    outputs of a call that members posted. `unstaked` has the signer of each ForceCommit that staked no bond."""
 
     cause: Literal["force", "cancel", "settle"]
     forced: bool
@@ -110,6 +109,7 @@ class OpenWindows(msgspec.Struct, frozen=True):
     reveal_by_ms: int
     ballots: Ballots
     outputs: tuple[bytes, ...] = ()
+    unstaked: tuple[NodeId, ...] = ()
 
 
 class Told(msgspec.Struct, frozen=True):
@@ -179,10 +179,10 @@ class Taken(msgspec.Struct, frozen=True):
 
 class Answered(msgspec.Struct, frozen=True):
     """The first answer to a transaction: the bytes of its events, and the place of the first one in the log. Answers
-    that opened or closed an escrow are kept in the escrow instead."""
+    that opened or closed an escrow are kept in the escrow instead. The words of a refusal are not kept, because the
+    next version must reach the same state with other words."""
 
     status: Status
-    detail: str
     events: tuple[bytes, ...]
     place: int
     until_ms: int

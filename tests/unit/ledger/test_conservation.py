@@ -31,12 +31,12 @@ from quorate.model.transaction import (
     Settle,
     TransferCredits,
 )
-from quorate.model.units import Digest
+from quorate.model.units import DAY_MS, Digest
 from quorate.verify.methods import method_of
 
 OPERATIONS = 10_000
 JOBS = 10_000
-MONTH_MS = 25 * 24 * 3_600_000
+MONTH_MS = 25 * DAY_MS
 
 
 class Simulation:
@@ -79,7 +79,7 @@ class Simulation:
             world.crash()
             self.crashes += 1
             again = world.post(who, value)
-            assert (again.answer, again.fresh) == (reply.answer, False)
+            assert (again.answer.status, again.fresh) == (reply.answer.status, False)
             assert [event.event for event in again.events] == [event.event for event in reply.events]
         if reply.answer.status == "ok":
             self.done.append((who, value))
