@@ -4,7 +4,7 @@ protocol."""
 from __future__ import annotations
 
 from quorate.cohort.selection import draw_order, draw_seed, wrapped_members
-from quorate.crypto.digests import body_digest, remembered_digest
+from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import QuorateError
 from quorate.execute.kinds import agreed_engine
 from quorate.jobs.member.lease import LeaseState
@@ -48,7 +48,8 @@ def _escrow(state: LeaseState, offer: Offer, genesis: Genesis, postbox: Postbox)
     event = decode(brief.escrow.event, EscrowOpened)
     if event.agreement != state.agreement_id:
         return "escrow of another agreement"
-    named = event.panel.roster == brief.roster if event.panel else remembered_digest(brief.roster) == terms.roster
+    # Not `remembered_digest`: its cache would keep a thousand large rosters that nobody has checked.
+    named = event.panel.roster == brief.roster if event.panel else value_digest(brief.roster) == terms.roster
     if not named:
         return "another roster"
     mine = next((entry for entry in brief.roster.entries if entry.provider == offer.provider), None)
