@@ -37,14 +37,14 @@ ITEMS_MAX = 1 << 20
 gigabyte of memory."""
 
 
-class Value(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_field="type"):
+class Value(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_field="type", gc=False, cache_hash=True):
     """Base of every value that is stored, sent or signed. `size_max` is the largest size of its encoding. Fields have
-    no defaults."""
+    no defaults. A value never changes, so it is in no cycle of garbage, and its hash can be kept."""
 
     size_max: ClassVar[int] = VALUE_BYTES_MAX
 
 
-class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True, gc=False, cache_hash=True):
     """Base of a group of fields inside a value: it has no noun and no digest of its own."""
 
 

@@ -8,7 +8,8 @@ may be longer than the memory that is still free, so one peer cannot fill the me
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from itertools import islice
 from typing import NamedTuple
 
 from quorate.model.units import MIB, NodeId
@@ -59,15 +60,17 @@ class Inbox:
         self._mail.setdefault(sender, deque()).append(message)
         return True
 
-    def take(self, most: int) -> list[Work | Message]:
-        """Takes up to `most` items: one of each queue in turn, starting with the node's own work."""
-        taken: list[Work | Message] = []
-        while len(taken) < most and self:
+    def take(self, most: int) -> Iterator[Work | Message]:
+        """Takes up to `most` of the items that wait now: one of each queue in turn, starting with the node's own work.
+        If the caller stops early, the others stay."""
+        return islice(self._in_turn(), min(most, len(self)))
+
+    def _in_turn(self) -> Iterator[Work | Message]:
+        while self:
             if self._own:
-                taken.append(self._own.popleft())
-            for sender in list(self._mail)[: most - len(taken)]:
-                taken.append(self._next_of(sender))
-        return taken
+                yield self._own.popleft()
+            for sender in list(self._mail):
+                yield self._next_of(sender)
 
     def _next_of(self, sender: NodeId) -> Message:
         """Takes a message of `sender`, and moves its queue to the end, so that the next turn starts with another

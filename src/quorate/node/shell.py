@@ -52,7 +52,9 @@ PEER_POLL_MS = 200
 TICK_AGAIN_MS = 5_000
 """If a tick fails, it is repeated after this time."""
 HEARTBEAT_MS = 1_000
-TURN_ITEMS_MAX = 32
+TURN_ITEMS_MIN, TURN_ITEMS_MAX = 32, 256
+TURN_MS = 100
+"""Until this time a turn may take more than the least number of items. They then share its signature and its save."""
 DATES_WAIT_MS = 1_000
 """How long the date of a new blob waits for a save that it can share."""
 STALL_MS = 1_000
@@ -263,11 +265,14 @@ class Shell:
 
     def _drain(self, turn: Turn) -> None:
         """Handles only a part of a long queue at a time, so that signs of life and clocks are not delayed."""
-        for item in self._inbox.take(TURN_ITEMS_MAX):
+        until = self.now() + TURN_MS
+        for done, item in enumerate(self._inbox.take(TURN_ITEMS_MAX), 1):
             if isinstance(item, Message):
                 self._open(item.sender, item.data, turn)
             else:
                 self.attempt(self.node_id, item, turn)
+            if done >= TURN_ITEMS_MIN and self.now() >= until:
+                break
         if self._inbox:
             self._wake.set()
 

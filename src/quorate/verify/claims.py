@@ -27,6 +27,7 @@ def commit_digest(network: Digest, assignment_digest: Digest, member: NodeId, bo
     return digest(COMMIT_DOMAIN, network, assignment_digest, member, encode(body), nonce)
 
 
+@lru_cache(maxsize=256)
 def claim_of(order: Assignment, assignment: Digest, body: ClaimBody, nonce: bytes) -> Claim:
     """The claim of the member that `order` names; `assignment` is the digest of `order`. The same arguments give the
     same bytes."""

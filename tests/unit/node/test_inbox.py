@@ -18,10 +18,10 @@ def test_each_turn_takes_from_all_lines_in_rotation() -> None:
         inbox.post(Message(EVE, b"%d" % number))
     inbox.post(Message(ANN, b"a word"))
     inbox.put(lambda turn: None)
-    assert senders(inbox.take(4)) == [None, EVE, ANN, EVE]
+    assert senders(list(inbox.take(4))) == [None, EVE, ANN, EVE]
     assert len(inbox) == 98
     inbox.post(Message(BEN, b"another"))
-    assert BEN in senders(inbox.take(3))
+    assert BEN in senders(list(inbox.take(3)))
 
 
 def test_the_mail_of_one_peer_stays_in_order() -> None:
@@ -29,7 +29,7 @@ def test_the_mail_of_one_peer_stays_in_order() -> None:
     for number in range(10):
         inbox.post(Message(EVE, bytes([number])))
         inbox.post(Message(ANN, bytes([number])))
-    taken = [*inbox.take(7), *inbox.take(13)]
+    taken = [*list(inbox.take(7)), *list(inbox.take(13))]
     for peer in (EVE, ANN):
         assert [item.data for item in taken if isinstance(item, Message) and item.sender == peer] == [
             bytes([number]) for number in range(10)
@@ -47,7 +47,7 @@ def test_one_peer_may_fill_half_and_leaves_room_for_others() -> None:
     assert inbox.post(Message(BEN, large))
     assert not inbox.post(Message(EVE, large))
     while inbox:
-        inbox.take(32)
+        list(inbox.take(32))
     assert inbox.post(Message(EVE, large)), "what was taken makes room"
 
 

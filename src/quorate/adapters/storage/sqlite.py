@@ -56,6 +56,7 @@ _SETTINGS = (
     "PRAGMA fullfsync=ON",  # macOS only: a plain fsync stops at the drive's cache there
     "PRAGMA checkpoint_fullfsync=ON",
     "PRAGMA foreign_keys=ON",
+    "PRAGMA temp_store=MEMORY",  # or a statement with many rows copies each page that it changes into a file in /tmp
     f"PRAGMA busy_timeout={BUSY_MS_MAX}",
     "PRAGMA wal_autocheckpoint=0",  # checkpoints run after the callers were told, see `_tidy`
 )
@@ -190,11 +191,13 @@ class SqliteStore:
         self._write.execute("COMMIT")
 
     def _upsert(self, parameters: list[Any]) -> None:
-        # The number of rows is rounded up to a power of two by repeating the last row, so that a few prepared
+        # The number of rows is rounded up to a power of two by repeating the smallest row, so that a few prepared
         # statements are enough.
         count = len(parameters) // 3
         size = 1 << (count - 1).bit_length()
-        self._write.execute(_UPSERTS[size], parameters + parameters[-3:] * (size - count))
+        sizes = list(map(len, parameters[2::3]))
+        smallest = 3 * sizes.index(min(sizes))
+        self._write.execute(_UPSERTS[size], parameters + parameters[smallest : smallest + 3] * (size - count))
 
     def _delete(self, kind: str, keys: list[bytes]) -> None:
         size = 1 << (len(keys) - 1).bit_length()

@@ -279,6 +279,8 @@ def _deliver_if_accepted(state: LeaseState, now: Millis) -> LeaseStep:
     close = close_of(state.close.body)
     proof = state.terms.proof
     width = method_of(proof).width(close.round, close.audit_seed, close.commits[0])
+    if len(state.openings) + 1 < method_of(proof).needed(width):
+        return state, ()
     result = count_openings(valid_openings(state), proof, width)
     if result.outcome != "accepted" or result.choice != vote_of(claim(state).opening):
         return state, ()

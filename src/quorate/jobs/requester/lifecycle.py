@@ -67,15 +67,18 @@ def step(state: JobState, event: JobEvent, now: Millis) -> JobStep:
 def must_save(before: JobState, after: JobState) -> bool:
     """Whether the change has to survive a crash. The node saves its own decisions, and everything that they depend on.
     It can ask members for their messages again after a restart."""
-    return _kept(before) != _kept(after)
+    return _kept(before) != _kept(after) or (before.rounds is not after.rounds and _places(before) != _places(after))
 
 
 def _kept(state: JobState) -> tuple[object, ...]:
-    places = tuple((current.number, current.width, len(current.slots), len(current.live)) for current in state.rounds)
     # No need to save: the ledger repeats the answer for an open escrow, and members send openings and deliveries again.
     stage = {"wraps": "escrow", "delivering": "opening"}.get(state.stage, state.stage)
     ends = (state.ending, state.error, state.stopped, state.ended_ms, state.settled_ms)
-    return (stage, state.agreement, state.wraps, places, *ends)
+    return (stage, state.agreement, state.wraps, ends)
+
+
+def _places(state: JobState) -> list[tuple[int, ...]]:
+    return [(current.number, current.width, len(current.slots), len(current.live)) for current in state.rounds]
 
 
 def deadline(state: JobState) -> Millis | None:

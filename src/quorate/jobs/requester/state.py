@@ -66,7 +66,7 @@ class Round(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def live(self) -> tuple[Slot, ...]:
-        return tuple(slot for slot in self.slots if not slot.gone)
+        return tuple([slot for slot in self.slots if not slot.gone])
 
 
 class Wrap(msgspec.Struct, frozen=True):
