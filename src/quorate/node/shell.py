@@ -57,6 +57,8 @@ TURN_MS = 100
 """Until this time a turn may take more than the least number of items. They then share its signature and its save."""
 DATES_WAIT_MS = 1_000
 """How long the date of a new blob waits for a save that it can share."""
+BATCH_MACHINES_MIN, BATCH_MS, LINGER_MS = 12, 200, 20
+"""After a turn that has changed so many machines, the node pauses between its turns for a while."""
 STALL_MS = 1_000
 """If the clock loop wakes later than this, this process itself stalled: peers are not counted as silent."""
 
@@ -116,6 +118,7 @@ class Shell:
         self._idle_saves = asyncio.Semaphore(SAVES_IN_FLIGHT_MAX)
         self._background: set[asyncio.Task[None]] = set()
         self._known_peers: frozenset[NodeId] = frozenset()
+        self._batch_until = 0
         self._closing = False
         self._failed: BaseException | None = None
 
@@ -291,7 +294,13 @@ class Shell:
             self.spawn(self._finish(turn))
         else:
             self._idle_saves.release()
-        await asyncio.sleep(0)
+        await asyncio.sleep(self._linger_ms(turn) / 1000)
+
+    def _linger_ms(self, turn: Turn) -> int:
+        """A node that works on a batch lets the next turn fill up. A job alone never waits for this."""
+        if len(turn.due) >= BATCH_MACHINES_MIN:
+            self._batch_until = self.now() + BATCH_MS
+        return LINGER_MS if self.now() < self._batch_until and len(self._inbox) < TURN_ITEMS_MIN else 0
 
     def _post_now(self, turn: Turn) -> None:
         if turn.now:
