@@ -12,6 +12,7 @@ import statistics
 import subprocess
 import sysconfig
 import tempfile
+import time
 import venv
 from pathlib import Path
 from typing import Any
@@ -23,6 +24,10 @@ OLDER = "c45a923"
 PROGRAM = ROOT / "bench" / "peers" / "private_jobs.py"
 CORES = 2
 RUNS = 10
+ORDER = (0, 1, 1, 0, 1, 0, 0, 1)
+"""How the sides take turns within one run. With one turn each, the ratios of the same code differed by up to 0.15."""
+REST_S = 0.3
+"""A job is not alone while the last batch is still being saved."""
 GOAL_RATIO_MAX = 1.05
 
 
@@ -75,6 +80,15 @@ class Side:
         self._process.wait()
 
 
+def one_run(sides: list[Side]) -> list[dict[str, float]]:
+    """The figures of each side, as means over its turns."""
+    turns: list[list[dict[str, float]]] = [[], []]
+    for side in ORDER:
+        turns[side].append(sides[side].run())
+        time.sleep(REST_S)
+    return [{name: statistics.mean(turn[name] for turn in own) for name in own[0]} for own in turns]
+
+
 def compared(now: list[dict[str, float]], before: list[dict[str, float]]) -> dict[str, Any]:
     figures: dict[str, Any] = {}
     for name in ("alone_ms", "cpu_ms"):
@@ -94,7 +108,7 @@ def main() -> None:
         machine = facts(place)
         sides = [Side(ROOT / "src", place / "n"), Side(unpacked(commit, place / "older"), place / "b")]
         try:
-            runs = [(sides[0].run(), sides[1].run()) for _ in range(RUNS)]
+            runs = [one_run(sides) for _ in range(RUNS)]
         finally:
             for side in sides:
                 side.end()
