@@ -281,11 +281,12 @@ async def test_a_transport_starts_once(stage: Stage) -> None:
 
 
 async def test_closing_leaves_no_threads_and_no_tasks(stage: Stage) -> None:
-    threads, tasks = threading.active_count(), len(asyncio.all_tasks())
+    # Sets and not counts, because a thread of an earlier test may end meanwhile.
+    threads, tasks = set(threading.enumerate()), asyncio.all_tasks()
     (one, _), (other, second) = await stage.pair()
     second.blobs[DIGEST] = b"blob"
     await one.send(node(1), bytes(1_000_000))
     assert await one.fetch(node(1), DIGEST, 0, 10, SECOND) == b"blob"
     await one.close()
     await other.close()
-    await until(lambda: threading.active_count() == threads and len(asyncio.all_tasks()) == tasks)
+    await until(lambda: set(threading.enumerate()) <= threads and asyncio.all_tasks() <= tasks)

@@ -193,7 +193,8 @@ BUGS = (
     Planted(failures_as_votes, DYING, ("a failure is no vote",)),
     Planted(threshold_off_by_one, LYING, ("the threshold is met",)),
     Planted(most_voted_wins, LYING, ("the threshold is met", "no wrong result without enough colluders")),
-    Planted(said_before_saved, KILLING, UNSAVED),
+    # If the sequencer loses an escrow that it has announced, the node stops waiting for its settlement.
+    Planted(said_before_saved, KILLING, (*UNSAVED, "an opened escrow is settled")),
     Planted(said_before_earlier_saves, REPEATING, UNSAVED),
     Planted(claims_are_not_kept, KILLING, UNSAVED),
     Planted(paid_twice, HONEST, ("nobody is paid twice",)),
