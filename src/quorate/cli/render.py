@@ -241,4 +241,4 @@ def plural(count: int, noun: str) -> str:
         return f"1 {noun}"
     if noun.endswith("s"):
         return f"{count:,} {noun}es"
-    return f"{count:,} {noun[:-1]}ies" if noun.endswith("y") else f"{count:,} {noun}s"
+    return f"{count:,} {noun[:-1]}ies" if noun.endswith("y") and noun[-2:-1] not in "aeou" else f"{count:,} {noun}s"

@@ -274,3 +274,7 @@ def test_a_link_like_dev_stdout_is_followed_and_not_replaced(tmp_path: Path) -> 
         write_whole(link, b"result", secret=True)
         assert (link.is_symlink(), file.read()) == (True, b"result")
     assert target.stat().st_mode & 0o777 == 0o600
+
+
+def test_a_y_stays_in_the_plural_after_a_vowel() -> None:
+    assert [render.plural(2, word) for word in ("day", "copy")] == ["2 days", "2 copies"]
