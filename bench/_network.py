@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 
 import quorate
 from quorate import Job
-from quorate.client.builder import Draft
+from quorate.client.draft import Draft
 from quorate.node import localnet
 from quorate.node.processes import Process
 

@@ -31,9 +31,9 @@ TYPE_CHECKING = False  # not from `typing`, which would delay every command
 if TYPE_CHECKING:
     from typing import Any
 
-    from quorate.client.builder import Draft, ResourceLimits
     from quorate.client.builder import NewJob as Job
     from quorate.client.client import Client, Quorate, aconnect, connect
+    from quorate.client.draft import Draft, ResourceLimits
     from quorate.client.results import Result
     from quorate.errors import JobError, PeerError, QuorateError, UserError, WorldError
     from quorate.model.demands import Demands
@@ -62,7 +62,7 @@ __all__ = [
 
 _PLACES = {
     "Client": "quorate.client.client",
-    "Draft": "quorate.client.builder",
+    "Draft": "quorate.client.draft",
     "Job": "quorate.client.builder",
     "JobError": "quorate.errors",
     "JobView": "quorate.model.views",
@@ -72,7 +72,7 @@ _PLACES = {
     "Quorate": "quorate.client.client",
     "QuorateError": "quorate.errors",
     "Receipt": "quorate.model.outcome",
-    "ResourceLimits": "quorate.client.builder",
+    "ResourceLimits": "quorate.client.draft",
     "Result": "quorate.client.results",
     "UserError": "quorate.errors",
     "WorldError": "quorate.errors",

@@ -102,7 +102,7 @@ def test_the_receipt_vouches_for_the_result_and_no_other(client: Quorate) -> Non
     job = client.submit(builder(private=False).replication(3).build())
     client.wait(job, 30)
     receipt = client.receipt(job)
-    output = encode(Output(status="success", exit_code=0, stdout=REVERSED[::-1]))
+    output = encode(Output(status="success", exit_code=0, stdout=REVERSED[::-1], files=()))
     check_result(receipt, output)
     with pytest.raises(BadCommitment):
         check_result(receipt, output + b"x")

@@ -25,6 +25,7 @@ from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import IdempotencyConflict, InvalidField, NotFinished, UnknownJob
 from quorate.execute.engine import Execution, RunEnd
+from quorate.execute.kind import guest_of
 from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobState, Round, Slot, Wrap, note, with_round
@@ -49,7 +50,6 @@ from quorate.model.units import MIB, Digest, Fuel, JobId, MicroCredits, Millis, 
 from quorate.model.views import Explanation, JobView, NetworkView, Quote
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.views import view_of
-from quorate.privacy.claims import element_inputs
 from quorate.privacy.tier import OpenedInput, Place
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
@@ -421,7 +421,7 @@ class BoxedDesk:
         assert blob is not None
         wrapped = next((wrap.sealed for wrap in state.wraps if wrap.member == member), b"")
         opened: OpenedInput = tier_of(job.core).member.open(job, where, wrapped, blob)
-        ends = [self._end(item) for item in element_inputs(job.core, opened.plaintext)]
+        ends = [self._end(item) for item in guest_of(job.core, opened.plaintext, (), {}).inputs]
         execution = Execution(status=RunStatus.SUCCESS, output=ends[0].output, log=ends[0].log, fuel_used=1)
         if job.core.is_array:
             execution = msgspec.structs.replace(execution, ends=tuple(ends))

@@ -8,7 +8,8 @@ from pathlib import Path
 from tests.support.repository import ROOT
 
 from quorate import Job
-from quorate.client.builder import Builder, Draft
+from quorate.client.builder import Builder
+from quorate.client.draft import Draft
 
 GUESTS = ROOT / "examples" / "guests"
 AGGREGATION = ROOT / "examples" / "aggregation" / "aggregation.wasm"

@@ -457,7 +457,7 @@ class Play:
 
     def output(self, says: str) -> bytes:
         stdout = b"result" if says in ("right", "withholds") else says.encode()
-        return encode(Output(status="success", exit_code=0, stdout=stdout))
+        return encode(Output(status="success", exit_code=0, stdout=stdout, files=()))
 
     def _body(self, member: NodeId) -> ClaimBody:
         says, log = self._says(member), encode(Log(stderr=b""))

@@ -149,7 +149,7 @@ class CallDeal(Deal):
             transfers=tuple(ContractTransfer(to=to, amount_micro=amount) for to, amount in transfers),  # type: ignore[arg-type]
         )
         ended = "success" if status == "ok" else "aborted"
-        return encode(Output(status=ended, exit_code=0, stdout=encode(outcome)))
+        return encode(Output(status=ended, exit_code=0, stdout=encode(outcome), files=()))
 
     def claims(self, output: bytes) -> list[Claim]:
         return [self.claim_of(member, 1, self._body(output), output) for member in self.cohort()]

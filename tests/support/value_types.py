@@ -30,6 +30,7 @@ from quorate.model.network import Genesis
 from quorate.model.program import Program
 from quorate.model.signature import Signature
 from quorate.model.units import MicroCredits
+from quorate.model.workspace import RunFile, Workspace
 
 Path = tuple[str | int, ...]
 LIST_ENTRIES = 2
@@ -276,6 +277,11 @@ def _of_declaration(made: dict[str, Any], place: str, full: bool) -> dict[str, A
     return {"functions": made["functions"] or (_ANY,)}
 
 
+def _of_workspace(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
+    files = tuple(RunFile(f"notes/{at} é.txt", file.content) for at, file in enumerate(made["files"]))
+    return {"environment": ("LANG=C", "WORD=é") if full else (), "files": files}
+
+
 _ANY = FunctionSignature(name="register", parameters=())
 
 BOUND: dict[type, Any] = {
@@ -293,6 +299,7 @@ BOUND: dict[type, Any] = {
     Job: _unbound,
     KeyBundle: _of_bundle,
     Signature: _of_signature,
+    Workspace: _of_workspace,
 }
 
 

@@ -12,8 +12,8 @@ from tests.support.receipt_forge import Forge
 from tests.support.values import TRUST, quorum, rerun
 
 from quorate import Job
-from quorate.client.builder import Draft
 from quorate.client.client import Client, aconnect
+from quorate.client.draft import Draft
 from quorate.model.outcome import Receipt
 
 

@@ -43,7 +43,7 @@ def output(given: bytes) -> bytes:
 def honest_tag(given: bytes) -> Digest:
     """What every honest member of a public job votes for."""
     status = ending(given)
-    ended = Output(status=str(status), exit_code=_exit_code(status), stdout=_written(status, given))
+    ended = Output(status=str(status), exit_code=_exit_code(status), stdout=_written(status, given), files=())
     return public_result_tag(encode(ended))
 
 

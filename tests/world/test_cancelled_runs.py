@@ -10,7 +10,7 @@ from tests.world.guests import PROGRAM
 from tests.world.world import World, play
 
 from quorate import Job
-from quorate.client.builder import Draft, ResourceLimits
+from quorate.client.draft import Draft, ResourceLimits
 
 LONG = b"long 600"
 

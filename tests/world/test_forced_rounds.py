@@ -12,7 +12,7 @@ from tests.world.guests import PROGRAM, output
 from tests.world.world import CLOCKS_MS, World, play
 
 from quorate import Job
-from quorate.client.builder import Draft, ResourceLimits
+from quorate.client.draft import Draft, ResourceLimits
 from quorate.errors import JobRejected
 from quorate.model.settlement import Settlement
 from quorate.model.units import JobId

@@ -12,7 +12,7 @@ from tests.world.weather import Weather
 from tests.world.world import World, play
 
 from quorate import Job
-from quorate.client.builder import Draft, ResourceLimits
+from quorate.client.draft import Draft, ResourceLimits
 from quorate.jobs.requester.clocks import PATIENCE_MS, SILENCE_MS
 from quorate.model.evidence import PARCEL_BYTES_MAX
 

@@ -23,8 +23,8 @@ from quorate.cli.results import LOGS_PAGE, RECEIPT_PAGE, RESULT_PAGE, JobArgumen
 from quorate.doors.problems import exit_code
 
 if TYPE_CHECKING:
-    from quorate.client.builder import Draft
     from quorate.client.client import Client
+    from quorate.client.draft import Draft
     from quorate.model.views import JobView
 
 PATIENCE_STEPS, PATIENCE_STEP_S = 5, 0.2

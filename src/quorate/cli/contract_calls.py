@@ -24,8 +24,8 @@ from quorate.model.demands import ProofMethod
 from quorate.verify.methods import method_of
 
 if TYPE_CHECKING:
-    from quorate.client.builder import Draft
     from quorate.client.client import Client
+    from quorate.client.draft import Draft
     from quorate.model.contract import FunctionSignature
     from quorate.model.demands import Proof
     from quorate.model.transaction import ContractHead

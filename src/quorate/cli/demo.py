@@ -27,7 +27,7 @@ from quorate.cli.help_pages import epilogue
 
 if TYPE_CHECKING:
     from quorate.cli.onlookers import Onlooker
-    from quorate.client.builder import Draft
+    from quorate.client.draft import Draft
     from quorate.model.outcome import Receipt
     from quorate.node.localnet import LocalNet
     from quorate.receipt.verify import ReceiptCheck

@@ -26,7 +26,8 @@ from quorate.model.demands import ProofMethod
 from quorate.verify.methods import DEFAULT_FOR_ONE, DEFAULT_FOR_SEVERAL, METHODS, chosen
 
 if TYPE_CHECKING:
-    from quorate.client.builder import Builder, Draft, ResourceLimits
+    from quorate.client.builder import Builder
+    from quorate.client.draft import Draft, ResourceLimits
     from quorate.model.demands import Demands
 
 WHAT = Group("What runs", sort_key=1)
@@ -217,7 +218,7 @@ def _standard_input(option: str) -> bytes:
 
 def _limits(options: JobOptions) -> ResourceLimits:
     """The limits that were given. The others come from the tier or from the network's defaults."""
-    from quorate.client.builder import ResourceLimits
+    from quorate.client.draft import ResourceLimits
     from quorate.model.job import DEFAULT_LIMITS
     from quorate.model.program import TIER_LIMITS
 

@@ -9,16 +9,16 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
-from dataclasses import dataclass, field
 from typing import Any, Literal
 
 import msgspec
 
 from quorate.client.calls import Called, called
-from quorate.client.elements import Given, packed
+from quorate.client.draft import Draft, ResourceLimits
+from quorate.client.elements import Given, packed, with_workspace
 from quorate.client.programs import check_use, linked, outline_of, program_of
 from quorate.client.sources import Source, content_of, module_of
-from quorate.crypto.digests import blob_digest, digest
+from quorate.crypto.digests import blob_digest
 from quorate.errors import (
     ContradictoryOptions,
     InvalidField,
@@ -27,15 +27,14 @@ from quorate.errors import (
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.linking import import_name
 from quorate.model import job as model
-from quorate.model.call import ContractCall
-from quorate.model.demands import Demands, Proof, ProofMethod, Timeouts
+from quorate.model.demands import Demands, ProofMethod, Timeouts
 from quorate.model.job import demand_on_members
 from quorate.model.media import is_of_media, require_media
-from quorate.model.program import DEPENDENCIES_MAX, TIER_LIMITS, Program
-from quorate.model.resources import PLAIN, Resources, asked
+from quorate.model.program import DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
+from quorate.model.resources import PLAIN, asked
 from quorate.model.transaction import ContractHead
-from quorate.model.units import AMOUNT_MAX, Digest, Fuel, MicroCredits, Millis
-from quorate.privacy.tier import Tier
+from quorate.model.units import Digest, MicroCredits, Millis
+from quorate.model.workspace import RUN_INPUT, Workspace
 from quorate.privacy.tiers import tier_named
 from quorate.verify.methods import chosen, method_of, require_options
 
@@ -46,104 +45,8 @@ ARRAY_RUN_MS = 600_000
 EXPIRY_SLACK_MS = 600_000
 ROUNDS = 3
 REGIONS_MAX = 16
-PROTECTIONS = ("commitment", "encryption", "ownership_proof")
 
 NO_DEMANDS = Demands(require_post_quantum=False, jail_layers_min=(), allow=(), reputation_min=0)
-
-
-class ResourceLimits(msgspec.Struct, frozen=True, kw_only=True):
-    """Hard limits of one run. `ResourceLimits(fuel=2_000_000_000)` leaves the other limits at their defaults. None also
-    means the default, which is smaller for the runs of an array."""
-
-    memory_bytes: int = model.DEFAULT_LIMITS.memory_bytes
-    fuel: int | None = None
-    run_ms: int = model.DEFAULT_LIMITS.run_ms
-    output_bytes: int | None = None
-
-    def __post_init__(self) -> None:
-        self.exact()
-
-    def exact(self, elements: int = 1) -> model.JobLimits:
-        """The limits as the signed job states them. Raises InvalidField for a value that cannot be a limit."""
-        fuel, output = self.fuel, self.output_bytes
-        if fuel is None:
-            fuel = model.DEFAULT_LIMITS.fuel if elements == 1 else model.ELEMENT_FUEL_DEFAULT
-        if output is None:
-            output = min(model.DEFAULT_LIMITS.output_bytes, model.ARRAY_OUTPUT_BYTES_MAX // elements)
-        amounts = {"memory_bytes": self.memory_bytes, "fuel": fuel, "run_ms": self.run_ms, "output_bytes": output}
-        for name, amount in amounts.items():
-            if type(amount) is not int or not 1 <= amount <= AMOUNT_MAX:
-                raise InvalidField(repr(amount)[:40], field=name, limit=f"1 to {AMOUNT_MAX}", fix="give a whole number")
-        return model.JobLimits(
-            memory_bytes=self.memory_bytes, fuel=Fuel(fuel), run_ms=Millis(self.run_ms), output_bytes=output
-        )
-
-
-@dataclass(frozen=True, kw_only=True)
-class Draft:
-    """A job before it is sealed. `dependencies` are the modules that the program lists, in its order. `input` holds the
-    packed inputs if there are several `elements`. A private input has all three `protections`, or the draft is
-    refused."""
-
-    program: Program
-    module: bytes = field(repr=False)
-    dependencies: tuple[bytes, ...] = field(repr=False)
-    input: bytes = field(repr=False)
-    elements: int
-    private: bool
-    protections: frozenset[str]
-    arguments: tuple[str, ...]
-    input_media: str
-    output_media: str
-    limits: model.JobLimits
-    resources: Resources
-    proof: Proof
-    budget_micro: MicroCredits
-    timeouts: Timeouts
-    expires_in_ms: Millis
-    regions: tuple[str, ...]
-    demands: Demands
-    call: ContractCall | None = None
-    privacy: tuple[str, ...] = ()
-
-    def __post_init__(self) -> None:
-        self.require_protections()
-        _ = self.tier  # refuses a tier that is not built
-
-    @property
-    def tier(self) -> Tier:
-        return tier_named("private" if self.private else "public", self.privacy)
-
-    def require_protections(self) -> None:
-        missing = [name for name in PROTECTIONS if self.private and name not in self.protections]
-        if missing:
-            raise InvalidField(
-                "missing from a private job",
-                field=missing[0],
-                fix="a private job carries all three: .private_input(...).with_ownership_proof()",
-            )
-        if not self.private and self.protections:
-            raise ContradictoryOptions(
-                "a public input has none", field=min(self.protections), fix="give a private_input"
-            )
-
-    @property
-    def modules(self) -> dict[Digest, bytes]:
-        """The program's module and its dependencies, by their digests."""
-        return {
-            self.program.digest: self.module,
-            **dict(zip(self.program.dependencies, self.dependencies, strict=True)),
-        }
-
-    @property
-    def fingerprint(self) -> Digest:
-        """Equal drafts have equal fingerprints. The fingerprint covers the plaintext, so it never leaves the client."""
-        rest = {
-            name: getattr(self, name)
-            for name in self.__dataclass_fields__
-            if name not in ("module", "dependencies", "input", "protections")
-        }
-        return digest("draft", msgspec.json.encode(rest, order="deterministic"), blob_digest(self.input))
 
 
 class NewJob:
@@ -159,6 +62,10 @@ class Builder:
 
     def __init__(self) -> None:
         self._module: bytes | None = None
+        self._program: Program | None = None
+        self._workspace: Workspace | None = None
+        self._entry = ""
+        self._without: set[str] = set()
         self._dependencies: dict[Digest, bytes] = {}
         self._input: Given | None = None
         self._called: Called | None = None
@@ -191,6 +98,24 @@ class Builder:
         self._module = module_of(module, "wasm")
         return self
 
+    def program(self, program: Program, module: bytes = b"") -> Builder:
+        """A program of another kind than WebAssembly. `module` is empty if the providers have it already."""
+        self._program, self._module = program, module
+        return self
+
+    def workspace(self, workspace: Workspace) -> Builder:
+        """The files and the environment of the program. They and the arguments become part of the input, so they are
+        as private as the input is."""
+        self._workspace = workspace
+        return self
+
+    def without(self, *words: str) -> Builder:
+        """Withholds the clock, the environment, files or random numbers from the program."""
+        if unknown := set(words).difference(GIVEN):
+            raise InvalidField(repr(min(unknown)), field="without", limit=", ".join(GIVEN), fix="name one of them")
+        self._without |= set(words)
+        return self
+
     def dependency(self, module: Source) -> Builder:
         """A module that the program or another dependency imports functions from, under the name `blake3:` and the
         digest of its bytes. Give each module once, sixteen at most."""
@@ -210,7 +135,7 @@ class Builder:
         return self
 
     def entry(self, name: str) -> Builder:
-        self._rest["entry"] = name
+        self._entry = name
         return self
 
     def private_input(self, data: bytes | bytearray | os.PathLike[str]) -> Builder:
@@ -285,7 +210,7 @@ class Builder:
         return self
 
     def arguments(self, *arguments: str) -> Builder:
-        """Command-line arguments of the program. They are part of the signed job and never private."""
+        """Command-line arguments of the program. Without a `workspace` they are public, in the signed job."""
         self._rest["arguments"] = arguments
         return self
 
@@ -348,24 +273,28 @@ class Builder:
             return self._build_call(self._called)
         if self._module is None:
             raise InvalidField("missing", field="wasm", fix="give a module: .wasm(bytes or path)")
+        self._refuse_unused()
         given = self._input or Given(False, b"", 1, False)
         limits, rest = self._limited(given.elements), dict(self._rest)
-        outline = outline_of(self._module, "module")
-        program = program_of(self._module, outline, rest.pop("entry", ""), self._tier)
-        program = linked(program, outline, self._dependencies)
-        check_use(program, outline, given.has_bytes, rest.get("arguments", ()))
         _check_media(given.items, rest.get("input_media", ""), rest.get("output_media", ""))
+        content = given.content
+        if self._workspace is not None:
+            content = with_workspace(given, self._workspace, rest.pop("arguments", ()))
+            rest["input_media"] = RUN_INPUT
+        program = self._program or self._wasm_program(self._module, given, rest.get("arguments", ()))
+        kept = tuple(word for word in program.given if word not in self._without)
+        program = msgspec.structs.replace(program, given=kept)
         if given.elements > 1:
             model.require_bounded_sums(limits, given.elements)
         resources = rest.pop("resources", PLAIN)
-        stored_bytes = len(self._module) + len(given.content) + given.elements * limits.output_bytes
+        stored_bytes = len(self._module) + len(content) + given.elements * limits.output_bytes
         kind_of(program).require_use(resources, stored_bytes)
         timeouts = self._clocks(limits, given.elements)
         return Draft(
             program=program,
             module=self._module,
             dependencies=tuple(self._dependencies[digest] for digest in program.dependencies),
-            input=given.content,
+            input=content,
             elements=given.elements,
             private=given.private,
             protections=frozenset(self._protections),
@@ -376,8 +305,31 @@ class Builder:
             **{**_defaults(timeouts), **rest},
         )
 
+    def _wasm_program(self, module: bytes, given: Given, arguments: tuple[str, ...]) -> Program:
+        outline = outline_of(module, "module")
+        program = linked(program_of(module, outline, self._entry, self._tier), outline, self._dependencies)
+        check_use(program, outline, given.has_bytes, arguments)
+        if program.profile == "pure" and self._workspace is not None:
+            raise ContradictoryOptions(
+                "a program without imports sees no files", field="files", fix="build the program as a WASI command"
+            )
+        return program
+
+    def _refuse_unused(self) -> None:
+        """Refuses parts that the job would lose, and a workspace that would be public by accident."""
+        if self._workspace is not None and self._input is None:
+            raise InvalidField(
+                "missing", field="input", fix='say who may read the files: .private_input(b"") seals them'
+            )
+        if self._program is None:
+            return
+        for name, given in (("entry", self._entry), ("dependency", self._dependencies), ("tier", self._tier != "none")):
+            if given:
+                raise ContradictoryOptions("only a WebAssembly module has one", field=name, fix="leave it out")
+
     def _build_call(self, parts: Called) -> Draft:
-        for name, given in (("wasm", self._module), ("input", self._input), ("limits", self._limits)):
+        others = {"wasm": self._module, "input": self._input, "limits": self._limits, "files": self._workspace}
+        for name, given in (others | {"entry": self._entry or None, "without": self._without or None}).items():
             if given is not None:
                 raise ContradictoryOptions("given to a call of a contract", field=name, fix="leave it out")
         self._refuse_choice_of_members(parts)

@@ -21,10 +21,10 @@ from threading import Thread
 from types import TracebackType
 from typing import Any, TypeVar
 
-from quorate.client.builder import Draft
 from quorate.client.calls import check_born_with
 from quorate.client.courier import Courier
 from quorate.client.deploying import TRUST, call_before_deployment, deployment_of, usual_proof
+from quorate.client.draft import Draft
 from quorate.client.draws import Notary
 from quorate.client.keyring import Keyring
 from quorate.client.programs import outline_of

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-from quorate.client.builder import Builder, Draft
+from quorate.client.builder import Builder
+from quorate.client.draft import Draft
 from quorate.client.sealing import Parties
 from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField
 from quorate.model.contract import Contract, Deployment

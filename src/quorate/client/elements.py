@@ -5,7 +5,7 @@ An array of one input is an ordinary job: nothing is packed then.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import NamedTuple
@@ -14,6 +14,16 @@ from quorate.errors import InvalidField, JobFailed, MalformedBytes, TooLarge
 from quorate.model.codec import decode, encode
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
 from quorate.model.output import ArrayInput, ArrayOutcome, Output
+from quorate.model.workspace import (
+    FILES_MAX,
+    TEXT_MAX,
+    TEXTS_MAX,
+    RunFile,
+    RunInput,
+    Workspace,
+    files_bytes,
+    require_paths,
+)
 
 
 class Given(NamedTuple):
@@ -33,12 +43,13 @@ class Given(NamedTuple):
 @dataclass(frozen=True)
 class Element:
     """How the run of one element ended. `status` is a word of `quorate.model.trap`. `exit_code` is 0 if the program set
-    none."""
+    none. `files` are the files that it made or changed, by their paths."""
 
     place: int
     status: str
     exit_code: int
     written: bytes = field(repr=False)
+    files: dict[str, bytes] = field(repr=False, default_factory=dict)
 
     @property
     def ok(self) -> bool:
@@ -64,9 +75,40 @@ class Element:
 def elements_of(opened: Output | ArrayOutcome) -> tuple[Element, ...]:
     """The elements in the order of their inputs. An ordinary job has one."""
     if isinstance(opened, Output):
-        return (Element(0, opened.status, opened.exit_code, opened.stdout),)
+        return (Element(0, opened.status, opened.exit_code, opened.stdout, by_path(opened.files)),)
     outcomes = enumerate(opened.outcomes)
-    return tuple(Element(place, end.status, end.exit_code, end.output) for place, end in outcomes)
+    return tuple(Element(place, end.status, end.exit_code, end.output, by_path(end.files)) for place, end in outcomes)
+
+
+def by_path(files: Sequence[RunFile]) -> dict[str, bytes]:
+    """The contents of result files. Raises MalformedBytes for paths that no honest provider returns."""
+    try:
+        require_paths([file.path for file in files])
+    except InvalidField as fault:
+        raise MalformedBytes(fault.message, field="result") from None
+    return {file.path: file.content for file in files}
+
+
+def with_workspace(given: Given, workspace: Workspace, arguments: tuple[str, ...]) -> bytes:
+    """The input of a job with a workspace. Raises TooLarge."""
+    for name, texts in (("arguments", arguments), ("environment", workspace.environment)):
+        if len(texts) > TEXTS_MAX or sum(len(text.encode(errors="replace")) for text in texts) > TEXT_MAX:
+            limit = f"{TEXTS_MAX:,} entries, {TEXT_MAX:,} bytes"
+            raise TooLarge("too many or too long", field=name, limit=limit, fix="put them into a file")
+    if any("\0" in text for text in arguments):
+        raise InvalidField("an argument holds a NUL byte", field="arguments", fix="use the input")
+    if len(workspace.files) > FILES_MAX:
+        raise TooLarge(f"{len(workspace.files):,} files", field="files", limit=f"{FILES_MAX:,}", fix="send an archive")
+    try:
+        return encode(RunInput(workspace=workspace, arguments=arguments, inputs=given.items))
+    except MalformedBytes:
+        size = files_bytes(workspace.files) + len(given.content)
+        raise TooLarge(
+            f"files and input have {size:,} bytes",
+            field="files",
+            limit=f"{INPUT_BYTES_MAX:,} bytes with headers",
+            fix="send large files once with `quorate data add FILE`, then use --data",
+        ) from None
 
 
 def packed(private: bool, inputs: Iterable[bytes | bytearray]) -> Given:

@@ -83,6 +83,7 @@ def program_of(module: bytes, outline: Outline, entry: str, tier: Literal["none"
         entry=entry or ENTRY_DEFAULT[profile],
         wasm_tier=tier,
         dependencies=(),
+        given=(),
     )
 
 

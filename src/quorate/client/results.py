@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from hmac import compare_digest
 
-from quorate.client.elements import Element, elements_of
+from quorate.client.elements import Element, by_path, elements_of
 from quorate.crypto.digests import EMPTY_BLOB
 from quorate.errors import (
     BadCommitment,
@@ -67,6 +67,10 @@ class Result:
         """What the program wrote to standard output, or returned. Raises MissingKey, WrongKey, or PeerError if no copy
         is good. Raises InvalidField for an array: use `elements` there."""
         return self._output().stdout
+
+    def files(self) -> dict[str, bytes]:
+        """The files that the program made or changed, by their paths. Raises the errors of `decrypt`."""
+        return by_path(self._output().files)
 
     def elements(self) -> tuple[Element, ...]:
         """How each run of an array ended, in the order of the inputs. Raises the errors of `decrypt`."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from quorate.client.builder import Draft
+from quorate.client.draft import Draft
 from quorate.client.draws import Drawn
 from quorate.crypto.digests import KEY_BYTES
 from quorate.crypto.signing import RandomBytes
@@ -60,6 +60,7 @@ def _core(draft: Draft, parties: Parties, now_ms: Millis, keys: CoreKeys, nonce:
         proof=draft.proof,
         budget_micro=draft.budget_micro,
         timeouts=draft.timeouts,
+        started_ms=now_ms,
         expires_ms=Millis(now_ms + draft.expires_in_ms),
         regions=draft.regions,
         priority=NO_PRIORITY,

@@ -13,8 +13,8 @@ import time
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 
-from quorate.client.builder import Draft
 from quorate.client.courier import Courier
+from quorate.client.draft import Draft
 from quorate.client.draws import Notary
 from quorate.client.keyring import Keyring
 from quorate.client.sealing import Parties, seal, wraps_of

@@ -14,6 +14,7 @@ from quorate.execute import frames
 from quorate.execute.child import Child
 from quorate.execute.engine import TURN_MS, Batch, Execution, Limits, RunEnd, Task
 from quorate.model.trap import FAILURES, RunStatus
+from quorate.model.workspace import files_bytes
 
 WorkerAnswer: TypeAlias = frames.DoneTask | frames.DoneBatch | frames.RefusedTask
 ENDS = (frames.DoneTask, frames.DoneBatch, frames.RefusedTask)
@@ -25,7 +26,7 @@ def order(number: int, task: Task) -> frames.RunTask:
     dependencies = tuple(module.digest for module in task.dependencies)
     parts = (
         number, task.digest, task.id, task.profile, task.entry, task.args, task.stdin, task.world,
-        task.limits, task.capabilities, dependencies,
+        task.limits, task.capabilities, dependencies, task.workspace, task.started_ms,
     )  # fmt: skip
     return frames.RunBatch(*parts, task.inputs) if isinstance(task, Batch) else frames.RunTask(*parts)
 
@@ -47,7 +48,7 @@ def is_answer(task: Task, frame: frames.Frame) -> bool:
 
 
 def _fits(limits: Limits, end: RunEnd | frames.DoneTask) -> bool:
-    return len(end.output) <= limits.output_bytes and len(end.log) <= limits.log_bytes
+    return len(end.output) + files_bytes(end.files) <= limits.output_bytes and len(end.log) <= limits.log_bytes
 
 
 def each_us(frame: frames.DoneTask | frames.DoneBatch) -> int:
@@ -56,9 +57,10 @@ def each_us(frame: frames.DoneTask | frames.DoneBatch) -> int:
 
 
 def _given_bytes(task: Task) -> int:
-    """The size of the input and the arguments of all runs."""
+    """The size of the files, the input and the arguments of all runs."""
     inputs = task.inputs if isinstance(task, Batch) else (task.stdin,)
-    return sum(map(len, inputs)) + len(inputs) * sum(len(argument.encode()) for argument in task.args)
+    arguments = sum(len(argument.encode()) for argument in task.args)
+    return files_bytes(task.workspace.files) + sum(map(len, inputs)) + len(inputs) * arguments
 
 
 def execution(frame: frames.DoneTask | frames.DoneBatch, child: Child, task: Task) -> Execution:
@@ -84,6 +86,7 @@ def execution(frame: frames.DoneTask | frames.DoneBatch, child: Child, task: Tas
         status=frame.status,
         exit_code=frame.exit_code,
         output=frame.output,
+        files=frame.files,
         log=frame.log,
         fuel_used=frame.fuel_used,
         guest_memory_bytes=frame.guest_memory_bytes,

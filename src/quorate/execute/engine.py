@@ -13,6 +13,7 @@ from quorate.errors import InvalidField
 from quorate.model.program import TIER_LIMITS
 from quorate.model.trap import RunStatus
 from quorate.model.units import LOG_BYTES_MAX, MIB, Digest
+from quorate.model.workspace import NO_WORKSPACE, RunFiles, Workspace
 
 WASM_PAGE_BYTES = 65_536
 FUEL_MAX = 2**62
@@ -90,6 +91,8 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     limits: Limits = DEFAULT
     capabilities: frozenset[str] = frozenset()
     dependencies: tuple[Module, ...] = ()
+    workspace: Workspace = NO_WORKSPACE
+    started_ms: int = 0
 
     @property
     def modules(self) -> tuple[Module, ...]:
@@ -116,14 +119,15 @@ class RunEnd(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields
     log: bytes = b""
     exit_code: int = 0
     guest_memory_bytes: int = 0
+    files: RunFiles = ()
 
 
 class Execution(msgspec.Struct, frozen=True, kw_only=True):
     """How a run ended and what it used.
 
-    If the status is votable, these fields are the same on every honest executor: status, exit_code, output, log,
-    fuel_used and guest_memory_bytes (the most linear memory of the guest). These are measured here and never voted on:
-    memory_peak_bytes (the worker's peak resident size during the run), cpu_ms, wall_ms and layers (the active jail
+    If the status is votable, these fields are the same on every honest executor: status, exit_code, output, files,
+    log, fuel_used and guest_memory_bytes (the most linear memory of the guest). These are measured here and never voted
+    on: memory_peak_bytes (the worker's peak resident size during the run), cpu_ms, wall_ms and layers (the active jail
     layers). in_bytes is the size of input and arguments. `ends` has the results of a batch, in the order of its inputs;
     the status is then success, or the failure that ended the batch.
     """
@@ -140,6 +144,7 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
     wall_ms: int = 0
     engine_version: str = ""
     layers: tuple[str, ...] = ()
+    files: RunFiles = ()
     ends: tuple[RunEnd, ...] = ()
 
 

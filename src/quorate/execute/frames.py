@@ -15,6 +15,7 @@ from quorate.errors import MalformedBytes
 from quorate.execute.engine import Limits, RunEnd
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB
+from quorate.model.workspace import RunFiles, Workspace
 
 FRAME_BYTES_MAX = 128 * MIB
 UNANSWERED = 0
@@ -63,6 +64,8 @@ class RunTask(Frame, frozen=True):
     limits: Limits
     capabilities: frozenset[str]
     dependencies: tuple[bytes, ...]
+    workspace: Workspace
+    started_ms: int
 
 
 class RunBatch(RunTask, frozen=True):
@@ -128,6 +131,7 @@ class DoneTask(Frame, frozen=True):
     memory_peak_bytes: int
     cpu_us: int
     wall_us: int
+    files: RunFiles = ()
 
 
 class DoneBatch(Frame, frozen=True):

@@ -13,11 +13,14 @@ from typing import NamedTuple
 
 import msgspec
 
-from quorate.errors import ContradictoryOptions
+from quorate.errors import ContradictoryOptions, MalformedBytes
 from quorate.execute.engine import Batch, Execution, Limits, Module, Task
+from quorate.model.codec import decode
 from quorate.model.job import JobCore
+from quorate.model.output import ArrayInput
 from quorate.model.resources import Resources
 from quorate.model.units import MIB, Digest
+from quorate.model.workspace import NO_WORKSPACE, RUN_INPUT, RunInput, Workspace
 
 SELF_TEST_LIMITS = Limits(memory_bytes=MIB, fuel=10**6, run_ms=30_000)
 """The time is generous, because the machine may be busy while a provider starts."""
@@ -32,12 +35,28 @@ class KnownProgram(NamedTuple):
 
 
 class Guest(NamedTuple):
-    """Everything that a run needs beside the job: the modules (first the program's own), the input of each element, and
-    the bytes of the kind's further `blobs`."""
+    """Everything that a run needs beside the job: the modules (first the program's own), the input of each element,
+    the bytes of the kind's further `blobs`, and what a `RunInput` adds."""
 
     modules: tuple[Module, ...]
     inputs: tuple[bytes, ...]
     blobs: dict[str, bytes]
+    workspace: Workspace = NO_WORKSPACE
+    arguments: tuple[str, ...] = ()
+
+
+def guest_of(core: JobCore, plaintext: bytes, modules: tuple[Module, ...], blobs: dict[str, bytes]) -> Guest:
+    """The guest of a job whose opened input is `plaintext`. Raises MalformedBytes if the input has another form, or
+    another number of elements, than the job says."""
+    if core.input_media == RUN_INPUT:
+        given = decode(plaintext, RunInput)
+        guest = Guest(modules, given.inputs, blobs, given.workspace, given.arguments)
+    else:
+        guest = Guest(modules, decode(plaintext, ArrayInput).items if core.is_array else (plaintext,), blobs)
+    if len(guest.inputs) != core.elements:
+        limit = f"{core.elements}, the elements of the job"
+        raise MalformedBytes(f"{len(guest.inputs)} items", field="items", limit=limit)
+    return guest
 
 
 class ProgramKind(ABC):
@@ -94,7 +113,7 @@ class ProgramKind(ABC):
             digest=program.digest,
             profile=core.program.profile,
             entry=core.program.entry,
-            args=core.arguments,
+            args=core.arguments + guest.arguments,
             stdin=b"" if core.is_array else guest.inputs[0],
             limits=Limits(
                 memory_bytes=core.limits.memory_bytes,
@@ -104,6 +123,8 @@ class ProgramKind(ABC):
                 log_bytes=core.log_bytes,
             ),
             dependencies=tuple(dependencies),
+            workspace=guest.workspace,
+            started_ms=core.started_ms,
         )
         return Batch(**msgspec.structs.asdict(task), inputs=guest.inputs) if core.is_array else task
 

@@ -30,6 +30,7 @@ from quorate.execute.wasm.linking import import_name
 from quorate.execute.wasm.wasmtime_engine import CompiledProgram, HostFault, WasmtimeEngine, wat_to_wasm
 from quorate.model.trap import FAILURES
 from quorate.model.units import MIB, Digest
+from quorate.model.workspace import files_bytes
 
 CHANNEL = 0
 STACK_BYTES_MIN = 4 * MIB
@@ -182,6 +183,8 @@ class Worker:
             world=order.world,
             limits=order.limits,
             capabilities=order.capabilities,
+            workspace=order.workspace,
+            started_ms=order.started_ms,
         )
         try:
             program = self._programs.get(order.digest)
@@ -232,7 +235,7 @@ class Worker:
         signal.setitimer(signal.ITIMER_REAL, 0)
         return frames.DoneTask(
             number, ended.status, ended.exit_code, ended.output, ended.log, ended.fuel_used, ended.guest_memory_bytes,
-            self._meter.peak_bytes(), cpu // 1000, wall // 1000,
+            self._meter.peak_bytes(), cpu // 1000, wall // 1000, ended.files,
         )  # fmt: skip
 
     def _turn(self, order: frames.RunBatch, linked: Linked, task: Task) -> frames.DoneBatch:
@@ -242,7 +245,7 @@ class Worker:
         ends, kept, until = [], 0, wall + TURN_MS * 1_000_000
         for ended in self._engine.run_each(program, task, order.inputs, dependencies):
             ends.append(ended)
-            kept += len(ended.output) + len(ended.log)
+            kept += len(ended.output) + files_bytes(ended.files) + len(ended.log)
             if ended.status in FAILURES or kept >= TURN_BYTES or time.monotonic_ns() >= until:
                 break
         cpu, wall = time.process_time_ns() - cpu, time.monotonic_ns() - wall

@@ -119,6 +119,7 @@ class Contract(Value, frozen=True, tag="contract"):
             entry=function or self.functions[0].name,
             wasm_tier=self.wasm_tier,
             dependencies=(),
+            given=(),
         )
 
 

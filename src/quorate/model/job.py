@@ -108,7 +108,8 @@ class JobCore(Value, frozen=True, tag="job_core"):
     """The part of a job that all seals and proofs refer to. `requester` owns the job and pays for it. `node` runs its
     life cycle: it signs the agreement, the assignments and the closing of rounds. The keys are empty for a public job.
     `elements` is 1 for an ordinary job. If it is higher, the input is an `ArrayInput`. With a `call`, the program is a
-    deployed contract and the input is a `CallArguments`; such a job is always public."""
+    deployed contract and the input is a `CallArguments`; such a job is always public. The guest's clock begins at
+    `started_ms`."""
 
     network: Hash
     requester: Node
@@ -128,6 +129,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
     proof: Proof
     budget_micro: Micro
     timeouts: Timeouts
+    started_ms: Ms
     expires_ms: Ms
     regions: Annotated[tuple[Word, ...], msgspec.Meta(max_length=16)]
     priority: Annotated[int, msgspec.Meta(ge=0, le=9)]

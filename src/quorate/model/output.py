@@ -10,19 +10,22 @@ import msgspec
 from quorate.model.codec import Part, Value
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
 from quorate.model.units import MIB, Word
+from quorate.model.workspace import RunFiles
 
 ExitCode = Annotated[int, msgspec.Meta(ge=-(1 << 31), lt=1 << 32)]
 """The exit code of a guest: any 32 bits, read as a signed or unsigned number."""
 
 
 class Output(Value, frozen=True, tag="output"):
-    """How the guest ended and what it wrote to standard output (or returned, in the pure profile)."""
+    """How the guest ended and what it wrote to standard output (or returned, in the pure profile). `files` are those
+    that are new or changed in its working folder, sorted by path."""
 
-    size_max = 65 * MIB
+    size_max = 66 * MIB
 
     status: Word
     exit_code: ExitCode
     stdout: bytes
+    files: RunFiles
 
 
 class Log(Value, frozen=True, tag="log"):
@@ -45,11 +48,12 @@ class ArrayInput(Value, frozen=True, tag="array_input"):
 
 
 class ElementOutcome(Part, frozen=True):
-    """How one element ended, and what it wrote to standard output (or returned)."""
+    """How one element ended, what it wrote to standard output (or returned), and its new or changed files."""
 
     status: Word
     exit_code: ExitCode
     output: bytes
+    files: RunFiles
 
 
 class ArrayOutcome(Value, frozen=True, tag="array_outcome"):

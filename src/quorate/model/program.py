@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+from typing import Annotated, Literal, get_args
 
 import msgspec
 
@@ -14,6 +14,8 @@ PROFILES = ("pure", "command", "contract")
 TIER_LIMITS = {"light": (16 * MIB, 10**8, 5_000), "full": (256 * MIB, 10**10, 30_000)}
 """Memory in bytes, fuel, run time in milliseconds."""
 DEPENDENCIES_MAX = 16
+GivenWord = Literal["clock", "environment", "files", "random"]
+GIVEN: tuple[GivenWord, ...] = get_args(GivenWord)
 LINKED = "wasm:linked"
 """An offer has this capability if its machine has run a program of several modules in the self-test."""
 
@@ -22,7 +24,7 @@ class Program(Value, frozen=True, tag="program"):
     """`kind` is a word of the registry in `execute/kinds/`, or of a newer one. `profile` is the set of imports that a
     WASM module may have; contracts have the profile `contract`. `wasm_tier` is the class of limits that the program
     declares. `dependencies` has the digests of all other modules that the program needs, directly or indirectly,
-    sorted."""
+    sorted. `given` is what the program may use beside its arguments and its three streams."""
 
     kind: Word
     digest: Hash
@@ -31,13 +33,17 @@ class Program(Value, frozen=True, tag="program"):
     entry: Word
     wasm_tier: Literal["none", "light", "full"]
     dependencies: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=DEPENDENCIES_MAX)]
+    given: Annotated[tuple[GivenWord, ...], msgspec.Meta(max_length=len(GIVEN))]
 
     def __post_init__(self) -> None:
-        """`entry` is not empty. `dependencies` is a sorted set without the program itself. A contract has none."""
+        """`entry` is not empty. `dependencies` is a sorted set without the program itself. A contract has none.
+        `given` is a sorted set."""
         if not self.entry:
             raise InvalidField("empty", field="entry", fix="name the exported function to call")
         if tuple(sorted(set(self.dependencies))) != self.dependencies:
             raise InvalidField("not a sorted set", field="dependencies", fix="list each once, in order")
+        if tuple(sorted(set(self.given))) != self.given:
+            raise InvalidField("not a sorted set", field="given", fix="list each once, in order")
         if self.digest in self.dependencies:
             raise InvalidField("the program is listed among them", field="dependencies", fix="leave it out")
         if self.dependencies and self.profile == "contract":

@@ -1,16 +1,14 @@
-"""Makes the body of a claim from an execution, and the inputs of the elements from an opened input. Every tier uses
-this code."""
+"""Makes the body of a claim from an execution. Every tier uses this code."""
 
 from __future__ import annotations
 
 from quorate.crypto.digests import blob_digest
-from quorate.errors import MalformedBytes
 from quorate.execute.engine import Execution
 from quorate.model.claim import ClaimBody, Vote
-from quorate.model.codec import decode, encode
-from quorate.model.job import JobCore
-from quorate.model.output import ArrayInput, ArrayLog, ArrayOutcome, ElementOutcome, Log, Output
+from quorate.model.codec import encode
+from quorate.model.output import ArrayLog, ArrayOutcome, ElementOutcome, Log, Output
 from quorate.model.units import Digest, Fuel
+from quorate.model.workspace import files_bytes
 
 FUEL_BUCKET_MIN = 1024
 MEMORY_BUCKET_MIN = 1 << 20
@@ -22,24 +20,16 @@ def bucket(amount: int, least: int) -> int:
     return max(least, 1 << max(0, amount - 1).bit_length()) if amount else 0
 
 
-def element_inputs(core: JobCore, plaintext: bytes) -> tuple[bytes, ...]:
-    """The input of each element. Raises MalformedBytes if an array does not have as many inputs as the job says."""
-    if not core.is_array:
-        return (plaintext,)
-    items = decode(plaintext, ArrayInput).items
-    if len(items) != core.elements:
-        raise MalformedBytes(f"{len(items)} items", field="items", limit=f"{core.elements}, the elements of the job")
-    return items
-
-
 def plain_outcome(execution: Execution) -> tuple[bytes, bytes]:
     """The canonical bytes of output and log, from which tags are computed. An array whose elements all ended has them
     packed."""
     if execution.ends:
         ends = execution.ends
-        outcomes = tuple(ElementOutcome(str(end.status), end.exit_code, end.output) for end in ends)
+        outcomes = tuple(ElementOutcome(str(end.status), end.exit_code, end.output, end.files) for end in ends)
         return encode(ArrayOutcome(outcomes=outcomes)), encode(ArrayLog(logs=tuple(end.log for end in ends)))
-    output = Output(status=str(execution.status), exit_code=execution.exit_code, stdout=execution.output)
+    output = Output(
+        status=str(execution.status), exit_code=execution.exit_code, stdout=execution.output, files=execution.files
+    )
     return encode(output), encode(Log(stderr=execution.log))
 
 
@@ -60,7 +50,7 @@ def claim(execution: Execution, tags: tuple[Digest, Digest], blobs: tuple[bytes,
         memory_bucket_bytes=bucket(execution.memory_peak_bytes, MEMORY_BUCKET_MIN),
         cpu_bucket_ms=bucket(execution.cpu_ms, 1),
         in_bucket_bytes=bucket(execution.in_bytes, 1),
-        out_bucket_bytes=bucket(len(execution.output) + len(execution.log), 1),
+        out_bucket_bytes=bucket(len(execution.output) + files_bytes(execution.files) + len(execution.log), 1),
         isolation=execution.layers,
         evidence=b"",
     )

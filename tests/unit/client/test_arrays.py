@@ -17,8 +17,8 @@ from tests.support.values import made
 
 from quorate import Job
 from quorate.cli.options import JobOptions, draft_of
-from quorate.client.builder import Draft, ResourceLimits
 from quorate.client.client import Client
+from quorate.client.draft import Draft, ResourceLimits
 from quorate.client.elements import Element, lines_of, packed
 from quorate.client.results import Result, read_array
 from quorate.client.sealing import quoted_core
@@ -155,7 +155,7 @@ async def test_a_public_array_and_an_ordinary_job(client: Client, public_draft: 
 
 
 def published(outcomes: int) -> tuple[Outcome, bytes]:
-    part = ElementOutcome(status="success", exit_code=0, output=b"x")
+    part = ElementOutcome(status="success", exit_code=0, output=b"x", files=())
     blob, zero = encode(ArrayOutcome(outcomes=(part,) * outcomes)), bytes(32)
     copy = Delivered(member=zero, result_digest=zero, log_digest=zero)  # type: ignore[arg-type]
     tag = public_result_tag(blob)

@@ -11,9 +11,9 @@ from tests.support.desks import ECHO, BoxedDesk, Draw, open_door
 from tests.support.linked_guests import SUM_OF_SQUARES
 
 from quorate import Job
-from quorate.client.builder import Draft
 from quorate.client.client import Client, aconnect, connect
 from quorate.client.courier import Courier
+from quorate.client.draft import Draft
 from quorate.errors import (
     BadCommitment,
     BadSignature,

@@ -10,7 +10,7 @@ import pytest
 from tests.support.desks import BoxedDesk
 from tests.support.values import made
 
-from quorate.client.builder import Draft
+from quorate.client.draft import Draft
 from quorate.client.draws import Drawn
 from quorate.client.results import read_log, read_output
 from quorate.client.sealing import Parties, seal, wraps_of
@@ -101,7 +101,7 @@ def published_copies(desk: BoxedDesk, private_draft: Draft, parties: Parties, ra
 
 @pytest.fixture
 def public() -> Published:
-    output, log = encode(Output(status="success", exit_code=0, stdout=b"result")), encode(Log(stderr=LINES))
+    output, log = encode(Output(status="success", exit_code=0, stdout=b"result", files=())), encode(Log(stderr=LINES))
     published = Published(None, JobId(bytes(32)), (public_result_tag(output), public_log_tag(log)))
     for member in MEMBERS:
         published.add(member, output, log)

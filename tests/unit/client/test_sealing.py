@@ -12,7 +12,7 @@ import msgspec
 import pytest
 from tests.support.desks import BoxedDesk
 
-from quorate.client.builder import Draft
+from quorate.client.draft import Draft
 from quorate.client.draws import Drawn
 from quorate.client.keyring import Keyring
 from quorate.client.results import read_output

@@ -17,8 +17,8 @@ import msgspec
 import pytest
 from tests.support.desks import BoxedDesk
 
-from quorate.client.builder import Draft
 from quorate.client.client import Client
+from quorate.client.draft import Draft
 from quorate.crypto.digests import blob_digest
 from quorate.doors.rest import serve
 from quorate.doors.routes import SMALL_BODY_MAX, app

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from tests.support.desks import NOW, BoxedDesk
 
-from quorate.client.builder import Draft
+from quorate.client.draft import Draft
 from quorate.client.sealing import Parties, seal
 from quorate.doors.openapi import document
 from quorate.doors.routes import version_of

@@ -6,11 +6,12 @@ import pytest
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.execute import frames
 from quorate.execute.engine import Limits
+from quorate.model.workspace import NO_WORKSPACE
 
 
 def run_frame(number: int = 3) -> frames.RunTask:
     return frames.RunTask(
-        number, b"d" * 32, b"id", "pure", "", (), b"in", b"world", Limits(), frozenset(), (b"e" * 32,)
+        number, b"d" * 32, b"id", "pure", "", (), b"in", b"world", Limits(), frozenset(), (b"e" * 32,), NO_WORKSPACE, 0
     )
 
 

@@ -12,6 +12,7 @@ from tests.support.ledger_world import LIMITS, TIMEOUTS, World
 
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.execute.engine import Execution
+from quorate.execute.kind import guest_of
 from quorate.model.codec import decode, encode
 from quorate.model.job import (
     ARRAY_FUEL_MAX,
@@ -24,7 +25,7 @@ from quorate.model.job import (
 from quorate.model.output import ArrayInput, ArrayLog, ArrayOutcome, ElementOutcome, Output
 from quorate.model.trap import RunStatus
 from quorate.model.units import AMOUNT_MAX, LOG_BYTES_MAX, MIB
-from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket, claim, element_inputs, plain_outcome
+from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket, claim, plain_outcome
 
 CORE = World(providers=0).job().core
 SMALL = msgspec.structs.replace(LIMITS, output_bytes=1_000)
@@ -96,21 +97,23 @@ def test_outputs_and_logs_of_all_fit_their_values(elements: int) -> None:
 
 
 def test_the_largest_outcome_encodes() -> None:
-    each = ElementOutcome(status=str(RunStatus.DIVISION_BY_ZERO), exit_code=-(1 << 31), output=bytes(16 << 10))
+    each = ElementOutcome(
+        status=str(RunStatus.DIVISION_BY_ZERO), exit_code=-(1 << 31), output=bytes(16 << 10), files=()
+    )
     whole = ArrayOutcome(outcomes=(each,) * ELEMENTS_MAX)
     assert decode(encode(whole), ArrayOutcome) == whole
 
 
 def test_inputs_are_as_many_as_the_job_says() -> None:
     packed = encode(ArrayInput(items=(b"a", b"")))
-    assert element_inputs(core(elements=2), packed) == (b"a", b"")
-    assert element_inputs(core(elements=1), packed) == (packed,)
+    assert guest_of(core(elements=2), packed, (), {}).inputs == (b"a", b"")
+    assert guest_of(core(elements=1), packed, (), {}).inputs == (packed,)
     with pytest.raises(MalformedBytes, match="2 items") as caught:
-        element_inputs(core(elements=3), packed)
+        guest_of(core(elements=3), packed, (), {})
     assert caught.value.field == "items"
     for bad in (packed + b"\0", b"", b"a", encode(ArrayLog(logs=(b"a", b"")))):
         with pytest.raises(MalformedBytes):
-            element_inputs(core(elements=2), bad)
+            guest_of(core(elements=2), bad, (), {})
 
 
 def test_more_items_than_elements_may_be_do_not_decode() -> None:

@@ -189,7 +189,7 @@ def test_many_small_items_that_belong_there_are_read() -> None:
 
 
 def test_a_value_above_its_size_is_neither_written_nor_read() -> None:
-    fits = Output(status="success", exit_code=0, stdout=b"\0")
+    fits = Output(status="success", exit_code=0, stdout=b"\0", files=())
     room = Output.size_max - len(encode(fits)) - 3
     for more in range(room, room + 10):
         value = msgspec.structs.replace(fits, stdout=bytes(more))
@@ -217,14 +217,14 @@ def test_text_that_is_not_unicode_is_refused_by_name() -> None:
 
 @pytest.mark.parametrize("code", [-(1 << 31), -1, 0, 255, (1 << 32) - 1])
 def test_every_exit_code_of_a_guest_has_a_form(code: int) -> None:
-    value = Output(status="nonzero_exit", exit_code=code, stdout=b"")
+    value = Output(status="nonzero_exit", exit_code=code, stdout=b"", files=())
     assert decode(encode(value), Output) == value
 
 
 @pytest.mark.parametrize("code", [-(1 << 31) - 1, 1 << 32])
 def test_no_exit_code_has_more_than_32_bits(code: int) -> None:
     with pytest.raises(MalformedBytes) as caught:
-        decode(encode(Output(status="nonzero_exit", exit_code=code, stdout=b"")), Output)
+        decode(encode(Output(status="nonzero_exit", exit_code=code, stdout=b"", files=())), Output)
     assert caught.value.field == "exit_code"
 
 

@@ -74,7 +74,7 @@ def test_colluders_above_the_threshold_get_a_valid_receipt_for_a_wrong_result(to
     report = check(town.receipt(state), network=town.network)
     assert report.outcome == "valid"
     assert any("unless 3 of the 3 members agreed on a wrong one" in line for line in report.trust)
-    wrong = encode(Output(status="success", exit_code=0, stdout=b"wrong"))
+    wrong = encode(Output(status="success", exit_code=0, stdout=b"wrong", files=()))
     check_result(town.receipt(state), wrong)
 
 
@@ -165,7 +165,7 @@ def test_a_receipt_carries_no_key_and_no_plaintext(town: Town) -> None:
 
 def test_the_result_is_checked_against_the_accepted_vote(town: Town, receipts: dict[str, Receipt]) -> None:
     """R1: with the disclosed result key a third party checks a private output; without it, nobody can."""
-    output = encode(Output(status="success", exit_code=0, stdout=b"result"))
+    output = encode(Output(status="success", exit_code=0, stdout=b"result", files=()))
     check_result(receipts["plain"], output)
     with pytest.raises(BadCommitment):
         check_result(receipts["plain"], output + b" ")

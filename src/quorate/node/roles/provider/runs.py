@@ -12,14 +12,13 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import BadCommitment, BadSeal, MalformedBytes, TooLarge, UserError
 from quorate.execute.arrays import Arrays
 from quorate.execute.engine import Module
-from quorate.execute.kind import Guest, ProgramKind
+from quorate.execute.kind import ProgramKind, guest_of
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.guard import DEFAULT as GUARD
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseState
 from quorate.node.roles.provider.held import HeldBlobs
 from quorate.node.shell import Shell
-from quorate.privacy.claims import element_inputs
 from quorate.privacy.tier import Place
 from quorate.privacy.tiers import tier_of
 
@@ -69,9 +68,9 @@ class Runs:
         place = Place(self._node.node_id, state.agreement_id, self._seal_key)
         try:
             opened = tier.open(job, place, state.order.wrap, blob)
-            guest = Guest(modules, element_inputs(job.core, opened.plaintext), further)
+            guest = guest_of(job.core, opened.plaintext, modules, further)
         except (BadSeal, BadCommitment, MalformedBytes) as fault:
-            log.info("input of %s is not as committed: %s", key.hex()[:8], fault)
+            log.info("input of %s is not as committed: %s", key.hex()[:8], type(fault).__name__)
             return Ended(
                 lease.Unopenable("array_mismatch" if isinstance(fault, MalformedBytes) else "input_unopenable")
             )

@@ -1,0 +1,118 @@
+"""A draft is a job before it is sealed. It is immutable and belongs to no network yet. `client/builder.py` makes it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+import msgspec
+
+from quorate.crypto.digests import blob_digest, digest
+from quorate.errors import (
+    ContradictoryOptions,
+    InvalidField,
+)
+from quorate.model import job as model
+from quorate.model.call import ContractCall
+from quorate.model.demands import Demands, Proof, Timeouts
+from quorate.model.program import Program
+from quorate.model.resources import Resources
+from quorate.model.units import AMOUNT_MAX, Digest, Fuel, MicroCredits, Millis
+from quorate.privacy.tier import Tier
+from quorate.privacy.tiers import tier_named
+
+PROTECTIONS = ("commitment", "encryption", "ownership_proof")
+
+
+class ResourceLimits(msgspec.Struct, frozen=True, kw_only=True):
+    """Hard limits of one run. `ResourceLimits(fuel=2_000_000_000)` leaves the other limits at their defaults. None also
+    means the default, which is smaller for the runs of an array."""
+
+    memory_bytes: int = model.DEFAULT_LIMITS.memory_bytes
+    fuel: int | None = None
+    run_ms: int = model.DEFAULT_LIMITS.run_ms
+    output_bytes: int | None = None
+
+    def __post_init__(self) -> None:
+        self.exact()
+
+    def exact(self, elements: int = 1) -> model.JobLimits:
+        """The limits as the signed job states them. Raises InvalidField for a value that cannot be a limit."""
+        fuel, output = self.fuel, self.output_bytes
+        if fuel is None:
+            fuel = model.DEFAULT_LIMITS.fuel if elements == 1 else model.ELEMENT_FUEL_DEFAULT
+        if output is None:
+            output = min(model.DEFAULT_LIMITS.output_bytes, model.ARRAY_OUTPUT_BYTES_MAX // elements)
+        amounts = {"memory_bytes": self.memory_bytes, "fuel": fuel, "run_ms": self.run_ms, "output_bytes": output}
+        for name, amount in amounts.items():
+            if type(amount) is not int or not 1 <= amount <= AMOUNT_MAX:
+                raise InvalidField(repr(amount)[:40], field=name, limit=f"1 to {AMOUNT_MAX}", fix="give a whole number")
+        return model.JobLimits(
+            memory_bytes=self.memory_bytes, fuel=Fuel(fuel), run_ms=Millis(self.run_ms), output_bytes=output
+        )
+
+
+@dataclass(frozen=True, kw_only=True)
+class Draft:
+    """A job before it is sealed. `dependencies` are the modules that the program lists, in its order. `input` holds the
+    packed inputs if there are several `elements`. A private input has all three `protections`, or the draft is
+    refused."""
+
+    program: Program
+    module: bytes = field(repr=False)
+    dependencies: tuple[bytes, ...] = field(repr=False)
+    input: bytes = field(repr=False)
+    elements: int
+    private: bool
+    protections: frozenset[str]
+    arguments: tuple[str, ...]
+    input_media: str
+    output_media: str
+    limits: model.JobLimits
+    resources: Resources
+    proof: Proof
+    budget_micro: MicroCredits
+    timeouts: Timeouts
+    expires_in_ms: Millis
+    regions: tuple[str, ...]
+    demands: Demands
+    call: ContractCall | None = None
+    privacy: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        self.require_protections()
+        _ = self.tier  # refuses a tier that is not built
+
+    @property
+    def tier(self) -> Tier:
+        return tier_named("private" if self.private else "public", self.privacy)
+
+    def require_protections(self) -> None:
+        missing = [name for name in PROTECTIONS if self.private and name not in self.protections]
+        if missing:
+            raise InvalidField(
+                "missing from a private job",
+                field=missing[0],
+                fix="a private job carries all three: .private_input(...).with_ownership_proof()",
+            )
+        if not self.private and self.protections:
+            raise ContradictoryOptions(
+                "a public input has none", field=min(self.protections), fix="give a private_input"
+            )
+
+    @property
+    def modules(self) -> dict[Digest, bytes]:
+        """The program's module and its dependencies, by their digests."""
+        return {
+            self.program.digest: self.module,
+            **dict(zip(self.program.dependencies, self.dependencies, strict=True)),
+        }
+
+    @property
+    def fingerprint(self) -> Digest:
+        """Equal drafts have equal fingerprints. The fingerprint covers the plaintext, so it never leaves the client."""
+        rest = {
+            name: getattr(self, name)
+            for name in self.__dataclass_fields__
+            if name not in ("module", "dependencies", "input", "protections")
+        }
+        return digest("draft", msgspec.json.encode(rest, order="deterministic"), blob_digest(self.input))

@@ -1,0 +1,112 @@
+"""What a program finds when it starts: its files, its environment, its arguments and its standard input.
+
+All of this is the job's input, so a private job seals it. Errors of this file name paths: a provider must not pass
+their text on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import Annotated, TypeAlias
+
+import msgspec
+
+from quorate.errors import InvalidField
+from quorate.model.codec import Part, Value
+from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
+
+RUN_INPUT = "application/vnd.quorate.run-input+cbor"
+"""The media type of an input that is a `RunInput`."""
+FILES_MAX = 20_000
+PATH_BYTES_MAX = 1024
+NAME_BYTES_MAX = 255
+PATH_DEPTH_MAX = 32
+RESERVED_NAMES = ("dev", "resume", "tmp", "usr")
+"""Names in the working folder that belong to the provider or to a runtime."""
+TEXTS_MAX = 1024
+TEXT_MAX = 32_768
+
+FilePath: TypeAlias = Annotated[str, msgspec.Meta(max_length=PATH_BYTES_MAX)]
+Texts: TypeAlias = Annotated[
+    tuple[Annotated[str, msgspec.Meta(max_length=TEXT_MAX)], ...], msgspec.Meta(max_length=TEXTS_MAX)
+]
+
+
+class RunFile(Part, frozen=True):
+    """A file in the working folder of a program. `path` is relative, with `/` between its names."""
+
+    path: FilePath
+    content: bytes
+
+
+RunFiles: TypeAlias = Annotated[tuple[RunFile, ...], msgspec.Meta(max_length=FILES_MAX)]
+
+
+def files_bytes(files: Sequence[RunFile]) -> int:
+    """How much the files count towards a limit: their paths and their contents."""
+    return sum(len(file.path.encode()) + len(file.content) for file in files)
+
+
+def path_fault(path: str) -> str:
+    """Why `path` cannot name a file in the working folder. Empty if it can."""
+    try:
+        names = path.encode().split(b"/")
+    except UnicodeEncodeError:
+        return "is not UTF-8"
+    if path.startswith("/"):
+        return "is absolute"
+    if "\0" in path or any(name in (b"", b".", b"..") for name in names):
+        return "has an empty name, `.`, `..` or a NUL byte"
+    if len(path.encode()) > PATH_BYTES_MAX or max(map(len, names)) > NAME_BYTES_MAX:
+        return f"is longer than {PATH_BYTES_MAX} bytes, or has a name longer than {NAME_BYTES_MAX}"
+    if len(names) > PATH_DEPTH_MAX:
+        return f"lies more than {PATH_DEPTH_MAX} folders deep"
+    if names[0].decode() in RESERVED_NAMES:
+        return f"would cover /{names[0].decode()}, which belongs to the runtime"
+    return ""
+
+
+def require_paths(paths: Sequence[str], field: str = "files") -> None:
+    """Raises InvalidField unless the paths are valid, sorted and different, and none is the folder of another."""
+    for path in paths:
+        if fault := path_fault(path):
+            raise InvalidField(f"{path[:80]!r} {fault}", field=field, fix="give it another name")
+    for before, after in pairwise(paths):
+        if before >= after:
+            raise InvalidField(f"{after[:80]!r} is repeated or out of order", field=field, fix="list each once, sorted")
+    for before, after in pairwise(sorted(path + "/" for path in paths)):
+        if after.startswith(before):
+            raise InvalidField(f"{before[:-1][:80]!r} is a file and a folder", field=field, fix="rename one of them")
+
+
+class Workspace(Part, frozen=True):
+    """What all runs of a job share. `name` is the program's first argument; for a runtime it is the path of the script.
+    `environment` has entries of the form NAME=value."""
+
+    name: FilePath
+    environment: Texts
+    files: RunFiles
+
+    def __post_init__(self) -> None:
+        """The paths of `files` are relative, sorted and different. Each entry of `environment` has a name and `=`. No
+        text has a NUL byte."""
+        require_paths([file.path for file in self.files])
+        if "\0" in self.name:
+            raise InvalidField("holds a NUL byte", field="name")
+        for entry in self.environment:
+            if entry.find("=") < 1 or "\0" in entry:
+                raise InvalidField(repr(entry[:40]), field="environment", limit="NAME=value, without NUL bytes")
+
+
+NO_WORKSPACE = Workspace(name="", environment=(), files=())
+
+
+class RunInput(Value, frozen=True, tag="run_input"):
+    """The input of a job with files or private arguments. `inputs` has the standard input of each element."""
+
+    size_max = INPUT_BYTES_MAX
+
+    workspace: Workspace
+    arguments: Texts
+    inputs: Annotated[tuple[bytes, ...], msgspec.Meta(max_length=ELEMENTS_MAX)]
