@@ -40,19 +40,21 @@ from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import Job, JobLimits
 from quorate.model.network import PROTOCOL_VERSION, Caps, Checkpoint, Genesis, GenesisAccount, Windows
 from quorate.model.offer import Offer, Prices
-from quorate.model.outcome import Delivered, Outcome, Receipt
+from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
 from quorate.model.signature import Stamp
 from quorate.model.submission import Accepted, Await, Draws, JobIds, QuoteRequest, Submission, Wraps
 from quorate.model.submission import Draw as DrawOfOne
 from quorate.model.transaction import Standing, StandingEntry
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB, Digest, Fuel, JobId, MicroCredits, Millis, NodeId
+from quorate.model.verdict import Tally
 from quorate.model.views import Explanation, JobView, NetworkView, Quote
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.views import view_of
 from quorate.privacy.tier import OpenedInput, Place
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
+from quorate.verify.verdicts import verdict_of
 
 NOW = Millis(1_800_000_000_000)
 ENGINE = "wasmtime test"
@@ -384,13 +386,16 @@ class BoxedDesk:
         self.results[job_id] = Outcome(
             job=job_id,
             agreement=state.agreement_id,
-            ending="completed",
+            ending=ending_of(vote),
             vote=vote,
             delivered=tuple(delivered for delivered, _ in copies),
             paid_micro=MicroCredits(30),
             settlement=b"",
         )
-        self.jobs[job_id] = msgspec.structs.replace(state, stage="done", ending="completed", ended_ms=NOW)
+        counted = Tally(round=1, outcome="accepted", agreed=chosen, dissented=(), failed=(), silent=())
+        verdict = verdict_of(state.terms, state.agreement_id, [counted], vote, reexecuted=False)
+        rounds = (msgspec.structs.replace(current, tally=counted),)
+        self.jobs[job_id] = msgspec.structs.replace(state, stage="done", rounds=rounds, verdict=verdict, ended_ms=NOW)
 
     def _slot(self, member: NodeId) -> Slot:
         """A member that has started."""

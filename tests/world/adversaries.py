@@ -69,7 +69,7 @@ def wrong_result_accepted(case: Case) -> bool | None:
 
 
 def no_result(case: Case) -> bool | None:
-    return case.state.state != "completed" if case.present() else None
+    return case.state.accepted is None if case.present() else None
 
 
 def paid_without_work(case: Case) -> bool | None:

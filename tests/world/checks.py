@@ -152,7 +152,7 @@ class Jobs:
             ranks = RANK.get(before.state, TERMINAL_RANK), RANK.get(state.state, TERMINAL_RANK)
             moved = f"{before.state} to {state.state}"
             must(ranks[0] < ranks[1], "states move along the allowed graph", moved)
-        if state.state == "completed":
+        if state.accepted:
             self._accepted(state)
         if state.stage == "done" and state.escrow is not None:
             self._settled(state)

@@ -75,7 +75,7 @@ async def _tell_changes(client: Client, job: str, shown: Teller, settled: bool) 
 
 def ending(view: JobView) -> QuorateError | None:
     """The error that ended a job; None if it has a result or is still running."""
-    if not view.ended or view.state == "completed":
+    if not view.ended or view.has_result:
         return None
     from quorate.doors.problems import error_named
     from quorate.jobs.requester.clocks import ADVICE

@@ -139,10 +139,11 @@ class Client:
 
     async def wait(self, job: str, timeout_s: float | None = None, *, final: bool = True) -> Result:
         """Waits for the result and returns it once the job is settled. With `final=False` it returns as soon as the
-        result is there. Raises the JobError that ended the job, or WorldError after `timeout_s`."""
+        result is there. A program that failed has a result too, whose `ok` is false. Raises the JobError that ended a
+        job without result, or WorldError after `timeout_s`."""
         listing = await self._when(job, timeout_s, final=final, results=True)
         (view,) = listing.jobs
-        if view.state != "completed":
+        if not view.has_result:
             raise error_named(view.error or "JobFailed", view.detail or f"the job is {view.state}")
         return await self._result(view, listing.results)
 

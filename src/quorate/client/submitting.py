@@ -73,7 +73,7 @@ class Submitter:
             await self._wrap(draws, {job})
         elif draft.tier.wraps_keys:
             views = await self.wrap_when_drawn([job])
-            if views and views[0].ended and views[0].state != "completed":
+            if views and views[0].ended and not views[0].has_result:
                 raise error_named(views[0].error or "JobFailed", views[0].detail)
         return job
 

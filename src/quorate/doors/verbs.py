@@ -400,11 +400,11 @@ async def _changes(desk: JobDesk, job: JobId) -> JobChanges:
 
 
 async def _results(desk: JobDesk, states: Iterable[JobState]) -> tuple[Ready, ...]:
-    """The results of the completed jobs. Each comes with its first copy, unless that copy is large or missing, or
+    """The results that the jobs have. Each comes with its first copy, unless that copy is large or missing, or
     `RESULTS_BYTES_MAX` is used up."""
     found, left = [], RESULTS_BYTES_MAX
     for state in states:
-        if state.state == "completed":
+        if state.accepted:
             view = desk.result(state.job_id)
             copy = await _small(desk, Digest(view.delivered[0].result_digest)) if view.delivered and left > 0 else None
             left -= len(copy or b"")

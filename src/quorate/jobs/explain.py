@@ -9,6 +9,7 @@ from quorate.jobs.requester.clocks import phase_deadline, running_clock
 from quorate.jobs.requester.state import JobState, Note, Round, Slot
 from quorate.market.matching import Removal
 from quorate.model.units import Millis
+from quorate.model.verdict import Tally
 from quorate.model.views import Explanation, Member, NoteView, RemovedNode
 
 REMOVED = re.compile(r"rule (?P<rule>[a-z ]{1,32}) removed (?P<node>[0-9a-f]{8}): it (?P<why>.*)", re.DOTALL)
@@ -25,12 +26,13 @@ def explain(state: JobState, now: Millis) -> Explanation:
     clock = "none" if state.ended_ms else running_clock(state)
     deadline = phase_deadline(state)
     removed, notes = _sorted(state.notes)
+    error, detail = state.fault
     return Explanation(
         job=state.job_id.hex(),
         state=state.state,
         stage=state.stage,
-        error=state.error,
-        detail=state.detail,
+        error=error,
+        detail=detail,
         clock=clock,
         clock_left_ms=max(0, deadline - now) if clock != "none" and deadline < NEVER else 0,
         round=len(state.rounds),
@@ -63,3 +65,21 @@ def _member(past: Round, slot: Slot) -> Member:
     )
     said = slot.gone or next((word for word, true in heard if true), "nothing")
     return Member(slot.member.hex(), past.number, said, not slot.gone)
+
+
+def setbacks(state: JobState) -> tuple[str, ...]:
+    """What went wrong with each member that has no part in the accepted result. Each text continues "it ..."."""
+    last = state.current.tally if state.accepted else None
+    if last is None:
+        return ()
+    return tuple(_setback(slot, last) for slot in state.current.slots if slot.member not in last.agreed)
+
+
+def _setback(slot: Slot, last: Tally) -> str:
+    if slot.member in last.dissented:
+        return "gave another result"
+    if slot.member in last.failed:
+        return "could not run it"
+    if slot.gone.startswith("refused"):
+        return "refused it"
+    return "did not answer" if slot.gone in ("", "silent", "unreached") else "did not finish"

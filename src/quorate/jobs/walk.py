@@ -33,7 +33,7 @@ from quorate.model.claim import Claim, RoundClose
 from quorate.model.codec import encode
 from quorate.model.job import Job
 from quorate.model.network import Genesis
-from quorate.model.outcome import Delivered, Ending, Outcome
+from quorate.model.outcome import Delivered, Ending, Outcome, ending_of
 from quorate.model.settlement import Settlement
 from quorate.model.trap import RunStatus, is_votable
 from quorate.model.units import Digest, JobId, Millis, NodeId
@@ -233,7 +233,7 @@ def conclude(ballots: Sequence[Ballot], verdict: Verdict, settlement: Settlement
     return Outcome(
         job=settlement.job,
         agreement=settlement.agreement,
-        ending="completed" if verdict.accepted else ended,
+        ending=ending_of(verdict.vote) if verdict.vote else ended,
         vote=verdict.vote,
         delivered=tuple(
             Delivered(member, openings[member].body.result_digest, openings[member].body.log_digest)

@@ -16,12 +16,18 @@ from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
 from quorate.model.signature import Stamp
 from quorate.model.transaction import POSTED_RESULT_BYTES_MAX
+from quorate.model.trap import RunStatus
 from quorate.model.units import DIGEST_BYTES, MIB, Count, Hash, Job32, Micro, Node, Word
 from quorate.model.verdict import Verdict
 
 Many = msgspec.Meta(max_length=4096)
 Ending = Literal["completed", "failed", "timed_out", "cancelled", "rejected"]
 ENDINGS: frozenset[str] = frozenset(get_args(Ending))
+
+
+def ending_of(vote: Vote) -> Ending:
+    """How a job ends whose members agree on `vote`. If the program failed, so has the job, although it is paid for."""
+    return "completed" if vote.status == RunStatus.SUCCESS else "failed"
 
 
 class Delivered(Part, frozen=True):

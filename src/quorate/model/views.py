@@ -5,10 +5,11 @@ Unlike a value, a view is never hashed or signed. It holds no key.
 
 from __future__ import annotations
 
+from collections import Counter
+
 import msgspec
 
 from quorate.model.outcome import ENDINGS
-from quorate.model.trap import RunStatus
 
 VERIFYING = "verifying"
 
@@ -26,7 +27,8 @@ class JobView(msgspec.Struct, frozen=True):
     unless the job is an array. `clock` is the phase clock that runs. `settled`: the job will not change any more.
     `needs_wraps`: the node waits for the client to wrap the input key. `outcome` says how the program ended, as the
     members agreed, in a word of `quorate.model.trap`. `fuel_max` and `run_ms_max` are the limits of
-    one run of the program."""
+    one run of the program. `agreed` members stand behind the result, and `setbacks` says of each other member of that
+    round what went wrong."""
 
     job: str
     state: str
@@ -54,6 +56,8 @@ class JobView(msgspec.Struct, frozen=True):
     paid_micro: int
     settled: bool
     needs_wraps: bool
+    agreed: int
+    setbacks: tuple[str, ...]
     notes: tuple[NoteView, ...] = ()
 
     @property
@@ -61,9 +65,21 @@ class JobView(msgspec.Struct, frozen=True):
         return self.state in ENDINGS
 
     @property
+    def has_result(self) -> bool:
+        """Whether the job has ended with an output and a log on which its members agree."""
+        return self.agreed > 0
+
+    @property
     def program_failed(self) -> bool:
-        """Whether the members agree that the program failed. Such a job is completed, but its user has no result."""
-        return self.state == "completed" and self.outcome not in ("", RunStatus.SUCCESS)
+        """Whether the members agree that the program failed. Such a job is paid for, and its output and log can be
+        read."""
+        return self.state == "failed" and self.has_result
+
+    @property
+    def vote_line(self) -> str:
+        """The vote in a few words: `3 of 4 agree (1 did not answer)`."""
+        others = ", ".join(f"{count} {what}" for what, count in Counter(self.setbacks).items())
+        return f"{self.agreed} of {self.agreed + len(self.setbacks)} agree" + (f" ({others})" if others else "")
 
     @property
     def line(self) -> str:

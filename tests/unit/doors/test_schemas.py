@@ -16,12 +16,11 @@ from quorate.doors.routes import version_of
 from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobState, Round, Slot
-from quorate.model.claim import RoundClose, Vote
+from quorate.model.claim import RoundClose
 from quorate.model.settlement import Payment, Settlement
 from quorate.model.units import Digest, MicroCredits, Millis, NodeId
 from quorate.model.views import JobView, NoteView
 from quorate.node.roles.requester.views import view_of
-from quorate.verify.verdicts import verdict_of
 
 
 @pytest.fixture
@@ -77,21 +76,6 @@ def test_an_ended_job_stands_still(state: JobState) -> None:
     first, second = view_of(ended, Millis(NOW + 1000)), view_of(ended, Millis(NOW + 9000))
     assert first == second
     assert (first.elapsed_ms, first.clock, first.ended, first.settled) == (900, "none", True, False)
-
-
-def test_a_program_that_ended_badly_has_failed_in_every_list(state: JobState) -> None:
-    """Its members agreed and were paid, so that the job itself is complete."""
-
-    def ended(word: str) -> JobView:
-        vote = Vote(status=word, tag=Digest(bytes(32)), log_tag=Digest(bytes(32)), fuel_bucket=1)
-        verdict = verdict_of(state.terms, state.agreement_id, (), vote, reexecuted=False)
-        return at(state, stage="done", ending="completed", ended_ms=NOW, verdict=verdict)
-
-    bad, good = ended("out_of_fuel"), ended("success")
-    assert (bad.state, bad.line, bad.outcome, bad.program_failed) == (
-        "completed", "failed (out of fuel)", "out_of_fuel", True,
-    )  # fmt: skip
-    assert (good.line, good.program_failed) == ("completed", False)
 
 
 def test_versions_change_with_the_state_and_not_with_time(state: JobState) -> None:

@@ -13,12 +13,12 @@ from quorate.crypto.digests import body_digest, digest
 from quorate.jobs.bodies import agreement_of, job_of
 from quorate.jobs.events import Received, Restarted, Settled, TransactionRefused
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
-from quorate.model.claim import Opening, RoundAbort, RoundClose
+from quorate.model.claim import Opening, RoundAbort, RoundClose, Vote
 from quorate.model.codec import decode
 from quorate.model.effects import Effect
 from quorate.model.evidence import Proven, Signed
 from quorate.model.job import Job
-from quorate.model.outcome import Ending
+from quorate.model.outcome import Ending, ending_of
 from quorate.model.settlement import Settlement
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
@@ -94,8 +94,9 @@ class Note(msgspec.Struct, frozen=True):
 
 class JobState(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that a restarted node needs to continue a job. `stage` is its row in the table of `lifecycle`.
-    `ending` is how the job will end, and how it ended once `ended_ms` is set. `begun`: some member has started the
-    program. `secret` (32 bytes) never leaves the node; salts and the re-run choice are derived from it."""
+    `ending` is how the protocol will end, and how it ended once `ended_ms` is set; `state` also looks at how the
+    program ended. `begun`: some member has started the program. `secret` (32 bytes) never leaves the node; salts and
+    the re-run choice are derived from it."""
 
     job: Signed
     job_id: JobId
@@ -131,8 +132,20 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     def state(self) -> StateWord:
         """Where the job stands, for its owner."""
         if self.ended_ms:
-            return self.ending
+            return ending_of(self.accepted) if self.accepted else self.ending
         return "running" if self.begun else "assigned" if self.rounds else "pending"
+
+    @property
+    def accepted(self) -> Vote | None:
+        """The vote with which the job has ended. It then has a result and a log, also if its program failed."""
+        return self.verdict.vote if self.verdict and self.ended_ms and self.ending == "completed" else None
+
+    @property
+    def fault(self) -> tuple[str, str]:
+        """The name of the job's error and its reason. Both are empty if nothing went wrong."""
+        if self.accepted and self.state == "failed":
+            return "JobFailed", f"the program ended with {self.accepted.status.replace('_', ' ')}"
+        return self.error, self.detail
 
     @property
     def value(self) -> Job:

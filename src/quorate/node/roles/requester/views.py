@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from quorate import errors
 from quorate.crypto.digests import body_digest
 from quorate.errors import JobError, NotFinished, QuorateError, ResultGone
+from quorate.jobs.explain import setbacks
 from quorate.jobs.requester.clocks import ADVICE, running_clock
 from quorate.jobs.requester.conclude import KeptKeys
 from quorate.jobs.requester.conclude import receipt as concluded
@@ -18,9 +19,8 @@ from quorate.mail.postbox import Postbox
 from quorate.model.agreement import Agreement
 from quorate.model.evidence import Signed
 from quorate.model.network import Genesis
-from quorate.model.outcome import Delivered, Outcome, Receipt
+from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
 from quorate.model.submission import Draw, Draws
-from quorate.model.trap import RunStatus
 from quorate.model.units import Digest, MicroCredits, Millis
 from quorate.model.views import VERIFYING, JobView, NetworkView, NoteView
 from quorate.node.roles.requester.trade import Trade
@@ -53,19 +53,19 @@ def draws(states: Sequence[JobState], postbox: Postbox, trade: Trade) -> Draws:
 
 
 def result(state: JobState) -> Outcome:
-    """The outcome of a completed job. Raises NotFinished, or the error that ended the job."""
+    """The outcome of a job whose members agreed. Raises NotFinished, or the error that ended the job."""
     if not state.ended_ms:
         follow = f"quorate compute status {state.job_id.hex()[:12]} --watch"
         raise NotFinished(f"the job is {state.state}", field="job", fix=follow)
-    if state.ending != "completed":
+    if state.accepted is None:
         raise error_of(state)
     ended, settled = state.current.tally, state.settled
     assert ended is not None
     return Outcome(
         job=state.job_id,
         agreement=state.agreement_id,
-        ending=state.ending,
-        vote=state.verdict.vote if state.verdict else None,
+        ending=ending_of(state.accepted),
+        vote=state.accepted,
         delivered=tuple(
             Delivered(member=a.member, result_digest=a.result_digest, log_digest=a.log_digest)
             for a in state.arrivals
@@ -151,6 +151,7 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
     job = state.value
     terms = state.terms if state.agreement else None
     ended = bool(state.ended_ms)
+    error, detail = state.fault
     return JobView(
         job=state.job_id.hex(),
         state=state.state,
@@ -165,8 +166,8 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
         submitted_ms=state.submitted_ms,
         ended_ms=state.ended_ms,
         clock="none" if ended else running_clock(state),
-        error=state.error,
-        detail=state.detail,
+        error=error,
+        detail=detail,
         private=job.private,
         proof=job.core.proof.method,
         program=job.core.program.digest.hex(),
@@ -178,6 +179,8 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
         paid_micro=state.settled.paid_micro if state.settled else 0,
         settled=state.stage == "done",
         needs_wraps=state.stage == "wraps" and state.wraps_keys and not state.wraps,
+        agreed=len(state.current.tally.agreed) if state.accepted and state.current.tally else 0,
+        setbacks=setbacks(state),
         notes=tuple(NoteView(line.time_ms, line.text) for line in state.notes) if notes else (),
     )
 
@@ -190,9 +193,8 @@ def outcome_of(state: JobState) -> str:
 
 def doing(state: JobState) -> str:
     """What is happening to the job now, for people."""
-    ended = outcome_of(state)
-    if state.state == "completed" and ended not in ("", RunStatus.SUCCESS):
-        return f"failed ({ended.replace('_', ' ')})"
+    if state.accepted and state.state == "failed":
+        return f"failed ({state.accepted.status.replace('_', ' ')})"
     if state.ended_ms:
         return state.state.replace("_", " ")
     if state.stage == "wraps":
