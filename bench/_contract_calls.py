@@ -18,7 +18,6 @@ from quorate.execute.contracts.runner import CallRunner
 from quorate.execute.engine import CONTRACT, Limits, Task
 from quorate.execute.isolate import WorkerPool
 from quorate.execute.placement import PoolSettings
-from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine
 from quorate.language.assembler import assemble
 from quorate.language.host import Call, Context
 from quorate.language.state import ContractState
@@ -77,7 +76,7 @@ def on_the_engine(engine: MachineEngine) -> float:
 
 def in_the_runner() -> float:
     """With what a worker decodes before the run and encodes after it."""
-    runner = CallRunner(WasmtimeEngine())
+    runner = CallRunner()
 
     def run(tasks: list[Task]) -> None:
         for task in tasks:

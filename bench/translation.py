@@ -26,7 +26,7 @@ from _machine import facts
 from _peers import Missing, installed
 
 from quorate.execute.contracts.translation import TranslationEngine
-from quorate.execute.wasm.wasmtime_engine import wasmtime_version
+from quorate.execute.wasm.settings import wasmtime_version
 from quorate.language.assembler import assemble
 from quorate.language.host import Call, CallEnd, CallStatus, Context
 from quorate.language.opcodes import CELL_MAX

@@ -26,7 +26,8 @@ from quorate.execute.engine import Limits, Task
 from quorate.execute.isolate import WorkerPool
 from quorate.execute.placement import PoolSettings
 from quorate.execute.wasm.artefacts import ArtefactStore
-from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wasmtime_version
+from quorate.execute.wasm.settings import wasmtime_version
+from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine
 from quorate.model.trap import RunStatus
 
 ROOT = Path(__file__).resolve().parent.parent

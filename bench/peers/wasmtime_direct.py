@@ -16,12 +16,12 @@ from typing import Any
 
 import wasmtime
 
-from quorate.execute.wasm.wasmtime_engine import HOST_SETTINGS, SETTINGS
+from quorate.execute.wasm.settings import HOST_SETTINGS, SETTINGS
 
 
 def main(artefact: Path, fuel: int) -> None:
     config = wasmtime.Config()
-    for name, value in {**SETTINGS, **HOST_SETTINGS}.items():
+    for name, value in {**SETTINGS, **HOST_SETTINGS, "max_wasm_stack": 1 << 20}.items():
         setattr(config, name, value)
     engine = wasmtime.Engine(config)
     module = wasmtime.Module.deserialize(engine, artefact.read_bytes())

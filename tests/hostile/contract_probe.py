@@ -32,7 +32,7 @@ def ends(engine: ContractEngine, module: bytes) -> dict[str, str]:
 if __name__ == "__main__":
     MODULE = sys.stdin.buffer.read()
     BASE = WasmtimeEngine()
-    ENGINE = ContractEngine(BASE)
+    ENGINE = ContractEngine()
     warm_up(BASE)
     HELD = jail.apply(jail.JailPolicy(parent=int(sys.argv[1])))
     print(json.dumps({"held": HELD, "ends": ends(ENGINE, MODULE)}))

@@ -18,10 +18,10 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import TooLarge, UnsupportedMachine
 from quorate.execute import jail
 from quorate.execute.engine import COMMAND, Limits, Task
-from quorate.execute.wasm import wasmtime_engine
+from quorate.execute.wasm import settings, wasmtime_engine
 from quorate.execute.wasm.guard import inspect
-from quorate.execute.wasm.wasmtime_engine import MAX_WASM_STACK_BYTES, WasmtimeEngine, wat_to_wasm
-from quorate.execute.worker import STACK_BYTES_MIN
+from quorate.execute.wasm.settings import MAX_WASM_STACK_BYTES, STACK_BYTES_MIN
+from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
@@ -72,16 +72,15 @@ async def survives(pool, module, status):
     assert pool.pids == pids
 
 
-async def test_1_a_wasm_stack_above_two_mebibytes_aborts(pool_of):
-    assert MAX_WASM_STACK_BYTES <= MIB
+async def test_1_a_wasm_stack_above_the_engines_other_stack_aborts(pool_of):
     assert ends_with("") == 0
-    assert ends_with("w.SETTINGS['max_wasm_stack'] = 3 << 20") == -signal.SIGABRT
+    assert ends_with("w.settings.SETTINGS['max_wasm_stack'] = 10 << 20") == -signal.SIGABRT
     await survives(await pool_of(), DEEP, RunStatus.NATIVE_STACK_OVERFLOW)
 
 
 async def test_2_a_wasm_stack_above_the_threads_own_crashes(pool_of):
     """A worker started under a small soft limit raises it; under a small hard limit it refuses to start."""
-    assert STACK_BYTES_MIN >= 4 * MAX_WASM_STACK_BYTES
+    assert STACK_BYTES_MIN >= 2 * MAX_WASM_STACK_BYTES
     small = "h = resource.getrlimit(resource.RLIMIT_STACK)[1]; resource.setrlimit(resource.RLIMIT_STACK, (524288, h))"
     await survives(await pool_of(command=worker_after(small)), DEEP, RunStatus.NATIVE_STACK_OVERFLOW)
     smaller = "resource.setrlimit(resource.RLIMIT_STACK, (1048576, 1048576))"
@@ -99,7 +98,7 @@ async def test_3_a_late_faulthandler_makes_every_trap_fatal(pool_of):
 
 def test_4_compiling_after_a_fork_deadlocks():
     """With parallel compilation off a child can compile; the pool starts workers afresh and never forks one anyway."""
-    assert wasmtime_engine.HOST_SETTINGS["parallel_compilation"] is False
+    assert settings.HOST_SETTINGS["parallel_compilation"] is False
     code = """
 import os
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
@@ -246,8 +245,8 @@ def test_12_falsy_data_of_a_store_is_dropped():
 
 def test_13_copy_on_write_images_abort_on_memories_of_our_own():
     """Found while building the linear memory: the engine panics in a process that it cannot unwind."""
-    assert wasmtime_engine.HOST_SETTINGS["memory_init_cow"] is False
-    assert ends_with("w.HOST_SETTINGS['memory_init_cow'] = True") == -signal.SIGABRT
+    assert settings.HOST_SETTINGS["memory_init_cow"] is False
+    assert ends_with("w.settings.HOST_SETTINGS['memory_init_cow'] = True") == -signal.SIGABRT
     engine = WasmtimeEngine()
     module = wat_to_wasm(
         """(module (memory 2) (data (i32.const 65536) "hello")

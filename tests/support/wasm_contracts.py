@@ -10,7 +10,7 @@ import msgspec
 from quorate.execute.contract_wasm import abi
 from quorate.execute.contract_wasm.declaration import declare
 from quorate.execute.contract_wasm.engine import ContractEngine, WasmContract
-from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
+from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.language.host import Argument, Call, CallEnd, Context
 from quorate.language.state import ContractState
 from quorate.model.contract import FunctionSignature, Parameter
@@ -73,7 +73,7 @@ def one(code: str, result: str = "", **fields: Any) -> bytes:
 
 @cache
 def engine() -> ContractEngine:
-    return ContractEngine(WasmtimeEngine())
+    return ContractEngine()
 
 
 @cache

@@ -38,6 +38,7 @@ from quorate.doors.verbs import JobName, Newest, digest_named, require_job_id
 from quorate.errors import BadCommitment, InvalidField, NoNetwork, PolicyRefused, QuorateError, WorldError
 from quorate.execute.declared import contract_of
 from quorate.execute.kinds import kind_of
+from quorate.execute.wasm.guard import CONTRACTS
 from quorate.language.state import EMPTY_STATE, ContractState
 from quorate.market.pricing import storage_price
 from quorate.model.codec import decode, encode
@@ -278,7 +279,7 @@ class Client:
         with the ledger's reason."""
         declared = contract_of(program)
         if kind_of(declared.called()).is_module:
-            outline_of(program, "program")
+            outline_of(program, "program", CONTRACTS)
         check_born_with(declared, state)
         rule = method_of(proof or await self.usual_proof(declared)).agreed(self.genesis)
         body = encode(deployment_of(self.parties, declared, rule, secrets.token_bytes(DIGEST_BYTES)))

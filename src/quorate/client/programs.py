@@ -19,7 +19,7 @@ from quorate.errors import (
     NotWasm,
     TooLarge,
 )
-from quorate.execute.wasm.guard import inspect_together
+from quorate.execute.wasm.guard import DEFAULT, GuardLimits, inspect_together
 from quorate.execute.wasm.linking import foreign_imports, link_order
 from quorate.execute.wasm.policy import BUFFER_ENTRY, ENTRY_DEFAULT, check_program, takes_buffer
 from quorate.execute.wasm.sections import Outline
@@ -38,19 +38,19 @@ NO_CAPABILITY = (
 """The advice for a forbidden import of WASI. A job has no way to grant a capability."""
 
 
-@lru_cache(maxsize=1)
-def _engine() -> WasmtimeEngine:
+@lru_cache(maxsize=2)
+def _engine(guard: GuardLimits) -> WasmtimeEngine:
     # Imported here, because a client that submits nothing does not need it.
     from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine
 
-    return WasmtimeEngine()
+    return WasmtimeEngine(guard)
 
 
-def outline_of(module: bytes, name: str) -> Outline:
+def outline_of(module: bytes, name: str, guard: GuardLimits = DEFAULT) -> Outline:
     """The outline of a module, after the same validation as at a provider. Nothing is compiled. Raises a UserError for
     the field `name`."""
     try:
-        return _engine().validate(module)
+        return _engine(guard).validate(module)
     except (NotWasm, MalformedModule, TooLarge) as fault:
         fault.field = name
         cut = "build it again, or copy it again if it was cut short"

@@ -35,7 +35,8 @@ def machine_report() -> dict[str, Any]:
 
 def _wasmtime() -> dict[str, str]:
     try:
-        from quorate.execute.wasm.wasmtime_engine import engine_version, layout_name, wasmtime_version
+        from quorate.execute.wasm.settings import layout_name, wasmtime_version
+        from quorate.execute.wasm.wasmtime_engine import engine_version
     except (ImportError, OSError) as fault:
         return {"state": "absent", "detail": str(fault)[:200]}
     return {

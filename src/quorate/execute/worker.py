@@ -22,19 +22,18 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 from quorate.crypto.digests import blob_digest
-from quorate.errors import BadContract, InvalidField, QuorateError, UnsupportedMachine, UserError
+from quorate.errors import BadContract, InvalidField, QuorateError, UserError
 from quorate.execute import frames, jail
 from quorate.execute.contracts.runner import CallRunner, LoadedContract, is_contract
 from quorate.execute.engine import CONTRACT, TURN_BYTES, TURN_MS, Limits, RunEnd, Task
 from quorate.execute.wasm.linking import import_name
+from quorate.execute.wasm.settings import ensure_stack
 from quorate.execute.wasm.wasmtime_engine import CompiledProgram, HostFault, WasmtimeEngine, wat_to_wasm
 from quorate.model.trap import FAILURES
-from quorate.model.units import MIB, Digest
+from quorate.model.units import Digest
 from quorate.model.workspace import files_bytes
 
 CHANNEL = 0
-STACK_BYTES_MIN = 4 * MIB
-STACK_BYTES_WANTED = 8 * MIB
 ALARM_GRACE_S = 2.0
 EXIT_HOST_FAULT = 70
 
@@ -269,23 +268,6 @@ def _refusal(number: int, fault: QuorateError, field: str) -> frames.RefusedTask
     return frames.RefusedTask(number, type(fault).__name__, fault.message, field, fault.limit, fault.fix)
 
 
-def ensure_stack() -> None:
-    """Checks the stack limit. Guests use the stack of this thread. If it were too small, deep recursion would crash the
-    process."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_STACK)
-    if soft == resource.RLIM_INFINITY or soft >= STACK_BYTES_MIN:
-        return
-    wanted = STACK_BYTES_WANTED if hard == resource.RLIM_INFINITY else min(hard, STACK_BYTES_WANTED)
-    if wanted < STACK_BYTES_MIN:
-        raise UnsupportedMachine(
-            f"the stack limit is {hard} bytes",
-            field="stack",
-            limit=f"at least {STACK_BYTES_MIN} bytes",
-            fix="raise ulimit -Hs",
-        )
-    resource.setrlimit(resource.RLIMIT_STACK, (wanted, hard))
-
-
 def warm_up(engine: WasmtimeEngine) -> None:
     """Lets the engine run into every kind of end once, so that it loads nothing later inside the jail."""
     module = wat_to_wasm(_WARM_UP)
@@ -305,7 +287,7 @@ def main() -> None:
         engine = WasmtimeEngine()
         worker = Worker(engine, PeakMeter())
         setup = worker.receive_setup()
-        worker.calls = CallRunner(engine, setup.contract_engine)
+        worker.calls = CallRunner(setup.contract_engine)
         warm_up(engine)
         gc.collect()
         gc.freeze()

@@ -27,6 +27,7 @@ class RunStatus(StrEnum):
     INTEGER_OVERFLOW = "integer_overflow"
     BAD_CONVERSION = "bad_conversion"
     INDIRECT_CALL = "indirect_call"
+    UNCAUGHT_EXCEPTION = "uncaught_exception"
     ABORTED = "aborted"
     CONTRACT_TRAP = "contract_trap"
     UNRESOLVED = "unresolved"

@@ -10,14 +10,8 @@ from quorate.errors import InvalidField, MalformedModule
 from quorate.execute.engine import COMMAND, DEFAULT, FULL, LIGHT, Limits, Task
 from quorate.execute.wasm import wasmtime_engine
 from quorate.execute.wasm.linear_memory import MemoryRefused
-from quorate.execute.wasm.wasmtime_engine import (
-    SETTINGS,
-    HostFault,
-    WasmtimeEngine,
-    engine_version,
-    wasmtime_version,
-    wat_to_wasm,
-)
+from quorate.execute.wasm.settings import SETTINGS, wasmtime_version
+from quorate.execute.wasm.wasmtime_engine import HostFault, WasmtimeEngine, engine_version, wat_to_wasm
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
@@ -243,7 +237,7 @@ def test_settings_that_outcomes_depend_on():
 def test_engine_version_names_wasmtime_and_our_settings(monkeypatch):
     before = engine_version()
     assert before.startswith(f"wasmtime-{wasmtime_version()}+")
-    monkeypatch.setitem(wasmtime_engine.SETTINGS, "wasm_threads", True)
+    monkeypatch.setitem(SETTINGS, "wasm_threads", True)
     assert engine_version() != before
     monkeypatch.undo()
     monkeypatch.setattr(wasmtime_engine.wasi, "CALL_FUEL", 1)

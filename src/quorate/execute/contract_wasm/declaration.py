@@ -10,7 +10,7 @@ from quorate.errors import BadContract, ForbiddenImport, MalformedBytes, Malform
 from quorate.execute.contract_wasm import abi
 from quorate.execute.contract_wasm.section import constant, custom_sections, with_section
 from quorate.execute.engine import WASM_PAGE_BYTES
-from quorate.execute.wasm.guard import inspect
+from quorate.execute.wasm.guard import CONTRACTS, inspect
 from quorate.execute.wasm.sections import START, FunctionType, Import, Outline, sections_of
 from quorate.language.binary import RESULTS_MAX
 from quorate.model.codec import decode, encode
@@ -48,7 +48,7 @@ def contract_of(module: bytes) -> Contract:
 def interface_of(module: bytes) -> Interface:
     """Checks a contract as far as this is possible without compiling it. Raises TooLarge, NotWasm, MalformedModule,
     ForbiddenImport, MissingEntry, BadContract, and InvalidField for limits outside of their tier."""
-    outline = inspect(module)
+    outline = inspect(module, CONTRACTS)
     declared = _declaration(module)
     contract = Contract(
         kind="wasm",

@@ -18,6 +18,7 @@ from quorate.errors import TooLarge, UnknownFunction
 from quorate.execute.contract_wasm import abi
 from quorate.execute.contract_wasm.calls import ContractSession
 from quorate.execute.contract_wasm.declaration import Interface, interface_of
+from quorate.execute.wasm.guard import CONTRACTS
 from quorate.execute.wasm.wasi import FUEL_RESERVE
 from quorate.execute.wasm.wasmtime_engine import (
     TABLE_ELEMENTS_MAX,
@@ -74,12 +75,12 @@ class _Run(NamedTuple):
 
 
 class ContractEngine:
-    """Compiles and runs contracts, on the same engine as other programs. Not thread-safe: only one guest of any kind
+    """Compiles and runs contracts, on an engine with their own settings. Not thread-safe: only one guest of any kind
     may run at a time."""
 
-    def __init__(self, engine: WasmtimeEngine) -> None:
-        self._engine = engine
-        self._linker = wasmtime.Linker(engine.native)
+    def __init__(self) -> None:
+        self._engine = WasmtimeEngine(CONTRACTS)
+        self._linker = wasmtime.Linker(self._engine.native)
         self._session: ContractSession | None = None
         self._ending: BaseException | None = None
         self._imports = [self._define(name, function) for name, function in abi.IMPORTS.items()]

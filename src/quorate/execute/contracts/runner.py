@@ -2,7 +2,7 @@
 
 A bytecode contract runs on one of two engines with the same outcomes. The C machine runs any contract at once. The
 translation to WebAssembly compiles each contract first, and is then about ten times faster. Operators choose the engine
-in the settings of the pool. A WebAssembly contract runs on the worker's own engine.
+in the settings of the pool. A WebAssembly contract runs on wasmtime.
 
 The C machine is compiled at the first call (30 ms), because most workers never run a contract. Its file is read
 earlier, since a worker cannot open files inside its jail. For the same reason, the code of the translation is imported
@@ -23,7 +23,7 @@ from quorate.execute.contracts.machine import MODULE, MachineEngine
 from quorate.execute.contracts.outcomes import arguments_of, context_of, ended, state_of
 from quorate.execute.engine import MACHINE, TRANSLATION, RunEnd, Task
 from quorate.execute.wasm.guard import inspect
-from quorate.execute.wasm.wasmtime_engine import HostFault, WasmtimeEngine
+from quorate.execute.wasm.wasmtime_engine import HostFault
 from quorate.language.binary import MAGIC, declared_memory
 from quorate.language.host import Call, CallEnd, Context, EngineFault
 from quorate.language.state import ContractState
@@ -60,8 +60,8 @@ class LoadedContract(NamedTuple):
 class CallRunner:
     """Runs one call at a time. Not thread-safe."""
 
-    def __init__(self, engine: WasmtimeEngine, contract_engine: str = MACHINE) -> None:
-        self._modules = ContractEngine(engine)
+    def __init__(self, contract_engine: str = MACHINE) -> None:
+        self._modules = ContractEngine()
         self._machine_code = MODULE.read_bytes()
         self._machine: MachineEngine | None = None
         self._translated = _translator() if contract_engine == TRANSLATION else None

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 import wasmtime
 from wasmtime import _bindings as bindings
 
-from quorate.execute.wasm.wasmtime_engine import COMPACT_SETTINGS, address_space_is_wide
+from quorate.execute.wasm.settings import COMPACT_SETTINGS, address_space_is_wide
 from quorate.language import reference
 from quorate.language.host import Call, CallEnd, Context, EngineFault
 from quorate.language.state import ContractState

@@ -7,7 +7,7 @@ take too long.
 
 Nesting is found by walking the instructions. Runs of instructions without structure are skipped by one regular
 expression, so that a megabyte of code costs milliseconds. Opcodes: WebAssembly core specification 2.0, section 5.4,
-with tail calls and relaxed SIMD; an opcode outside these belongs to a proposal that the engine has switched off.
+with tail calls, exceptions and relaxed SIMD. Other opcodes belong to proposals that the engine has switched off.
 """
 
 from __future__ import annotations
@@ -17,28 +17,30 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from quorate.errors import MalformedModule, TooLarge
-from quorate.execute.wasm.sections import Outline, Reader, outline
+from quorate.execute.wasm.sections import TAG, Outline, Reader, outline, sections_of
 from quorate.model.units import MIB
 
 
 class GuardLimits(NamedTuple):
-    module_bytes: int = 4 * MIB
+    module_bytes: int = 128 * MIB
     body_bytes: int = 256 * 1024
-    functions: int = 20_000
+    functions: int = 150_000
     depth: int = 1_024
     imports: int = 256
     exports: int = 2_000
     tables: int = 10
     table_elements: int = 100_000
+    contract: bool = False
 
 
 DEFAULT = GuardLimits()
+CONTRACTS = GuardLimits(module_bytes=4 * MIB, functions=20_000, contract=True)
 
 _LEB = rb"[\x80-\xff]{0,9}[\x00-\x7f]"
 # Each alternative starts with another byte, so the matcher never has to backtrack. The atomic group tells it so.
 _PLAIN = re.compile(
-    rb"(?>[\x00\x01\x05\x0f\x1a\x1b\x45-\xc4\xd1]"
-    rb"|[\x0c\x0d\x10\x12\x20-\x26\x3f-\x42\xd2]"
+    rb"(?>[\x00\x01\x05\x0a\x0f\x1a\x1b\x45-\xc4\xd1]"
+    rb"|[\x08\x0c\x0d\x10\x12\x20-\x26\x3f-\x42\xd2]"
     + _LEB
     + rb"|[\x11\x13\x28-\x3e]"
     + _LEB
@@ -52,12 +54,18 @@ _PLAIN = re.compile(
 _BLOCK = re.compile(rb"[\x02-\x04]" + _LEB, re.DOTALL)
 _BULK_OPERANDS = {8: 2, 9: 1, 10: 2, 11: 1, 12: 2, 13: 1, 14: 2, 15: 1, 16: 1, 17: 1}
 _SIMD_LAST = 0x113
-_END, _BR_TABLE, _SELECT_TYPED, _BULK, _SIMD = 0x0B, 0x0E, 0x1C, 0xFC, 0xFD
+_END, _BR_TABLE, _SELECT_TYPED, _TRY_TABLE, _BULK, _SIMD = 0x0B, 0x0E, 0x1C, 0x1F, 0xFC, 0xFD
 
 
 def inspect(module: bytes, limits: GuardLimits = DEFAULT) -> Outline:
     """The outline of `module`. Raises TooLarge, NotWasm or MalformedModule."""
     _refuse_above("bytes", len(module), limits.module_bytes)
+    if limits.contract and TAG in sections_of(module):
+        raise MalformedModule(
+            "the module uses WebAssembly exceptions, which are switched off for contracts",
+            field="module",
+            fix="build it without exceptions",
+        )
     found = outline(module)
     _refuse_above("functions", len(found.bodies), limits.functions)
     _refuse_above("imports", len(found.imports), limits.imports)
@@ -66,7 +74,7 @@ def inspect(module: bytes, limits: GuardLimits = DEFAULT) -> Outline:
     _refuse_above("table elements", found.table_elements_min, limits.table_elements)
     for start, end in found.bodies:
         _refuse_above("bytes in one function", end - start, limits.body_bytes)
-        _walk(module, start, end, limits.depth)
+        _refuse_above("nested blocks", _depth(module, start, end), limits.depth)
     return found
 
 
@@ -95,14 +103,16 @@ def _refuse_above(what: str, value: int, limit: int) -> None:
         raise TooLarge(f"the module has {value} {what}", field="module", limit=f"{limit} {what}")
 
 
-def _walk(module: bytes, start: int, end: int, depth_max: int) -> None:
-    """Checks one function body: its locals and its instructions, up to the `end` at its last byte."""
+def _depth(module: bytes, start: int, end: int) -> int:
+    """How deep the blocks of one function nest. Checks its locals and instructions, up to the `end` at its last
+    byte."""
     reader = Reader(module, start, end)
     for _ in range(reader.count()):
         reader.number()
         reader.byte()
-    depth = 1
+    depth = deepest = 1
     while depth:
+        deepest = max(deepest, depth)
         plain = _PLAIN.match(module, reader.at, end)
         if plain is not None:
             reader.at = plain.end()
@@ -110,15 +120,26 @@ def _walk(module: bytes, start: int, end: int, depth_max: int) -> None:
         if block is not None:
             reader.at = block.end()
             depth += 1
-            _refuse_above("nested blocks", depth - 1, depth_max)
             continue
         opcode = reader.byte()
         if opcode == _END:
             depth -= 1
+        elif opcode == _TRY_TABLE:
+            _step_over_catches(reader)
+            depth += 1
         else:
             _step_over(reader, opcode)
     if reader.at != end:
         raise MalformedModule("bytes follow the end of a function", field="module")
+    return deepest - 1
+
+
+def _step_over_catches(reader: Reader) -> None:
+    reader.wide_number()
+    for _ in range(reader.count()):
+        if reader.byte() < 2:  # `catch` and `catch_ref` name a tag before their label
+            reader.number()
+        reader.number()
 
 
 def _step_over(reader: Reader, opcode: int) -> None:

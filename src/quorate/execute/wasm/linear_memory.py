@@ -6,7 +6,9 @@ for more than its limit. `host_failed` says that this machine could not provide 
 failure and not a vote.
 
 In a program of several modules, each module can have its own memory. The limit holds for all of them together. Their
-declared minimums are reserved before any module runs, so that no start function can use them up.
+declared minimums are reserved before any module runs, so that no start function can use them up. The engine asks
+for one more memory, the heap of thrown values, which the same limit bounds. It does so before it makes the memory of
+the module. So the newest memory is the program's `own`, also in a start function; later its export says which it is.
 
 Layout of each: one private mapping, [guard | reserved | guard], inaccessible at first; the guest's pages become
 readable and writable as it grows. The engine elides bounds checks on the strength of the sizes it asked for, so they
@@ -64,7 +66,7 @@ class LinearMemories:
         self.held_bytes = minimum_bytes
         self.refused = False
         self.host_failed = False
-        self._newest: Region | None = None
+        self.own: Region | None = None
 
     def create(self, minimum: int, reserved: int, guard: int) -> int:
         """Maps a new memory of `minimum` bytes, set aside by `begin`, and returns its handle."""
@@ -78,8 +80,9 @@ class LinearMemories:
             self.host_failed = True
             raise MemoryRefused("the host has no address space left")
         self._serial += 1
-        self._newest = self._regions[self._serial] = Region(base, total, guard)
-        self._commit(self._newest, minimum)
+        region = self._regions[self._serial] = Region(base, total, guard)
+        self.own = region
+        self._commit(region, minimum)
         return self._serial
 
     def grow(self, handle: int, size: int) -> None:
@@ -92,6 +95,14 @@ class LinearMemories:
         self._commit(region, size)
         self.held_bytes = held_bytes
 
+    @property
+    def count(self) -> int:
+        return len(self._regions)
+
+    def choose(self, address: int) -> None:
+        """Takes the memory at `address`, which the program exports, as its own."""
+        self.own = next(region for region in self._regions.values() if region.address == address)
+
     def region(self, handle: int) -> Region:
         return self._regions[handle]
 
@@ -100,15 +111,14 @@ class LinearMemories:
         _munmap(region.base, region.mapped_bytes)
 
     def read(self, pointer: int, size: int) -> bytes | None:
-        """The bytes [pointer, pointer + size) of the newest memory, which belongs to the program itself. None if some
-        of them are outside of it."""
-        region = self._newest
+        """The bytes [pointer, pointer + size) of the program's own memory. None if some are outside of it."""
+        region = self.own
         if region is None or pointer < 0 or size < 0 or pointer + size > region.size:
             return None
         return ctypes.string_at(region.address + pointer, size)
 
     def write(self, pointer: int, data: bytes) -> bool:
-        region = self._newest
+        region = self.own
         if region is None or pointer < 0 or pointer + len(data) > region.size:
             return False
         ctypes.memmove(region.address + pointer, data, len(data))

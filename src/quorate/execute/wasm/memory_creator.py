@@ -3,11 +3,27 @@
 from __future__ import annotations
 
 import ctypes
+from collections.abc import Mapping
 from typing import Any
 
+import wasmtime
 from wasmtime import _bindings as bindings
 
 from quorate.execute.wasm.linear_memory import LinearMemories, MemoryRefused
+from quorate.execute.wasm.settings import COMPACT_SETTINGS, HOST_SETTINGS, MAX_WASM_STACK_BYTES, address_space_is_wide
+from quorate.model.units import MIB
+
+
+def engine_with(creator: Any, settings: Mapping[str, Any]) -> wasmtime.Engine:
+    """An engine that gets its memory from `creator`. The caller keeps `creator` for as long as the engine."""
+    config = wasmtime.Config()
+    # No guest runs on this stack, but the process aborts if it is smaller than the stack of WebAssembly.
+    bindings.wasmtime_config_async_stack_size_set(config.ptr(), MAX_WASM_STACK_BYTES + MIB)
+    compact = {} if address_space_is_wide() else COMPACT_SETTINGS
+    for name, value in {**settings, **HOST_SETTINGS, **compact}.items():
+        setattr(config, name, value)
+    bindings.wasmtime_config_host_memory_creator_set(config.ptr(), ctypes.byref(creator))
+    return wasmtime.Engine(config)
 
 
 def creator_of(memories: LinearMemories) -> Any:

@@ -12,12 +12,21 @@ from typing import NamedTuple
 from quorate.errors import MalformedModule, NotWasm
 
 MAGIC = b"\0asm\x01\0\0\0"
-VALUE_TYPES = {0x7F: "i32", 0x7E: "i64", 0x7D: "f32", 0x7C: "f64", 0x7B: "v128", 0x70: "funcref", 0x6F: "externref"}
+VALUE_TYPES = {
+    0x7F: "i32",
+    0x7E: "i64",
+    0x7D: "f32",
+    0x7C: "f64",
+    0x7B: "v128",
+    0x70: "funcref",
+    0x6F: "externref",
+    0x69: "exnref",
+}
 NUMBERS_FORMAT = {"i32": "<i", "i64": "<q", "f32": "<f", "f64": "<d"}
 KINDS = ("func", "table", "memory", "global", "tag")
 # Section ids in the order that the specification demands. Section 0 (custom) may be anywhere.
-ORDER = {1: 1, 2: 2, 3: 3, 4: 4, 5: 5, 6: 6, 7: 7, 8: 8, 9: 9, 12: 10, 10: 11, 11: 12}
-TYPE, IMPORT, FUNCTION, TABLE, MEMORY, EXPORT, START, CODE, TAG = 1, 2, 3, 4, 5, 7, 8, 10, 13
+ORDER = {section: place for place, section in enumerate((1, 2, 3, 4, 5, 13, 6, 7, 8, 9, 12, 10, 11), 1)}
+TYPE, IMPORT, FUNCTION, TABLE, MEMORY, EXPORT, START, CODE, DATA, DATA_COUNT, TAG = 1, 2, 3, 4, 5, 7, 8, 10, 11, 12, 13
 
 
 class FunctionType(NamedTuple):
@@ -139,12 +148,6 @@ def sections_of(data: bytes) -> dict[int, tuple[int, int]]:
         start = reader.skip(size)
         if section == 0:
             continue
-        if section == TAG:
-            raise MalformedModule(
-                "the module uses WebAssembly exceptions, which are switched off",
-                field="module",
-                fix="build it without exceptions",
-            )
         if ORDER.get(section, 0) <= latest:
             raise MalformedModule(f"section {section} is unknown, repeated or out of order", field="module")
         latest = ORDER[section]

@@ -2,9 +2,7 @@
 WebAssembly modules of others. `contracts/` has the engines for bytecode contracts.
 
 Each worker process has one `WasmtimeEngine`, which runs one guest at a time. Each guest has its own store, so that
-nothing remains for the next run. The settings make outcomes repeatable: fuel and NaN canonicalisation are on (it does
-not change the code of modules without floats), relaxed SIMD is in its deterministic form, and threads, shared memory,
-garbage collection and other recent proposals are off.
+nothing remains for the next run. `settings` has what makes outcomes repeatable.
 
 How a run ends. Votes depend on these rules, so they are part of the engine version:
 
@@ -14,20 +12,17 @@ How a run ends. Votes depend on these rules, so they are part of the engine vers
 * Fuel billed: what was used, when the run returned, exited or met `unreachable` (the engine has an exact figure
   then). Any other trap is billed the whole budget: wasmtime keeps fuel in a register between calls and may report
   none used at the time of a trap.
+* Thrown values count towards the memory limit. One that nothing catches ends the run as `uncaught_exception`.
 * Stack overflow depends on the compiler, so it is a failure and no vote.
 
 Host facts that shaped this file (each has a test in tests/hostile): wasmtime aborts the process when `max_wasm_stack`
-is above 2 MiB; bytes that are no module would be read as WAT text; the engine deadlocks in a child forked after a
-parallel compilation; host functions that raise can disturb other threads; a store takes no falsy data.
+is above its other stack; bytes that are no module would be read as WAT text; the engine deadlocks in a child forked
+after a parallel compilation; host functions that raise can disturb other threads; a store takes no falsy data.
 """
 
 from __future__ import annotations
 
 import ctypes
-import json
-import os
-import platform
-import resource
 import struct
 from collections.abc import Iterator, Mapping, Sequence
 from types import MappingProxyType
@@ -40,45 +35,17 @@ from wasmtime import _bindings as bindings
 
 from quorate.errors import MalformedModule
 from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, Limits, RunEnd, Task
-from quorate.execute.wasm import policy, wasi
+from quorate.execute.wasm import policy, settings, wasi
+from quorate.execute.wasm.data_segments import joined
 from quorate.execute.wasm.guard import DEFAULT as GUARD_DEFAULT
 from quorate.execute.wasm.guard import GuardLimits, inspect, inspect_together
 from quorate.execute.wasm.linear_memory import LinearMemories
 from quorate.execute.wasm.linking import IMPORT_FUEL, LIBRARY_FUEL, dependency_named, link_fuel, link_order
-from quorate.execute.wasm.memory_creator import creator_of
+from quorate.execute.wasm.memory_creator import creator_of, engine_with
 from quorate.execute.wasm.sections import NUMBERS_FORMAT, Outline
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest
 
-MAX_WASM_STACK_BYTES = 512 * 1024
-ADDRESS_SPACE_WIDE_BYTES = 128 << 30
-"""If there is less address space than this, memories get a compact layout. Results are the same, but loads and stores
-are slower. Otherwise each memory takes 4 GiB of address space, and a program can have one for each of its modules."""
-
-SETTINGS: dict[str, Any] = {
-    "consume_fuel": True,
-    "cranelift_nan_canonicalization": True,
-    "cranelift_opt_level": "speed",
-    "max_wasm_stack": MAX_WASM_STACK_BYTES,
-    "wasm_relaxed_simd": True,
-    "wasm_relaxed_simd_deterministic": True,
-    "wasm_threads": False,
-    "shared_memory": False,
-    "wasm_memory64": False,
-    "wasm_multi_memory": False,
-    "wasm_exceptions": False,
-    "wasm_stack_switching": False,
-    "wasm_function_references": False,
-    "wasm_gc": False,
-    "gc_support": False,
-    "wasm_wide_arithmetic": False,
-    "wasm_custom_page_sizes": False,
-}
-HOST_SETTINGS: dict[str, Any] = {"parallel_compilation": False, "epoch_interruption": False, "memory_init_cow": False}
-"""These settings do not change outcomes. Copy-on-write images are off, because the engine aborts if it uses one with a
-memory that it has not allocated itself.
-"""
-COMPACT_SETTINGS: dict[str, Any] = {"memory_reservation": 0, "memory_guard_size": 65_536}
 TABLE_ELEMENTS_MAX = GUARD_DEFAULT.table_elements
 TABLES_MAX = GUARD_DEFAULT.tables
 
@@ -92,9 +59,12 @@ _TRAPS = {
     "BAD_CONVERSION_TO_INTEGER": RunStatus.BAD_CONVERSION,
     "INDIRECT_CALL_TO_NULL": RunStatus.INDIRECT_CALL,
     "BAD_SIGNATURE": RunStatus.INDIRECT_CALL,
+    "NULL_REFERENCE": RunStatus.UNCAUGHT_EXCEPTION,
     "STACK_OVERFLOW": RunStatus.NATIVE_STACK_OVERFLOW,
 }
-_MEMORY_TRAPS = (RunStatus.UNREACHABLE, RunStatus.OUT_OF_BOUNDS)
+_CAUSES = {"thrown Wasm exception": RunStatus.UNCAUGHT_EXCEPTION, "GC heap out of memory": RunStatus.MEMORY_LIMIT}
+"""Ends without a trap code, by the start of the last line of their message."""
+_MEMORY_TRAPS = (RunStatus.UNREACHABLE, RunStatus.OUT_OF_BOUNDS, RunStatus.UNCAUGHT_EXCEPTION)
 
 
 class HostFault(Exception):
@@ -140,33 +110,7 @@ def engine_version() -> str:
         "tables": [TABLES_MAX, TABLE_ELEMENTS_MAX],
         "links": [LIBRARY_FUEL, IMPORT_FUEL],
     }
-    seen = {**SETTINGS, **ours}
-    digest = blake3.blake3(json.dumps(seen, sort_keys=True).encode()).hexdigest()[:16]
-    return f"wasmtime-{wasmtime_version()}+{digest}"
-
-
-def wasmtime_version() -> str:
-    """The version of wasmtime, from the name of the package's metadata folder. Importing importlib.metadata would
-    double the start-up time of a worker.
-    """
-    prefix, suffix = "wasmtime-", ".dist-info"
-    for name in os.listdir(os.path.dirname(os.path.dirname(wasmtime.__file__))):
-        if name.startswith(prefix) and name.endswith(suffix):
-            return name[len(prefix) : -len(suffix)]
-    from importlib.metadata import version
-
-    return version("wasmtime")
-
-
-def address_space_is_wide() -> bool:
-    soft, _ = resource.getrlimit(resource.RLIMIT_AS)
-    return soft == resource.RLIM_INFINITY or soft >= ADDRESS_SPACE_WIDE_BYTES
-
-
-def layout_name() -> str:
-    """The name of the memory layout. Compiled code depends on the layout, so the cache keeps a separate artefact for
-    each."""
-    return "wide" if address_space_is_wide() else "compact"
+    return settings.version_with(ours)
 
 
 def wat_to_wasm(text: str) -> bytes:
@@ -186,10 +130,10 @@ class WasmtimeEngine:
     def __init__(self, guard: GuardLimits = GUARD_DEFAULT) -> None:
         self.guard = guard
         self.version = engine_version()
-        self.artefact_kind = f"{self.version} {layout_name()} {platform.machine()}"
+        self.artefact_kind = settings.artefact_kind()
         self._memory = LinearMemories()
         self._creator = creator_of(self._memory)
-        self._engine = wasmtime.Engine(_config(self._creator))
+        self._engine = engine_with(self._creator, settings.CONTRACT_SETTINGS if guard.contract else settings.SETTINGS)
         self._session: wasi.WasiSession | None = None
         self._linker = self._wasi_linker()
 
@@ -216,8 +160,10 @@ class WasmtimeEngine:
         """Compiles a module. This may take long, so the caller must watch the time and kill this process if needed.
         Raises TooLarge, NotWasm or MalformedModule."""
         outline = inspect(module, self.guard)
+        # Joining changes the fuel for filling the memory, and the cycles of a contract are fixed.
+        code = module if self.guard.contract else joined(module)
         try:
-            return self._program(outline, wasmtime.Module(self._engine, module))
+            return self._program(outline, wasmtime.Module(self._engine, code))
         except wasmtime.WasmtimeError as fault:
             raise _malformed(fault) from None
 
@@ -285,12 +231,10 @@ class WasmtimeEngine:
     def _pure(self, store: wasmtime.Store, program: CompiledProgram, task: Task) -> RunEnd:
         try:
             output = self._call_pure(store, program, task)
-        except wasmtime.Trap as trap:
+        except (wasmtime.Trap, wasmtime.WasmtimeError) as trap:
             return self._trapped(store, trap, task.limits)
         except _Stop as stop:
             return _within(task.limits, RunEnd(self._blame_memory(stop.status), _used(store, task.limits)))
-        except wasmtime.WasmtimeError as fault:
-            raise HostFault(f"the engine failed: {str(fault)[:200]}") from None
         return _within(task.limits, RunEnd(RunStatus.SUCCESS, _used(store, task.limits), output))
 
     def _call_pure(self, store: wasmtime.Store, program: CompiledProgram, task: Task) -> bytes:
@@ -325,10 +269,8 @@ class WasmtimeEngine:
             exports: Any = self._instantiate(store, program).exports(store)
             exports[policy.entry_of(task)](store)
             ended = _within(task.limits, RunEnd(RunStatus.SUCCESS, _used(store, task.limits)))
-        except wasmtime.Trap as trap:
+        except (wasmtime.Trap, wasmtime.WasmtimeError) as trap:
             ended = self._trapped(store, trap, task.limits)
-        except wasmtime.WasmtimeError as fault:
-            raise HostFault(f"the engine failed: {str(fault)[:200]}") from None
         ended = _session_end(session, task.limits) or ended
         kept = bytes(session.output) if ended.status in (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT) else b""
         return msgspec.structs.replace(ended, output=kept, log=bytes(session.log))
@@ -340,7 +282,11 @@ class WasmtimeEngine:
             alive[digest] = self._instance(store, library, alive)
             if library.outline.function_named("_initialize") == policy.NOTHING:
                 _call(store, alive[digest], "_initialize", (), 0)
-        return self._instance(store, program, alive)
+        instance = self._instance(store, program, alive)
+        if self._memory.count > 1 and program.outline.exports.get("memory", ("", 0))[0] == "memory":
+            data = bindings.wasmtime_memory_data(store._context(), _export(store, instance, "memory").of.memory)
+            self._memory.choose(ctypes.addressof(data.contents))
+        return instance
 
     def _instance(
         self, store: wasmtime.Store, program: CompiledProgram, alive: Mapping[Digest, wasmtime.Instance]
@@ -356,11 +302,12 @@ class WasmtimeEngine:
                 imports.append(wasmtime.Func._from_raw(_export(store, alive[digest], item.name).of.func))
         return wasmtime.Instance(store, program.module, imports)
 
-    def _trapped(self, store: wasmtime.Store, trap: wasmtime.Trap, limits: Limits) -> RunEnd:
-        code = trap.trap_code
-        status = _TRAPS.get(code.name) if code is not None else None
+    def _trapped(self, store: wasmtime.Store, trap: Exception, limits: Limits) -> RunEnd:
+        code = trap.trap_code if isinstance(trap, wasmtime.Trap) else None
+        cause = "" if code is not None else str(trap).strip().rpartition("\n")[2].strip()
+        status = _TRAPS.get(code.name) if code is not None else _CAUSES.get(cause.partition(":")[0])
         if status is None:
-            raise HostFault(f"the engine trapped in a way that has no name here: {trap.message[:200]}")
+            raise HostFault(f"the engine trapped in a way that has no name here: {code or cause[:200]}")
         used = _used(store, limits) if status is RunStatus.UNREACHABLE else limits.fuel
         return _within(limits, RunEnd(self._blame_memory(status), used))
 
@@ -368,6 +315,7 @@ class WasmtimeEngine:
         return RunStatus.MEMORY_LIMIT if self._memory.refused and status in _MEMORY_TRAPS else status
 
     def _program(self, outline: Outline, module: wasmtime.Module) -> CompiledProgram:
+        settings.ensure_stack()
         imports = {(item.module, item.name) for item in outline.imports}
         linkable = all(module_name == wasi.MODULE and name in wasi.CALL_SIGNATURES for module_name, name in imports)
         # There is nothing to link here. If no profile allows the imports of the module, `admit` refuses it later and
@@ -466,12 +414,3 @@ def _little_endian(kinds: tuple[str, ...], values: Any) -> bytes:
             value = float("nan")
         parts.append(struct.pack(NUMBERS_FORMAT[kind], value))
     return b"".join(parts)
-
-
-def _config(creator: Any) -> wasmtime.Config:
-    config = wasmtime.Config()
-    compact = {} if address_space_is_wide() else COMPACT_SETTINGS
-    for name, value in {**SETTINGS, **HOST_SETTINGS, **compact}.items():
-        setattr(config, name, value)
-    bindings.wasmtime_config_host_memory_creator_set(config.ptr(), ctypes.byref(creator))
-    return config

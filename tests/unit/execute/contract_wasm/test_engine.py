@@ -306,7 +306,7 @@ def test_floats_are_the_same_bits_everywhere() -> None:
 
 
 def test_a_contract_comes_back_from_its_artefact() -> None:
-    engine = ContractEngine(WasmtimeEngine())
+    engine = ContractEngine()
     compiled = engine.compile(ECHO)
     loaded = engine.load(ECHO, engine.artefact(compiled))
     assert loaded.interface == compiled.interface
@@ -314,9 +314,9 @@ def test_a_contract_comes_back_from_its_artefact() -> None:
     assert engine.run(loaded, *asked) == engine.run(compiled, *asked)
 
 
-def test_contracts_and_other_programs_take_turns_on_one_engine() -> None:
+def test_contracts_and_other_programs_take_turns_in_one_process() -> None:
     shared = WasmtimeEngine()
-    engine = ContractEngine(shared)
+    engine = ContractEngine()
     module = wat_to_wasm('(module (memory 1) (func (export "run") (result i32) (memory.grow (i32.const 20))))')
     task, program = Task(id=b"t", module=module, digest=blob_digest(module)), shared.compile(module)
     compiled = engine.compile(growing(16))
@@ -339,8 +339,8 @@ def test_a_host_that_fails_is_no_outcome_and_does_not_outlast_the_run(monkeypatc
 
 
 def test_memory_that_this_machine_cannot_deliver_is_no_outcome(monkeypatch: pytest.MonkeyPatch) -> None:
-    engine = WasmtimeEngine()
-    contracts = ContractEngine(engine)
+    contracts = ContractEngine()
+    engine = contracts._engine
     compiled = contracts.compile(growing(15))
     commit = type(engine.memory)._commit
 

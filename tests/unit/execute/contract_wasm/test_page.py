@@ -17,7 +17,7 @@ from tests.support.wasm_contracts import SELF, compiled, declaration, engine
 
 from quorate.execute.contract_wasm import abi
 from quorate.execute.contract_wasm.declaration import declare
-from quorate.execute.wasm.guard import DEFAULT
+from quorate.execute.wasm.guard import CONTRACTS
 from quorate.language import host
 from quorate.language.host import Argument, Call, Context
 from quorate.language.opcodes import CELL_MAX, CELL_MIN, Trap
@@ -65,8 +65,8 @@ def test_the_numbers_are_those_of_the_code() -> None:
         f"more than {host.EMIT_BYTES_MAX:,} bytes OUTPUT_LIMIT",
         f"{abi.DONE} is the end of HALT",
         f"2 to {max(Trap):d} is the trap of that number",
-        f"{DEFAULT.module_bytes // MIB} MiB, {DEFAULT.body_bytes // KIB} KiB for one function",
-        f"{DEFAULT.depth:,} nested blocks, {DEFAULT.functions:,} functions",
+        f"{CONTRACTS.module_bytes // MIB} MiB, {CONTRACTS.body_bytes // KIB} KiB for one function",
+        f"{CONTRACTS.depth:,} nested blocks, {CONTRACTS.functions:,} functions",
         f"in {abi.ANSWER_FORM.size} bytes at `{abi.ANSWER}`",
         f"`{abi.ARGUMENTS}`",
         f"`{abi.SECTION}`",

@@ -1,0 +1,113 @@
+"""The settings of wasmtime, and the name of the machine code that they lead to.
+
+The settings make outcomes repeatable. Fuel and NaN canonicalisation are on, and relaxed SIMD is in its deterministic
+form. Exceptions are on for programs and off for contracts. Threads, shared memory and other recent proposals are off.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import platform
+import resource
+from collections.abc import Mapping
+from functools import cache
+from importlib.util import find_spec
+from typing import Any
+
+import blake3
+
+from quorate.errors import UnsupportedMachine
+from quorate.execute.wasm import data_segments
+from quorate.model.units import KIB, MIB
+
+MAX_WASM_STACK_BYTES = 8 * MIB
+"""With less, deep recursion in Python ends as a trap and not as a RecursionError."""
+STACK_BYTES_MIN = 2 * MAX_WASM_STACK_BYTES
+STACK_BYTES_WANTED = 4 * MAX_WASM_STACK_BYTES
+ADDRESS_SPACE_WIDE_BYTES = 128 << 30
+"""If there is less address space than this, memories get a compact layout. Results are the same, but loads and stores
+are slower. Otherwise each memory takes 4 GiB of address space, and a program can have one for each of its modules."""
+
+SETTINGS: dict[str, Any] = {
+    "consume_fuel": True,
+    "cranelift_nan_canonicalization": True,
+    "cranelift_opt_level": "speed",
+    "max_wasm_stack": MAX_WASM_STACK_BYTES,
+    "wasm_relaxed_simd": True,
+    "wasm_relaxed_simd_deterministic": True,
+    "wasm_threads": False,
+    "shared_memory": False,
+    "wasm_memory64": False,
+    "wasm_multi_memory": False,
+    "wasm_exceptions": True,
+    "wasm_stack_switching": False,
+    "wasm_function_references": False,
+    "wasm_gc": False,
+    "gc_support": True,  # only for the heap of thrown values
+    "wasm_wide_arithmetic": False,
+    "wasm_custom_page_sizes": False,
+}
+CONTRACT_SETTINGS = {**SETTINGS, "max_wasm_stack": 512 * KIB, "wasm_exceptions": False, "gc_support": False}
+HOST_SETTINGS: dict[str, Any] = {"parallel_compilation": False, "epoch_interruption": False, "memory_init_cow": False}
+"""These settings do not change outcomes. Copy-on-write images are off, because the engine aborts if it uses one with a
+memory that it has not allocated itself.
+"""
+COMPACT_SETTINGS: dict[str, Any] = {"memory_reservation": 0, "memory_guard_size": 65_536}
+JOINING = (data_segments.SEGMENTS_MIN, data_segments.GAP_BYTES_MAX, data_segments.PADDING_BYTES_MAX)
+
+
+def version_with(rules: Mapping[str, object]) -> str:
+    """The version of wasmtime, and a digest of the settings and of further `rules`."""
+    seen = {**SETTINGS, "contracts": CONTRACT_SETTINGS, "joining": JOINING, **rules}
+    digest = blake3.blake3(json.dumps(seen, sort_keys=True).encode()).hexdigest()[:16]
+    return f"wasmtime-{wasmtime_version()}+{digest}"
+
+
+def artefact_kind() -> str:
+    """Names all that machine code depends on. Prices of host calls are not among it, so code outlives their change."""
+    return f"{version_with(HOST_SETTINGS)} {layout_name()} {platform.machine()}"
+
+
+@cache
+def wasmtime_version() -> str:
+    """The version of wasmtime, from the name of the package's metadata folder. Importing importlib.metadata would
+    double the start-up time of a worker.
+    """
+    prefix, suffix = "wasmtime-", ".dist-info"
+    package = find_spec("wasmtime")
+    assert package is not None
+    for name in os.listdir(os.path.dirname(os.path.dirname(str(package.origin)))):
+        if name.startswith(prefix) and name.endswith(suffix):
+            return name[len(prefix) : -len(suffix)]
+    from importlib.metadata import version
+
+    return version("wasmtime")
+
+
+def address_space_is_wide() -> bool:
+    soft, _ = resource.getrlimit(resource.RLIMIT_AS)
+    return soft == resource.RLIM_INFINITY or soft >= ADDRESS_SPACE_WIDE_BYTES
+
+
+def layout_name() -> str:
+    """The name of the memory layout. Compiled code depends on the layout, so the cache keeps a separate artefact for
+    each."""
+    return "wide" if address_space_is_wide() else "compact"
+
+
+def ensure_stack() -> None:
+    """Raises the stack limit if needed. Guests use the stack of the main thread. If it were too small, deep recursion
+    would crash the process."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_STACK)
+    if soft == resource.RLIM_INFINITY or soft >= STACK_BYTES_MIN:
+        return
+    wanted = STACK_BYTES_WANTED if hard == resource.RLIM_INFINITY else min(hard, STACK_BYTES_WANTED)
+    if wanted < STACK_BYTES_MIN:
+        raise UnsupportedMachine(
+            f"the stack limit is {hard} bytes",
+            field="stack",
+            limit=f"at least {STACK_BYTES_MIN} bytes",
+            fix="raise ulimit -Hs",
+        )
+    resource.setrlimit(resource.RLIMIT_STACK, (wanted, hard))
