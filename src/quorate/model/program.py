@@ -16,6 +16,8 @@ TIER_LIMITS = {"light": (16 * MIB, 10**8, 5_000), "full": (256 * MIB, 10**10, 30
 DEPENDENCIES_MAX = 16
 GivenWord = Literal["clock", "environment", "files", "random"]
 GIVEN: tuple[GivenWord, ...] = get_args(GivenWord)
+RUNTIME = "runtime"
+"""The kind of programs that providers install beforehand. An offer names each by the beginning of its digest."""
 LINKED = "wasm:linked"
 """An offer has this capability if its machine has run a program of several modules in the self-test."""
 
@@ -53,4 +55,5 @@ class Program(Value, frozen=True, tag="program"):
     def capabilities(self) -> tuple[str, ...]:
         """The capabilities that an offer needs to run this program."""
         tier = () if self.wasm_tier == "none" else (f"tier:{self.wasm_tier}",)
-        return (f"{self.kind}:{self.profile}", *tier, *((LINKED,) if self.dependencies else ()))
+        which = self.digest.hex()[:16] if self.kind == RUNTIME else self.profile
+        return (f"{self.kind}:{which}", *tier, *((LINKED,) if self.dependencies else ()))

@@ -1,0 +1,39 @@
+"""Scripts. The program is a runtime that the providers have installed, and the script is one of the job's files.
+`execute/runtimes/` runs them."""
+
+from __future__ import annotations
+
+from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.execute.engine import COMMAND
+from quorate.execute.kind import KnownProgram, ProgramKind
+from quorate.execute.runtimes.published import runtime_of
+from quorate.model.job import JobCore
+from quorate.model.program import GIVEN, RUNTIME
+from quorate.model.workspace import RUN_INPUT
+
+
+class RuntimeKind(ProgramKind):
+    word = RUNTIME
+    suffix = ".py"
+    profiles = (COMMAND,)
+
+    def self_tests(self) -> tuple[KnownProgram, ...]:
+        """None at the start: runtimes come and go while a provider runs, and it tests each when it finds it."""
+        return ()
+
+    def admit(self, core: JobCore) -> None:
+        program = core.program
+        if core.input_media != RUN_INPUT:
+            raise InvalidField("the job has no script", field="workspace", fix="name the script among its files")
+        if program.dependencies:
+            raise ContradictoryOptions("a runtime links no modules", field="dependencies", fix="leave them out")
+        if withheld := [word for word in GIVEN if word not in program.given]:
+            raise ContradictoryOptions(f"Python needs {withheld[0]}", field="without", fix="leave the option out")
+        known = runtime_of(program.digest)
+        if known is not None and core.limits.memory_bytes < known.runtime.memory_bytes_min:
+            raise InvalidField(
+                f"{core.limits.memory_bytes >> 20} MiB",
+                field="memory_bytes",
+                limit=f"at least {known.runtime.memory_bytes_min >> 20} MiB for the runtime {known.name}",
+                fix="allow more memory",
+            )

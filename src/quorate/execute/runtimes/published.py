@@ -1,0 +1,117 @@
+"""The runtimes that this version of Quorate knows, from `published.toml`. A requester needs nothing else of them."""
+
+from __future__ import annotations
+
+import tomllib
+from collections.abc import Mapping
+from functools import cache
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from quorate.crypto.digests import blob_digest
+from quorate.errors import InvalidField
+from quorate.model.codec import encode
+from quorate.model.program import GIVEN, RUNTIME, Program
+from quorate.model.runtime import Runtime
+from quorate.model.units import MIB, Digest
+
+TABLE = Path(__file__).with_name("published.toml")
+STARTER = Path(__file__).with_name("starter.py.txt")
+
+
+class PinnedWheel(NamedTuple):
+    """The package that holds a runtime. `module`, `library` and `licences` are paths in it."""
+
+    package: str
+    version: str
+    sha256: str
+    size_bytes: int
+    module: str
+    library: str
+    licences: str
+
+
+class PublishedRuntime(NamedTuple):
+    """A job names `program`, whose bytes are `description`. A script can import the top-level `modules`. `packages` has
+    the version of each package by its normalised name."""
+
+    runtime: Runtime
+    description: bytes
+    program: Program
+    contents: str
+    modules: frozenset[str]
+    packages: Mapping[str, str]
+    wheel: PinnedWheel
+    compile_bytes: int
+    compile_time: str
+
+    @property
+    def name(self) -> str:
+        return self.runtime.name
+
+    @property
+    def title(self) -> str:
+        return f"{self.runtime.name} {self.runtime.version}"
+
+    @property
+    def capability(self) -> str:
+        """The word for it in an offer."""
+        return self.program.capabilities[0]
+
+
+@cache
+def published() -> tuple[PublishedRuntime, ...]:
+    """All of them, the smallest first."""
+    starter = STARTER.read_text("utf-8")
+    return tuple(_read(name, row, starter) for name, row in tomllib.loads(TABLE.read_text("utf-8")).items())
+
+
+def runtime_named(name: str) -> PublishedRuntime:
+    """Raises InvalidField, with the names that exist."""
+    for known in published():
+        if known.name == name:
+            return known
+    names = ", ".join(known.name for known in published())
+    raise InvalidField(f"no runtime is called {name[:40]!r}", field="runtime", limit=names, fix="choose one of them")
+
+
+def runtime_of(digest: bytes) -> PublishedRuntime | None:
+    """The runtime that is the program with this digest."""
+    return next((known for known in published() if known.program.digest == digest), None)
+
+
+def _read(name: str, row: dict[str, Any], starter: str) -> PublishedRuntime:
+    digests = {key: Digest(bytes.fromhex(row[key])) for key in ("module", "library", "image") if key in row}
+    runtime = Runtime(
+        name=name,
+        version=row["version"],
+        module=digests["module"],
+        library=digests.get("library"),
+        environment=tuple(row["environment"].split()),
+        prelude=row.get("prelude", ""),
+        image=digests.get("image"),
+        starter=starter,
+        memory_bytes_min=row["memory_mib_min"] * MIB,
+    )
+    description = encode(runtime)
+    program = Program(
+        kind=RUNTIME,
+        digest=blob_digest(description),
+        size_bytes=len(description),
+        profile="command",
+        entry="__main__",
+        wasm_tier="none",
+        dependencies=(),
+        given=GIVEN,
+    )
+    return PublishedRuntime(
+        runtime=runtime,
+        description=description,
+        program=program,
+        contents=row["contents"],
+        modules=frozenset(row["modules"].split()),
+        packages=dict(entry.split("==") for entry in row["packages"].split()),
+        wheel=PinnedWheel(**row["wheel"]),
+        compile_bytes=row["compile_mib"] * MIB,
+        compile_time=row["compile_time"],
+    )
