@@ -8,6 +8,7 @@ from tests.world.test_contract_calls import KEEPER, panel
 from tests.world.world import World, play
 
 from quorate import Job
+from quorate.client.defaults import QUORUM
 from quorate.model.units import JobId
 
 
@@ -34,7 +35,7 @@ def test_a_node_with_both_roles_works_for_others_and_has_jobs_of_its_own() -> No
 def test_a_node_on_the_panel_can_cancel_the_call_of_its_user() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]
-        contract = await client.deploy(KEEPER)
+        contract = await client.deploy(KEEPER, proof=QUORUM)  # a panel of all four
         assert world.nodes[0].node_id in (await panel(world, contract)).members
         job = await client.submit(Job.builder().call(await client.contract(contract), "keep").build())
         while not world.money.open:

@@ -14,6 +14,7 @@ from typing import Any, Literal
 import msgspec
 
 from quorate.client.calls import Called, called
+from quorate.client.defaults import BUDGET_DEFAULT_MICRO, QUORUM, AskedLimits
 from quorate.client.draft import Draft, ResourceLimits
 from quorate.client.elements import Given, packed, with_workspace
 from quorate.client.programs import check_use, linked, outline_of, program_of
@@ -38,7 +39,6 @@ from quorate.model.workspace import RUN_INPUT, Workspace
 from quorate.privacy.tiers import tier_named
 from quorate.verify.methods import chosen, method_of, require_options
 
-BUDGET_DEFAULT_MICRO = 100_000_000
 MATCH_MS, TRANSFER_MS, VERIFY_MS = 30_000, 300_000, 60_000
 ARRAY_RUN_MS = 600_000
 """How long all elements of an array may take unless `timeouts` says otherwise."""
@@ -65,6 +65,7 @@ class Builder:
         self._program: Program | None = None
         self._workspace: Workspace | None = None
         self._entry = ""
+        self._asked: AskedLimits | None = None
         self._without: set[str] = set()
         self._dependencies: dict[Digest, bytes] = {}
         self._input: Given | None = None
@@ -174,6 +175,12 @@ class Builder:
 
     def limits(self, limits: ResourceLimits | model.JobLimits) -> Builder:
         self._limits = ResourceLimits(**msgspec.structs.asdict(limits))
+        return self
+
+    def everyday(self, asked: AskedLimits) -> Builder:
+        """The defaults of `quorate run`: three of four providers must agree, and a program with a workspace gets
+        generous limits beside those in `asked`. `Client.fit` lowers them to what a network has."""
+        self._asked = asked
         return self
 
     def resources(
@@ -289,7 +296,10 @@ class Builder:
         resources = rest.pop("resources", PLAIN)
         stored_bytes = len(self._module) + len(content) + given.elements * limits.output_bytes
         kind_of(program).require_use(resources, stored_bytes)
-        timeouts = self._clocks(limits, given.elements)
+        timeouts, left_open = self._clocks(limits, given.elements), self._left_open()
+        if self._asked is not None:
+            rest.setdefault("budget_micro", self._asked.budget_micro(limits.fuel * given.elements))
+        proof = QUORUM if "proof" in left_open else chosen(self._method, self._replicas, self._threshold, self._one_in)
         return Draft(
             program=program,
             module=self._module,
@@ -300,10 +310,19 @@ class Builder:
             protections=frozenset(self._protections),
             limits=limits,
             resources=resources,
-            proof=chosen(self._method, self._replicas, self._threshold, self._one_in),
+            proof=proof,
+            left_open=left_open,
             timeouts=timeouts,
             **{**_defaults(timeouts), **rest},
         )
+
+    def _left_open(self) -> frozenset[str]:
+        if self._asked is None:
+            return frozenset()
+        limits = set(AskedLimits.__struct_fields__) - set(self._asked.named)
+        by_hand = self._limits is not None or self._tier != "none"
+        usual = self._method in (None, QUORUM.method) and self._replicas is None and not self._threshold
+        return frozenset((*(() if by_hand else limits), *(("proof",) if usual else ())))
 
     def _wasm_program(self, module: bytes, given: Given, arguments: tuple[str, ...]) -> Program:
         outline = outline_of(module, "module")
@@ -373,11 +392,13 @@ class Builder:
     def _limited(self, elements: int) -> model.JobLimits:
         """The limits of the job. A tier sets those that were not given. Those that were given may not exceed the
         tier."""
+        named = self._asked.named if self._asked else {}
         if self._tier == "none":
-            return (self._limits or ResourceLimits()).exact(elements)
+            usual = self._asked.filled(elements) if self._asked and self._workspace else ResourceLimits(**named)
+            return (self._limits or usual).exact(elements)
         memory, fuel, run = TIER_LIMITS[self._tier]
         most = ResourceLimits(memory_bytes=memory, fuel=fuel, run_ms=run)
-        given = self._limits or most
+        given = self._limits or msgspec.structs.replace(most, **named)
         if given.fuel is None:
             given = msgspec.structs.replace(given, fuel=fuel)
         for name in ("memory_bytes", "fuel", "run_ms"):

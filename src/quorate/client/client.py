@@ -23,7 +23,8 @@ from typing import Any, TypeVar
 
 from quorate.client.calls import check_born_with
 from quorate.client.courier import Courier
-from quorate.client.deploying import TRUST, call_before_deployment, deployment_of, usual_proof
+from quorate.client.defaults import TRUST, Fitted, least_demanding, within_caps, within_offers
+from quorate.client.deploying import call_before_deployment, deployment_of, usual_proof
 from quorate.client.draft import Draft
 from quorate.client.draws import Notary
 from quorate.client.keyring import Keyring
@@ -102,7 +103,8 @@ class Client:
         self._keyring = keyring
         self._courier = courier
         self._notary = notary
-        self._submitter = Submitter(parties, notary, keyring, courier, secrets.token_bytes)
+        self._draw = secrets.token_bytes
+        self._submitter = Submitter(parties, notary, keyring, courier, self._draw)
 
     async def __aenter__(self) -> Client:
         return self
@@ -282,7 +284,7 @@ class Client:
             outline_of(program, "program", CONTRACTS)
         check_born_with(declared, state)
         rule = method_of(proof or await self.usual_proof(declared)).agreed(self.genesis)
-        body = encode(deployment_of(self.parties, declared, rule, secrets.token_bytes(DIGEST_BYTES)))
+        body = encode(deployment_of(self.parties, declared, rule, self._draw(DIGEST_BYTES)))
         key = body_digest("deployment", body)
         (signed,), stamp = self._notary.sign("deployment", [(key, body)])
         order = DeployOrder(
@@ -305,6 +307,13 @@ class Client:
             )
         core = quoted_core(draft, self.parties, Millis(time.time_ns() // 1_000_000))
         return await self._courier.ask(verbs.quote, QuoteRequest(core=core, colluders_per_mille=colluders_per_mille))
+
+    async def fit(self, draft: Draft) -> Fitted:
+        """Fits what the draft leaves open to this network: see `client/defaults.py`. Raises CohortTooLarge."""
+        if draft.left_open:
+            draft = within_caps(draft, self.genesis.caps.limits)
+            draft = within_offers(draft, await self.quote(least_demanding(draft)))
+        return Fitted(draft, await self.quote(draft))
 
     async def list(self, limit: int = 100) -> tuple[JobView, ...]:
         """Jobs, newest first."""
@@ -422,6 +431,9 @@ class Quorate:
 
     def quote(self, draft: Draft, colluders_per_mille: int = COLLUDERS_PER_MILLE) -> Quote:
         return self._run(self._client.quote(draft, colluders_per_mille))
+
+    def fit(self, draft: Draft) -> Fitted:
+        return self._run(self._client.fit(draft))
 
     def list(self, limit: int = 100) -> tuple[JobView, ...]:
         return self._run(self._client.list(limit))

@@ -5,18 +5,15 @@ from __future__ import annotations
 import msgspec
 
 from quorate.client.builder import Builder
+from quorate.client.defaults import usual_quorum
 from quorate.client.draft import Draft
 from quorate.client.sealing import Parties
-from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField
+from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.model.contract import Contract, Deployment
 from quorate.model.demands import Proof, ProofMethod
 from quorate.model.transaction import ContractHead, Head, Panel
 from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits, Millis
 from quorate.verify.methods import DEFAULT_FOR_SEVERAL, chosen, method_of
-
-TRUST = Proof(method="trust", replicas=1, threshold=0, one_in=1)
-QUORUM = Proof(method="quorum", replicas=4, threshold=3, one_in=1)
-SMALL_QUORUM = Proof(method="quorum", replicas=3, threshold=3, one_in=1)
 
 
 def chosen_proof(method: ProofMethod | None, replicas: int | None, threshold: int) -> Proof | None:
@@ -35,18 +32,9 @@ def chosen_proof(method: ProofMethod | None, replicas: int | None, threshold: in
 
 
 def usual_proof(operators: int, why: str = "") -> Proof:
-    """Four providers, of which three must agree. With only three operators, all three must agree. With fewer it raises
-    CohortTooLarge, which says `why`: only the owner may decide to trust a single provider."""
-    if operators >= QUORUM.replicas:
-        return QUORUM
-    if operators == SMALL_QUORUM.replicas:
-        return SMALL_QUORUM
-    raise CohortTooLarge(
-        f"{operators} operators could run the contract" + (f" ({why})" if why else ""),
-        field="proof",
-        limit=f"a quorum needs {SMALL_QUORUM.replicas}",
-        fix="wait for more providers, or choose proof trust: one provider then decides about the contract's money",
-    )
+    """The usual quorum. Raises CohortTooLarge, which says `why` there are too few operators."""
+    fix = "wait for more providers, or choose proof trust: one provider then decides about the contract's money"
+    return usual_quorum(operators, "the contract" + (f" ({why})" if why else ""), fix)
 
 
 def deployment_of(parties: Parties, contract: Contract, proof: Proof, nonce: bytes = bytes(DIGEST_BYTES)) -> Deployment:

@@ -55,7 +55,7 @@ class ResourceLimits(msgspec.Struct, frozen=True, kw_only=True):
 class Draft:
     """A job before it is sealed. `dependencies` are the modules that the program lists, in its order. `input` holds the
     packed inputs if there are several `elements`. A private input has all three `protections`, or the draft is
-    refused."""
+    refused. `left_open` names the limits, and maybe the proof, that `Client.fit` may lower."""
 
     program: Program
     module: bytes = field(repr=False)
@@ -77,6 +77,7 @@ class Draft:
     demands: Demands
     call: ContractCall | None = None
     privacy: tuple[str, ...] = ()
+    left_open: frozenset[str] = frozenset()
 
     def __post_init__(self) -> None:
         self.require_protections()
@@ -109,10 +110,13 @@ class Draft:
 
     @property
     def fingerprint(self) -> Digest:
-        """Equal drafts have equal fingerprints. The fingerprint covers the plaintext, so it never leaves the client."""
+        """Equal drafts have equal fingerprints. The fingerprint covers the plaintext, so it never leaves the client. It
+        does not cover what was left open, because the network may have changed when the user asks again."""
         rest = {
             name: getattr(self, name)
             for name in self.__dataclass_fields__
-            if name not in ("module", "dependencies", "input", "protections")
+            if name not in ("module", "dependencies", "input", "protections", *self.left_open)
         }
+        limits = msgspec.structs.asdict(self.limits)
+        rest["limits"] = {name: amount for name, amount in limits.items() if name not in self.left_open}
         return digest("draft", msgspec.json.encode(rest, order="deterministic"), blob_digest(self.input))

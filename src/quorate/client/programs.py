@@ -87,6 +87,11 @@ def program_of(module: bytes, outline: Outline, entry: str, tier: Literal["none"
     )
 
 
+def is_command(module: bytes) -> bool:
+    """Whether the module is a WASI command. Raises the errors of `outline_of`."""
+    return _profile(outline_of(module, "program")) == "command"
+
+
 def _profile(outline: Outline) -> Literal["pure", "command"]:
     """The profile that fits the module's imports: `pure` without imports, else `command`. Functions of dependencies do
     not count. The check of the profile refuses other imports."""

@@ -94,6 +94,8 @@ def _line(core: JobCore, entry: RosterEntry, offer: Offer) -> OfferLine:
         least_micro=price(offer.prices, core.fuel_least),
         most_micro=price_at_most(offer.prices, core.fuel_most),
         attempt_micro=offer.prices.attempt_micro,
+        memory_bytes_max=offer.memory_bytes_max,
+        fuel_max=offer.fuel_max,
         simulated=offer.simulated,
     )
 

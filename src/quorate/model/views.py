@@ -161,6 +161,8 @@ class OfferLine(msgspec.Struct, frozen=True):
     least_micro: int
     most_micro: int
     attempt_micro: int
+    memory_bytes_max: int
+    fuel_max: int
     simulated: tuple[str, ...]
 
 

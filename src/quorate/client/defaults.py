@@ -1,0 +1,133 @@
+"""Chooses what the user of `quorate run` did not say: limits, budget and proof.
+
+The builder first fills in what everyday work needs, and notes in the draft what was left open. `Client.fit` then lowers
+those values to what the network allows, what its providers offer, and what the budget buys.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+import msgspec
+
+from quorate.client.draft import Draft, ResourceLimits
+from quorate.errors import CohortTooLarge
+from quorate.market.pricing import MEGA_FUEL
+from quorate.model.demands import Proof
+from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, JobLimits
+from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, MIB, ROUNDS_MAX, MicroCredits
+from quorate.model.views import OfferLine, Quote
+from quorate.verify.methods import method_of
+
+TRUST = Proof(method="trust", replicas=1, threshold=0, one_in=1)
+QUORUM = Proof(method="quorum", replicas=4, threshold=3, one_in=1)
+SMALL_QUORUM = Proof(method="quorum", replicas=3, threshold=3, one_in=1)
+
+BUDGET_DEFAULT_MICRO = 100_000_000
+MEMORY_BYTES = 1024 * MIB
+FUEL = 10**13
+"""20 to 40 minutes of computing. So an endless loop runs out of fuel, which is a vote, before its hour is over."""
+FUEL_PER_MS_FAST, FUEL_PER_MS_SLOW = 10**7, 3 * 10**6
+BUDGET_PER_MEGA_FUEL_MICRO = 20
+"""The default budget of a job that asks for more time or fuel grows at this rate."""
+
+
+class AskedLimits(msgspec.Struct, frozen=True, kw_only=True):
+    """The limits that a user named, for each run. None leaves one open."""
+
+    memory_bytes: int | None = None
+    fuel: int | None = None
+    run_ms: int | None = None
+    output_bytes: int | None = None
+
+    @property
+    def named(self) -> dict[str, int]:
+        return {name: amount for name, amount in msgspec.structs.asdict(self).items() if amount is not None}
+
+    def filled(self, elements: int) -> ResourceLimits:
+        """The limits of everyday work. More time brings more fuel, and more fuel brings more time."""
+        ResourceLimits(**self.named)  # refuses what is no limit
+        usual = {
+            "memory_bytes": MEMORY_BYTES,
+            "fuel": max(FUEL, min(DAY_MS, self.run_ms or 0) * FUEL_PER_MS_FAST) // elements,
+            "run_ms": min(DAY_MS, max(HOUR_MS, (self.fuel or 0) * elements // FUEL_PER_MS_SLOW)),
+            "output_bytes": ARRAY_OUTPUT_BYTES_MAX // elements,
+        }
+        return ResourceLimits(**(usual | self.named))
+
+    def budget_micro(self, fuel: int) -> MicroCredits:
+        """The default budget for this much fuel in all."""
+        asked_for = self.fuel is not None or fuel > FUEL
+        return MicroCredits(max(BUDGET_DEFAULT_MICRO, asked_for * fuel // MEGA_FUEL * BUDGET_PER_MEGA_FUEL_MICRO))
+
+
+class Fitted(NamedTuple):
+    """A draft that fits the network, and its quote."""
+
+    draft: Draft
+    quote: Quote
+
+
+def within_caps(draft: Draft, caps: JobLimits) -> Draft:
+    return _lowered(draft, **msgspec.structs.asdict(caps))
+
+
+def least_demanding(draft: Draft) -> Draft:
+    """A draft whose quote lists every provider that could run the job."""
+    small = _lowered(draft, memory_bytes=1, fuel=1)
+    return dataclasses.replace(small, proof=TRUST, budget_micro=MicroCredits(AMOUNT_MAX))
+
+
+def within_offers(draft: Draft, found: Quote) -> Draft:
+    """The draft for the providers in `found`. One small provider lowers nothing: the job then runs without it. Raises
+    CohortTooLarge if the proof was left open and there are too few for a quorum."""
+    needed = SMALL_QUORUM.replicas if "proof" in draft.left_open else method_of(draft.proof).places
+    offers: Sequence[OfferLine] = found.offers
+    if offers:
+        draft = _lowered(draft, memory_bytes=_offered_by(needed, offers, lambda offer: offer.memory_bytes_max))
+        offers = [offer for offer in offers if offer.memory_bytes_max >= draft.limits.memory_bytes]
+        draft = _lowered(draft, fuel=_offered_by(needed, offers, lambda offer: offer.fuel_max))
+        offers = [offer for offer in offers if offer.fuel_max >= draft.limits.fuel]
+    if not offers:
+        return draft  # its own quote says why nobody fits
+    if "proof" in draft.left_open:
+        fix = "wait for more providers, or say --proof trust: nobody checks the result then"
+        draft = dataclasses.replace(
+            draft, proof=usual_quorum(len({offer.operator for offer in offers}), "the job", fix)
+        )
+    return _lowered(draft, fuel=_fuel_bought(draft, offers))
+
+
+def usual_quorum(operators: int, what: str, fix: str) -> Proof:
+    """Four providers, of which three must agree. With only three operators, all three must agree. With fewer it raises
+    CohortTooLarge: only the user may decide to trust a single provider."""
+    if operators >= SMALL_QUORUM.replicas:
+        return QUORUM if operators >= QUORUM.replicas else SMALL_QUORUM
+    limit = f"a quorum needs {SMALL_QUORUM.replicas}"
+    raise CohortTooLarge(f"{operators} operators could run {what}", field="proof", limit=limit, fix=fix)
+
+
+def _offered_by(operators: int, offers: Sequence[OfferLine], amount: Callable[[OfferLine], int]) -> int:
+    """The most that so many operators offer, or all of them if there are fewer."""
+    best = {offer.operator: amount(offer) for offer in sorted(offers, key=amount)}
+    return sorted(best.values(), reverse=True)[:operators][-1]
+
+
+def _fuel_bought(draft: Draft, offers: Sequence[OfferLine]) -> int:
+    """The fuel for each run that the budget buys at the highest prices, rounded down to two digits."""
+    fixed = max(offer.base_micro for offer in offers) + ROUNDS_MAX * max(offer.attempt_micro for offer in offers)
+    rate = max(offer.per_mega_fuel_micro for offer in offers)
+    if not rate:
+        return AMOUNT_MAX
+    left = draft.budget_micro // method_of(draft.proof).places - fixed
+    fuel = max(1, left // rate) * MEGA_FUEL // draft.elements
+    step: int = 10 ** max(0, len(str(fuel)) - 2)
+    return fuel - fuel % step
+
+
+def _lowered(draft: Draft, **most: int) -> Draft:
+    """Limits that the user named stay as they are."""
+    lower = {name: min(amount, getattr(draft.limits, name)) for name, amount in most.items() if name in draft.left_open}
+    return dataclasses.replace(draft, limits=msgspec.structs.replace(draft.limits, **lower))

@@ -1,0 +1,142 @@
+"""Finds and reads the files that a job takes along.
+
+A file keeps its path if it lies below the current folder, so a script opens it under the same name here and there.
+Any other file or folder arrives under its last name. `NAME=PATH` gives it another one.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+import unicodedata
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import NamedTuple, TypeAlias
+
+from quorate.errors import InvalidField, TooLarge, UnreadableFile
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.workspace import FILES_MAX, RunFile, path_fault
+
+Named: TypeAlias = str | os.PathLike[str]
+"""A path, or a text of the form NAME=PATH."""
+LEFT_OUT = frozenset({".git", ".venv", "__pycache__"})
+"""Folders of tools. They travel only if the user names them."""
+
+
+class LocalFile(NamedTuple):
+    """A file of this machine, the path that the program sees, and the option that named it."""
+
+    path: str
+    source: Path
+    size_bytes: int
+    option: str
+
+
+def gathered(files: Iterable[Named], folders: Iterable[Named] = ()) -> tuple[RunFile, ...]:
+    """The files with their contents, sorted by path. Raises a UserError that names the file."""
+    found = listed(files, folders)
+    size = sum(file.size_bytes for file in found)
+    if size > INPUT_BYTES_MAX:
+        largest = max(found, key=lambda file: file.size_bytes)
+        raise TooLarge(
+            f"the files have {size:,} bytes, {largest.source} has {largest.size_bytes:,}",
+            field=largest.option,
+            limit=f"{INPUT_BYTES_MAX:,} bytes",
+            fix="send large files once with `quorate data add PATH`, then use --data NAME",
+        )
+    return tuple(RunFile(file.path, _content(file)) for file in found)
+
+
+def listed(files: Iterable[Named], folders: Iterable[Named] = ()) -> list[LocalFile]:
+    """Like `gathered`, but nothing is read yet. A file that is named twice counts once."""
+    by_name: dict[str, LocalFile] = {}
+    for file in _each(files, folders):
+        first = by_name.setdefault(unicodedata.normalize("NFC", file.path).casefold(), file)
+        if first.path != file.path:
+            what = f"{first.path} and {file.path} differ only by case or by the form of an accent"
+            raise InvalidField(what, field=file.option, fix="rename one: many systems take them for one file")
+        if first is not file and not first.source.samefile(file.source):
+            what = f"{first.source} and {file.source} would both be {file.path}"
+            raise InvalidField(what, field=file.option, fix=f"give one another name: --{file.option} NAME=PATH")
+        if len(by_name) > FILES_MAX:
+            what = f"more than {FILES_MAX:,} files, the last in {file.source.parent}"
+            raise TooLarge(what, field=file.option, limit=f"{FILES_MAX:,} files", fix="send them as one archive")
+    return sorted(by_name.values())
+
+
+def placed(named: Named) -> tuple[str, Path]:
+    """The path that the program sees, and the path on this machine. The first is empty for the current folder."""
+    text = os.fspath(named)
+    if "=" in text and not os.path.lexists(text):
+        name, _, source = text.partition("=")
+        return name, Path(source).expanduser()
+    whole, here = Path(os.path.abspath(text)), Path.cwd()
+    below = whole.is_relative_to(here) and here != here.parent
+    return "/".join(whole.relative_to(here).parts) if below else whole.name, Path(text)
+
+
+def _each(files: Iterable[Named], folders: Iterable[Named]) -> Iterator[LocalFile]:
+    for named in files:
+        yield _file(*placed(named), "file")
+    for named in folders:
+        path, source = placed(named)
+        yield from _below("" if path == "." else path, source, (Path(os.path.realpath(source)),))
+
+
+def _below(path: str, folder: Path, above: tuple[Path, ...]) -> Iterator[LocalFile]:
+    """The files in `folder`. `above` has the real paths of the folders that lead to it, from the named one on."""
+    try:
+        names = sorted(os.listdir(folder))
+    except OSError as fault:
+        raise UnreadableFile(
+            f"{folder}: {fault.strerror}", field="dir", fix="name a folder that you can read"
+        ) from None
+    for name in names:
+        if name in LEFT_OUT:
+            continue
+        inner, source = f"{path}/{name}" if path else name, folder / name
+        real = Path(os.path.realpath(source)) if os.path.islink(source) else above[-1] / name
+        if not real.is_relative_to(above[0]) or real in above:
+            why = "leads in a circle" if real in above else "leaves the folder"
+            raise InvalidField(f"the link {source} {why}", field="dir", fix="remove it; --file sends a single file")
+        if os.path.isdir(source):
+            _require_name(inner, "dir")
+            yield from _below(inner, source, (*above, real))
+        else:
+            yield _file(inner, source, "dir")
+
+
+def _file(path: str, source: Path, option: str) -> LocalFile:
+    try:
+        facts = source.stat()
+    except OSError as fault:
+        raise _unreadable(source, option, fault) from None
+    if stat.S_ISDIR(facts.st_mode):
+        raise InvalidField(f"{source} is a folder", field=option, fix=f"--dir {source}")
+    if not stat.S_ISREG(facts.st_mode):
+        raise InvalidField(f"{source} is a pipe, a socket or a device", field=option, fix="send an ordinary file")
+    _require_name(path, option)
+    return LocalFile(path, source, facts.st_size, option)
+
+
+def _require_name(path: str, option: str) -> None:
+    if fault := path_fault(path):
+        raise InvalidField(f"the name {path[:80]!r} {fault}", field=option, fix=f"rename it, or --{option} NAME=PATH")
+
+
+def _content(file: LocalFile) -> bytes:
+    try:
+        with file.source.open("rb") as stream:
+            written_ns = os.fstat(stream.fileno()).st_mtime_ns
+            content = stream.read(file.size_bytes + 1)
+            changed = os.fstat(stream.fileno()).st_mtime_ns != written_ns
+    except OSError as fault:
+        raise _unreadable(file.source, file.option, fault) from None
+    if changed or len(content) != file.size_bytes:
+        fix = "wait until nothing writes to it, or send a copy"
+        raise UnreadableFile(f"{file.source} changed while it was read", field=file.option, fix=fix)
+    return content
+
+
+def _unreadable(source: Path, option: str, fault: OSError) -> UnreadableFile:
+    return UnreadableFile(f"{source}: {fault.strerror}", field=option, fix="name a file that you can read")

@@ -1,0 +1,83 @@
+"""Turns "run this file with these files" into a job. The command line and `@quorate.job` both come through here.
+
+draft = builder_of(RunRequest(program="words.wasm", files=["book.txt"])).build()
+draft, quote = await client.fit(draft)    # what was left open now fits the network
+job = await client.submit(draft)
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.client.builder import Builder
+from quorate.client.defaults import AskedLimits
+from quorate.client.files import Named, gathered
+from quorate.client.programs import is_command
+from quorate.client.sources import module_of
+from quorate.errors import InvalidField
+from quorate.model.workspace import RunFile, Workspace
+
+
+@dataclass(frozen=True, kw_only=True)
+class RunRequest:
+    """What a user wants to run. `inputs` has the standard input of each run; several make an array. `note` gets
+    warnings and news of slow steps, one line each."""
+
+    program: str | os.PathLike[str]
+    arguments: Sequence[str] = ()
+    files: Sequence[Named] = ()
+    folders: Sequence[Named] = ()
+    environment: Mapping[str, str] = field(default_factory=dict, repr=False)
+    inputs: Sequence[bytes] = field(default=(b"",), repr=False)
+    public: bool = False
+    without: Sequence[str] = ()
+    limits: AskedLimits = field(default_factory=AskedLimits)
+    note: Callable[[str], None] = lambda line: None
+
+
+class Runnable(NamedTuple):
+    """A builder that has its program. `name` is the program's first argument, and `files` travel with it, such as a
+    script. A `pure` program has no use for a workspace."""
+
+    builder: Builder
+    name: str
+    files: tuple[RunFile, ...] = ()
+    pure: bool = False
+
+
+def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder:
+    """A builder with program, input and limits. The caller may add a proof, a budget and demands. Without `runnable`,
+    the name of the program says what it is. Raises a UserError."""
+    runnable = runnable or BY_SUFFIX.get(Path(request.program).suffix, _module)(request)
+    builder, workspace = runnable.builder, _workspace(request, runnable)
+    if not runnable.pure or workspace.files or workspace.environment:
+        builder.workspace(workspace)
+    if request.public:
+        builder.array(request.inputs)
+    else:
+        builder.private_array(request.inputs).with_ownership_proof()
+    return builder.arguments(*request.arguments).without(*request.without).everyday(request.limits)
+
+
+def _workspace(request: RunRequest, runnable: Runnable) -> Workspace:
+    files = {file.path: file for file in gathered(request.files, request.folders)}
+    for file in runnable.files:
+        if files.setdefault(file.path, file) != file:
+            fix = "give it another name: --file NAME=PATH"
+            raise InvalidField(f"{file.path} would cover a file of the program", field="file", fix=fix)
+    environment = tuple(f"{name}={value}" for name, value in sorted(request.environment.items()))
+    return Workspace(name=runnable.name, environment=environment, files=tuple(files[path] for path in sorted(files)))
+
+
+def _module(request: RunRequest) -> Runnable:
+    path = Path(request.program)
+    module = module_of(path, "program")
+    return Runnable(Builder().wasm(module), path.name, pure=not is_command(module))
+
+
+BY_SUFFIX: Mapping[str, Callable[[RunRequest], Runnable]] = {".wasm": _module, ".wat": _module}
+"""How a file becomes a program. A file with another suffix is read as a module."""
