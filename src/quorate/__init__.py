@@ -31,8 +31,9 @@ TYPE_CHECKING = False  # not from `typing`, which would delay every command
 if TYPE_CHECKING:
     from typing import Any
 
+    from quorate.client.blocking import Quorate, connect
     from quorate.client.builder import NewJob as Job
-    from quorate.client.client import Client, Quorate, aconnect, connect
+    from quorate.client.client import Client, aconnect
     from quorate.client.draft import Draft, ResourceLimits
     from quorate.client.results import Result
     from quorate.errors import JobError, PeerError, QuorateError, UserError, WorldError
@@ -69,7 +70,7 @@ _PLACES = {
     "Quote": "quorate.model.views",
     "PeerError": "quorate.errors",
     "Demands": "quorate.model.demands",
-    "Quorate": "quorate.client.client",
+    "Quorate": "quorate.client.blocking",
     "QuorateError": "quorate.errors",
     "Receipt": "quorate.model.outcome",
     "ResourceLimits": "quorate.client.draft",
@@ -77,7 +78,7 @@ _PLACES = {
     "UserError": "quorate.errors",
     "WorldError": "quorate.errors",
     "aconnect": "quorate.client.client",
-    "connect": "quorate.client.client",
+    "connect": "quorate.client.blocking",
 }
 _CLASSES = {"Job": "NewJob"}
 """Inside the package, `Job` is the signed value. So the class behind the public `Job` has another name."""

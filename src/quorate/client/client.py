@@ -11,15 +11,11 @@ the user, but it learns only what it needs.
 
 from __future__ import annotations
 
-import asyncio
 import secrets
 import time
-from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
+from collections.abc import AsyncIterator, Sequence
 from os import PathLike
-from pathlib import Path
-from threading import Thread
 from types import TracebackType
-from typing import Any, TypeVar
 
 from quorate.client.calls import check_born_with
 from quorate.client.courier import Courier
@@ -61,8 +57,6 @@ USER = "client"
 """The folder whose keys are used by default."""
 Home = str | PathLike[str] | None
 
-T = TypeVar("T")
-
 
 async def aconnect(home: Home = None, user: str = USER) -> Client:
     """A client of the network under `home` (default: QUORATE_HOME), with the keys in its folder `user`. Raises
@@ -78,11 +72,6 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
         await courier.close()
         raise
     return Client(Parties(notary.network, notary.identity.node_id, node), notary, keyring, courier)
-
-
-def connect(home: Home = None, user: str = USER) -> Quorate:
-    """The same client for code without asyncio."""
-    return Quorate(Path(home) if home is not None else None, user)
 
 
 async def _node_behind(courier: Courier, genesis: Genesis) -> NodeId:
@@ -323,136 +312,9 @@ class Client:
         return await self._courier.ask(verbs.network, None)
 
 
-class Quorate:
-    """`Client` without asyncio. Its methods run on a background thread, so they also work in a notebook."""
-
-    def __init__(self, home: Path | None, user: str = USER) -> None:
-        self._loop = asyncio.new_event_loop()
-        self._thread = Thread(target=self._loop.run_forever, name="quorate client", daemon=True)
-        self._thread.start()
-        try:
-            self._client = self._run(aconnect(home, user))
-        except BaseException:
-            self._stop()
-            raise
-
-    def __enter__(self) -> Quorate:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
-
-    def _run(self, work: Coroutine[Any, Any, T]) -> T:
-        under_way = asyncio.run_coroutine_threadsafe(work, self._loop)
-        try:
-            return under_way.result()
-        except BaseException:
-            under_way.cancel()
-            raise
-
-    def close(self) -> None:
-        if self._thread.is_alive():
-            self._run(self._client.close())
-            self._stop()
-
-    def _stop(self) -> None:
-        self._loop.call_soon_threadsafe(self._loop.stop)
-        self._thread.join()
-        self._loop.close()
-
-    @property
-    def parties(self) -> Parties:
-        return self._client.parties
-
-    @property
-    def genesis(self) -> Genesis:
-        return self._client.genesis
-
-    def submit(self, draft: Draft, key: str = "") -> str:
-        return self._run(self._client.submit(draft, key))
-
-    def submit_many(self, drafts: Sequence[Draft]) -> tuple[str, ...]:
-        return self._run(self._client.submit_many(drafts))
-
-    def status(self, job: str) -> JobView:
-        return self._run(self._client.status(job))
-
-    def watch(self, job: str) -> Iterator[JobView]:
-        views = self._client.watch(job)
-        try:
-            while (view := self._run(_next(views))) is not None:
-                yield view
-        finally:
-            self._run(_closed(views))
-
-    def wait(self, job: str, timeout_s: float | None = None, *, final: bool = True) -> Result:
-        return self._run(self._client.wait(job, timeout_s, final=final))
-
-    def wait_settled(self, job: str, timeout_s: float | None = None) -> JobView:
-        return self._run(self._client.wait_settled(job, timeout_s))
-
-    def wait_all(self, jobs: Sequence[str]) -> tuple[JobView, ...]:
-        return self._run(self._client.wait_all(jobs))
-
-    def result(self, job: str) -> Result:
-        return self._run(self._client.result(job))
-
-    def logs(self, job: str) -> bytes:
-        return self._run(self._client.logs(job))
-
-    def element_logs(self, job: str) -> tuple[bytes, ...]:
-        return self._run(self._client.element_logs(job))
-
-    def cancel(self, job: str) -> JobView:
-        return self._run(self._client.cancel(job))
-
-    def receipt(self, job: str) -> Receipt:
-        return self._run(self._client.receipt(job))
-
-    def contract(self, contract: str, *accounts: bytes) -> ContractHead:
-        return self._run(self._client.contract(contract, *accounts))
-
-    def contract_state(self, contract: str) -> dict[bytes, bytes]:
-        return self._run(self._client.contract_state(contract))
-
-    def deployment_quote(self, contract: Contract, proof: Proof) -> DeploymentQuote:
-        return self._run(self._client.deployment_quote(contract, proof))
-
-    def usual_proof(self, contract: Contract) -> Proof:
-        return self._run(self._client.usual_proof(contract))
-
-    def deploy(self, program: bytes, state: bytes = EMPTY_STATE, proof: Proof | None = None) -> str:
-        return self._run(self._client.deploy(program, state, proof))
-
-    def explain(self, job: str) -> Explanation:
-        return self._run(self._client.explain(job))
-
-    def quote(self, draft: Draft, colluders_per_mille: int = COLLUDERS_PER_MILLE) -> Quote:
-        return self._run(self._client.quote(draft, colluders_per_mille))
-
-    def fit(self, draft: Draft) -> Fitted:
-        return self._run(self._client.fit(draft))
-
-    def list(self, limit: int = 100) -> tuple[JobView, ...]:
-        return self._run(self._client.list(limit))
-
-    def network(self) -> NetworkView:
-        return self._run(self._client.network())
-
-
 def _left_ms(until: float | None) -> int:
     """How long the next question may wait for its answer. Negative when the time is over."""
     return WAIT_MS if until is None else min(WAIT_MS, int(1000 * (until - time.monotonic())))
-
-
-async def _next(views: AsyncIterator[JobView]) -> JobView | None:
-    return await anext(views, None)
-
-
-async def _closed(views: Any) -> None:
-    await views.aclose()
 
 
 def _named(job: str) -> JobName:

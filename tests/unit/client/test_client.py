@@ -11,7 +11,8 @@ from tests.support.desks import ECHO, BoxedDesk, Draw, open_door
 from tests.support.linked_guests import SUM_OF_SQUARES
 
 from quorate import Job
-from quorate.client.client import Client, aconnect, connect
+from quorate.client.blocking import connect
+from quorate.client.client import Client, aconnect
 from quorate.client.courier import Courier
 from quorate.client.draft import Draft
 from quorate.errors import (
@@ -374,7 +375,7 @@ def test_a_plain_client_without_a_network_leaves_no_thread(tmp_path: Path) -> No
 
 
 def test_both_clients_have_the_same_verbs() -> None:
-    from quorate.client.client import Quorate
+    from quorate.client.blocking import Quorate
 
     verbs = {name for name in vars(Client) if not name.startswith("_")} - {"parties", "genesis"}
     assert verbs <= {name for name in vars(Quorate) if not name.startswith("_")}
