@@ -9,7 +9,7 @@ from threading import Thread
 from types import TracebackType
 from typing import Any, TypeVar
 
-from quorate.client.client import Home, aconnect
+from quorate.client.client import COLLUDERS_PER_MILLE, USER, Home, aconnect
 from quorate.client.defaults import Fitted
 from quorate.client.draft import Draft
 from quorate.client.results import Result

@@ -301,7 +301,7 @@ class Client:
         """Fits what the draft leaves open to this network: see `client/defaults.py`. Raises CohortTooLarge."""
         if draft.left_open:
             draft = within_caps(draft, self.genesis.caps.limits)
-            draft = within_offers(draft, await self.quote(least_demanding(draft)))
+            draft = within_offers(draft, (await self.quote(least_demanding(draft))).offers)
         return Fitted(draft, await self.quote(draft))
 
     async def list(self, limit: int = 100) -> tuple[JobView, ...]:

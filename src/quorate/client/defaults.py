@@ -80,11 +80,10 @@ def least_demanding(draft: Draft) -> Draft:
     return dataclasses.replace(small, proof=TRUST, budget_micro=MicroCredits(AMOUNT_MAX))
 
 
-def within_offers(draft: Draft, found: Quote) -> Draft:
-    """The draft for the providers in `found`. One small provider lowers nothing: the job then runs without it. Raises
+def within_offers(draft: Draft, offers: Sequence[OfferLine]) -> Draft:
+    """The draft for these offers. One small provider lowers nothing: the job then runs without it. Raises
     CohortTooLarge if the proof was left open and there are too few for a quorum."""
     needed = SMALL_QUORUM.replicas if "proof" in draft.left_open else method_of(draft.proof).places
-    offers: Sequence[OfferLine] = found.offers
     if offers:
         draft = _lowered(draft, memory_bytes=_offered_by(needed, offers, lambda offer: offer.memory_bytes_max))
         offers = [offer for offer in offers if offer.memory_bytes_max >= draft.limits.memory_bytes]

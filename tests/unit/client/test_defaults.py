@@ -1,0 +1,83 @@
+"""What `quorate run` chooses where the user says nothing."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from quorate.client.builder import Builder
+from quorate.client.defaults import QUORUM, SMALL_QUORUM, AskedLimits, within_caps, within_offers
+from quorate.client.run import RunRequest, builder_of
+from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField
+from quorate.model.codec import decode
+from quorate.model.job import DEFAULT_LIMITS
+from quorate.model.units import HOUR_MS, MIB
+from quorate.model.views import OfferLine
+from quorate.model.workspace import NO_WORKSPACE, RunInput
+
+GUESTS = Path(__file__).parents[3] / "examples" / "guests"
+
+
+def run(**asked: Any) -> Builder:
+    return builder_of(RunRequest(program=GUESTS / "sieve.wasm", **asked))
+
+
+def offers(*memory_mib: int) -> list[OfferLine]:
+    return [
+        OfferLine("", f"operator {at}", "", "", 100, 5, 0, 0, 10, mib * MIB, 10**15, ())
+        for at, mib in enumerate(memory_mib)
+    ]
+
+
+def test_arguments_and_environment_are_sealed_with_the_input() -> None:
+    draft = run(arguments=["7"], environment={"B": "2", "A": "1"}, inputs=[b"in"]).build()
+    sent = decode(draft.input, RunInput)
+    assert (draft.private, draft.arguments) == (True, ())
+    assert (sent.arguments, sent.workspace.environment, sent.inputs) == (("7",), ("A=1", "B=2"), (b"in",))
+
+
+@pytest.mark.parametrize(
+    ("offered", "proof", "memory_mib"),
+    [
+        ((2048,) * 5, QUORUM, 1024),
+        ((256,) * 4, QUORUM, 256),
+        ((2048,) * 3, SMALL_QUORUM, 1024),
+        ((2048, 2048, 2048, 16), SMALL_QUORUM, 1024),
+    ],
+)
+def test_proof_and_memory_follow_the_offers(offered: tuple[int, ...], proof: object, memory_mib: int) -> None:
+    draft = within_offers(run().build(), offers(*offered))
+    assert (draft.proof, draft.limits.memory_bytes) == (proof, memory_mib * MIB)
+    assert draft.fingerprint == run().build().fingerprint, "the same key finds the job again"
+
+
+def test_only_the_user_decides_to_trust_one_provider() -> None:
+    with pytest.raises(CohortTooLarge, match="--proof trust"):
+        within_offers(run().build(), offers(256, 256))
+    assert within_offers(run().proof("trust").build(), offers(256)).proof.method == "trust"
+
+
+def test_the_default_fuel_is_what_the_budget_buys() -> None:
+    assert within_offers(run().budget(20_520).build(), offers(256, 256, 256, 256)).limits.fuel == 10**9
+
+
+def test_hours_bring_the_fuel_and_the_budget_for_them() -> None:
+    draft = run(limits=AskedLimits(run_ms=6 * HOUR_MS)).build()
+    assert within_offers(draft, offers(256, 256, 256, 256)).limits.fuel > 2 * 10**14
+
+
+def test_a_named_limit_is_never_lowered() -> None:
+    draft = within_caps(run(limits=AskedLimits(memory_bytes=999 * MIB)).build(), DEFAULT_LIMITS)
+    assert (draft.limits.memory_bytes, draft.limits.fuel) == (999 * MIB, DEFAULT_LIMITS.fuel)
+
+
+def test_files_for_a_program_without_imports_are_refused() -> None:
+    with pytest.raises(ContradictoryOptions, match="sees no files"):
+        builder_of(RunRequest(program=GUESTS / "answer.wasm", files=[GUESTS / "README.md"])).build()
+
+
+def test_a_workspace_is_never_public_by_accident() -> None:
+    with pytest.raises(InvalidField, match="who may read"):
+        Builder().wasm(GUESTS / "sieve.wasm").workspace(NO_WORKSPACE).build()
