@@ -22,6 +22,7 @@ from quorate.crypto.signing import Identity
 from quorate.model.call import Balance, CallArgument, CallOutcome, ContractCall
 from quorate.model.codec import VERSION, Value, noun
 from quorate.model.contract import Contract, FunctionSignature, Parameter
+from quorate.model.dataset import CHUNK_BYTES, ChunkList, DataFile, DataSet
 from quorate.model.declaration import Declaration
 from quorate.model.demands import Proof
 from quorate.model.identity import KeyBundle, Suite
@@ -282,9 +283,19 @@ def _of_workspace(made: dict[str, Any], place: str, full: bool) -> dict[str, Any
     return {"environment": ("LANG=C", "WORD=é") if full else (), "files": files}
 
 
+def _of_chunk_list(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
+    return {"size_bytes": len(made["chunks"]) * CHUNK_BYTES}
+
+
+def _of_data_set(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
+    return {"files": (DataFile(f"{place} é.csv", len(made["chunks"]) * CHUNK_BYTES),) if full else ()}
+
+
 _ANY = FunctionSignature(name="register", parameters=())
 
 BOUND: dict[type, Any] = {
+    ChunkList: _of_chunk_list,
+    DataSet: _of_data_set,
     Contract: _of_contract,
     Declaration: _of_declaration,
     FunctionSignature: _of_function,

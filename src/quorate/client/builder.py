@@ -19,6 +19,7 @@ from quorate.client.draft import Draft, ResourceLimits
 from quorate.client.elements import Given, packed, with_workspace
 from quorate.client.programs import check_use, linked, outline_of, program_of
 from quorate.client.sources import Source, content_of, module_of
+from quorate.crypto.data_sealing import uses_of
 from quorate.crypto.digests import blob_digest
 from quorate.errors import (
     ContradictoryOptions,
@@ -40,6 +41,8 @@ from quorate.privacy.tiers import tier_named
 from quorate.verify.methods import chosen, method_of, require_options
 
 MATCH_MS, TRANSFER_MS, VERIFY_MS = 30_000, 300_000, 60_000
+DATA_BYTES_PER_MS = 1_000
+"""The transfer clock lets a member fetch data sets at 1 MB a second."""
 ARRAY_RUN_MS = 600_000
 """How long all elements of an array may take unless `timeouts` says otherwise."""
 EXPIRY_SLACK_MS = 600_000
@@ -108,6 +111,7 @@ class Builder:
         """The files and the environment of the program. They and the arguments become part of the input, so they are
         as private as the input is."""
         self._workspace = workspace
+        self._rest["data"] = uses_of(workspace.data)
         return self
 
     def without(self, *words: str) -> Builder:
@@ -414,6 +418,7 @@ class Builder:
     def _clocks(self, limits: model.JobLimits, elements: int) -> Timeouts:
         run_ms = max(limits.run_ms, min(elements * limits.run_ms, ARRAY_RUN_MS))
         clocks = {"match_ms": MATCH_MS, "transfer_ms": TRANSFER_MS, "run_ms": run_ms, "verify_ms": VERIFY_MS}
+        clocks["transfer_ms"] += sum(use.size_bytes for use in self._rest.get("data", ())) // DATA_BYTES_PER_MS
         return Timeouts(**{name: Millis(value) for name, value in (clocks | self._timeouts).items()})
 
 

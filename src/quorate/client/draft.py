@@ -13,6 +13,7 @@ from quorate.errors import (
 )
 from quorate.model import job as model
 from quorate.model.call import ContractCall
+from quorate.model.dataset import DataUse
 from quorate.model.demands import Demands, Proof, Timeouts
 from quorate.model.program import Program
 from quorate.model.resources import Resources
@@ -78,6 +79,7 @@ class Draft:
     call: ContractCall | None = None
     privacy: tuple[str, ...] = ()
     left_open: frozenset[str] = frozenset()
+    data: tuple[DataUse, ...] = ()
 
     def __post_init__(self) -> None:
         self.require_protections()
@@ -94,6 +96,10 @@ class Draft:
                 "missing from a private job",
                 field=missing[0],
                 fix="a private job carries all three: .private_input(...).with_ownership_proof()",
+            )
+        if self.data and not self.private:
+            raise ContradictoryOptions(
+                "a public job would publish the key of the data set", field="data", fix="leave out --public"
             )
         if not self.private and self.protections:
             raise ContradictoryOptions(

@@ -70,7 +70,8 @@ def _workspace(request: RunRequest, runnable: Runnable) -> Workspace:
             fix = "give it another name: --file NAME=PATH"
             raise InvalidField(f"{file.path} would cover a file of the program", field="file", fix=fix)
     environment = tuple(f"{name}={value}" for name, value in sorted(request.environment.items()))
-    return Workspace(name=runnable.name, environment=environment, files=tuple(files[path] for path in sorted(files)))
+    ordered = tuple(files[path] for path in sorted(files))
+    return Workspace(name=runnable.name, environment=environment, files=ordered, data=())
 
 
 def _module(request: RunRequest) -> Runnable:

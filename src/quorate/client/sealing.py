@@ -50,6 +50,7 @@ def _core(draft: Draft, parties: Parties, now_ms: Millis, keys: CoreKeys, nonce:
         arguments=draft.arguments,
         input_media=draft.input_media,
         output_media=draft.output_media,
+        data=draft.data,
         limits=draft.limits,
         resources=draft.resources,
         elements=draft.elements,

@@ -14,6 +14,7 @@ import msgspec
 from quorate.errors import InvalidField
 from quorate.model.call import ContractCall
 from quorate.model.codec import Part, Value
+from quorate.model.dataset import JOB_SETS_MAX, DataUse
 from quorate.model.demands import Demands, Level, Proof, Timeouts
 from quorate.model.media import Media, require_media
 from quorate.model.program import Program
@@ -109,7 +110,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
     life cycle: it signs the agreement, the assignments and the closing of rounds. The keys are empty for a public job.
     `elements` is 1 for an ordinary job. If it is higher, the input is an `ArrayInput`. With a `call`, the program is a
     deployed contract and the input is a `CallArguments`; such a job is always public. The guest's clock begins at
-    `started_ms`."""
+    `started_ms`. `data` names the data sets of the sealed input, in their order."""
 
     network: Hash
     requester: Node
@@ -119,6 +120,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
     arguments: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=4096)], ...], msgspec.Meta(max_length=64)]
     input_media: Media
     output_media: Media
+    data: Annotated[tuple[DataUse, ...], msgspec.Meta(max_length=JOB_SETS_MAX)]
     limits: JobLimits
     resources: Resources
     elements: Annotated[int, msgspec.Meta(ge=1, le=ELEMENTS_MAX)]
@@ -171,6 +173,10 @@ class JobCore(Value, frozen=True, tag="job_core"):
     @property
     def is_array(self) -> bool:
         return self.elements > 1
+
+    @property
+    def data_bytes(self) -> int:
+        return sum(use.size_bytes for use in self.data)
 
     @property
     def fuel_most(self) -> Fuel:

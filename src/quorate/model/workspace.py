@@ -14,6 +14,7 @@ import msgspec
 
 from quorate.errors import InvalidField
 from quorate.model.codec import Part, Value
+from quorate.model.dataset import DATA_FILES_MAX, JOB_SETS_MAX, DataSet
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
 
 RUN_INPUT = "application/vnd.quorate.run-input+cbor"
@@ -82,16 +83,19 @@ def require_paths(paths: Sequence[str], field: str = "files") -> None:
 
 class Workspace(Part, frozen=True):
     """What all runs of a job share. `name` is the program's first argument; for a runtime it is the path of the script.
-    `environment` has entries of the form NAME=value."""
+    `environment` has entries of the form NAME=value. The files of `data` lie beside `files`, and cannot be changed."""
 
     name: FilePath
     environment: Texts
     files: RunFiles
+    data: Annotated[tuple[DataSet, ...], msgspec.Meta(max_length=JOB_SETS_MAX)]
 
     def __post_init__(self) -> None:
         """The paths of `files` are relative, sorted and different. Each entry of `environment` has a name and `=`. No
-        text has a NUL byte."""
+        text has a NUL byte. The data sets have at most 20,000 files together, each with a path of its own."""
         require_paths([file.path for file in self.files])
+        if self.data:
+            _require_data(self)
         if "\0" in self.name:
             raise InvalidField("holds a NUL byte", field="name")
         for entry in self.environment:
@@ -99,7 +103,19 @@ class Workspace(Part, frozen=True):
                 raise InvalidField(repr(entry[:40]), field="environment", limit="NAME=value, without NUL bytes")
 
 
-NO_WORKSPACE = Workspace(name="", environment=(), files=())
+def _require_data(workspace: Workspace) -> None:
+    paths = [file.path for data in workspace.data for file in data.files]
+    for count, most, what in ((len(workspace.data), JOB_SETS_MAX, "data sets"), (len(paths), DATA_FILES_MAX, "files")):
+        if count > most:
+            raise InvalidField(f"{count} {what}", field="data", limit=f"{most} in one job", fix="name fewer data sets")
+    paths = sorted(paths + [file.path for file in workspace.files])
+    for before, after in pairwise(paths):
+        if before == after:
+            raise InvalidField(f"{after[:80]!r} is given twice", field="data", fix="leave out the file or the data set")
+    require_paths(paths, "data")
+
+
+NO_WORKSPACE = Workspace(name="", environment=(), files=(), data=())
 
 
 class RunInput(Value, frozen=True, tag="run_input"):

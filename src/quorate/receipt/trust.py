@@ -49,6 +49,14 @@ def machine(core: JobCore) -> str:
     return RESOURCES if core.resources != PLAIN else ""
 
 
+def data_sets(core: JobCore) -> str:
+    """Names the data sets of a job. Empty if it has none."""
+    if not core.data:
+        return ""
+    named = ", ".join(f"{use.digest.hex()[:16]} ({use.size_bytes} bytes)" for use in core.data)
+    return f"Data sets: {named}. Whoever could read the input can read them. Others can see that jobs share a set."
+
+
 def ledger_trusted(core: JobCore, genesis: Genesis) -> str:
     own = " It belongs to the requester's side, which the job allowed." if OWN_SEQUENCER in core.demands.allow else ""
     trust = trust_of(genesis)
@@ -81,6 +89,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         _engine(exam),
         _jail(exam),
         machine(core),
+        data_sets(core),
         USAGE,
         _suites(exam),
         TLS,

@@ -1,0 +1,64 @@
+"""Seals and opens the blocks of a data set, and makes its address and its public digest.
+
+A block is AES-256-GCM with its number as the nonce and the size of the set as associated data. So a block opens only in
+its own place. **A key may seal only one content**; `client/data_files.py` sees to that.
+"""
+
+from __future__ import annotations
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from quorate.crypto.digests import digest, keyed, value_digest
+from quorate.errors import BadSeal
+from quorate.model.dataset import BLOCK_BYTES, CHUNK_BLOCKS, SEALED_BLOCK_BYTES, ChunkList, DataSet, DataUse
+from quorate.model.units import Digest
+
+_NONCE_BYTES = 12
+
+
+def chunk_list(data: DataSet) -> ChunkList:
+    """What a node may know of a data set."""
+    return ChunkList(key_commitment=keyed(data.key, "data key"), size_bytes=data.size_bytes, chunks=data.chunks)
+
+
+def public_digest(address: Digest) -> Digest:
+    """The digest under which jobs and disks name the set with this address."""
+    return digest("data set", address)
+
+
+def use_of(chunks: ChunkList) -> DataUse:
+    return DataUse(digest=public_digest(value_digest(chunks)), size_bytes=chunks.size_bytes)
+
+
+def uses_of(data: tuple[DataSet, ...]) -> tuple[DataUse, ...]:
+    """What a job with these data sets says in public."""
+    return tuple(use_of(chunk_list(one)) for one in data)
+
+
+class DataCipher:
+    """The key of a data set of `size_bytes`."""
+
+    def __init__(self, key: bytes, size_bytes: int) -> None:
+        self._cipher = AESGCM(key)
+        self._associated = digest("data block", size_bytes.to_bytes(8))
+
+    def seal_chunk(self, number: int, plaintext: bytes) -> bytes:
+        view = memoryview(plaintext)
+        return b"".join(
+            self._cipher.encrypt(block.to_bytes(_NONCE_BYTES), view[at : at + BLOCK_BYTES], self._associated)
+            for block, at in enumerate(range(0, len(view), BLOCK_BYTES), number * CHUNK_BLOCKS)
+        )
+
+    def open_block(self, number: int, sealed: bytes | memoryview) -> bytes:
+        """Raises BadSeal if the block is cut, altered, or from another place."""
+        try:
+            return self._cipher.decrypt(number.to_bytes(_NONCE_BYTES), sealed, self._associated)
+        except InvalidTag:
+            raise BadSeal(f"chunk {number // CHUNK_BLOCKS} does not open", field="data") from None
+
+    def check_chunk(self, number: int, sealed: bytes) -> None:
+        """Raises BadSeal unless all blocks of the chunk open."""
+        view = memoryview(sealed)
+        for block, at in enumerate(range(0, len(view), SEALED_BLOCK_BYTES), number * CHUNK_BLOCKS):
+            self.open_block(block, view[at : at + SEALED_BLOCK_BYTES])
