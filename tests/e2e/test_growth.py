@@ -10,7 +10,6 @@ from tests.support import guests
 from tests.support.network import Network, children
 
 from quorate import Job, Quorate
-from quorate.node.localnet import memory_kib
 
 NODES = 1
 JOBS = 1_000
@@ -26,6 +25,11 @@ class Size(NamedTuple):
     open_files: int
     threads: int
     processes: int
+
+
+def memory_kib(pid: int) -> int:
+    """What the process has allocated. Its share of mapped libraries would grow whenever other tests end theirs."""
+    return int(Path(f"/proc/{pid}/status").read_text().partition("RssAnon:")[2].split()[0])
 
 
 def size(network: Network, name: str) -> Size:

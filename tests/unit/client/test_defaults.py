@@ -21,7 +21,7 @@ GUESTS = Path(__file__).parents[3] / "examples" / "guests"
 
 
 def run(**asked: Any) -> Builder:
-    return builder_of(RunRequest(program=GUESTS / "sieve.wasm", **asked))
+    return builder_of(RunRequest(program=GUESTS / "csv_total.wasm", **asked))
 
 
 def offers(*memory_mib: int) -> list[OfferLine]:
@@ -80,4 +80,4 @@ def test_files_for_a_program_without_imports_are_refused() -> None:
 
 def test_a_workspace_is_never_public_by_accident() -> None:
     with pytest.raises(InvalidField, match="who may read"):
-        Builder().wasm(GUESTS / "sieve.wasm").workspace(NO_WORKSPACE).build()
+        Builder().wasm(GUESTS / "csv_total.wasm").workspace(NO_WORKSPACE).build()
