@@ -127,7 +127,7 @@ async def test_5_little_address_space_refuses_every_memory(pool_of):
     assert [item.output for item in ended] == [b"\7\0\0\0"] * 2
     assert ended[0].fuel_used == ended[1].fuel_used
     assert ended[0].engine_version == ended[1].engine_version
-    assert cramped._artefact_kind != wide._artefact_kind
+    assert cramped._children[0].artefact_kind != wide._children[0].artefact_kind
     await survives(cramped, OUTSIDE, RunStatus.OUT_OF_BOUNDS)
 
 

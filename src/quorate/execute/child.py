@@ -1,8 +1,9 @@
-"""One worker process, as the pool handles it: it is started without any files, talks in frames, and can always be
+"""One worker process, as the pool handles it: it starts with almost nothing, talks in frames, and can always be
 killed.
 
-The worker inherits one descriptor, an empty environment and a working folder that is already removed. The pool notices
-its end through its process descriptor (pidfd) and reaps it. Only then does it report the worker as gone.
+The worker inherits its socket, the files of the program that it is prepared for, an empty environment and a working
+folder that is already removed. The pool notices its end through its process descriptor (pidfd) and reaps it. Only then
+does it report the worker as gone.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import weakref
 from collections import OrderedDict, deque
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
@@ -28,24 +30,37 @@ COMMAND_DEFAULT = (sys.executable, "-I", "-B", "-m", "quorate.execute.worker")
 SEND_BUFFER_BYTES = MIB
 
 
+class PreparedFiles:
+    """The verified files of one program: descriptors that can only read, by name. They are closed when nothing refers
+    to this object any more."""
+
+    def __init__(self, descriptors: Mapping[str, int]) -> None:
+        self.descriptors = dict(descriptors)
+        for descriptor in descriptors.values():
+            weakref.finalize(self, os.close, descriptor)
+
+
 class ChildSettings(NamedTuple):
     data_bytes: int
     niceness: int
     contract_engine: str
     environment: Mapping[str, str] = ENVIRONMENT_DEFAULT
     command: tuple[str, ...] = COMMAND_DEFAULT
+    prepared: Mapping[bytes, PreparedFiles] = {}
 
 
 class Ticket:
     """One task in the pool. `outcome` gets its Execution, or the UserError if the task is refused."""
 
-    __slots__ = ("has_another_try", "outcome", "serial", "task")
+    __slots__ = ("has_another_try", "outcome", "prepared", "preparing", "serial", "task")
 
     def __init__(self, task: Task, serial: int, outcome: asyncio.Future[Execution]) -> None:
         self.has_another_try = True  # used if its worker is halted
         self.task = task
         self.serial = serial
         self.outcome = outcome
+        self.preparing: asyncio.Task[None] | None = None
+        self.prepared: dict[bytes, PreparedFiles] = {}  # what its worker must have inherited
 
 
 class WorkerStep:
@@ -76,6 +91,7 @@ class Child:
     ):
         self.steps: deque[WorkerStep] = deque()
         self.modules: OrderedDict[bytes, int] = OrderedDict()
+        self.prepared = frozenset(settings.prepared)
         self.layers: tuple[str, ...] = ()
         self.engine_version = ""
         self.artefact_kind = ""
@@ -97,7 +113,13 @@ class Child:
         self._pidfd = os.pidfd_open(self._process.pid)
         self._loop.add_reader(self._socket.fileno(), self._readable)
         self._loop.add_reader(self._pidfd, self._ended)
-        self.send(frames.Setup(os.getpid(), settings.data_bytes, settings.niceness, settings.contract_engine))
+        inherited = {digest: files.descriptors for digest, files in settings.prepared.items()}
+        self.send(
+            frames.Setup(os.getpid(), settings.data_bytes, settings.niceness, settings.contract_engine, inherited)
+        )
+
+    def can_run(self, ticket: Ticket) -> bool:
+        return self.verdict is None and self.prepared.issuperset(ticket.prepared)
 
     @property
     def pid(self) -> int:
@@ -206,6 +228,7 @@ def _start(settings: ChildSettings) -> tuple[socket.socket, subprocess.Popen[byt
                 env=dict(settings.environment),
                 cwd=folder,
                 close_fds=True,
+                pass_fds=[number for files in settings.prepared.values() for number in files.descriptors.values()],
             )
         finally:
             os.rmdir(folder)

@@ -11,7 +11,7 @@ from typing import TypeVar
 
 import msgspec
 
-from quorate.errors import MalformedBytes
+from quorate.errors import MalformedBytes, QuorateError
 from quorate.execute.engine import Limits, RunEnd
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB
@@ -23,6 +23,8 @@ UNANSWERED = 0
 READ_BYTES = 64 * KIB
 """Small enough for the heap of the C library. A larger buffer would be mapped and unmapped at each read, which costs as
 much as half of a small run."""
+EXIT_REFUSED = 65
+"""The exit code of a compiler process whose output is a RefusedTask."""
 _PREFIX_BYTES = 4
 
 
@@ -31,12 +33,25 @@ class Frame(msgspec.Struct, frozen=True, array_like=True, tag=True, forbid_unkno
 
 
 class Setup(Frame, frozen=True):
-    """The first message to a worker: how to jail itself, and which engine runs bytecode contracts."""
+    """The first message to a worker: how to jail itself, and which engine runs bytecode contracts. `prepared` has the
+    descriptors that the worker has inherited, by program and name."""
 
     parent: int
     data_bytes: int
     niceness: int
     contract_engine: str
+    prepared: dict[bytes, dict[str, int]]
+
+
+class CompileOrder(Frame, frozen=True):
+    """The only message to a compiler process: how to jail itself, and the size of the module that follows."""
+
+    parent: int
+    data_bytes: int
+    niceness: int
+    minimum: tuple[str, ...]
+    cpu_s: float
+    module_bytes: int
 
 
 class LoadModule(Frame, frozen=True):
@@ -149,6 +164,10 @@ FromWorker = WorkerReady | Unfit | Loaded | Withdrawn | RefusedTask | DoneTask |
 
 T = TypeVar("T")
 _encoder = msgspec.msgpack.Encoder()
+
+
+def refusal_of(number: int, fault: QuorateError, field: str) -> RefusedTask:
+    return RefusedTask(number, type(fault).__name__, fault.message, field, fault.limit, fault.fix)
 
 
 def encode(frame: Frame) -> bytes:

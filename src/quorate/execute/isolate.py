@@ -7,28 +7,40 @@ the guests do.
   far. If a guest turns out to be slow, the tasks behind it go to the next free worker.
 * A worker that ends is replaced, unless it was idle. A failure is reported only after the process is gone.
 * If a worker is halted from outside, it is killed, and its task is started once more.
-* Compiled code is stored on disk only if it comes from a worker that had not run any guest. It is loaded only with a
-  valid MAC.
+* A task with a large program joins the queue once that is prepared. It runs on a worker that was started with the
+  program's files. If all slots are taken, an idle worker ends to make room for such a one.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 import signal
 from collections import deque
 from collections.abc import Iterable
+from functools import partial
+from itertools import islice
 
-from quorate.crypto.digests import blob_digest
-from quorate.errors import AboveCap, InvalidField, MalformedBytes, UnsupportedMachine, WorldError
+from quorate.errors import AboveCap, InvalidField, UnsupportedMachine, WorldError
 from quorate.execute import answers, frames, jail
 from quorate.execute.child import Child, ChildSettings, Ticket, WorkerStep
-from quorate.execute.engine import CONTRACT, MACHINE, Execution, Module, Task
-from quorate.execute.halts import Halts
-from quorate.execute.placement import MODULES_PER_WORKER, PoolSettings, Speeds, pick, slots_default, to_forget
+from quorate.execute.compiler import CompileFailed
+from quorate.execute.engine import Execution, Module, Task
+from quorate.execute.loading import ModuleLoading
+from quorate.execute.placement import (
+    PoolSettings,
+    Speeds,
+    pick,
+    shortfall,
+    slots_default,
+)
+from quorate.execute.prepare import Installed, Preparations
 from quorate.execute.wasm.artefacts import ArtefactStore
-from quorate.language.binary import MAGIC
+from quorate.execute.worker_clocks import WorkerClocks
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
+
+log = logging.getLogger("quorate.node")
 
 COMPILE_DATA_BYTES = 512 * MIB
 SLOW_AFTER_S = 0.02
@@ -40,9 +52,15 @@ class WorkerPool:
     long as the pool.
     """
 
-    def __init__(self, settings: PoolSettings | None = None, artefacts: ArtefactStore | None = None) -> None:
+    def __init__(
+        self,
+        settings: PoolSettings | None = None,
+        artefacts: ArtefactStore | None = None,
+        installed: Installed | None = None,
+    ) -> None:
         self._settings = settings or PoolSettings()
-        self._artefacts = artefacts
+        self._loading = ModuleLoading(self._settings, artefacts, self._next)
+        self._preparations = Preparations(self._settings, artefacts, installed)
         self.slots = self._settings.slots or slots_default()
         self._warm = max(1, min(self._settings.warm, self.slots))
         self.layers: tuple[str, ...] = ()
@@ -51,12 +69,9 @@ class WorkerPool:
         self._tickets: dict[bytes, Ticket] = {}
         self._children: list[Child] = []
         self._speeds = Speeds(self._settings.quick_us)
-        self._verified: dict[bytes, bytes] = {}
-        self._artefact_kind = ""
         self._number = 0
         self._nudge: asyncio.TimerHandle | None = None
-        self._halts = Halts(self._settings.halted_looks)
-        self._next_look: asyncio.TimerHandle | None = None
+        self._clocks = WorkerClocks(self._settings, self._children, self._warm)
         self._start_failures = 0
         self._started: asyncio.Future[None] | None = None
         self._closed = False
@@ -78,17 +93,22 @@ class WorkerPool:
         except BaseException:
             await self.close()
             raise
-        self._look_for_halted()
+        self._clocks.look_for_halted()
 
     async def run(self, task: Task) -> Execution:
         """Runs `task` when its turn comes. Raises a UserError if the task can never run. Failures are returned as an
         Execution.
         """
-        self._admit(task)
+        large = self._preparations.needed_by(task)
+        self._admit(task, large)
         ticket = Ticket(task, self._next(), asyncio.get_running_loop().create_future())
         self._tickets[task.id] = ticket
-        self._queue.append(ticket)
-        self._dispatch()
+        if large:
+            ticket.preparing = asyncio.create_task(self._prepare(ticket, large))
+            ticket.preparing.add_done_callback(partial(self._prepared, ticket))
+        else:
+            self._queue.append(ticket)
+            self._dispatch()
         try:
             return await asyncio.shield(ticket.outcome)
         except asyncio.CancelledError:
@@ -103,6 +123,11 @@ class WorkerPool:
         heads = (child.steps[0] for child in self._children if child.steps)
         return ticket is not None and any(step.ticket is ticket and not step.loads for step in heads)
 
+    def is_preparing(self, task_id: bytes) -> bool:
+        """Whether the task waits for the machine code of a large program."""
+        ticket = self._tickets.get(task_id)
+        return ticket is not None and ticket.preparing is not None
+
     async def cancel(self, task_id: bytes) -> bool:
         """Ends a task, and returns once its guest is gone. Returns False if there is no such task."""
         ticket = self._tickets.get(task_id)
@@ -111,7 +136,11 @@ class WorkerPool:
         ticket.has_another_try = False
         while not ticket.outcome.done():
             holder = self._holder_of(ticket)
-            if ticket in self._queue:
+            if ticket.preparing is not None:
+                if not ticket.preparing.cancelling():
+                    ticket.preparing.cancel()
+                await asyncio.wait([ticket.preparing])
+            elif ticket in self._queue:
                 self._queue.remove(ticket)
                 self._fail(ticket, RunStatus.CANCELLED)
             elif holder is None or holder.steps[0].ticket is ticket:
@@ -126,9 +155,11 @@ class WorkerPool:
     async def close(self) -> None:
         """Ends all tasks and workers, and waits until the processes are gone. It may be called twice."""
         self._closed = True
-        for timer in (self._nudge, self._next_look):
-            if timer is not None:
-                timer.cancel()
+        self._clocks.close()
+        if self._nudge is not None:
+            self._nudge.cancel()
+        await asyncio.gather(*(self.cancel(name) for name in self._tickets if self.is_preparing(name)))
+        self._preparations.close()
         while self._queue:
             self._fail(self._queue.popleft(), RunStatus.CANCELLED)
         children = list(self._children)
@@ -154,7 +185,7 @@ class WorkerPool:
 
     # ---- from the queue to the workers
 
-    def _admit(self, task: Task) -> None:
+    def _admit(self, task: Task, large: list[Module]) -> None:
         if self._closed or not self._is_started:
             raise WorldError("the worker pool is not running", field="worker")
         if task.id in self._tickets:
@@ -163,32 +194,48 @@ class WorkerPool:
         if task.limits.memory_bytes > memory_bytes_max:
             raise AboveCap(f"{task.limits.memory_bytes} bytes", field="memory_bytes", limit=f"{memory_bytes_max} bytes")
         for module in task.modules:
-            self._verify(module, "module" if module.digest == task.digest else "dependencies")
+            if module not in large:
+                self._loading.verify(module, "module" if module.digest == task.digest else "dependencies")
 
-    def _verify(self, module: Module, field: str) -> None:
-        if self._verified.get(module.digest) is module.code:
-            return
-        if blob_digest(module.code) != module.digest:
-            raise MalformedBytes("the module does not have the digest that the task names", field=field)
-        if len(self._verified) >= MODULES_PER_WORKER:
-            self._verified.clear()
-        self._verified[module.digest] = module.code
+    async def _prepare(self, ticket: Ticket, large: list[Module]) -> None:
+        for module in large:
+            ticket.prepared[module.digest] = await self._preparations.files_of(module)
+
+    def _prepared(self, ticket: Ticket, preparing: asyncio.Task[None]) -> None:
+        ticket.preparing = None
+        if preparing.cancelled():
+            return self._fail(ticket, RunStatus.CANCELLED)
+        fault = preparing.exception()
+        if isinstance(fault, CompileFailed | OSError | WorldError):
+            log.warning("program %s is not prepared: %s", ticket.task.digest.hex()[:8], fault)
+            return self._fail(ticket, fault.status if isinstance(fault, CompileFailed) else RunStatus.WORKER_DEATH)
+        if fault is not None:
+            return ticket.outcome.set_exception(fault)
+        self._queue.append(ticket)
+        return self._dispatch()
 
     def _dispatch(self) -> None:
         while self._queue and not self._closed:
-            child = pick(self._children, self._queue[0].task, self._speeds, self._settings)
+            able = [child for child in self._children if child.can_run(self._queue[0])]
+            child = pick(able, self._queue[0].task, self._speeds, self._settings)
             if child is None:
                 break
             self._assign(child, self._queue.popleft())
         if self._queue and not self._closed and self._worth_a_spawn():
-            starting = sum(not child.ever_ready and child.verdict is None for child in self._children)
-            for _ in range(min(len(self._queue) - starting, self.slots - len(self._children))):
-                self._spawn()
+            self._start_workers()
+
+    def _start_workers(self) -> None:
+        busy = sum(child.ready and not child.idle for child in self._children)
+        unserved, spare = shortfall(self._children, islice(self._queue, self.slots - busy), self.slots)
+        for ticket in unserved:
+            self._spawn(ticket)
+        for child in spare:
+            child.kill(RunStatus.CANCELLED)
 
     def _worth_a_spawn(self) -> bool:
         """Whether to start another worker. It costs about 100 ms of processor time, which is too much for a queue that
         will be empty sooner."""
-        if all(child.verdict is not None for child in self._children):
+        if not any(child.can_run(self._queue[0]) for child in self._children):
             return True
         each_us = self._speeds.expected_us(self._queue[0].task, self._settings.spawn_worth_us)
         return each_us * len(self._queue) >= self._settings.spawn_worth_us
@@ -196,38 +243,15 @@ class WorkerPool:
     def _assign(self, child: Child, ticket: Ticket) -> None:
         task = ticket.task
         behind = bool(child.steps)
-        orders: list[frames.Frame] = []
-        for module in task.modules:
-            if module.digest in child.modules:
-                child.modules.move_to_end(module.digest)
-            elif self._loads_at_once(task):
-                orders += [*_held(child, module), frames.LoadModule(frames.UNANSWERED, *module, b"", False)]
-            else:
-                orders += self._load_orders(child, ticket, module)
+        orders = self._loading.orders(child, ticket)
         step = WorkerStep(self._next(), ticket, task.digest, answers.limit_s(task))
         child.steps.append(step)
         child.runs_sent += 1
         child.send(*orders, answers.order(step.number, task))
         if not behind:
-            self._start_clock(child)
+            self._clocks.start(child)
         elif self._nudge is None:
             self._nudge = asyncio.get_running_loop().call_later(SLOW_AFTER_S, self._take_back_from_slow)
-
-    def _loads_at_once(self, task: Task) -> bool:
-        """Whether nothing has to be compiled for `task`. Loading it then needs no step, no clock and no answer, which
-        would cost a fifth of the time of a small contract."""
-        interpreted = self._settings.contract_engine == MACHINE and task.module.startswith(MAGIC)
-        return task.profile == CONTRACT and interpreted and not task.dependencies
-
-    def _load_orders(self, child: Child, ticket: Ticket, module: Module) -> list[frames.Frame]:
-        digest, code = module
-        artefact = self._artefacts.read(digest, self._artefact_kind) if self._artefacts is not None else None
-        step = WorkerStep(self._next(), ticket, digest, self._settings.compile_s)
-        step.loads = True
-        step.wants_artefact = self._artefacts is not None and artefact is None and child.runs_sent == 0
-        child.steps.append(step)  # from now on, the worker keeps everything that the task needs
-        load = frames.LoadModule(step.number, digest, code, artefact or b"", step.wants_artefact)
-        return [*_held(child, module), load]
 
     def _take_back_from_slow(self) -> None:
         """If a guest turns out to be slow, withdraws the tasks behind it, so that other workers can take them."""
@@ -263,70 +287,25 @@ class WorkerPool:
                 return child
         return None
 
-    # ---- clocks
-
-    def _start_clock(self, child: Child) -> None:
-        child.head_since = asyncio.get_running_loop().time()
-        self._arm(child)
-
-    def _due(self, child: Child) -> float | None:
-        """When the pool must check `child` again: at the deadline of its start, of its step, or of its idle time."""
-        if not child.ready:
-            return child.head_since + self._settings.start_s
-        if child.steps:
-            return child.head_since + child.steps[0].limit_s
-        return child.head_since + self._settings.idle_s if len(self._children) > self._warm else None
-
-    def _arm(self, child: Child) -> None:
-        """Sets the timer of a worker. Each worker has one, which is changed only to an earlier time, because most tasks
-        end long before it."""
-        due = self._due(child)
-        if due is None or child.verdict is not None:
-            return
-        if child.timer is not None:
-            if child.timer_due <= due:
-                return
-            child.timer.cancel()
-        child.timer_due = due  # uvloop's handle does not say this if the time has come already
-        child.timer = asyncio.get_running_loop().call_at(due, self._look_at, child)
-
-    def _look_at(self, child: Child) -> None:
-        child.timer = None
-        due = self._due(child)
-        if due is None or child.verdict is not None:
-            return
-        if asyncio.get_running_loop().time() < due:
-            self._arm(child)
-        elif not child.ready:
-            child.fault = WorldError("a worker process did not get ready in time", field="worker")
-            child.kill(RunStatus.WORKER_DEATH)
-        elif child.steps:
-            child.kill(RunStatus.COMPILE_CLOCK if child.steps[0].loads else RunStatus.WALL_CLOCK)
-        else:
-            child.kill(RunStatus.CANCELLED)
-
-    def _look_for_halted(self) -> None:
-        self._next_look = asyncio.get_running_loop().call_later(self._settings.look_s, self._look_for_halted)
-        halted = self._halts.look(child.pid for child in self._children if child.ready and child.steps)
-        for child in self._children:
-            if child.pid in halted:
-                child.halted = True
-                child.kill(RunStatus.WORKER_DEATH)
-
     # ---- what workers say, and their end
 
-    def _spawn(self) -> Child:
-        settings = self._settings
+    def _spawn(self, ticket: Ticket | None = None) -> Child:
+        settings, prepared = self._settings, ticket.prepared if ticket is not None else {}
         data_bytes = settings.memory_bytes_max + COMPILE_DATA_BYTES
         child = Child(
             ChildSettings(
-                data_bytes, settings.niceness, settings.contract_engine, dict(settings.environment), settings.command
+                data_bytes,
+                settings.niceness,
+                settings.contract_engine,
+                dict(settings.environment),
+                settings.command,
+                prepared,
             ),
             self._heard,
             self._lost,
         )
         self._children.append(child)
-        self._arm(child)
+        self._clocks.start(child)
         return child
 
     def _heard(self, child: Child, frame: frames.Frame) -> None:
@@ -350,9 +329,10 @@ class WorkerPool:
             return child.kill(RunStatus.WORKER_DEATH)
         child.ready = child.ever_ready = True
         child.layers, child.engine_version = frame.layers, frame.engine_version
-        self.layers, self.engine_version, self._artefact_kind = frame.layers, frame.engine_version, frame.artefact_kind
+        child.artefact_kind = frame.artefact_kind
+        self.layers, self.engine_version = frame.layers, frame.engine_version
         self._start_failures = 0
-        self._start_clock(child)
+        self._clocks.start(child)
         if self._started is not None and not self._started.done():
             self._started.set_result(None)
         return self._dispatch()
@@ -373,7 +353,7 @@ class WorkerPool:
             return child.kill(RunStatus.WORKER_DEATH)
         child.steps.popleft()
         if isinstance(frame, frames.Loaded):
-            self._loaded(child, step, frame)
+            self._loading.loaded(child, step, frame)
         elif step.ticket is not None and not step.ticket.outcome.done():
             if isinstance(frame, frames.RefusedTask):
                 step.ticket.outcome.set_exception(answers.refusal(frame))
@@ -383,20 +363,8 @@ class WorkerPool:
         return self._next_step(child)
 
     def _next_step(self, child: Child) -> None:
-        self._start_clock(child)
+        self._clocks.start(child)
         self._dispatch()
-
-    def _loaded(self, child: Child, step: WorkerStep, frame: frames.Loaded) -> None:
-        self._count_compilation(child, step)
-        if step.wants_artefact and frame.artefact and self._artefacts is not None:
-            self._artefacts.write(step.digest, self._artefact_kind, frame.artefact)
-
-    def _count_compilation(self, child: Child, step: WorkerStep) -> None:
-        """Counts the time of a compilation. All modules of a task share one compile clock."""
-        spent_s = asyncio.get_running_loop().time() - child.head_since
-        for later in child.steps:
-            if later.loads and step.ticket is not None and later.ticket is step.ticket:
-                later.limit_s -= spent_s
 
     def _lost(self, child: Child) -> None:
         """Handles the end of a process. Its present task has failed, and its waiting tasks go back to the queue."""
@@ -420,9 +388,9 @@ class WorkerPool:
             while self._queue:
                 self._fail(self._queue.popleft(), RunStatus.WORKER_DEATH)
             return
+        self._dispatch()
         if len(self._children) < self._warm:
             self._spawn()
-        self._dispatch()
 
     def _verdict_of(self, child: Child) -> RunStatus:
         if child.verdict is not None:
@@ -432,10 +400,22 @@ class WorkerPool:
     def _count_failed_start(self, child: Child) -> None:
         if child.ever_ready or child.verdict is RunStatus.CANCELLED:
             return
+        if child.prepared:
+            self._give_up_program(child)
+            return
         self._start_failures += 1
         if self._started is not None and not self._started.done():
             ended = f"a worker process ended with {child.exit_status} before it was ready"
             self._started.set_exception(child.fault or WorldError(ended, field="worker", fix="run quorate doctor"))
+
+    def _give_up_program(self, child: Child) -> None:
+        """Fails the tasks that wait for a prepared worker which did not start. Other tasks do not suffer from it."""
+        log.warning("a prepared worker did not start: %s", child.fault or f"status {child.exit_status}")
+        for digest in child.prepared if isinstance(child.fault, UnsupportedMachine) else ():
+            self._preparations.discard(digest)
+        for ticket in [ticket for ticket in self._queue if child.prepared.issubset(ticket.prepared)]:
+            self._queue.remove(ticket)
+            self._fail(ticket, RunStatus.WORKER_DEATH)
 
     def _fail(self, ticket: Ticket, status: RunStatus, child: Child | None = None) -> None:
         if ticket.outcome.done():
@@ -448,15 +428,6 @@ class WorkerPool:
     def _next(self) -> int:
         self._number += 1
         return self._number
-
-
-def _held(child: Child, module: Module) -> list[frames.Frame]:
-    """Notes that `child` has `module`. Returns orders to forget other modules, to make room for it."""
-    forgotten = to_forget(child, len(module.code))
-    for old in forgotten:
-        del child.modules[old]
-    child.modules[module.digest] = len(module.code)
-    return [frames.Forget(old) for old in forgotten]
 
 
 def _false(step: WorkerStep, frame: frames.Frame) -> bool:

@@ -5,13 +5,13 @@ from __future__ import annotations
 
 import os
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from quorate.execute import jail
-from quorate.execute.child import COMMAND_DEFAULT, ENVIRONMENT_DEFAULT, Child
+from quorate.execute.child import COMMAND_DEFAULT, ENVIRONMENT_DEFAULT, Child, Ticket
 from quorate.execute.engine import FULL, MACHINE, Batch, Task
-from quorate.model.units import MIB
+from quorate.model.units import KIB, MIB
 
 MODULES_PER_WORKER = 32
 MODULE_BYTES_PER_WORKER = 64 * MIB
@@ -21,13 +21,15 @@ SPEEDS_KEPT = 1_024
 class PoolSettings(NamedTuple):
     """The settings of a pool. `slots` 0 means one for each core, at most four. `warm` is how many idle workers are
     kept. `contract_engine` is one of `CONTRACT_ENGINES`. The pool looks at its workers every `look_s`. A worker that
-    made no progress in `halted_looks` looks counts as halted."""
+    made no progress in `halted_looks` looks counts as halted. A module above `framed_bytes_max` is prepared
+    (`prepare`); a smaller one is sent to the worker, which compiles it."""
 
     slots: int = 0
     warm: int = 1
     minimum: tuple[str, ...] = jail.MINIMUM_DEFAULT
     memory_bytes_max: int = FULL.memory_bytes
     compile_s: float = 20.0
+    framed_bytes_max: int = 256 * KIB
     start_s: float = 20.0
     idle_s: float = 30.0
     look_s: float = 1.0
@@ -80,7 +82,7 @@ def pick(children: Iterable[Child], task: Task, speeds: Speeds, settings: PoolSe
         if task.digest in child.modules:
             return child
     if idle:
-        return idle[0]
+        return min(idle, key=lambda child: len(child.prepared))
     if not speeds.is_quick(task) or _input_bytes(task) > settings.prefetch_bytes:
         return None
     able = [
@@ -91,6 +93,23 @@ def pick(children: Iterable[Child], task: Task, speeds: Speeds, settings: PoolSe
         and all(step.ticket and not step.loads and speeds.is_quick(step.ticket.task) for step in child.steps)
     ]
     return min(able, key=lambda child: len(child.steps), default=None)
+
+
+def shortfall(children: Sequence[Child], tickets: Iterable[Ticket], slots: int) -> tuple[list[Ticket], list[Child]]:
+    """The waiting tasks for which a worker is to be started, and the idle workers that must end first, because a task
+    needs one that is prepared for it."""
+    unclaimed = [child for child in children if child.idle or (not child.ever_ready and child.verdict is None)]
+    unserved = []
+    for ticket in tickets:
+        able = next((child for child in unclaimed if child.can_run(ticket)), None)
+        if able is None:
+            unserved.append(ticket)
+        else:
+            unclaimed.remove(able)
+    free = slots - len(children)
+    ending = sum(child.verdict is not None for child in children)
+    spare = sorted((child for child in unclaimed if child.idle), key=lambda one: (len(one.prepared), one.head_since))
+    return unserved[:free], spare[: len(unserved[free + ending :])]
 
 
 def _input_bytes(task: Task) -> int:

@@ -1,9 +1,10 @@
 """A worker process: it imports everything it needs, warms up the engine, jails itself, and then runs one guest after
 another.
 
-The pool starts it as `python -I -m quorate.execute.worker`. Its only descriptor is its end of a socket pair, as
-standard input. It ends when the pool closes the other end, when it is killed, or when the machine fails during a run.
-The pool watches the deadlines. The worker also sets an alarm of the kernel, in case the pool itself is stopped.
+The pool starts it as `python -I -m quorate.execute.worker`. It has its end of a socket pair as standard input.
+A prepared worker also inherits the files of a large program, for reading. It ends when the pool closes the other end,
+when it is killed, or when the machine fails during a run. The pool watches the deadlines. The worker also sets an alarm
+of the kernel, in case the pool itself is stopped.
 
 Inside the jail, nothing can be imported or opened. So this file imports at its top even modules that are needed late.
 """
@@ -27,6 +28,7 @@ from quorate.execute import frames, jail
 from quorate.execute.contracts.runner import CallRunner, LoadedContract, is_contract
 from quorate.execute.engine import CONTRACT, TURN_BYTES, TURN_MS, Limits, RunEnd, Task
 from quorate.execute.wasm.linking import import_name
+from quorate.execute.wasm.machine_code import CODE
 from quorate.execute.wasm.settings import ensure_stack
 from quorate.execute.wasm.wasmtime_engine import CompiledProgram, HostFault, WasmtimeEngine, wat_to_wasm
 from quorate.model.trap import FAILURES
@@ -116,6 +118,10 @@ class Worker:
         assert isinstance(setup, frames.Setup)
         return setup
 
+    def adopt(self, digest: bytes, files: dict[str, int]) -> None:
+        """Maps the inherited files of a prepared program. The jail does not stand yet, so no guest may run here."""
+        self._programs[digest] = self._engine.map(files[CODE])
+
     def _accept(self, data: bytes) -> None:
         for frame in self._inbox.feed(data):
             if isinstance(frame, frames.Withdraw):
@@ -200,7 +206,7 @@ class Worker:
                 return send(self._turn(order, linked, task))
             return send(self._measured(order.number, lambda: self._engine.run(linked[0], task, linked[1]), task))
         except UserError as fault:
-            return send(_refusal(order.number, fault, fault.field))
+            return send(frames.refusal_of(order.number, fault, fault.field))
 
     def _found(self, order: frames.RunTask) -> Linked | frames.RefusedTask:
         """The program and its dependencies, or the refusal if one of them is not a valid module."""
@@ -211,7 +217,7 @@ class Worker:
                 program = UserError("a contract, which is linked with nothing", field="dependencies")
             if isinstance(program, QuorateError):
                 field = program.field if digest == order.digest else "dependencies"
-                return _refusal(order.number, program, field)
+                return frames.refusal_of(order.number, program, field)
             if program is None:
                 raise HostFault("the pool named a module that it never sent")
             found[Digest(digest)] = program
@@ -224,7 +230,7 @@ class Worker:
             raise InvalidField(order.profile, field="profile", limit="contract, for a contract")
         if isinstance(order, frames.RunBatch) or order.dependencies:
             fault = UserError("a contract is called by itself, once at a time", field="elements", limit="1")
-            return _refusal(order.number, fault, fault.field)
+            return frames.refusal_of(order.number, fault, fault.field)
         return self._measured(order.number, lambda: self.calls.run(contract, task), task)
 
     def _measured(self, number: int, run: Callable[[], RunEnd], task: Task) -> frames.DoneTask:
@@ -264,10 +270,6 @@ def send(frame: frames.Frame) -> None:
         rest = rest[os.write(CHANNEL, rest) :]
 
 
-def _refusal(number: int, fault: QuorateError, field: str) -> frames.RefusedTask:
-    return frames.RefusedTask(number, type(fault).__name__, fault.message, field, fault.limit, fault.fix)
-
-
 def warm_up(engine: WasmtimeEngine) -> None:
     """Lets the engine run into every kind of end once, so that it loads nothing later inside the jail."""
     module = wat_to_wasm(_WARM_UP)
@@ -289,6 +291,8 @@ def main() -> None:
         setup = worker.receive_setup()
         worker.calls = CallRunner(setup.contract_engine)
         warm_up(engine)
+        for digest, files in setup.prepared.items():
+            worker.adopt(digest, files)
         gc.collect()
         gc.freeze()
         held = jail.apply(jail.JailPolicy(data_bytes=setup.data_bytes, parent=setup.parent, niceness=setup.niceness))

@@ -673,7 +673,7 @@ async def test_an_authentic_artefact_of_no_use_is_compiled_again(pool_of, tmp_pa
     kind = WasmtimeEngine().artefact_kind
     store.write(blob_digest(ANSWER), kind, b"not what the engine calls an artefact" * 10)
     pool = await pool_of(store, slots=1)
-    assert pool._artefact_kind == kind
+    assert pool._children[0].artefact_kind == kind
     assert (await pool.run(task(ANSWER))).status is RunStatus.SUCCESS
 
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from quorate.errors import MalformedModule
+from quorate.execute.contract_wasm import abi
+from quorate.execute.wasm.guard import inspect
 from quorate.execute.wasm.sections import MAGIC, Outline, Reader, sections_of
 from quorate.language.translate.writer import uleb
 
@@ -24,6 +26,14 @@ class Custom(NamedTuple):
     start: int
     end: int
     contents: bytes
+
+
+def is_wasm_contract(module: bytes) -> bool:
+    """Whether the module declares a contract. Raises a UserError for an invalid module."""
+    if abi.SECTION.encode() not in module:
+        return False
+    inspect(module)
+    return bool(custom_sections(module, abi.SECTION))
 
 
 def custom_sections(module: bytes, name: str) -> list[Custom]:

@@ -16,13 +16,11 @@ from collections.abc import Callable
 from typing import Final, NamedTuple, TypeAlias
 
 from quorate.errors import TooLarge
-from quorate.execute.contract_wasm import abi
 from quorate.execute.contract_wasm.engine import ContractEngine, NativeStackOverflow
-from quorate.execute.contract_wasm.section import custom_sections
+from quorate.execute.contract_wasm.section import is_wasm_contract
 from quorate.execute.contracts.machine import MODULE, MachineEngine
 from quorate.execute.contracts.outcomes import arguments_of, context_of, ended, state_of
 from quorate.execute.engine import MACHINE, TRANSLATION, RunEnd, Task
-from quorate.execute.wasm.guard import inspect
 from quorate.execute.wasm.wasmtime_engine import HostFault
 from quorate.language.binary import MAGIC, declared_memory
 from quorate.language.host import Call, CallEnd, Context, EngineFault
@@ -41,12 +39,7 @@ Calling: TypeAlias = Callable[[Call, ContractState, Context, Digest], CallEnd]
 
 def is_contract(program: bytes) -> bool:
     """Whether the bytes are a contract of either form. Raises a UserError for an invalid module."""
-    if program.startswith(MAGIC):
-        return True
-    if abi.SECTION.encode() not in program:
-        return False
-    inspect(program)
-    return bool(custom_sections(program, abi.SECTION))
+    return program.startswith(MAGIC) or is_wasm_contract(program)
 
 
 class LoadedContract(NamedTuple):

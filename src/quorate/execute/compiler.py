@@ -1,0 +1,97 @@
+"""Compiles a large module in a jailed process of its own (`compiler_process`), with time and memory by its size.
+
+The clock counts processor time, so a busy machine does not make a module fail. The process cannot write files: a thread
+copies its output, and the event loop stays free.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+from typing import IO
+
+import msgspec
+
+from quorate.execute import answers, frames, jail
+from quorate.execute.placement import PoolSettings
+from quorate.execute.wasm.artefacts import ARTEFACT_BYTES_MAX
+from quorate.model.trap import RunStatus
+from quorate.model.units import KIB, MIB
+
+COMMAND = (sys.executable, "-I", "-B", "-m", "quorate.execute.compiler_process")
+CPU_S_MAX = 600.0
+WALL_S_PER_CPU_S = 6
+"""A process that is halted uses no processor time, so it needs a wall clock too."""
+DATA_BYTES_MIN, DATA_BYTES_MAX = 1024 * MIB, 4096 * MIB
+DATA_BYTES_PER_BYTE = 64
+"""Python with its libraries needs 25."""
+REFUSAL_BYTES_MAX = 4 * KIB
+
+
+class CompileFailed(Exception):
+    """A compilation ended without machine code. `is_lasting` says that another try would end the same way."""
+
+    def __init__(self, message: str, status: RunStatus = RunStatus.WORKER_DEATH, *, is_lasting: bool = False) -> None:
+        super().__init__(message)
+        self.status, self.is_lasting = status, is_lasting
+
+
+def cpu_s_for(module_bytes: int, settings: PoolSettings) -> float:
+    """The pool's compile clock, and as much again for each 4 MiB."""
+    return min(CPU_S_MAX, settings.compile_s * (1 + module_bytes / (4 * MIB)))
+
+
+async def compile_module(module: bytes, code: IO[bytes], settings: PoolSettings | None = None) -> None:
+    """Writes the machine code of `module` into the empty file `code`, which is open for reading and writing. Seal it
+    with `artefacts.seal_file`. Raises a UserError for a refused module, CompileFailed, and OSError if the disk is full.
+    If it is cancelled, it kills the process and returns once that is gone."""
+    settings = settings or PoolSettings()
+    jail.require(jail.layers(), settings.minimum)
+    cpu_s = cpu_s_for(len(module), settings)
+    data_bytes = min(DATA_BYTES_MAX, DATA_BYTES_MIN + DATA_BYTES_PER_BYTE * len(module))
+    order = frames.CompileOrder(os.getpid(), data_bytes, settings.niceness, settings.minimum, cpu_s, len(module))
+    pipe, environment = subprocess.PIPE, dict(settings.environment)
+    process = subprocess.Popen(COMMAND, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, env=environment, cwd="/")
+    exchange = asyncio.get_running_loop().run_in_executor(None, _exchange, process, order, module, code)
+    try:
+        in_time, _ = await asyncio.wait([exchange], timeout=settings.start_s + WALL_S_PER_CPU_S * cpu_s)
+    finally:
+        process.kill()
+        await asyncio.gather(exchange, return_exceptions=True)
+    if not in_time:
+        raise CompileFailed("the compiler got too little of the processor", RunStatus.COMPILE_CLOCK)
+    if exit_status := exchange.result():
+        raise _fault(exit_status, order, code)
+
+
+def _exchange(process: subprocess.Popen[bytes], order: frames.CompileOrder, module: bytes, code: IO[bytes]) -> int:
+    """Sends the module, copies the answer into `code`, and returns the exit status."""
+    assert process.stdin is not None
+    assert process.stdout is not None
+    with process:
+        with contextlib.suppress(BrokenPipeError), process.stdin:
+            process.stdin.write(msgspec.json.encode(order) + b"\n")
+            process.stdin.write(module)
+        while part := process.stdout.read(MIB):
+            if code.tell() + len(part) > ARTEFACT_BYTES_MAX:
+                raise CompileFailed(f"the machine code has more than {ARTEFACT_BYTES_MAX // MIB} MiB", is_lasting=True)
+            code.write(part)
+        code.flush()
+    return process.returncode
+
+
+def _fault(exit_status: int, order: frames.CompileOrder, code: IO[bytes]) -> Exception:
+    if exit_status == -signal.SIGPROF:
+        took = f"compiling took more than {order.cpu_s:.0f} s of processor time"
+        return CompileFailed(took, RunStatus.COMPILE_CLOCK, is_lasting=True)
+    if exit_status == -signal.SIGABRT:
+        return CompileFailed(f"the compiler gave up; it may use {order.data_bytes // MIB} MiB", is_lasting=True)
+    if exit_status == frames.EXIT_REFUSED:
+        code.seek(0)
+        with contextlib.suppress(msgspec.MsgspecError, UnicodeDecodeError):
+            return answers.refusal(msgspec.msgpack.decode(code.read(REFUSAL_BYTES_MAX), type=frames.RefusedTask))
+    return CompileFailed(f"the compiler ended with status {exit_status}")

@@ -1,0 +1,52 @@
+"""Lets the processes that share a folder take turns (flock(2)). It saves work, and protects nothing.
+
+The kernel frees the lock of a process that dies. A process that is halted would keep it. So the holder touches the
+folder each second, and the others stop waiting when it no longer does.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import os
+import time
+from pathlib import Path
+from typing import Self
+
+TOUCH_S = 1.0
+SILENCE_S = 10.0
+
+
+class FolderLock:
+    """One process's place at the folder. Leaving the `with` block frees the lock."""
+
+    def __init__(self, folder: Path, silence_s: float = SILENCE_S) -> None:
+        self._descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        self._silence_s = silence_s
+        self._touched_ns, self._noticed_s = 0, 0.0
+        self._next_touch: asyncio.TimerHandle | None = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self._next_touch is not None:
+            self._next_touch.cancel()
+        os.close(self._descriptor)
+
+    def take(self) -> bool:
+        """Whether it is this process's turn now. It does not wait."""
+        try:
+            fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            touched_ns = os.fstat(self._descriptor).st_mtime_ns
+            if touched_ns != self._touched_ns:
+                self._touched_ns, self._noticed_s = touched_ns, time.monotonic()
+            if time.monotonic() - self._noticed_s < self._silence_s:
+                return False
+        self._touch()
+        return True
+
+    def _touch(self) -> None:
+        os.utime(self._descriptor)
+        self._next_touch = asyncio.get_running_loop().call_later(TOUCH_S, self._touch)

@@ -1,0 +1,169 @@
+"""Gets large programs ready before their tasks wait for a worker, and so before any clock of a run starts.
+
+A module is compiled once. Tasks that need it at the same time share the compilation, which ends when none of them waits
+any more. The store keeps the machine code, or the reason why there is none, over restarts. Pools that share a store
+compile one module at a time, each for all of them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import tempfile
+from collections import Counter, OrderedDict
+from collections.abc import Callable
+from pathlib import Path
+from typing import TypeAlias
+
+import msgspec
+
+from quorate.errors import UserError
+from quorate.execute import answers, frames
+from quorate.execute.child import PreparedFiles
+from quorate.execute.compiler import CompileFailed, compile_module
+from quorate.execute.engine import CONTRACT, Module, Task
+from quorate.execute.folder_lock import FolderLock
+from quorate.execute.loading import require_digest
+from quorate.execute.placement import PoolSettings
+from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore
+from quorate.execute.wasm.guard import DEFAULT as GUARD
+from quorate.execute.wasm.machine_code import CODE
+from quorate.execute.wasm.settings import artefact_kind
+from quorate.model.trap import RunStatus
+from quorate.model.units import Digest
+
+log = logging.getLogger("quorate.node")
+
+READY_MAX = 16
+"""Of how many programs the files stay open, so that their MAC is not checked again."""
+LOOK_S = 0.05
+
+Installed: TypeAlias = Callable[[Digest], PreparedFiles | None]
+"""Checks and opens the files of a program that the operator has installed. It is called in a thread."""
+
+
+class LastingFailure(frames.Frame, frozen=True):
+    """What the store keeps of a valid module that could not be compiled."""
+
+    message: str
+    status: RunStatus
+
+
+class Preparations:
+    """The large programs of one pool. Without a store, their machine code lasts only while it is open."""
+
+    def __init__(self, settings: PoolSettings, store: ArtefactStore | None, installed: Installed | None) -> None:
+        self._settings, self._store, self._installed = settings, store, installed
+        self._kind = f"{artefact_kind()} mapped"
+        self._failure_kind = f"{self._kind} failed with {GUARD} {settings.compile_s}"
+        self._ready: OrderedDict[bytes, PreparedFiles] = OrderedDict()
+        self._under_way: dict[bytes, asyncio.Task[PreparedFiles]] = {}
+        self._waiting: Counter[bytes] = Counter()
+        self._turn = asyncio.Lock()
+
+    def needed_by(self, task: Task) -> list[Module]:
+        """The modules that do not travel in frames: large ones, and installed ones, which a task names without
+        bytes."""
+        if task.profile == CONTRACT:
+            return []
+        return [
+            module
+            for module in task.modules
+            if len(module.code) > self._settings.framed_bytes_max or (self._installed and not module.code)
+        ]
+
+    async def files_of(self, module: Module) -> PreparedFiles:
+        """Raises a UserError if the module can never run, CompileFailed, and OSError if the disk fails."""
+        digest = module.digest
+        if digest not in self._ready:
+            self._ready[digest] = await self._shared(module)
+            if len(self._ready) > READY_MAX:
+                self._ready.popitem(last=False)
+        self._ready.move_to_end(digest)
+        return self._ready[digest]
+
+    def discard(self, digest: bytes) -> None:
+        """Drops machine code that a worker could not map, for example because it was made for another processor."""
+        self._ready.pop(digest, None)
+        if self._store is not None:
+            self._store.remove(digest, self._kind)
+
+    def close(self) -> None:
+        self._ready.clear()
+
+    async def _shared(self, module: Module) -> PreparedFiles:
+        digest = module.digest
+        if digest not in self._under_way:
+            self._under_way[digest] = asyncio.create_task(self._prepare(module))
+        work = self._under_way[digest]
+        self._waiting[digest] += 1
+        try:
+            await asyncio.wait([work])
+            return work.result()
+        finally:
+            self._waiting[digest] -= 1
+            if not self._waiting[digest]:
+                del self._waiting[digest], self._under_way[digest]
+                work.cancel()
+                await asyncio.gather(work, return_exceptions=True)
+
+    async def _prepare(self, module: Module) -> PreparedFiles:
+        if not module.code and self._installed is not None:
+            files = await asyncio.to_thread(self._installed, module.digest)
+            if files is None:
+                raise UserError("it is empty, or not installed here", field="program", fix="quorate runtime list")
+            return files
+        await asyncio.to_thread(require_digest, module, "module")
+        if self._store is not None:
+            return await self._kept_or_compiled(self._store, module)
+        with tempfile.TemporaryDirectory(prefix="quorate-code-") as folder:
+            return await self._kept_or_compiled(ArtefactStore(Path(folder), os.urandom(KEY_BYTES)), module)
+
+    async def _kept_or_compiled(self, store: ArtefactStore, module: Module) -> PreparedFiles:
+        files = await asyncio.to_thread(self._kept, store, module.digest)
+        if files is None:
+            async with self._turn:
+                await self._compile_in_turn(store, module)
+            files = await asyncio.to_thread(self._kept, store, module.digest)
+        if files is None:
+            raise CompileFailed("the machine code was removed or changed at once")
+        return files
+
+    def _kept(self, store: ArtefactStore, digest: Digest) -> PreparedFiles | None:
+        """The machine code in the store. Raises the error of an earlier compilation again."""
+        if record := store.read(digest, self._failure_kind):
+            failure = msgspec.msgpack.decode(record, type=frames.RefusedTask | LastingFailure)
+            if isinstance(failure, LastingFailure):
+                raise CompileFailed(failure.message, failure.status, is_lasting=True)
+            raise answers.refusal(failure)
+        descriptor = store.open(digest, self._kind)
+        return None if descriptor is None else PreparedFiles({CODE: descriptor})
+
+    async def _compile_in_turn(self, store: ArtefactStore, module: Module) -> None:
+        """Waits until no other pool of the store compiles. Does nothing if one of them has dealt with the module."""
+        with FolderLock(store.folder) as lock:
+            while True:
+                has_turn = lock.take()
+                if store.has(module.digest, self._kind) or store.has(module.digest, self._failure_kind):
+                    return None
+                if has_turn:
+                    return await self._compile(store, module)
+                await asyncio.sleep(LOOK_S)
+
+    async def _compile(self, store: ArtefactStore, module: Module) -> None:
+        log.info("compiling program %s, %d bytes", module.digest.hex()[:8], len(module.code))
+        try:
+            with store.draft() as code:
+                await compile_module(module.code, code, self._settings)
+                await asyncio.to_thread(store.keep, module.digest, self._kind, code)
+        except UserError as fault:
+            self._remember(store, module, frames.refusal_of(0, fault, fault.field))
+            raise
+        except CompileFailed as fault:
+            if fault.is_lasting:
+                self._remember(store, module, LastingFailure(str(fault), fault.status))
+            raise
+
+    def _remember(self, store: ArtefactStore, module: Module, failure: frames.Frame) -> None:
+        store.write(module.digest, self._failure_kind, msgspec.msgpack.encode(failure))

@@ -1,0 +1,31 @@
+"""A file of machine code that a worker maps: the engine's code, the outline of the module, the size of the outline, and
+a MAC. The engine reads only the first part. With the outline, a worker never needs the module itself."""
+
+from __future__ import annotations
+
+import os
+
+import msgspec
+
+from quorate.execute.wasm.sections import Outline
+
+CODE = "code"
+"""The name of this file among those that a prepared worker inherits."""
+MAC_BYTES = 32
+_SIZE_BYTES = 4
+
+
+def trailer_of(outline: Outline) -> bytes:
+    """What stands between the code and the MAC."""
+    encoded = msgspec.msgpack.encode(outline)
+    return encoded + len(encoded).to_bytes(_SIZE_BYTES, "little")
+
+
+def outline_in(descriptor: int) -> Outline:
+    """The outline in a file whose MAC was checked. Raises ValueError or OSError if the file has another form."""
+    end = os.fstat(descriptor).st_size - MAC_BYTES - _SIZE_BYTES
+    size = int.from_bytes(os.pread(descriptor, _SIZE_BYTES, end), "little")
+    try:
+        return msgspec.msgpack.decode(os.pread(descriptor, min(size, end), end - size), type=Outline)
+    except msgspec.MsgspecError as fault:
+        raise ValueError(f"the machine code has no outline: {fault}") from None

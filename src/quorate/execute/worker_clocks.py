@@ -1,0 +1,73 @@
+"""Kills a worker that takes too long to start, to compile or to run, that is halted, or that nobody needs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+from quorate.errors import WorldError
+from quorate.execute.child import Child
+from quorate.execute.halts import Halts
+from quorate.execute.placement import PoolSettings
+from quorate.model.trap import RunStatus
+
+
+class WorkerClocks:
+    """Watches `children`, the pool's own list. `warm` of them may stay idle."""
+
+    def __init__(self, settings: PoolSettings, children: Sequence[Child], warm: int) -> None:
+        self._settings, self._children, self._warm = settings, children, warm
+        self._halts = Halts(settings.halted_looks)
+        self._next_look: asyncio.TimerHandle | None = None
+
+    def close(self) -> None:
+        if self._next_look is not None:
+            self._next_look.cancel()
+
+    def start(self, child: Child) -> None:
+        child.head_since = asyncio.get_running_loop().time()
+        self._arm(child)
+
+    def _due(self, child: Child) -> float | None:
+        """When the pool must check `child` again: at the deadline of its start, of its step, or of its idle time."""
+        if not child.ready:
+            return child.head_since + self._settings.start_s
+        if child.steps:
+            return child.head_since + child.steps[0].limit_s
+        return child.head_since + self._settings.idle_s if len(self._children) > self._warm else None
+
+    def _arm(self, child: Child) -> None:
+        """Sets the timer of a worker. Each worker has one, which is changed only to an earlier time, because most tasks
+        end long before it."""
+        due = self._due(child)
+        if due is None or child.verdict is not None:
+            return
+        if child.timer is not None:
+            if child.timer_due <= due:
+                return
+            child.timer.cancel()
+        child.timer_due = due  # uvloop's handle does not say this if the time has come already
+        child.timer = asyncio.get_running_loop().call_at(due, self._look_at, child)
+
+    def _look_at(self, child: Child) -> None:
+        child.timer = None
+        due = self._due(child)
+        if due is None or child.verdict is not None:
+            return
+        if asyncio.get_running_loop().time() < due:
+            self._arm(child)
+        elif not child.ready:
+            child.fault = WorldError("a worker process did not get ready in time", field="worker")
+            child.kill(RunStatus.WORKER_DEATH)
+        elif child.steps:
+            child.kill(RunStatus.COMPILE_CLOCK if child.steps[0].loads else RunStatus.WALL_CLOCK)
+        else:
+            child.kill(RunStatus.CANCELLED)
+
+    def look_for_halted(self) -> None:
+        self._next_look = asyncio.get_running_loop().call_later(self._settings.look_s, self.look_for_halted)
+        halted = self._halts.look(child.pid for child in self._children if child.ready and child.steps)
+        for child in self._children:
+            if child.pid in halted:
+                child.halted = True
+                child.kill(RunStatus.WORKER_DEATH)
