@@ -19,6 +19,7 @@ The parts, in the order in which a job passes them:
     adapters/     SQLite, files, Zenoh and other dependencies
     node/         the processes of a network
     doors/        the HTTP door
+    guest/        what a script imports inside a job
     client/       the Python client
     cli/          the command line
 

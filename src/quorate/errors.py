@@ -15,6 +15,8 @@
     │   ├── AboveCap              a resource limit above the network's signed cap
     │   ├── ContradictoryOptions  two options that exclude each other
     │   ├── InvalidField          a field out of its domain, unknown or missing
+    │   ├── BadScript             a script has a syntax error, or does what no job can: names file and line
+    │   ├── MissingPackage        a script needs a package that the runtime lacks and that cannot travel along
     │   ├── BadContract           a contract's bytes are refused: `fault` names why, `at` the place in its code
     │   ├── CompileError          a contract's source leaves the subset of Python: names file, line and column
     │   ├── UnknownFunction       the contract has no callable function of that name
@@ -130,6 +132,14 @@ class ContradictoryOptions(UserError):
 
 
 class InvalidField(UserError):
+    pass
+
+
+class BadScript(UserError):
+    pass
+
+
+class MissingPackage(UserError):
     pass
 
 

@@ -107,6 +107,11 @@ class Builder:
         self._program, self._module = program, module
         return self
 
+    def any_program(self, *choices: tuple[Program, bytes]) -> Builder:
+        """Several programs that do the same work, the best first. `Client.fit` takes one that providers have."""
+        self._rest["choices"] = choices
+        return self.program(*choices[0])
+
     def workspace(self, workspace: Workspace) -> Builder:
         """The files and the environment of the program. They and the arguments become part of the input, so they are
         as private as the input is."""

@@ -19,7 +19,7 @@ from types import TracebackType
 
 from quorate.client.calls import check_born_with
 from quorate.client.courier import Courier
-from quorate.client.defaults import TRUST, Fitted, least_demanding, within_caps, within_offers
+from quorate.client.defaults import TRUST, Fitted, best_offered, least_demanding, within_caps, within_offers
 from quorate.client.deploying import call_before_deployment, deployment_of, usual_proof
 from quorate.client.draft import Draft
 from quorate.client.draws import Notary
@@ -299,9 +299,10 @@ class Client:
 
     async def fit(self, draft: Draft) -> Fitted:
         """Fits what the draft leaves open to this network: see `client/defaults.py`. Raises CohortTooLarge."""
-        if draft.left_open:
+        if draft.left_open or draft.choices:
             draft = within_caps(draft, self.genesis.caps.limits)
-            draft = within_offers(draft, (await self.quote(least_demanding(draft))).offers)
+            offered = [(each, (await self.quote(least_demanding(each))).offers) for each in draft.variants]
+            draft = within_offers(*best_offered(offered))
         return Fitted(draft, await self.quote(draft))
 
     async def list(self, limit: int = 100) -> tuple[JobView, ...]:

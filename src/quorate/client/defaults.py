@@ -80,6 +80,14 @@ def least_demanding(draft: Draft) -> Draft:
     return dataclasses.replace(small, proof=TRUST, budget_micro=MicroCredits(AMOUNT_MAX))
 
 
+def best_offered(variants: Sequence[tuple[Draft, Sequence[OfferLine]]]) -> tuple[Draft, Sequence[OfferLine]]:
+    """The first variant that enough operators offer, or else the one that most do. If nobody offers any, it is the
+    last, which is the quickest to install."""
+    enough = method_of(variants[0][0].proof).places
+    best = max(variants, key=lambda variant: min(enough, len({offer.operator for offer in variant[1]})))
+    return best if best[1] else variants[-1]
+
+
 def within_offers(draft: Draft, offers: Sequence[OfferLine]) -> Draft:
     """The draft for these offers. One small provider lowers nothing: the job then runs without it. Raises
     CohortTooLarge if the proof was left open and there are too few for a quorum."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import msgspec
 
@@ -56,7 +56,8 @@ class ResourceLimits(msgspec.Struct, frozen=True, kw_only=True):
 class Draft:
     """A job before it is sealed. `dependencies` are the modules that the program lists, in its order. `input` holds the
     packed inputs if there are several `elements`. A private input has all three `protections`, or the draft is
-    refused. `left_open` names the limits, and maybe the proof, that `Client.fit` may lower."""
+    refused. `left_open` names the limits, and maybe the proof, that `Client.fit` may lower. `choices` are
+    programs with their bytes that do the same work, the best first: it takes one that providers have."""
 
     program: Program
     module: bytes = field(repr=False)
@@ -80,6 +81,7 @@ class Draft:
     privacy: tuple[str, ...] = ()
     left_open: frozenset[str] = frozenset()
     data: tuple[DataUse, ...] = ()
+    choices: tuple[tuple[Program, bytes], ...] = field(default=(), repr=False)
 
     def __post_init__(self) -> None:
         self.require_protections()
@@ -88,6 +90,14 @@ class Draft:
     @property
     def tier(self) -> Tier:
         return tier_named("private" if self.private else "public", self.privacy)
+
+    @property
+    def variants(self) -> list[Draft]:
+        """This draft with each of its choices."""
+        return [
+            replace(self, program=msgspec.structs.replace(program, given=self.program.given), module=module)
+            for program, module in self.choices
+        ] or [self]
 
     def require_protections(self) -> None:
         missing = [name for name in PROTECTIONS if self.private and name not in self.protections]
@@ -123,6 +133,7 @@ class Draft:
             for name in self.__dataclass_fields__
             if name not in ("module", "dependencies", "input", "protections", *self.left_open)
         }
+        rest["program"] = self.variants[0].program
         limits = msgspec.structs.asdict(self.limits)
         rest["limits"] = {name: amount for name, amount in limits.items() if name not in self.left_open}
         return digest("draft", msgspec.json.encode(rest, order="deterministic"), blob_digest(self.input))

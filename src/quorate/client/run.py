@@ -15,8 +15,9 @@ from typing import NamedTuple
 
 from quorate.client.builder import Builder
 from quorate.client.defaults import AskedLimits
-from quorate.client.files import Named, gathered
+from quorate.client.files import Named, gathered, listed
 from quorate.client.programs import is_command
+from quorate.client.python.script import Script, packed_script, script_at
 from quorate.client.sources import module_of
 from quorate.errors import InvalidField
 from quorate.model.workspace import RunFile, Workspace
@@ -33,6 +34,7 @@ class RunRequest:
     folders: Sequence[Named] = ()
     environment: Mapping[str, str] = field(default_factory=dict, repr=False)
     inputs: Sequence[bytes] = field(default=(b"",), repr=False)
+    runtime: str = ""
     public: bool = False
     without: Sequence[str] = ()
     limits: AskedLimits = field(default_factory=AskedLimits)
@@ -52,6 +54,8 @@ class Runnable(NamedTuple):
 def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder:
     """A builder with program, input and limits. The caller may add a proof, a budget and demands. Without `runnable`,
     the name of the program says what it is. Raises a UserError."""
+    if request.runtime and Path(request.program).suffix != ".py":
+        raise InvalidField("only a Python script has a runtime", field="runtime", fix="leave it out")
     runnable = runnable or BY_SUFFIX.get(Path(request.program).suffix, _module)(request)
     builder, workspace = runnable.builder, _workspace(request, runnable)
     if not runnable.pure or workspace.files or workspace.environment:
@@ -80,5 +84,16 @@ def _module(request: RunRequest) -> Runnable:
     return Runnable(Builder().wasm(module), path.name, pure=not is_command(module))
 
 
-BY_SUFFIX: Mapping[str, Callable[[RunRequest], Runnable]] = {".wasm": _module, ".wat": _module}
+def python_runnable(request: RunRequest, script: Script | None = None) -> Runnable:
+    """A checked script with what it imports. Without `script`, it is the program of the request."""
+    script = script or script_at(request.program)
+    sent = [file.path for file in listed(request.files, request.folders)]
+    files, runtimes = packed_script(script, request.runtime, sent, request.note)
+    memory = request.limits.memory_bytes
+    fitting = [each for each in runtimes if memory is None or memory >= each.runtime.memory_bytes_min] or runtimes[-1:]
+    builder = Builder().any_program(*((each.program, each.description) for each in fitting))
+    return Runnable(builder, script.path, tuple(RunFile(*file) for file in files.items()))
+
+
+BY_SUFFIX: Mapping[str, Callable[[RunRequest], Runnable]] = {".wasm": _module, ".wat": _module, ".py": python_runnable}
 """How a file becomes a program. A file with another suffix is read as a module."""

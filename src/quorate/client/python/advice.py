@@ -1,0 +1,98 @@
+"""What a script cannot do in a runtime, and what works instead. Each obstacle is known by the calls in a script, and by
+the last lines of its log."""
+
+from __future__ import annotations
+
+import re
+import sys
+from typing import NamedTuple
+
+from quorate.execute.runtimes.published import published
+
+
+class Obstacle(NamedTuple):
+    """`names` matches the full names of calls and of modules. `logged` matches an error in a log."""
+
+    what: str
+    instead: str
+    names: str
+    logged: str
+
+
+_SPLIT = "use a plain loop, or split the work with the map of @quorate.job"
+JPEG = Obstacle(
+    "Pillow in the runtime has no JPEG",
+    "use PNG, or a Go or Rust program",
+    r"(?!)",
+    r"(?i:coder jpeg not available|cannot identify image file .*\.jpe?g|KeyError: 'JPEG')",
+)
+NARROW = Obstacle(
+    "numpy's whole numbers have 32 bits in the runtime",
+    "give dtype=np.int64",
+    r"(?!)",
+    r"out of bounds for int32|too large to convert to C long",
+)
+OBSTACLES = (
+    Obstacle(
+        "the runtime has no pyarrow, so no Parquet or Feather",
+        "use CSV, SQLite or .npy, such as pd.read_parquet(FILE).to_csv(...) on this machine",
+        r".*\.(read|to)_(parquet|feather|orc)|pyarrow|fastparquet",
+        r"pyarrow|fastparquet",
+    ),
+    Obstacle(
+        "a job cannot start threads",
+        _SPLIT,
+        r"threading\.(Thread|Timer)|_thread\.start_new_thread|concurrent\.futures\.ThreadPoolExecutor",
+        r"can't start new thread|thread is not supported",
+    ),
+    Obstacle(
+        "a job cannot start processes",
+        f"{_SPLIT}; other programs need --container",
+        r"subprocess\.(run|Popen|call|check_\w+|get\w*output)|os\.(system|fork|popen|exec[lv]\w*|spawn\w+)"
+        r"|multiprocessing(\.(\w+\.)?(\w*Pool|Process|Manager))?|concurrent\.futures\.ProcessPoolExecutor",
+        r"not support processes|'_?multiprocessing'|_posixsubprocess|'os' has no attribute '(fork|system|pipe)'",
+    ),
+    Obstacle(
+        "a job has no sockets and no network",
+        "download on this machine, and send the file with --file",
+        r"socket\.(socket|create_\w+)|urllib\.request\.url(open|retrieve)|http\.client\.HTTPS?Connection"
+        r"|(requests|httpx)(\.(get|post))?|sklearn\.datasets\.fetch_\w+",
+        r"URLError|'_?socket' has no attribute|socket\.py\", line \d+.*\n( .*\n)*OSError",
+    ),
+    JPEG,
+    NARROW,
+    Obstacle(
+        "numpy counts and indexes with 32 bits in the runtime",
+        "give that array .astype(np.intp)",
+        r"(?!)",
+        r"Cannot cast .*dtype\('int64'\) to dtype\('int32'\)",
+    ),
+    Obstacle("the script calls itself too deeply", "end the recursion, or use a loop", r"(?!)", r"RecursionError"),
+)
+
+
+def obstacle_named(name: str) -> Obstacle | None:
+    return next((obstacle for obstacle in OBSTACLES if re.fullmatch(obstacle.names, name)), None)
+
+
+def where_to_get(module: str) -> str:
+    """The fix for a module that a runtime lacks."""
+    for known in published():
+        if module in known.modules:
+            return f"--runtime {known.name} has it"
+    if module in sys.stdlib_module_names:
+        return "do without it, or use --container"
+    return "name a pure Python package under `dependencies` in a `# /// script` block; a compiled one needs --container"
+
+
+def advice_for(log: bytes) -> str:
+    """One line on the error that ended a script. Empty if its log shows no known cause."""
+    _, traced, end = log[-16_000:].decode(errors="replace").rpartition("Traceback (most recent call last)")
+    if not traced:
+        return ""
+    end = end[-1500:]
+    for obstacle in OBSTACLES:
+        if re.search(obstacle.logged, end):
+            return f"{obstacle.what}: {obstacle.instead}"
+    missing = re.search(r"ModuleNotFoundError: No module named '(\w{1,60})'", end)
+    return f"the runtime has no module {missing[1]}: {where_to_get(missing[1])}" if missing else ""

@@ -1,0 +1,64 @@
+"""Finds what a script cannot do in a runtime, before it is sent. What a run surely reaches is refused. What it may
+reach gets a warning."""
+
+from __future__ import annotations
+
+import ast
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from typing import NamedTuple
+
+from quorate.client.python.advice import JPEG, NARROW, obstacle_named, where_to_get
+from quorate.client.python.reading import PythonFile, Reach
+from quorate.client.python.whole_numbers import overflowing_lines
+from quorate.errors import BadScript, MissingPackage, UserError
+
+_JPEG_NAME = re.compile(r"(?i)(.*\.)?jpe?g")
+
+
+class Problem(NamedTuple):
+    reach: Reach
+    error: UserError
+
+
+class ImportedModule(NamedTuple):
+    """A top-level module that the runtime or a package must have, and the file and line that import it."""
+
+    name: str
+    place: str
+    reach: Reach
+
+    def missing(self, runtime: str) -> Problem:
+        obstacle = obstacle_named(self.name)
+        fix = f"{obstacle.what}: {obstacle.instead}" if obstacle else where_to_get(self.name)
+        what = f"the runtime {runtime} has no module {self.name}"
+        return Problem(self.reach, MissingPackage(what, field=self.place, fix=fix))
+
+
+def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str]) -> Iterator[Problem]:
+    """`reach` says how surely the file is imported. `sent` has the paths of the job's files."""
+    has_jpeg = any(map(_JPEG_NAME.fullmatch, sent))
+    has_pillow = any(name.startswith(("PIL", "matplotlib")) for name, _ in file.imports(""))
+    for call in sorted((node for node in file.reach if isinstance(node, ast.Call)), key=lambda node: node.lineno):
+        name, surely = file.dotted(call.func), min(reach, file.reach[call])
+        obstacle = obstacle_named(name)
+        if has_pillow and name.endswith(("Image.open", ".save", ".savefig", ".imread", ".imsave")):
+            texts = [_end_of(given) for given in (*call.args, *(keyword.value for keyword in call.keywords))]
+            if any(map(_JPEG_NAME.fullmatch, texts)):
+                obstacle = JPEG
+            elif has_jpeg and name.endswith("open") and not any(texts):
+                obstacle, surely = JPEG, min(surely, Reach.PERHAPS)
+        if obstacle:
+            place = f"{file.path}, line {call.lineno}"
+            yield Problem(surely, BadScript(obstacle.what, field=place, fix=obstacle.instead))
+    what = f"this may overflow, and all providers would agree on the wrong number: {NARROW.what}"
+    with suppress(RecursionError):  # a generated formula of a thousand terms
+        for line in overflowing_lines(file):
+            yield Problem(Reach.PERHAPS, BadScript(what, field=f"{file.path}, line {line}", fix=NARROW.instead))
+
+
+def _end_of(node: ast.expr) -> str:
+    """How a text ends, if the script states it."""
+    last = node.values[-1] if isinstance(node, ast.JoinedStr) and node.values else node
+    return last.value if isinstance(last, ast.Constant) and isinstance(last.value, str) else ""

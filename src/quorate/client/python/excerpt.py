@@ -1,0 +1,255 @@
+"""Cuts out of a module what one function needs. Nothing else of the module travels, or runs again in the job.
+
+Each name that the function uses is looked up in the running program. A plain value travels as it is now. For anything
+else, the statement that made it travels, on its own line number, and its names are looked up in turn.
+"""
+
+from __future__ import annotations
+
+import ast
+import copy
+import inspect
+import linecache
+import logging
+import re
+import symtable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from quorate.errors import InvalidField
+from quorate.guest.values import NoPlainValue, pack
+
+_Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef
+_Import = ast.Import | ast.ImportFrom
+_STATELESS = (type, re.Pattern, logging.Logger)
+
+
+class Origin(NamedTuple):
+    """The source around a function: the name of its file, its text, and the folder that its imports start from."""
+
+    name: str
+    text: str
+    folder: Path
+
+
+class Excerpt(NamedTuple):
+    """Source that defines a function, and the plain values that it expects among its globals."""
+
+    text: str
+    values: dict[str, object]
+
+
+def origin_of(function: Callable[..., object]) -> Origin:
+    """Reads the source now, because the file may be edited while the program runs."""
+    inner = inspect.unwrap(function)
+    name = getattr(inner, "__qualname__", type(inner).__name__)
+    waits = inspect.iscoroutinefunction(inner) or inspect.isgeneratorfunction(inner)
+    if not inspect.isfunction(inner) or waits or not name.rpartition("<locals>.")[2].isidentifier():
+        fix = "write it with def and return, outside a class"
+        raise InvalidField(f"{name} is no ordinary function", field="function", fix=fix)
+    path, module = Path(inner.__code__.co_filename), inner.__globals__
+    linecache.checkcache(str(path))
+    text = "".join(linecache.getlines(inner.__code__.co_filename, module))
+    if not text:
+        raise InvalidField(f"{name} has no source", field="function", fix="put it in a file")
+    if "_ih" in module:  # the cells of IPython and Jupyter, in the order in which they ran
+        return Origin("notebook.py", "\n".join(filter(_parses, module["_ih"])), Path.cwd())
+    if not path.is_file():
+        return Origin("notebook.py", text, Path.cwd())
+    depth = len(module["__package__"].split(".")) if module.get("__package__") else 0
+    parents = path.resolve().parents
+    return Origin(path.name, text, parents[min(depth, len(parents) - 1)])
+
+
+def _parses(text: str) -> bool:
+    with suppress(SyntaxError, ValueError):
+        return bool(ast.parse(text))
+    return False
+
+
+def excerpt_of(function: Callable[..., object], origin: Origin, decorator: object) -> Excerpt:
+    """Leaves `decorator` out. Raises InvalidField for a name whose value can neither travel nor be made again."""
+    return _Cutter(inspect.unwrap(function), origin).cut(decorator)
+
+
+class _Cutter:
+    def __init__(self, function: Any, origin: Origin) -> None:
+        self._function = function
+        self._origin = origin
+        self._tree = ast.parse(origin.text)
+        self._module = list(_statements(self._tree))
+        self._taken: list[ast.stmt] = []
+        self._seen: dict[str, object] = {}
+        self._values: dict[str, object] = {}
+        self._made_again: dict[str, NoPlainValue] = {}
+
+    def cut(self, decorator: object) -> Excerpt:
+        name = self._function.__name__
+        named = [node for node in ast.walk(self._tree) if isinstance(node, ast.FunctionDef) and node.name == name]
+        if not named:
+            raise InvalidField(f"{name} is not in {self._origin.name}", field="function", fix="put it in a file")
+        node: Any = self._maker(named, self._function)
+        # Our decorator, its options and the decorators above it do their work at the client.
+        ours = [place for place, above in enumerate(node.decorator_list) if self._meaning(above) is decorator]
+        del node.decorator_list[: max(ours, default=-1) + 1]
+        self._seen[name] = self._function
+        self._take(node, self._function)
+        self._refuse_shared_objects()
+        future = [each for each in self._module if isinstance(each, ast.ImportFrom) and each.module == "__future__"]
+        return Excerpt(_laid_out([*future, *sorted(self._taken, key=_place)], self._origin.text), self._values)
+
+    def _meaning(self, node: ast.expr) -> object:
+        if isinstance(node, ast.Call):
+            return self._meaning(node.func)
+        if isinstance(node, ast.Attribute):
+            return getattr(self._meaning(node.value), node.attr, None)
+        return self._function.__globals__.get(node.id) if isinstance(node, ast.Name) else None
+
+    def _maker(self, candidates: Iterable[ast.stmt], value: object) -> ast.stmt:
+        """The statement that made `value`: the one on the line of its code, or else the last."""
+        code = getattr(_unwrapped(value), "__code__", None)
+        line = code.co_firstlineno if code and Path(code.co_filename).name == self._origin.name else 0
+        return max(candidates, key=lambda node: (_place(node)[0] == line, _place(node)))
+
+    def _take(self, node: ast.stmt, value: object) -> None:
+        if node in self._taken:
+            return
+        self._taken.append(node)
+        enclosed, module = _enclosed(value), self._function.__globals__
+        for name in sorted(_names_used(node)):
+            if name in enclosed:
+                self._need(name, enclosed[name], self._around(node))
+            elif name in module and name not in ("__file__", "__name__", "__builtins__"):
+                self._need(name, module[name], self._module)
+
+    def _around(self, node: ast.stmt) -> list[ast.stmt]:
+        """The statements of the functions that contain `node`."""
+        outer = (each for each in ast.walk(self._tree) if isinstance(each, _Definition) and each is not node)
+        return [found for each in outer if node in ast.walk(each) for found in _statements(each)]
+
+    def _need(self, name: str, value: object, scope: list[ast.stmt]) -> None:
+        if name in self._seen:
+            if _unwrapped(self._seen[name]) is not _unwrapped(value):
+                raise InvalidField(f"{name} means two things", field=self._function.__name__, fix="rename one of them")
+            return
+        self._seen[name] = value
+        try:
+            pack(value, name)
+        except NoPlainValue as fault:
+            self._make_again(name, value, scope, fault)
+        else:
+            self._values[name] = value
+
+    def _make_again(self, name: str, value: object, scope: list[ast.stmt], fault: NoPlainValue) -> None:
+        makers = [node for node in scope if name in _names_bound(node)]
+        makers = makers or [node for node in scope if "*" in _names_bound(node)]
+        if not makers:
+            raise self._refusal(fault, "")
+        maker = self._maker(makers, value)
+        if isinstance(maker, _Import):  # `import a.b` and `import a.c` both add to `a`
+            self._taken += [_narrowed(node, name) for node in makers if isinstance(node, _Import)]
+            return
+        if not isinstance(maker, _Definition | ast.Try):
+            if len({ast.dump(node) for node in makers}) > 1:
+                raise self._refusal(fault, ", and is assigned more than once")
+            if not (isinstance(value, _STATELESS) or inspect.isroutine(value)):
+                self._made_again[name] = fault
+        self._take(maker, value)
+
+    def _refuse_shared_objects(self) -> None:
+        """A model that this program has trained would be untrained in the job, and nobody would notice."""
+        travels = {node for statement in self._taken for node in ast.walk(statement)}
+        for node in ast.walk(self._tree):
+            if isinstance(node, ast.Name) and node.id in self._made_again and node not in travels:
+                raise self._refusal(self._made_again[node.id], f", and line {node.lineno} may change it")
+
+    def _refusal(self, fault: NoPlainValue, why: str) -> InvalidField:
+        fix = "make it inside the function, or pass plain values as arguments"
+        return InvalidField(f"{fault}{why}", field=self._function.__name__, fix=fix)
+
+
+def _unwrapped(value: object) -> object:
+    return inspect.unwrap(value) if callable(value) else value
+
+
+def _enclosed(value: object) -> dict[str, object]:
+    """The variables of enclosing functions that a function uses."""
+    function, found = _unwrapped(value), {}
+    if inspect.isfunction(function):
+        for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
+            with suppress(ValueError):  # not assigned yet
+                found[name] = cell.cell_contents
+    return found
+
+
+def _statements(scope: ast.AST) -> Iterator[ast.stmt]:
+    """The statements of a scope, also those under `if` and the like. A `try` around imports counts as one."""
+    for node in ast.iter_child_nodes(scope):
+        tries_imports = isinstance(node, ast.Try) and all(isinstance(each, _Import) for each in node.body)
+        if isinstance(node, _Definition | _Import | ast.Assign | ast.AnnAssign) or tries_imports:
+            assert isinstance(node, ast.stmt)
+            yield node
+        elif not isinstance(node, ast.expr):
+            yield from _statements(node)
+
+
+def _names_bound(node: ast.stmt) -> set[str]:
+    if isinstance(node, _Definition):
+        return {node.name}
+    if isinstance(node, _Import):
+        return set(map(_bound_by, node.names))
+    if isinstance(node, ast.Try):
+        return {name for each in _statements(node) for name in _names_bound(each)}
+    return {each.id for each in ast.walk(node) if isinstance(each, ast.Name) and isinstance(each.ctx, ast.Store)}
+
+
+def _bound_by(alias: ast.alias) -> str:
+    return alias.asname or alias.name.partition(".")[0]
+
+
+def _narrowed(node: ast.Import | ast.ImportFrom, name: str) -> ast.stmt:
+    narrow = copy.copy(node)
+    narrow.names = [alias for alias in node.names if _bound_by(alias) in (name, "*")]
+    return narrow
+
+
+def _names_used(node: ast.stmt) -> set[str]:
+    """The names that a statement takes from outside itself."""
+    try:
+        top = symtable.symtable(ast.unparse(node), "function", "exec")
+    except SyntaxError as fault:
+        raise InvalidField(
+            fault.msg, field="function", fix="a job cannot change its caller: return the value"
+        ) from None
+    names, tables = {each.get_name() for each in top.get_symbols() if each.is_referenced()}, top.get_children()
+    for table in tables:
+        tables += table.get_children()
+        if isinstance(table, symtable.Function):
+            names.update(table.get_globals())
+        else:
+            names.update(each.get_name() for each in table.get_symbols() if each.is_referenced() and not each.is_free())
+    return names
+
+
+def _place(node: ast.stmt) -> tuple[int, int]:
+    return min(each.lineno for each in (node, *getattr(node, "decorator_list", ()))), node.col_offset
+
+
+def _laid_out(statements: list[ast.stmt], text: str) -> str:
+    """The statements, each on the line that it has in `text` if there is room, so that tracebacks are true."""
+    source, lines, open_block = text.split("\n"), list[str](), 0
+    for node in statements:
+        first, indent = _place(node)
+        if isinstance(node, _Definition | ast.Try):
+            # Text in triple quotes would change if the lines were moved to the left.
+            head = ["if True:"] if indent not in (0, open_block) else []
+            piece, first, open_block = head + source[first - 1 : node.end_lineno], first - len(head), indent
+        elif len(lines) == first and isinstance(node, _Import) and lines[-1].startswith(("import ", "from ")):
+            piece = [f"{lines.pop()}; {ast.unparse(node)}"]
+        else:
+            segment = ast.unparse(node) if isinstance(node, _Import) else ast.get_source_segment(text, node) or ""
+            piece, open_block = segment.split("\n"), 0
+        lines += [""] * (first - 1 - len(lines)) + piece
+    return "\n".join(lines) + "\n"

@@ -1,0 +1,31 @@
+"""What `import quorate` gives to a script inside a job. The client sends this folder along under that name.
+
+So its files import each other relatively, and nothing else of Quorate. Every run compiles what it imports, and pays
+for it: they import as little and as late as they can.
+"""
+
+from __future__ import annotations
+
+import sys
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+
+def progress(share: float) -> None:
+    """Tells the requester how much of the work is done, from 0 to 1. Outside a job nobody listens."""
+    if not 0 <= share <= 1:
+        raise ValueError(f"progress: {share!r}; limit: 0 to 1; fix: give a share, such as done / total")
+    if sys.platform == "wasi":
+        with open("/dev/progress", "wb", buffering=0) as device:
+            device.write(b"%d" % round(1000 * share))
+
+
+def job(function: Any = None, /, **options: Any) -> Any:
+    """A job cannot start jobs. Inside one, a decorated function and its `map` run on the spot."""
+    if function is None:
+        return job
+    function.here = function
+    function.map = lambda *columns, **shared: [function(*row, **shared) for row in zip(*columns, strict=True)]
+    return function

@@ -1,0 +1,56 @@
+"""Calls one function inside a job.
+
+The file FUNCTION has its source, and standard input has the arguments. What it returns goes into the file RETURNED,
+what it raises into RAISED. So both streams stay free for what it prints.
+"""
+
+from __future__ import annotations
+
+import sys
+
+from .values import NoPlainValue, pack, unpack
+
+FUNCTION, RETURNED, RAISED = ".packages/function.value", "returned.value", "raised.value"
+PLAIN_VALUES = "use numbers, text, bytes, dates, lists, tuples, sets, dicts, numpy arrays or pandas tables"
+
+
+def main() -> None:
+    with open(FUNCTION, "rb") as file:
+        path, source, name, values = unpack(file.read())
+    # Dataclasses and pickle look for a class in the module that it names.
+    module = sys.modules["__main__"] = type(sys)("__main__")
+    vars(module).update(values, __file__="/" + path)
+    sys.argv[0] = path
+    del sys.path[0]  # the folder of the packages is searched last, as for a script
+    sys.path.append("/.packages")
+    try:
+        exec(compile(source, path, "exec", dont_inherit=True), vars(module))
+        arguments, keywords = unpack(sys.stdin.buffer.read())
+        result = getattr(module, name)(*arguments, **keywords)
+    except BaseException as error:
+        _fail(error, _traceback(error, path, source))
+    try:
+        _save(RETURNED, pack(result, "result"))
+    except NoPlainValue as fault:
+        _fail(TypeError(f"{fault}; fix: {PLAIN_VALUES}"), f"TypeError: {fault}\n")
+
+
+def _traceback(error: BaseException, path: str, source: str) -> str:
+    import linecache
+    import traceback
+
+    linecache.cache[path] = (len(source), None, source.splitlines(keepends=True), path)
+    below_main = error.__traceback__.tb_next if error.__traceback__ else None
+    return "".join(traceback.format_exception(type(error), error, below_main))[-4000:]
+
+
+def _fail(error: BaseException, trace: str) -> None:
+    families = [kind.__name__ for kind in type(error).__mro__ if kind.__module__ == "builtins"]
+    _save(RAISED, pack([f"{type(error).__name__}: {error}"[:1000], trace, *families]))
+    sys.stderr.write(trace)
+    sys.exit(1)
+
+
+def _save(path: str, content: bytes) -> None:
+    with open("/" + path, "wb") as file:
+        file.write(content)

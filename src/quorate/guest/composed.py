@@ -1,0 +1,34 @@
+"""Takes values of libraries apart into plainer ones, and puts them together again. The part `type` names the library
+and the type. A library is imported only when one of its values is met."""
+
+from __future__ import annotations
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+
+def taken_apart(value: object) -> dict[str, Any] | None:
+    """None if values of this type cannot travel."""
+    library = type(value).__module__.partition(".")[0]
+    found = _converter(library).taken_apart(value)
+    return found and {"type": (library, found[0]), **found[1]}
+
+
+def put_together(parts: dict[str, Any]) -> object:
+    library, name = parts.pop("type")
+    return _converter(library).MAKERS[name](**parts)
+
+
+def _converter(library: str) -> Any:
+    if library == "numpy":
+        from . import numpy_values
+
+        return numpy_values
+    if library == "pandas":
+        from . import pandas_values
+
+        return pandas_values
+    from . import standard_values
+
+    return standard_values
