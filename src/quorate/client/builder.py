@@ -403,7 +403,8 @@ class Builder:
         tier."""
         named = self._asked.named if self._asked else {}
         if self._tier == "none":
-            usual = self._asked.filled(elements) if self._asked and self._workspace else ResourceLimits(**named)
+            generous = self._workspace is not None or named.get("run_ms", 0) > model.DEFAULT_LIMITS.run_ms
+            usual = self._asked.filled(elements) if self._asked and generous else ResourceLimits(**named)
             return (self._limits or usual).exact(elements)
         memory, fuel, run = TIER_LIMITS[self._tier]
         most = ResourceLimits(memory_bytes=memory, fuel=fuel, run_ms=run)
