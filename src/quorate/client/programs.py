@@ -12,7 +12,6 @@ import msgspec
 from quorate.crypto.digests import blob_digest
 from quorate.errors import (
     ContradictoryOptions,
-    ForbiddenImport,
     InvalidField,
     MalformedModule,
     MissingEntry,
@@ -21,9 +20,9 @@ from quorate.errors import (
 )
 from quorate.execute.wasm.guard import DEFAULT, GuardLimits, inspect_together
 from quorate.execute.wasm.linking import foreign_imports, link_order
-from quorate.execute.wasm.policy import BUFFER_ENTRY, ENTRY_DEFAULT, check_program, takes_buffer
+from quorate.execute.wasm.policy import BUFFER_ENTRY, ENTRY_DEFAULT, check_program, given_for, takes_buffer
 from quorate.execute.wasm.sections import Outline
-from quorate.execute.wasm.wasi import MODULE
+from quorate.execute.wasm.wasi.abi import MODULE
 from quorate.model.program import Program
 from quorate.model.units import Digest
 
@@ -31,11 +30,6 @@ if TYPE_CHECKING:
     from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine
 
 ARGUMENT_BYTES_MAX = 32 << 10
-NO_CAPABILITY = (
-    "in Rust, use BTreeMap instead of HashMap, which needs randomness; a program gets no clock, randomness or files "
-    "yet, and the runtime of Go needs them"
-)
-"""The advice for a forbidden import of WASI. A job has no way to grant a capability."""
 
 
 @lru_cache(maxsize=2)
@@ -69,12 +63,7 @@ def linked(program: Program, outline: Outline, dependencies: Mapping[Digest, byt
 def program_of(module: bytes, outline: Outline, entry: str, tier: Literal["none", "light", "full"]) -> Program:
     """The program of a module without dependencies. Raises ForbiddenImport or MissingEntry."""
     profile = _profile(outline)
-    try:
-        check_program(outline, profile, entry)
-    except ForbiddenImport as fault:
-        if profile == "command":
-            fault.fix = NO_CAPABILITY
-        raise
+    check_program(outline, profile, entry)
     return Program(
         kind="wasm",
         digest=blob_digest(module),
@@ -83,7 +72,7 @@ def program_of(module: bytes, outline: Outline, entry: str, tier: Literal["none"
         entry=entry or ENTRY_DEFAULT[profile],
         wasm_tier=tier,
         dependencies=(),
-        given=(),
+        given=given_for(outline),
     )
 
 

@@ -26,7 +26,7 @@ def order(number: int, task: Task) -> frames.RunTask:
     dependencies = tuple(module.digest for module in task.dependencies)
     parts = (
         number, task.digest, task.id, task.profile, task.entry, task.args, task.stdin, task.world,
-        task.limits, task.capabilities, dependencies, task.workspace, task.started_ms,
+        task.limits, task.given, dependencies, task.workspace, task.started_ms,
     )  # fmt: skip
     return frames.RunBatch(*parts, task.inputs) if isinstance(task, Batch) else frames.RunTask(*parts)
 

@@ -74,8 +74,8 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     """One run to do. `id` is chosen by the caller, and must be unique among the running tasks.
 
     `digest` is the BLAKE3 of `module`; a module with another digest is refused before it is read. An empty `entry`
-    means the default of the profile (`run` or `_start`). `capabilities` are the deterministic replacements for clock,
-    randomness and files that a command may use. `dependencies` has all modules that the module imports from, directly
+    means the default of the profile (`run` or `_start`). `given` says which of clock, environment, files and random
+    numbers a command may use. `dependencies` has all modules that the module imports from, directly
     or through other dependencies. For a contract call, `stdin` is an encoded `CallArguments`, `world` an encoded
     `CallWorld`, and the output an encoded `CallOutcome`.
     """
@@ -89,7 +89,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     stdin: bytes = b""
     world: bytes = b""
     limits: Limits = DEFAULT
-    capabilities: frozenset[str] = frozenset()
+    given: tuple[str, ...] = ()
     dependencies: tuple[Module, ...] = ()
     workspace: Workspace = NO_WORKSPACE
     started_ms: int = 0

@@ -77,7 +77,7 @@ class RunTask(Frame, frozen=True):
     stdin: bytes
     world: bytes
     limits: Limits
-    capabilities: frozenset[str]
+    given: tuple[str, ...]
     dependencies: tuple[bytes, ...]
     workspace: Workspace
     started_ms: int

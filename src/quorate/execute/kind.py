@@ -125,6 +125,7 @@ class ProgramKind(ABC):
             dependencies=tuple(dependencies),
             workspace=guest.workspace,
             started_ms=core.started_ms,
+            given=core.program.given,
         )
         return Batch(**msgspec.structs.asdict(task), inputs=guest.inputs) if core.is_array else task
 

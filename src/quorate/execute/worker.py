@@ -187,7 +187,7 @@ class Worker:
             stdin=order.stdin,
             world=order.world,
             limits=order.limits,
-            capabilities=order.capabilities,
+            given=order.given,
             workspace=order.workspace,
             started_ms=order.started_ms,
         )

@@ -21,6 +21,8 @@ class RunStatus(StrEnum):
     OUT_OF_FUEL = "out_of_fuel"
     MEMORY_LIMIT = "memory_limit"
     OUTPUT_LIMIT = "output_limit"
+    FILE_LIMIT = "file_limit"
+    NOT_GIVEN = "not_given"
     UNREACHABLE = "unreachable"
     OUT_OF_BOUNDS = "out_of_bounds"
     DIVISION_BY_ZERO = "division_by_zero"

@@ -10,7 +10,7 @@ from blake3 import blake3
 
 from quorate.crypto.zip215 import verify_zip215
 from quorate.execute.contract_wasm import abi
-from quorate.execute.wasm.wasi import FUEL_RESERVE, FuelTank, GuestMemory
+from quorate.execute.wasm.wasi.meter import FUEL_RESERVE, FuelTank, GuestMemory
 from quorate.language.host import EMIT_BYTES_MAX, LOG_BYTES_MAX, Trapped
 from quorate.language.journal import RunJournal
 from quorate.language.opcodes import (

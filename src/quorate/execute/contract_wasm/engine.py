@@ -19,7 +19,7 @@ from quorate.execute.contract_wasm import abi
 from quorate.execute.contract_wasm.calls import ContractSession
 from quorate.execute.contract_wasm.declaration import Interface, interface_of
 from quorate.execute.wasm.guard import CONTRACTS
-from quorate.execute.wasm.wasi import FUEL_RESERVE
+from quorate.execute.wasm.wasi.meter import FUEL_RESERVE
 from quorate.execute.wasm.wasmtime_engine import (
     TABLE_ELEMENTS_MAX,
     TABLES_MAX,

@@ -53,7 +53,7 @@ class Region:
 
 class LinearMemories:
     """The memories of the present run. `begin` starts a new run. The engine creates, grows and frees memories by
-    calling this class. `held_bytes` is the memory that the run has now."""
+    calling this class. `held_bytes` is the memory that the run has now, with its files."""
 
     def __init__(self) -> None:
         self._regions: dict[int, Region] = {}
@@ -63,7 +63,7 @@ class LinearMemories:
     def begin(self, limit_bytes: int, minimum_bytes: int) -> None:
         """Starts a run that may use `limit_bytes`. `minimum_bytes` of them are reserved from the start."""
         self.limit_bytes = limit_bytes
-        self.held_bytes = minimum_bytes
+        self.held_bytes = self.peak_bytes = minimum_bytes
         self.refused = False
         self.host_failed = False
         self.own: Region | None = None
@@ -93,7 +93,15 @@ class LinearMemories:
             self.refused = True
             raise MemoryRefused("above the limit")
         self._commit(region, size)
-        self.held_bytes = held_bytes
+        self.hold(held_bytes - self.held_bytes)
+
+    def hold(self, size: int) -> bool:
+        """Counts `size` more bytes towards the limit, or fewer if it is negative. False if they do not fit."""
+        if self.held_bytes + size > self.limit_bytes:
+            return False
+        self.held_bytes += size
+        self.peak_bytes = max(self.peak_bytes, self.held_bytes)
+        return True
 
     @property
     def count(self) -> int:

@@ -11,32 +11,24 @@ entry (default name `run`):
 A reactor's `_initialize` is called first where it is exported.
 
 `command`: WASI preview 1, deterministic, entered at `_start: () -> ()`, with arguments, standard input, output and
-error, and an exit code. The environment is empty. Nothing else is granted: no clock, no randomness, no files, no
-sockets. zig and clang link no more than this for programs that use stdio and malloc (found by building them). Some
-runtimes import everything, also what they do not use (Go, some Rust programs). For them, a task can name replacements
-as capabilities. The replacements are deterministic and give no information about the host:
-
-* `fixed_clock`: `clock_time_get` and `clock_res_get` return constants; time stands still.
-* `seeded_random`: `random_get` returns bytes derived from module and input, the same on every executor. Not secret.
-* `absent_files`: file, polling and socket calls link and answer "not capable".
+error, and an exit code. A command may import every call of WASI, because Go and Python import more than they use. What
+it may call is in the job's `given`: a clock, an environment, files, random numbers. Any other call ends the run.
 """
 
 from __future__ import annotations
-
-from collections.abc import Iterable
 
 from quorate.errors import ForbiddenImport, InvalidField, MalformedModule, MissingEntry
 from quorate.execute.engine import COMMAND, PROFILES, PURE, Task
 from quorate.execute.wasm.linking import foreign_imports
 from quorate.execute.wasm.sections import NUMBERS_FORMAT, FunctionType, Outline
-from quorate.execute.wasm.wasi import BASE_CALLS, CALL_SIGNATURES, CAPABILITY_CALLS, MODULE
+from quorate.execute.wasm.wasi.abi import CALL_NEEDS, CALL_SIGNATURES, MODULE
+from quorate.model.program import GIVEN, GivenWord
 
 ENTRY_DEFAULT = {PURE: "run", COMMAND: "_start"}
 BUFFER_ENTRY = FunctionType(("i32", "i32"), ("i64",))
 ALLOC = FunctionType(("i32",), ("i32",))
 NOTHING = FunctionType((), ())
 NUMBERS = frozenset(NUMBERS_FORMAT)
-CAPABILITIES = frozenset(CAPABILITY_CALLS)
 ARGUMENTS_MAX = 1_024
 ARGUMENT_BYTES_MAX = 65_536
 
@@ -49,9 +41,15 @@ def takes_buffer(outline: Outline, entry: str) -> bool:
     return outline.function_named(entry) == BUFFER_ENTRY
 
 
+def given_for(outline: Outline) -> tuple[GivenWord, ...]:
+    """What the imports of a module can use."""
+    needs = {CALL_NEEDS.get(item.name) for item in outline.imports if item.module == MODULE}
+    return tuple(word for word in GIVEN if word in needs)
+
+
 def admit(outline: Outline, task: Task) -> None:
     """Raises a UserError if this module cannot run as this task."""
-    check_program(outline, task.profile, task.entry, task.capabilities)
+    check_program(outline, task.profile, task.entry)
     entry = entry_of(task)
     if task.profile == PURE:
         if task.args:
@@ -61,23 +59,17 @@ def admit(outline: Outline, task: Task) -> None:
     _check_arguments(task.args)
 
 
-def check_program(outline: Outline, profile: str, entry: str = "", capabilities: Iterable[str] = ()) -> None:
+def check_program(outline: Outline, profile: str, entry: str = "") -> None:
     """The part of `admit` that needs no input. The client calls it before it seals anything."""
     if profile not in PROFILES:
         raise InvalidField(f"{profile!r} is no profile", field="profile", limit=", ".join(PROFILES))
-    granted = frozenset(capabilities)
-    if granted - CAPABILITIES:
-        unknown = ", ".join(sorted(granted - CAPABILITIES))
-        raise InvalidField(f"unknown: {unknown}", field="capabilities", limit=", ".join(sorted(CAPABILITIES)))
     if profile == PURE:
-        _check_pure(outline, entry or ENTRY_DEFAULT[PURE], granted)
+        _check_pure(outline, entry or ENTRY_DEFAULT[PURE])
     else:
-        _check_command(outline, entry or ENTRY_DEFAULT[COMMAND], granted)
+        _check_command(outline, entry or ENTRY_DEFAULT[COMMAND])
 
 
-def _check_pure(outline: Outline, entry: str, granted: frozenset[str]) -> None:
-    if granted:
-        raise InvalidField("the pure profile has none", field="capabilities", fix="use the command profile")
+def _check_pure(outline: Outline, entry: str) -> None:
     for item in foreign_imports(outline):
         fix = "use the command profile" if item.module == MODULE else "build the module without imports"
         raise ForbiddenImport(
@@ -96,14 +88,13 @@ def _check_pure(outline: Outline, entry: str, granted: frozenset[str]) -> None:
         )
 
 
-def _check_command(outline: Outline, entry: str, granted: frozenset[str]) -> None:
-    allowed = BASE_CALLS.union(*(CAPABILITY_CALLS[name] for name in granted))
+def _check_command(outline: Outline, entry: str) -> None:
     for item in foreign_imports(outline):
-        if item.module != MODULE or item.name not in allowed:
+        if item.module != MODULE or item.name not in CALL_SIGNATURES:
             raise ForbiddenImport(
                 f"the command profile does not grant {item.module}.{item.name}",
                 field="module",
-                fix=_import_fix(item.name),
+                fix="build it for WASI preview 1, without threads: GOOS=wasip1 in Go, wasm32-wasip1 in Rust and C",
             )
         if item.signature != CALL_SIGNATURES[item.name]:
             raise MalformedModule(f"import {item.module}.{item.name} has the wrong type", field="module")
@@ -124,13 +115,6 @@ def _entry(outline: Outline, entry: str) -> FunctionType:
 def _check_memory(outline: Outline) -> None:
     if outline.exports.get("memory", ("", 0))[0] != "memory":
         raise MissingEntry("the module does not export its memory", field="module", fix="export it as `memory`")
-
-
-def _import_fix(name: str) -> str:
-    for capability, calls in CAPABILITY_CALLS.items():
-        if name in calls:
-            return f"grant the capability {capability} or build without it"
-    return "build the module without it"
 
 
 def _check_arguments(args: tuple[str, ...]) -> None:

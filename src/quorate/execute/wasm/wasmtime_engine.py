@@ -24,18 +24,17 @@ from __future__ import annotations
 
 import ctypes
 import struct
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, NamedTuple, TypeAlias
 
-import blake3
 import msgspec
 import wasmtime
 from wasmtime import _bindings as bindings
 
-from quorate.errors import MalformedModule
+from quorate.errors import MalformedModule, UserError
 from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, Limits, RunEnd, Task
-from quorate.execute.wasm import policy, settings, wasi
+from quorate.execute.wasm import policy, settings
 from quorate.execute.wasm.data_segments import joined
 from quorate.execute.wasm.guard import DEFAULT as GUARD_DEFAULT
 from quorate.execute.wasm.guard import GuardLimits, inspect, inspect_together
@@ -44,6 +43,12 @@ from quorate.execute.wasm.linking import IMPORT_FUEL, LIBRARY_FUEL, dependency_n
 from quorate.execute.wasm.machine_code import outline_in
 from quorate.execute.wasm.memory_creator import creator_of, engine_with
 from quorate.execute.wasm.sections import NUMBERS_FORMAT, Outline
+from quorate.execute.wasm.wasi import abi
+from quorate.execute.wasm.wasi.calls import answer_call
+from quorate.execute.wasm.wasi.content import Mount
+from quorate.execute.wasm.wasi.meter import FUEL_RESERVE, PRICES, GuestStopped
+from quorate.execute.wasm.wasi.session import WasiSession
+from quorate.execute.wasm.wasi.streams import GuestListener
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest
 
@@ -95,6 +100,18 @@ Libraries: TypeAlias = Mapping[Digest, CompiledProgram]
 NO_LIBRARIES: Libraries = MappingProxyType({})
 
 
+class GuestWorld(NamedTuple):
+    """What a command gets beside its task. `enter` takes the place of the call of its entry, and returns the exit
+    code."""
+
+    mounts: Sequence[Mount] = ()
+    listener: GuestListener | None = None
+    enter: Callable[[wasmtime.Store, wasmtime.Instance, WasiSession], int] | None = None
+
+
+PLAIN_WORLD = GuestWorld()
+
+
 class _Stop(Exception):
     """Ends a run between two calls of a guest that takes its input from a buffer."""
 
@@ -107,7 +124,7 @@ def engine_version() -> str:
     change them.
     """
     ours = {
-        "prices": [wasi.CALL_FUEL, wasi.VECTOR_FUEL],
+        "prices": PRICES,
         "tables": [TABLES_MAX, TABLE_ELEMENTS_MAX],
         "links": [LIBRARY_FUEL, IMPORT_FUEL],
     }
@@ -135,7 +152,7 @@ class WasmtimeEngine:
         self._memory = LinearMemories()
         self._creator = creator_of(self._memory)
         self._engine = engine_with(self._creator, settings.CONTRACT_SETTINGS if guard.contract else settings.SETTINGS)
-        self._session: wasi.WasiSession | None = None
+        self._session: WasiSession | None = None
         self._linker = self._wasi_linker()
 
     @property
@@ -200,15 +217,26 @@ class WasmtimeEngine:
             link_fuel=link_fuel(program.outline, outlines.values()),
         )
 
-    def run(self, program: CompiledProgram, task: Task, dependencies: Libraries = NO_LIBRARIES) -> RunEnd:
+    def run(
+        self,
+        program: CompiledProgram,
+        task: Task,
+        dependencies: Libraries = NO_LIBRARIES,
+        world: GuestWorld = PLAIN_WORLD,
+    ) -> RunEnd:
         """Runs `task` in a new store. Raises a UserError if the profile does not allow it or its modules do not fit
         together, and HostFault if this machine fails.
         """
         policy.admit(program.outline, task)
-        return self._run(self.link(program, task.digest, dependencies), task)
+        return self.run_admitted(self.link(program, task.digest, dependencies), task, world)
 
     def run_each(
-        self, program: CompiledProgram, task: Task, inputs: Sequence[bytes], dependencies: Libraries = NO_LIBRARIES
+        self,
+        program: CompiledProgram,
+        task: Task,
+        inputs: Sequence[bytes],
+        dependencies: Libraries = NO_LIBRARIES,
+        world: GuestWorld = PLAIN_WORLD,
     ) -> Iterator[RunEnd]:
         """Runs `task` once with each input, each time in a new store. Raises the errors of `run` before the first
         run."""
@@ -216,9 +244,10 @@ class WasmtimeEngine:
         policy.admit(program.outline, msgspec.structs.replace(task, stdin=longest))
         linked = self.link(program, task.digest, dependencies)
         for stdin in inputs:
-            yield self._run(linked, msgspec.structs.replace(task, stdin=stdin))
+            yield self.run_admitted(linked, msgspec.structs.replace(task, stdin=stdin), world)
 
-    def _run(self, program: CompiledProgram, task: Task) -> RunEnd:
+    def run_admitted(self, program: CompiledProgram, task: Task, world: GuestWorld) -> RunEnd:
+        """Like `run`, for a linked program whose imports and entry the caller has checked."""
         limits = task.limits
         if program.memory_bytes_min > limits.memory_bytes:
             return RunEnd(RunStatus.MEMORY_LIMIT, 0)
@@ -229,14 +258,17 @@ class WasmtimeEngine:
         try:
             parts = 1 + len(program.libraries)
             store.set_limits(table_elements=TABLE_ELEMENTS_MAX, instances=parts, tables=TABLES_MAX, memories=parts)
-            store.set_fuel(limits.fuel + wasi.FUEL_RESERVE - program.link_fuel)
-            ended = self._command(store, program, task) if task.profile == COMMAND else self._pure(store, program, task)
+            store.set_fuel(limits.fuel + FUEL_RESERVE - program.link_fuel)
+            if task.profile == COMMAND:
+                ended = self._command(store, program, task, world)
+            else:
+                ended = self._pure(store, program, task)
         finally:
             self._session = None
             store.close()
         if self._memory.host_failed:
             raise HostFault("this machine could not deliver the memory that the limit allows")
-        return msgspec.structs.replace(ended, guest_memory_bytes=self._memory.held_bytes)
+        return msgspec.structs.replace(ended, guest_memory_bytes=self._memory.peak_bytes)
 
     def _pure(self, store: wasmtime.Store, program: CompiledProgram, task: Task) -> RunEnd:
         try:
@@ -269,21 +301,26 @@ class WasmtimeEngine:
             raise _Stop(RunStatus.OUT_OF_BOUNDS)
         return output
 
-    def _command(self, store: wasmtime.Store, program: CompiledProgram, task: Task) -> RunEnd:
-        seed = task.digest + blake3.blake3(task.stdin).digest() if task.capabilities else b""
-        name = (task.digest.hex()[:16],)
-        session = wasi.WasiSession(name + task.args, task.stdin, task.limits.output_bytes, task.limits.log_bytes, seed)
-        session.attach(store, self._memory)
-        self._session = session
+    def _command(self, store: wasmtime.Store, program: CompiledProgram, task: Task, world: GuestWorld) -> RunEnd:
+        session = self._session = WasiSession(task, store, self._memory, world.mounts, world.listener)
         try:
-            exports: Any = self._instantiate(store, program).exports(store)
-            exports[policy.entry_of(task)](store)
-            ended = _within(task.limits, RunEnd(RunStatus.SUCCESS, _used(store, task.limits)))
+            instance, code = self._instantiate(store, program), 0
+            if world.enter is None:
+                _call(store, instance, policy.entry_of(task), (), 0)
+            else:
+                code = world.enter(store, instance, session) & abi.U32_MAX
+            status = RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS
+            ended = _within(task.limits, RunEnd(status, _used(store, task.limits), exit_code=code))
         except (wasmtime.Trap, wasmtime.WasmtimeError) as trap:
             ended = self._trapped(store, trap, task.limits)
-        ended = _session_end(session, task.limits) or ended
-        kept = bytes(session.output) if ended.status in (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT) else b""
-        return msgspec.structs.replace(ended, output=kept, log=bytes(session.log))
+        except GuestStopped as stop:
+            ended = session.stop(stop)
+        ended = session.finish(ended)
+        if isinstance(session.fault, UserError):
+            raise session.fault
+        if session.fault is not None:
+            raise HostFault("a host call failed") from session.fault
+        return ended
 
     def _instantiate(self, store: wasmtime.Store, program: CompiledProgram) -> wasmtime.Instance:
         """Instantiates and initialises each library once, and then the program itself."""
@@ -327,30 +364,30 @@ class WasmtimeEngine:
     def _program(self, outline: Outline, module: wasmtime.Module) -> CompiledProgram:
         settings.ensure_stack()
         imports = {(item.module, item.name) for item in outline.imports}
-        linkable = all(module_name == wasi.MODULE and name in wasi.CALL_SIGNATURES for module_name, name in imports)
+        linkable = all(module_name == abi.MODULE and name in abi.CALL_SIGNATURES for module_name, name in imports)
         # There is nothing to link here. If no profile allows the imports of the module, `admit` refuses it later and
         # says why.
-        correct = linkable and all(item.signature == wasi.CALL_SIGNATURES[item.name] for item in outline.imports)
+        correct = linkable and all(item.signature == abi.CALL_SIGNATURES[item.name] for item in outline.imports)
         return CompiledProgram(outline, module, self._linker.instantiate_pre(module) if correct else None)
 
     def _wasi_linker(self) -> wasmtime.Linker:
         linker = wasmtime.Linker(self._engine)
-        for name, signature in wasi.CALL_SIGNATURES.items():
+        for name, signature in abi.CALL_SIGNATURES.items():
             kinds = [[getattr(wasmtime.ValType, kind)() for kind in side] for side in signature]
-            linker.define_func(wasi.MODULE, name, wasmtime.FuncType(*kinds), self._wasi_call(name))
+            linker.define_func(abi.MODULE, name, wasmtime.FuncType(*kinds), self._wasi_call(name))
         return linker
 
     def _wasi_call(self, name: str) -> Any:
         def call(*operands: int) -> int | None:
             session = self._session
-            answer = session.call(name, *operands) if session is not None else wasi.IO
+            answer = answer_call(session, name, operands) if session is not None else abi.Errno.IO
             return None if name == "proc_exit" else answer
 
         return call
 
 
 def _used(store: wasmtime.Store, limits: Limits) -> int:
-    return limits.fuel + wasi.FUEL_RESERVE - store.get_fuel()
+    return limits.fuel + FUEL_RESERVE - store.get_fuel()
 
 
 def _within(limits: Limits, ended: RunEnd) -> RunEnd:
@@ -358,22 +395,6 @@ def _within(limits: Limits, ended: RunEnd) -> RunEnd:
     straight code can exceed the budget and still return.
     """
     return ended if ended.fuel_used <= limits.fuel else RunEnd(RunStatus.OUT_OF_FUEL, limits.fuel)
-
-
-def _session_end(session: wasi.WasiSession, limits: Limits) -> RunEnd | None:
-    """The end that the session recorded. It counts more than the trap that followed when the session took the fuel
-    away."""
-    used = limits.fuel + wasi.FUEL_RESERVE - session.fuel_left
-    if session.ending is None:
-        return None
-    if session.ending is wasi.StopCause.EXIT:
-        status = RunStatus.NONZERO_EXIT if session.exit_code else RunStatus.SUCCESS
-        return RunEnd(status, used, exit_code=session.exit_code)
-    if session.ending is wasi.StopCause.OUTPUT_LIMIT:
-        return RunEnd(RunStatus.OUTPUT_LIMIT, used)
-    if session.ending is wasi.StopCause.OUT_OF_FUEL:
-        return RunEnd(RunStatus.OUT_OF_FUEL, limits.fuel)
-    raise HostFault("a host call failed")
 
 
 def _malformed(fault: wasmtime.WasmtimeError) -> MalformedModule:

@@ -1,0 +1,67 @@
+"""The calls for time. The guest's clocks move with the fuel that it uses, and a sleep moves them on at once."""
+
+from __future__ import annotations
+
+import struct
+
+from quorate.execute.wasm.wasi.abi import U64_MAX, CallRefused, Errno, Right
+from quorate.execute.wasm.wasi.meter import VECTOR_FUEL, Meter
+from quorate.execute.wasm.wasi.session import WasiSession
+
+CIVIL, MONOTONIC, PROCESS, THREAD = range(4)
+MONOTONIC_START_NS = 10**9
+"""The runtime of Go dies if this clock says 0."""
+RESOLUTION_NS = 1_000
+SUBSCRIPTIONS_MAX = 4_096
+_SUBSCRIPTION = struct.Struct("<QB7xI4xQ8xH6x")
+_EVENT = struct.Struct("<QHB5xQ8x")
+_TIMER, _READABLE, _WRITABLE = range(3)
+_ABSOLUTE = 1
+
+
+def clock_time_get(session: WasiSession, clock: int, precision: int, time_at: int) -> None:
+    session.write_number(time_at, _now_ns(session.meter, clock), 8)
+
+
+def clock_res_get(session: WasiSession, clock: int, resolution_at: int) -> None:
+    if clock > THREAD:
+        raise CallRefused(Errno.INVAL)
+    session.write_number(resolution_at, RESOLUTION_NS, 8)
+
+
+def poll_oneoff(session: WasiSession, subscriptions_at: int, events_at: int, count: int, count_at: int) -> None:
+    """Reports the events that come first. Files and streams are always ready."""
+    if not 0 < count <= SUBSCRIPTIONS_MAX:
+        raise CallRefused(Errno.INVAL)
+    session.meter.pay(VECTOR_FUEL * count)
+    table = session.read(subscriptions_at, count * _SUBSCRIPTION.size)
+    events = [_event(session, *fields) for fields in _SUBSCRIPTION.iter_unpack(table)]
+    first_ns = min(wait_ns for wait_ns, _ in events)
+    due = [event for wait_ns, event in events if wait_ns == first_ns]
+    session.write(events_at, b"".join(due))
+    session.write_number(count_at, len(due))
+    session.meter.slept_ns += first_ns
+
+
+def _event(session: WasiSession, mark: int, awaited: int, source: int, time_ns: int, flags: int) -> tuple[int, bytes]:
+    """How long the guest has to wait for an event, and the event."""
+    if awaited > _WRITABLE:
+        raise CallRefused(Errno.INVAL)
+    try:
+        if awaited == _TIMER:
+            now_ns = _now_ns(session.meter, source)
+            return max(0, time_ns - now_ns) if flags & _ABSOLUTE else time_ns, _EVENT.pack(mark, Errno.OK, awaited, 0)
+        opened = session.descriptors.get(source, Right.POLL | (Right.READ if awaited == _READABLE else Right.WRITE))
+    except CallRefused as refusal:
+        return 0, _EVENT.pack(mark, refusal.errno, awaited, 0)
+    return 0, _EVENT.pack(mark, Errno.OK, awaited, max(1, opened.inode.size - opened.offset))
+
+
+def _now_ns(meter: Meter, clock: int) -> int:
+    if clock == CIVIL:
+        return meter.civil_ns
+    if clock == MONOTONIC:
+        return min(MONOTONIC_START_NS + meter.worked_ns + meter.slept_ns, U64_MAX)
+    if clock in (PROCESS, THREAD):
+        return meter.worked_ns
+    raise CallRefused(Errno.INVAL)

@@ -1,0 +1,96 @@
+"""What the host's work costs a guest in fuel and memory, and the guest's time, which follows from its fuel."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from quorate.execute.engine import Task
+from quorate.execute.wasm.wasi.abi import U64_MAX
+from quorate.model.trap import RunStatus
+from quorate.model.units import MIB
+
+CALL_FUEL = 5_000
+VECTOR_FUEL = 1_000
+"""For each buffer of a read or write, and for each event that a guest waits for. Each byte costs one more."""
+NAME_FUEL = 1_000
+"""For each name that is looked up or listed."""
+ENTRY_FUEL = 5_000
+ENTRY_BYTES = 768
+"""What a new name in a folder costs, beside its letters."""
+FUEL_PER_NS = 5
+"""About the speed of a real processor, so a program that computes for a second sees about a second pass."""
+PRICES = (CALL_FUEL, VECTOR_FUEL, NAME_FUEL, ENTRY_FUEL, ENTRY_BYTES, FUEL_PER_NS)
+FUEL_RESERVE = 1
+"""The engine gets this much more fuel than the budget. So fuel 0 means that the budget was exceeded, and not only used
+up.
+"""
+FIXED_DATE_NS = 1_577_836_800 * 10**9
+"""The date of read-only files, 2020-01-01. It is the same in every job, because the image of a runtime remembers it."""
+PIECE_BYTES = MIB
+"""The host copies no more than this at once, so a large buffer does not exist twice."""
+
+
+class GuestMemory(Protocol):
+    """Checked access to the guest's memory. Returns None or False if the range is not inside it."""
+
+    def read(self, pointer: int, size: int) -> bytes | None: ...
+
+    def write(self, pointer: int, data: bytes) -> bool: ...
+
+    def hold(self, size: int) -> bool:
+        """Counts `size` more bytes towards the memory limit, or fewer if it is negative. False above the limit."""
+
+
+class FuelTank(Protocol):
+    def get_fuel(self) -> int: ...
+
+    def set_fuel(self, fuel: int) -> None: ...
+
+
+class GuestStopped(Exception):
+    """The run ends with this status. `reason` becomes the last line of its log."""
+
+    def __init__(self, status: RunStatus, reason: str = "", exit_code: int = 0) -> None:
+        self.status, self.reason, self.exit_code = status, reason, exit_code
+
+
+class Meter:
+    """`fuel_left` is taken from the engine before each call, and handed back after it."""
+
+    def __init__(self, task: Task, memory: GuestMemory) -> None:
+        self._limits = task.limits
+        self._memory = memory
+        self._files_bytes = 0
+        self.fuel_left = task.limits.fuel + FUEL_RESERVE
+        self.slept_ns = 0
+        self._has_clock = "clock" in task.given
+        self.started_ns = min(task.started_ms * 1_000_000, U64_MAX) if self._has_clock else FIXED_DATE_NS
+
+    @property
+    def fuel_used(self) -> int:
+        return self._limits.fuel + FUEL_RESERVE - self.fuel_left
+
+    @property
+    def worked_ns(self) -> int:
+        return self.fuel_used // FUEL_PER_NS
+
+    @property
+    def civil_ns(self) -> int:
+        """The date. It stands still for a guest without a clock, which could otherwise read it from a file."""
+        return min(self.started_ns + self.worked_ns + self.slept_ns, U64_MAX) if self._has_clock else FIXED_DATE_NS
+
+    def pay(self, fuel: int) -> None:
+        self.fuel_left -= fuel
+        if self.fuel_left < FUEL_RESERVE:
+            self.fuel_left = FUEL_RESERVE
+            raise GuestStopped(RunStatus.OUT_OF_FUEL)
+
+    def hold(self, size: int) -> None:
+        """Counts `size` more bytes of files towards the memory limit, or fewer if it is negative."""
+        if not self._memory.hold(size):
+            raise GuestStopped(
+                RunStatus.MEMORY_LIMIT,
+                f"the program's files would take {self._files_bytes + size:,} bytes; "
+                f"its files and its memory together may take {self._limits.memory_bytes:,}",
+            )
+        self._files_bytes += size

@@ -1,0 +1,88 @@
+"""The calls for arguments, environment, random numbers and exit."""
+
+from __future__ import annotations
+
+import struct
+from itertools import accumulate
+
+import blake3
+
+from quorate.execute.wasm.wasi.abi import CallRefused, Errno
+from quorate.execute.wasm.wasi.meter import NAME_FUEL, GuestStopped
+from quorate.execute.wasm.wasi.session import WasiSession
+from quorate.model.trap import RunStatus
+
+
+def args_sizes_get(session: WasiSession, count_at: int, size_at: int) -> None:
+    _write_sizes(session, _arguments(session), count_at, size_at)
+
+
+def args_get(session: WasiSession, pointers_at: int, bytes_at: int) -> None:
+    _write_strings(session, _arguments(session), pointers_at, bytes_at)
+
+
+def environ_sizes_get(session: WasiSession, count_at: int, size_at: int) -> None:
+    _write_sizes(session, _environment(session), count_at, size_at)
+
+
+def environ_get(session: WasiSession, pointers_at: int, bytes_at: int) -> None:
+    _write_strings(session, _environment(session), pointers_at, bytes_at)
+
+
+def random_get(session: WasiSession, pointer: int, size: int) -> None:
+    """The next bytes of one endless stream. Whoever knows program and input can compute it."""
+    session.seed = session.seed or _seed(session)
+    for at, length in session.pieces(pointer, size):
+        session.meter.pay(length)
+        session.write(at, blake3.blake3(session.seed).digest(length=length, seek=session.drawn_bytes))
+        session.drawn_bytes += length
+
+
+def sched_yield(session: WasiSession) -> None:
+    """A guest has one thread, so nobody waits."""
+
+
+def proc_exit(session: WasiSession, code: int) -> None:
+    raise GuestStopped(RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS, exit_code=code)
+
+
+def proc_raise(session: WasiSession, signal: int) -> None:
+    raise CallRefused(Errno.NOTSUP)
+
+
+def _arguments(session: WasiSession) -> list[bytes]:
+    task = session.task
+    return _paid(
+        session, [f"{item}\0".encode() for item in (task.workspace.name or task.digest.hex()[:16], *task.args)]
+    )
+
+
+def _environment(session: WasiSession) -> list[bytes]:
+    return _paid(session, [f"{entry}\0".encode() for entry in session.task.workspace.environment])
+
+
+def _paid(session: WasiSession, items: list[bytes]) -> list[bytes]:
+    session.meter.pay(NAME_FUEL * len(items) + sum(map(len, items)))
+    return items
+
+
+def _write_sizes(session: WasiSession, items: list[bytes], count_at: int, size_at: int) -> None:
+    session.write_number(count_at, len(items))
+    session.write_number(size_at, sum(map(len, items)))
+
+
+def _write_strings(session: WasiSession, items: list[bytes], pointers_at: int, bytes_at: int) -> None:
+    session.write(bytes_at, b"".join(items))
+    *pointers, _ = accumulate(map(len, items), initial=bytes_at)
+    session.write(pointers_at, struct.pack(f"<{len(pointers)}I", *pointers))
+
+
+def _seed(session: WasiSession) -> bytes:
+    """The date is left out, so the same program with the same input gives the same result tomorrow."""
+    task, hasher = session.task, blake3.blake3(derive_key_context="quorate wasi random v2")
+    parts = [task.digest, b"".join(_arguments(session)), b"".join(_environment(session)), task.stdin]
+    parts += [part for file in task.workspace.files for part in (file.path.encode(), file.content)]
+    for part in _paid(session, parts):
+        hasher.update(len(part).to_bytes(8, "little"))
+        hasher.update(part)
+    return hasher.digest()

@@ -1,0 +1,70 @@
+"""The streams of a guest: input, output, log, `/dev/null` and `/dev/progress`."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Protocol
+
+from quorate.execute.engine import Task
+from quorate.execute.wasm.wasi.abi import STDERR, STDIN, STDOUT, Right
+from quorate.execute.wasm.wasi.meter import GuestStopped
+from quorate.model.trap import RunStatus
+
+NULL, PROGRESS = 3, 4
+PERMILLE_MAX = 1_000
+_READS, _WRITES = Right.OF_STREAM & ~Right.WRITE, Right.OF_STREAM & ~Right.READ
+STREAM_RIGHTS = {STDIN: _READS, STDOUT: _WRITES, STDERR: _WRITES, NULL: Right.OF_STREAM, PROGRESS: _WRITES}
+DEVICES = {b"null": NULL, b"progress": PROGRESS, b"stderr": STDERR, b"stdin": STDIN, b"stdout": STDOUT}
+
+
+class GuestListener(Protocol):
+    """Hears a guest while it runs. It cannot change the outcome: it costs no fuel, and its exceptions are dropped."""
+
+    def wrote(self, stream: int, data: bytes, /) -> None:
+        """`stream` is 1 for the output and 2 for the log. This includes what the log has no room for."""
+
+    def progressed(self, permille: int, /) -> None: ...
+
+
+class GuestStreams:
+    def __init__(self, task: Task, listener: GuestListener | None) -> None:
+        self._stdin = task.stdin
+        self._limits = task.limits
+        self._listener = listener
+        self._read_bytes = 0
+        self.output = bytearray()
+        self.log = bytearray()
+
+    def read(self, stream: int, size: int) -> bytes:
+        data = self._stdin[self._read_bytes : self._read_bytes + size] if stream == STDIN else b""
+        self._read_bytes += len(data)
+        return data
+
+    def write(self, stream: int, data: bytes) -> None:
+        if stream == STDOUT:
+            if len(self.output) + len(data) > self._limits.output_bytes:
+                raise GuestStopped(RunStatus.OUTPUT_LIMIT)
+            self.output += data
+        elif stream == STDERR:
+            self.log += data[: self._limits.log_bytes - len(self.log)]
+        if self._listener is not None:
+            with suppress(Exception):
+                _tell(self._listener, stream, data)
+
+    def remark(self, text: str) -> None:
+        """Ends the log with a line of ours. If the log is full, the line takes the place of its last bytes."""
+        line = f"quorate: {text}\n".encode()[: self._limits.log_bytes]
+        del self.log[max(0, self._limits.log_bytes - len(line) - 1) :]
+        if self.log and not self.log.endswith(b"\n"):
+            self.log += b"\n"
+        self.log += line
+
+
+def _tell(listener: GuestListener, stream: int, data: bytes) -> None:
+    if stream in (STDOUT, STDERR):
+        listener.wrote(stream, data)
+    elif stream == PROGRESS:
+        # A buffered writer may bring several numbers at once.
+        words = data[-32:].split()
+        if words and words[-1].isdigit() and int(words[-1]) <= PERMILLE_MAX:
+            listener.progressed(int(words[-1]))

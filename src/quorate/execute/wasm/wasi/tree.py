@@ -1,0 +1,215 @@
+"""The files of one run: a tree in memory, whose root is also the working folder.
+
+Beside what was sent, the root has system folders such as `dev`, `tmp` and `usr`. A listing leaves these out, so a
+program that walks its working folder finds only the user's files.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple, TypeVar
+
+from quorate.errors import InvalidField
+from quorate.execute.wasm.wasi.abi import CallRefused, Errno
+from quorate.execute.wasm.wasi.content import HeldContent, Mount
+from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode, StreamInode
+from quorate.execute.wasm.wasi.meter import ENTRY_BYTES, ENTRY_FUEL, NAME_FUEL, Meter
+from quorate.execute.wasm.wasi.streams import DEVICES, STREAM_RIGHTS
+from quorate.model.workspace import RESERVED_NAMES, RunFile
+
+SYSTEM_FOLDERS = tuple(name.encode() for name in RESERVED_NAMES)
+NAME_BYTES_MAX = 255
+LINKS_MAX = 32
+AnyInode = TypeVar("AnyInode", bound=Inode)
+
+
+class PathEnd(NamedTuple):
+    """Where a path leads: a name in a folder, and what has that name. The name is empty after a last `.` or `..`.
+    `wants_folder` says that the path ends with a slash."""
+
+    folder: FolderInode
+    name: bytes
+    inode: Inode | None
+    wants_folder: bool
+
+    def existing(self) -> Inode:
+        if self.inode is None:
+            raise CallRefused(Errno.NOENT)
+        if self.wants_folder and not isinstance(self.inode, FolderInode):
+            raise CallRefused(Errno.NOTDIR)
+        return self.inode
+
+
+class FileTree:
+    """The tree is filled when the guest first looks at it, so a run without files does not pay for it."""
+
+    def __init__(self, meter: Meter, sent: Sequence[RunFile], mounts: Sequence[Mount]) -> None:
+        self._meter = meter
+        self._sent, self._mounts = sent, mounts
+        self._filled = False
+        self.root = FolderInode()
+        self.root.number = self.root.names = self._numbers = 1
+        self.changed = False
+
+    def find(self, start: FolderInode, path: bytes, follow: bool) -> PathEnd:
+        """Walks `path`, which cannot leave `start`. `follow` says whether a link at its end is followed too."""
+        self._fill()
+        folder, links, wants_folder = start, 0, path.endswith(b"/")
+        ahead = self._names(path)
+        while ahead:
+            name = ahead.pop()
+            if name == b".." and folder is start:
+                raise CallRefused(Errno.NOTCAPABLE)
+            if name in (b".", b".."):
+                folder = folder if name == b"." else folder.parent
+                continue
+            inode = folder.entries.get(name)
+            if isinstance(inode, LinkInode) and (ahead or follow):
+                links += 1
+                if links > LINKS_MAX:
+                    raise CallRefused(Errno.LOOP)
+                wants_folder |= not ahead and inode.target.endswith(b"/")
+                ahead += self._names(inode.target)
+            elif not ahead:
+                return PathEnd(folder, name, inode, wants_folder)
+            elif isinstance(inode, FolderInode):
+                folder = inode
+            else:
+                raise CallRefused(Errno.NOENT if inode is None else Errno.NOTDIR)
+        return PathEnd(folder, b"", folder, wants_folder)
+
+    def listed(self, folder: FolderInode) -> list[tuple[bytes, Inode]]:
+        """The entries of a folder, sorted by the bytes of their names."""
+        self._fill()
+        hidden = SYSTEM_FOLDERS if folder is self.root else ()
+        return [(name, folder.entries[name]) for name in sorted(folder.entries) if name not in hidden]
+
+    def add(self, end: PathEnd, inode: AnyInode) -> AnyInode:
+        """Gives `inode` a new name."""
+        if end.inode is not None:
+            raise CallRefused(Errno.EXIST)
+        if end.wants_folder and not isinstance(inode, FolderInode):
+            raise CallRefused(Errno.NOENT)
+        _require_writable(end.folder)
+        self.changed = True
+        return self._enter(end.folder, end.name, inode, self._meter.civil_ns)
+
+    def remove(self, end: PathEnd) -> None:
+        inode = self._movable(end)
+        if isinstance(inode, FolderInode):
+            if inode.entries:
+                raise CallRefused(Errno.NOTEMPTY)
+            inode.parent = inode
+        self._leave(end.folder, end.name)
+
+    def move(self, old: PathEnd, new: PathEnd) -> None:
+        inode = self._movable(old)
+        if inode is new.inode:
+            return
+        _require_writable(new.folder)
+        is_folder = isinstance(inode, FolderInode)
+        if is_folder and self._is_inside(new.folder, inode):
+            raise CallRefused(Errno.INVAL)
+        if new.wants_folder and not is_folder:
+            raise CallRefused(Errno.NOTDIR)
+        if new.inode is not None:
+            if is_folder != isinstance(new.inode, FolderInode):
+                raise CallRefused(Errno.NOTDIR if is_folder else Errno.ISDIR)
+            self.remove(new)
+        self.add(new._replace(inode=None), inode)
+        self._leave(old.folder, old.name)
+
+    def _names(self, path: bytes) -> list[bytes]:
+        """The names of a path, the last one first."""
+        if not path:
+            raise CallRefused(Errno.NOENT)
+        if path.startswith(b"/"):
+            raise CallRefused(Errno.NOTCAPABLE)
+        names = path.split(b"/")
+        self._meter.pay(NAME_FUEL * len(names))
+        if max(map(len, names)) > NAME_BYTES_MAX:
+            raise CallRefused(Errno.NAMETOOLONG)
+        return [name for name in reversed(names) if name]
+
+    def _movable(self, end: PathEnd) -> Inode:
+        inode = end.existing()
+        if not end.name:
+            raise CallRefused(Errno.INVAL)
+        if end.folder is self.root and end.name in SYSTEM_FOLDERS:
+            raise CallRefused(Errno.ROFS)
+        inode.require_changeable()
+        return inode
+
+    def _is_inside(self, folder: FolderInode, outer: Inode) -> bool:
+        while folder is not outer and folder is not folder.parent:
+            self._meter.pay(NAME_FUEL)
+            folder = folder.parent
+        return folder is outer
+
+    def _enter(self, folder: FolderInode, name: bytes, inode: AnyInode, date_ns: int) -> AnyInode:
+        self._meter.pay(ENTRY_FUEL)
+        self._meter.hold(ENTRY_BYTES + len(name))
+        if not inode.number:
+            inode.number = self._numbers = self._numbers + 1
+            if not inode.fixed:
+                inode.accessed_ns = inode.modified_ns = date_ns
+        if isinstance(inode, FolderInode):
+            inode.parent = folder
+        if not folder.fixed:
+            folder.modified_ns = date_ns
+        folder.entries[name] = inode
+        inode.names += 1
+        return inode
+
+    def _leave(self, folder: FolderInode, name: bytes) -> None:
+        inode = folder.entries.pop(name)
+        folder.modified_ns = self._meter.civil_ns
+        folder.removals += 1
+        if folder.removals > len(folder.entries):
+            # A dict keeps the room of removed keys, for which the guest no longer pays.
+            folder.entries, folder.removals = dict(folder.entries.items()), 0
+        self._meter.hold(-ENTRY_BYTES - len(name))
+        inode.names -= 1
+        inode.free_if_unused(self._meter)
+
+    def _fill(self) -> None:
+        if self._filled:
+            return
+        self._filled = True
+        for name in SYSTEM_FOLDERS:
+            self._place(name, FolderInode(), fixed=name != b"tmp")
+        for name, stream in DEVICES.items():
+            self._place(b"dev/" + name, StreamInode(stream, STREAM_RIGHTS[stream]), fixed=True)
+        for mount in self._mounts:
+            for path, content in mount(self._meter):
+                self._place(path.lstrip("/").encode(), FileInode(content), fixed=True)
+        for file in self._sent:
+            self._place(file.path.encode(), FileInode(HeldContent(file.content)), fixed=False)
+
+    def _place(self, path: bytes, inode: Inode, fixed: bool) -> None:
+        folder, date_ns = self.root, self._meter.started_ns
+        last, *above = self._names(path)
+        for name in reversed(above):
+            inner = folder.entries.get(name)
+            if inner is None:
+                inner = FolderInode()
+                inner.fixed = folder.fixed
+                self._enter(folder, name, inner, date_ns)
+            if not isinstance(inner, FolderInode):
+                raise _taken()
+            folder = inner
+        if last in folder.entries:
+            raise _taken()
+        inode.fixed = fixed
+        self._enter(folder, last, inode, date_ns)
+
+
+def _require_writable(folder: FolderInode) -> None:
+    if not folder.names:
+        raise CallRefused(Errno.NOENT)
+    folder.require_changeable()
+
+
+def _taken() -> InvalidField:
+    # The path is a secret of the job, and this error leaves the worker.
+    return InvalidField("two files of the run have the same path", field="files", fix="rename one of them")
