@@ -221,7 +221,7 @@ def test_an_interrupted_run_says_that_its_job_goes_on(network: Network, tmp_path
         process.send_signal(signal.SIGINT)
         out, err = process.communicate(timeout=30)
     assert (process.returncode, out) == (-signal.SIGINT, "")
-    assert err.splitlines()[-1].startswith(f"quorate: interrupted; the job goes on: quorate compute status {job[:12]} ")
+    assert err.splitlines()[-1].startswith(f"quorate: interrupted; the job goes on: quorate status {job[:12]} ")
     assert "Traceback" not in err
     status = quorate(network.home, "compute", "status", job)
     assert "state: executing" in status.stdout

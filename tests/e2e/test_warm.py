@@ -158,7 +158,7 @@ def test_even_a_stopped_fork_dies_with_its_front(reading: tuple[subprocess.Popen
 def test_a_command_that_has_begun_is_never_run_again(reading: tuple[subprocess.Popen[str], int]) -> None:
     front, fork = reading
     os.kill(fork, signal.SIGKILL)
-    is_refused(ended(front, "abc"), "WorldError", "was killed", "quorate compute list")
+    is_refused(ended(front, "abc"), "WorldError", "was killed", "quorate list")
 
 
 def memory_of(pid: int) -> bytes:

@@ -33,8 +33,8 @@ app = PreparedApp(
     name="compute",
     help="Submit jobs, follow them, open their results.",
     help_epilogue=epilogue(
-        "quorate compute submit --wasm ./my_program.wasm --input ./input.json \\\n    --private --replication 4\n"
-        "quorate compute status 3fa41b2c --watch\nquorate compute result 3fa41b2c --decrypt",
+        "quorate submit --wasm ./my_program.wasm --input ./input.json \\\n    --private --replication 4\n"
+        "quorate status 3fa41b2c --watch\nquorate result 3fa41b2c --decrypt",
         *ASKED,
         *WORLD,
     ),
@@ -46,7 +46,7 @@ Key = Annotated[str, Parameter(group=CLOCKS)]
 async def _submitted(client: Client, draft: Draft, key: str) -> str:
     if not key:
         await _refuse_what_cannot_be_had(client, draft)
-    foreground.on_interruption("interrupted while submitting; quorate compute list shows whether the job was taken")
+    foreground.on_interruption("interrupted while submitting; quorate list shows whether the job was taken")
     job = await client.submit(draft, key)
     foreground.follow(job)
     return job
@@ -67,13 +67,13 @@ async def _refuse_what_cannot_be_had(client: Client, draft: Draft) -> None:
         if error is None:
             return
     assert error is not None
-    error.fix = error.fix or "quorate compute quote shows which providers were left out, and why"
+    error.fix = error.fix or "quorate quote shows which providers were left out, and why"
     raise error
 
 
 @app.command(
     help_epilogue=epilogue(
-        "quorate compute submit --wasm ./my_program.wasm --input ./input.json \\\n    --private --replication 4",
+        "quorate submit --wasm ./my_program.wasm --input ./input.json \\\n    --private --replication 4",
         *FILES,
         *ASKED,
         *PAID,
@@ -100,7 +100,7 @@ def submit(*, options: JobOptions, key: Key = "", output: OutputOptions = PLAIN)
         if output.json:
             render.say_json(_taken(job, draft))
             return 0
-        render.note(f"submitted; to follow it: quorate compute status {render.short(job)} --watch")
+        render.note(f"submitted; to follow it: quorate status {render.short(job)} --watch")
         render.say(job)
         return 0
 
@@ -120,7 +120,7 @@ def _taken(job: str, draft: Draft) -> dict[str, Any]:
 
 @app.command(
     help_epilogue=epilogue(
-        "quorate compute run --wasm ./my_program.wasm --input ./input.json \\\n"
+        "quorate run --wasm ./my_program.wasm --input ./input.json \\\n"
         "    --private --replication 4 > result.json",
         *FILES,
         *ASKED,
@@ -164,7 +164,7 @@ def run(*, options: JobOptions, key: Key = "", out: Path | None = None, output: 
 
 @app.command(
     help_epilogue=epilogue(
-        "quorate compute status 3fa41b2c\nquorate compute status 3fa41b2c --watch",
+        "quorate status 3fa41b2c\nquorate status 3fa41b2c --watch",
         *FOUND,
         *ENDED,
         *WORLD,
@@ -224,7 +224,7 @@ def _print_view(view: JobView) -> None:
 
 @app.command(
     name="list",
-    help_epilogue=epilogue("quorate compute list --limit 20", errors.InvalidField, *WORLD),
+    help_epilogue=epilogue("quorate list --limit 20", errors.InvalidField, *WORLD),
 )
 def list_jobs(*, limit: int = 100, output: OutputOptions = PLAIN) -> int:
     """List your jobs, newest first.
@@ -240,7 +240,7 @@ def list_jobs(*, limit: int = 100, output: OutputOptions = PLAIN) -> int:
         if output.json:
             render.say_json({"jobs": list(views)})
         elif not views:
-            render.note("no jobs yet: quorate compute submit --help shows how to submit one")
+            render.note("no jobs yet: quorate submit --help shows how to submit one")
         else:
             titles = ("job", "state", "proof", "sealed", "elapsed", "paid (micro-credits)")
             render.say_table(titles, [_listed(view) for view in views])
@@ -256,7 +256,7 @@ def _listed(view: JobView) -> tuple[object, ...]:
 
 
 @app.command(
-    help_epilogue=epilogue("quorate compute cancel 3fa41b2c", *FOUND, *WORLD, done="no process of the job is running")
+    help_epilogue=epilogue("quorate cancel 3fa41b2c", *FOUND, *WORLD, done="no process of the job is running")
 )
 def cancel(job: JobArgument, *, output: OutputOptions = PLAIN) -> int:
     """Cancel a job, and return when none of its processes runs any more. A job that has already ended stays as it is.
@@ -282,7 +282,7 @@ def cancel(job: JobArgument, *, output: OutputOptions = PLAIN) -> int:
     return with_client(work)
 
 
-@app.command(help_epilogue=epilogue("quorate compute explain 3fa41b2c", *FOUND, *WORLD))
+@app.command(help_epilogue=epilogue("quorate explain 3fa41b2c", *FOUND, *WORLD))
 def explain(job: JobArgument, *, output: OutputOptions = PLAIN) -> int:
     """Show why a job went as it did: which providers were left out, who was asked, what they answered, and when.
 
@@ -306,7 +306,7 @@ def explain(job: JobArgument, *, output: OutputOptions = PLAIN) -> int:
 
 @app.command(
     help_epilogue=epilogue(
-        "quorate compute quote --wasm ./my_program.wasm --input ./input.json \\\n"
+        "quorate quote --wasm ./my_program.wasm --input ./input.json \\\n"
         "    --private --replication 4 --colluders 20%",
         *FILES,
         *ASKED,

@@ -173,7 +173,7 @@ def call(
     async def work(client: Client) -> int:
         head = await client.contract(contract, *accounts)
         draft = _draft(head, function, options)
-        foreground.on_interruption("interrupted while submitting; quorate compute list shows whether the call was made")
+        foreground.on_interruption("interrupted while submitting; quorate list shows whether the call was made")
         job = await client.submit(draft)
         foreground.follow(job)
         if not output.json:

@@ -95,7 +95,7 @@ def demo(*, output: OutputOptions = PLAIN) -> int:
     if output.json:
         render.say_json(_plain(shown, net, report, parties) | {"took_ms": took_ms})
     tell.step(f"Done in {render.duration(took_ms)}. Nothing is running, nothing was kept.")
-    tell.line("to run your own job: quorate localnet up, then quorate compute run --help")
+    tell.line("to run your own job: quorate localnet up, then quorate run --help")
     if any(party.found for party in parties):
         raise errors.QuorateError("plaintext was found where it must not be", field="demo")
     return CODES[report.outcome]

@@ -31,7 +31,7 @@ def program_error(view: JobView, outcome: str, exit_code: int = 0) -> errors.Job
         "output_limit": ("wrote more than its limit", "a higher --output-kib"),
     }
     ended = outcome.replace("_", " ") + (f" (exit code {exit_code})" if exit_code else "")
-    said, fix = limits.get(outcome, (f"ended with {ended}", f"quorate compute logs {short(view.job)}"))
+    said, fix = limits.get(outcome, (f"ended with {ended}", f"quorate logs {short(view.job)}"))
     return errors.JobFailed(f"the program {said}", field="job", fix=fix)
 
 

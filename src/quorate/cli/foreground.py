@@ -29,7 +29,7 @@ def follow(job: str) -> None:
 
     name = short(job)
     on_interruption(
-        f"interrupted; the job goes on: quorate compute status {name} (or stop it: quorate compute cancel {name})"
+        f"interrupted; the job goes on: quorate status {name} (or stop it: quorate cancel {name})"
     )
 
 

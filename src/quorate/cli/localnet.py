@@ -117,7 +117,7 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
         render.note(f"everything is kept for at least {render.plural(days, 'day')}")
     render.note(f"home {home}")
     replicas = f" --replication {min(providers, 4)}" if providers > 2 else ""
-    render.note(f"next: quorate compute run --wasm ./my_program.wasm --input ./input.json --private{replicas}")
+    render.note(f"next: quorate run --wasm ./my_program.wasm --input ./input.json --private{replicas}")
 
 
 def _founding(threshold: str | None, reputation_gate: int | None, draw_blocks: int | None) -> Founding:
@@ -274,7 +274,7 @@ def plain_process(process: ProcessStatus) -> dict[str, Any]:
 
 
 def _node_ids(home: Path) -> dict[str, str]:
-    """The id of each process on the ledger. `quorate compute explain` shows its beginning."""
+    """The id of each process on the ledger. `quorate explain` shows its beginning."""
     from quorate.crypto.digests import value_digest
     from quorate.node.config import load_genesis
 

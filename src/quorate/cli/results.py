@@ -1,4 +1,4 @@
-"""The commands that fetch what a job produced: `quorate compute result`, `logs` and `receipt`."""
+"""The commands that fetch what a job produced: `quorate result`, `logs` and `receipt`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 JobArgument = Annotated[str, Parameter(show_default=False)]
 RECEIPT = Path("receipt.json")
 RESULT_PAGE = epilogue(
-    "quorate compute result 3fa41b2c --decrypt\nquorate compute result 3fa41b2c --decrypt --out result.json",
+    "quorate result 3fa41b2c --decrypt\nquorate result 3fa41b2c --decrypt --out result.json",
     *FOUND,
     errors.NotFinished,
     errors.MissingKey,
@@ -34,7 +34,7 @@ RESULT_PAGE = epilogue(
     *WORLD,
 )
 LOGS_PAGE = epilogue(
-    "quorate compute logs 3fa41b2c",
+    "quorate logs 3fa41b2c",
     *FOUND,
     errors.NotFinished,
     errors.MissingKey,
@@ -44,7 +44,7 @@ LOGS_PAGE = epilogue(
     *WORLD,
 )
 RECEIPT_PAGE = epilogue(
-    "quorate compute receipt 3fa41b2c --out receipt.json\nquorate verify receipt.json",
+    "quorate receipt 3fa41b2c --out receipt.json\nquorate verify receipt.json",
     *FOUND,
     errors.NotFinished,
     errors.DiskFull,
@@ -90,7 +90,7 @@ async def _print_sealed(view: JobView, output: OutputOptions) -> int:
     render.say(f"sealed result, {render.plural(len(copies), 'copy')} at your node:")
     rows = [(render.short(copy["member"]), copy["blob"], render.size(copy["bytes"])) for copy in copies]
     render.say_table(("member", "blob (BLAKE3)", "size"), rows)
-    render.note(f"to open it: quorate compute result {render.short(view.job)} --decrypt")
+    render.note(f"to open it: quorate result {render.short(view.job)} --decrypt")
     return 0
 
 

@@ -21,7 +21,7 @@ ROOT_EPILOGUE = """\
 Example:
   quorate demo
   quorate localnet up --nodes 4
-  quorate compute submit --wasm ./my_program.wasm --input ./input.json \\
+  quorate submit --wasm ./my_program.wasm --input ./input.json \\
       --private --replication 4
 
 Exit codes:

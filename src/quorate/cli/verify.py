@@ -58,7 +58,7 @@ def verify(
     Parameters
     ----------
     receipt
-        The file that `quorate compute receipt` wrote.
+        The file that `quorate receipt` wrote.
     network_id
         The id of the network, 64 hexadecimal characters (default: the network under QUORATE_HOME, if there is one).
     """
@@ -103,7 +103,7 @@ def _read(path: Path) -> bytes:
             data = file.read(JSON_BYTES_MAX + 1)
     except OSError as fault:
         raise errors.UnreadableFile(
-            f"{path}: {fault.strerror}", field="receipt", fix="quorate compute receipt JOB writes one"
+            f"{path}: {fault.strerror}", field="receipt", fix="quorate receipt JOB writes one"
         ) from None
     if len(data) > JSON_BYTES_MAX:
         raise errors.TooLarge(

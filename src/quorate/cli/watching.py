@@ -54,7 +54,7 @@ async def follow(client: Client, job: str, shown: Teller, *, settled: bool = Fal
             return await helping
         return view
     except NoNetwork as error:
-        error.fix = f"{error.fix}; the job goes on: quorate compute status {render.short(job)}"
+        error.fix = f"{error.fix}; the job goes on: quorate status {render.short(job)}"
         raise
     finally:
         helping.cancel()

@@ -333,7 +333,7 @@ def _require_own(desk: JobDesk, caller: Caller, jobs: Iterable[JobId]) -> None:
         with contextlib.suppress(UnknownJob):
             if caller.owns(desk.state(job).job):
                 continue
-        raise UnknownJob(f"no job {job.hex()[:16]} of this account here", field="job", fix="quorate compute list")
+        raise UnknownJob(f"no job {job.hex()[:16]} of this account here", field="job", fix="quorate list")
 
 
 def _jobs_of(desk: JobDesk, caller: Caller, prefix: str = "") -> Iterator[JobState]:
@@ -356,7 +356,7 @@ def _find(desk: JobDesk, caller: Caller, name: JobName) -> JobState:
         return desk.state(job)
     found = list(islice(_jobs_of(desk, caller, name.job), 2))
     if not found:
-        raise UnknownJob(f"no job begins with {name.job}", field="job", fix="see `quorate compute list`")
+        raise UnknownJob(f"no job begins with {name.job}", field="job", fix="see `quorate list`")
     if len(found) > 1:
         raise InvalidField(f"more than one job begins with {name.job}", field="job", fix="give more of the id")
     return found[0]
@@ -377,7 +377,7 @@ def require_job_id(text: str) -> None:
     """Raises InvalidField unless `text` can be the id of a job, or the beginning of one."""
     if not PREFIX_MIN <= len(text) <= 2 * DIGEST_BYTES or not _HEX.fullmatch(text):
         limit = f"{PREFIX_MIN} to {2 * DIGEST_BYTES} characters of 0-9a-f"
-        raise InvalidField(f"{text[:80]!r} is no job id", field="job", limit=limit, fix="see `quorate compute list`")
+        raise InvalidField(f"{text[:80]!r} is no job id", field="job", limit=limit, fix="see `quorate list`")
 
 
 def _require_short_wait(wait_ms: int) -> None:

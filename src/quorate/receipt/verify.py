@@ -269,7 +269,7 @@ def _unreadable(data: bytes, fault: Exception) -> MalformedBytes:
     """The words of the JSON reader help only if the file begins like a receipt."""
     start = data[:256]
     said = f"the file is damaged: {fault}" if FORMAT.encode() in start else "the file is not a receipt"
-    return MalformedBytes(said, field="receipt", fix="quorate compute receipt JOB writes one", evidence=start)
+    return MalformedBytes(said, field="receipt", fix="quorate receipt JOB writes one", evidence=start)
 
 
 class _Versioned(msgspec.Struct, frozen=True):

@@ -260,7 +260,7 @@ async def test_run_ends_with_the_error_of_its_job(ask: Asked, desk: BoxedDesk, p
     done = await running
     assert (done.code, done.out) == (52, "")
     assert done.err.splitlines()[-1] == (
-        "quorate: error: job: 1 of 3 claims agree, 3 needed; fix: quorate compute explain shows who said what"
+        "quorate: error: job: 1 of 3 claims agree, 3 needed; fix: quorate explain shows who said what"
     )
 
 
@@ -353,15 +353,15 @@ async def test_a_node_that_stays_away_is_an_error_that_says_where_the_job_is(
         await asyncio.sleep(0.3)
     done = await running
     assert (done.code, done.out) == (61, "")
-    goes_on = f"the job goes on: quorate compute status {only_job(desk)[:12]}"
+    goes_on = f"the job goes on: quorate status {only_job(desk)[:12]}"
     assert done.err.splitlines()[-1].endswith(f"fix: quorate localnet up; {goes_on}")
 
 
 async def test_an_interruption_says_that_the_job_goes_on(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
     await ask("submit", *private)
     assert foreground.farewell() == (
-        f"interrupted; the job goes on: quorate compute status {only_job(desk)[:12]} "
-        f"(or stop it: quorate compute cancel {only_job(desk)[:12]})"
+        f"interrupted; the job goes on: quorate status {only_job(desk)[:12]} "
+        f"(or stop it: quorate cancel {only_job(desk)[:12]})"
     )
 
 

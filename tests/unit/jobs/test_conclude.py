@@ -74,7 +74,7 @@ def test_there_is_none_before_the_end(town: Town, ended: JobState) -> None:
     for state in (begun, msgspec.structs.replace(ended, ended_ms=0), msgspec.structs.replace(ended, escrow=None)):
         with pytest.raises(NotFinished) as refused:
             town.receipt(state)
-        assert refused.value.fix == f"quorate compute status {state.job_id.hex()[:12]} --watch"
+        assert refused.value.fix == f"quorate status {state.job_id.hex()[:12]} --watch"
 
 
 def test_a_missing_stamp_or_key_is_said(town: Town, ended: JobState) -> None:

@@ -156,7 +156,7 @@ def _pass_signals_to(fork: int) -> None:
 def _exit_code(connection: _socket.socket) -> int:
     if code := _next_packet(connection):
         return int(code)
-    fix = "quorate compute list shows whether a job was taken"
+    fix = "quorate list shows whether a job was taken"
     raise WorldError("the process that ran it was killed", field="command", fix=fix)
 
 

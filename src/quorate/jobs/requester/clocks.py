@@ -30,12 +30,12 @@ STOP_MS = 10_000
 """How long members may take to confirm that the guest is stopped."""
 
 ADVICE = {
-    "MatchTimeout": "raise match_ms; quorate compute quote --details shows who could run it",
+    "MatchTimeout": "raise match_ms; quorate quote --details shows who could run it",
     "TransferTimeout": "raise transfer_ms",
     "RunTimeout": "raise run_ms",
     "VerifyTimeout": "raise verify_ms",
-    "JobFailed": "quorate compute explain shows why",
-    "JobRejected": "quorate compute explain shows who said what",
+    "JobFailed": "quorate explain shows why",
+    "JobRejected": "quorate explain shows who said what",
 }
 """What a requester can do about a job that ended without a result."""
 

@@ -56,7 +56,7 @@ def receipt(
         raise NotFinished(
             "a receipt exists only after the job has ended, and only if money was reserved for it",
             field="job",
-            fix=f"quorate compute status {state.job_id.hex()[:12]} --watch",
+            fix=f"quorate status {state.job_id.hex()[:12]} --watch",
         )
     draft = Receipt(
         simulated=(),

@@ -202,7 +202,7 @@ class JobDesk:
         state = self._requester.history.get(job)
         if state is None:
             kept = f"kept for {max(YEAR_DAYS, self._node.sweeper.keep_days)} days"
-            raise UnknownJob(f"no job {job.hex()[:16]} here", field="job", limit=kept, fix="quorate compute list")
+            raise UnknownJob(f"no job {job.hex()[:16]} here", field="job", limit=kept, fix="quorate list")
         return state
 
     def states(self, account: NodeId | None, beginning: str) -> Iterable[JobState]:

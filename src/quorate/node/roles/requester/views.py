@@ -55,7 +55,7 @@ def draws(states: Sequence[JobState], postbox: Postbox, trade: Trade) -> Draws:
 def result(state: JobState) -> Outcome:
     """The outcome of a job whose members agreed. Raises NotFinished, or the error that ended the job."""
     if not state.ended_ms:
-        follow = f"quorate compute status {state.job_id.hex()[:12]} --watch"
+        follow = f"quorate status {state.job_id.hex()[:12]} --watch"
         raise NotFinished(f"the job is {state.state}", field="job", fix=follow)
     if state.accepted is None:
         raise error_of(state)
@@ -101,7 +101,7 @@ def receipt(state: JobState, genesis: Genesis, postbox: Postbox, trade: Trade, o
         raise NotFinished(
             "a receipt exists only after the job has ended, and only if money was reserved for it",
             field="job",
-            fix=f"quorate compute status {state.job_id.hex()[:12]} --watch",
+            fix=f"quorate status {state.job_id.hex()[:12]} --watch",
         )
     own = tuple(postbox.sign(own_statements(state)))
     offers = tuple(trade.signed_offer(entry.offer) for entry in state.roster.entries)
