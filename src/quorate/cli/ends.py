@@ -3,44 +3,97 @@
 from __future__ import annotations
 
 import math
+import re
 from typing import TYPE_CHECKING
 
 from quorate import errors
-from quorate.cli.render import short
+from quorate.cli.render import printable, short, size
+from quorate.model.units import DAY_MS, HOUR_MS, KIB, MIB
 
 if TYPE_CHECKING:
+    from quorate.model.job import JobLimits
     from quorate.model.views import JobView
 
-MORE = 10
+MORE, MORE_MEMORY = 10, 2
 """The advice names a limit this many times as high as the one that was too low."""
-FUEL, SECONDS = 10**10, 30
-"""The default limits. The advice raises fuel and time together in this proportion, or the other limit would be the next
-error."""
+REMARK, REASON_MAX = "quorate: ", 240
+AT_THE_CAP = "do the work in parts: this network allows no more"
 
 
-def failed(view: JobView) -> errors.JobFailed | None:
+def failed(view: JobView, caps: JobLimits) -> errors.JobFailed | None:
     """The error of a job whose program failed, as its members agreed; None for any other job."""
-    return program_error(view, view.outcome) if view.program_failed else None
+    return program_error(view, caps, view.outcome) if view.program_failed else None
 
 
-def program_error(view: JobView, outcome: str, exit_code: int = 0) -> errors.JobFailed:
+def program_error(
+    view: JobView, caps: JobLimits, outcome: str, exit_code: int = 0, log: bytes = b""
+) -> errors.JobFailed:
     """The error for a program that failed. `outcome` is a word of `quorate.model.trap`."""
-    limits = {
-        "out_of_fuel": (f"used up its instruction limit of {view.fuel_max:,}", _more_fuel(view)),
-        "memory_limit": ("needed more memory than its limit", "a higher --memory-mib"),
-        "output_limit": ("wrote more than its limit", "a higher --output-kib"),
-    }
-    ended = outcome.replace("_", " ") + (f" (exit code {exit_code})" if exit_code else "")
-    said, fix = limits.get(outcome, (f"ended with {ended}", f"quorate logs {short(view.job)}"))
-    return errors.JobFailed(f"the program {said}", field="job", fix=fix)
+    ended = f"exit code {exit_code}" if exit_code else outcome.replace("_", " ")
+    said, fix = limit_reached(view, caps, outcome) or _from_log(f"ended with {ended}", log)
+    return errors.JobFailed(f"the program {said}", field="job", fix=fix or f"quorate logs {short(view.job)}")
 
 
-def _more_fuel(view: JobView) -> str:
-    fuel = MORE * view.fuel_max
-    return f"--fuel {fuel} --run-seconds {max(math.ceil(view.run_ms_max / 1000), fuel * SECONDS // FUEL)}"
+def _from_log(ended: str, log: bytes) -> tuple[str, str]:
+    """Adds the reason and the fix that the log gives: a remark of the engine, or the error of a script."""
+    from quorate.client.python.advice import advice_for
+
+    last = printable(log.decode(errors="replace").rstrip().rpartition("\n")[2])[:REASON_MAX]
+    if last.startswith(REMARK):
+        reason, _, fix = last.removeprefix(REMARK).partition("; ")
+        return f"was stopped: {reason}", fix
+    reason, _, fix = advice_for(log).partition(": ")
+    if not reason and re.match(r"[\w.]*(Error|Exception)\b", last):
+        reason = last
+        fix = "send the file with --file or --dir" if last.startswith("FileNotFoundError") else ""
+    return f"{ended}: {reason}" if reason else ended, fix
+
+
+def limit_reached(view: JobView, caps: JobLimits, outcome: str) -> tuple[str, str] | None:
+    """What happened and the option that mends it, if `outcome` means a limit. The advice stays within `caps`."""
+    memory, output = view.memory_bytes_max, view.output_bytes_max
+    return {
+        "out_of_fuel": (f"used up its instruction limit of {view.fuel_max:,}", _more_fuel(view, caps)),
+        "memory_limit": (
+            f"needed more than its {size(memory)} of memory, files included",
+            _more_bytes("--memory-mib", MIB, memory, min(MORE_MEMORY * memory, caps.memory_bytes)),
+        ),
+        "output_limit": (
+            f"wrote more than its {size(output)} of output and files",
+            _more_bytes("--output-kib", KIB, output, min(MORE * output, caps.output_bytes)),
+        ),
+    }.get(outcome)
+
+
+def _more_bytes(option: str, unit: int, before: int, more: int) -> str:
+    return f"{option} {math.ceil(more / unit)}" if more > before else AT_THE_CAP
+
+
+def _more_fuel(view: JobView, caps: JobLimits) -> str:
+    """Raises the time too if that would be the next error."""
+    from quorate.client.defaults import FUEL_PER_MS_SLOW
+
+    fuel = min(MORE * view.fuel_max, caps.fuel)
+    if fuel <= view.fuel_max:
+        return AT_THE_CAP
+    needed_ms = min(fuel // FUEL_PER_MS_SLOW, caps.run_ms)
+    time = f" {_time_option(needed_ms)}" if needed_ms > view.run_ms_max else ""
+    return f"--fuel {_brief(fuel)}{time}" + (", the most that this network allows" if fuel == caps.fuel else "")
 
 
 def more_time(view: JobView) -> str:
-    """The options for a program that ran longer than it may."""
-    seconds = math.ceil(MORE * view.run_ms_max / 1000)
-    return f"--run-seconds {seconds} --fuel {max(view.fuel_max, seconds * FUEL // SECONDS)}"
+    """The option for a program that ran longer than it may."""
+    return _time_option(min(MORE * view.run_ms_max, DAY_MS)) if view.run_ms_max < DAY_MS else AT_THE_CAP
+
+
+def _time_option(run_ms: int) -> str:
+    if run_ms >= HOUR_MS:
+        return f"--hours {math.ceil(run_ms / HOUR_MS)}"
+    return f"--run-seconds {math.ceil(run_ms / 1000)}"
+
+
+def _brief(number: int) -> str:
+    """25000000 as 25e6."""
+    digits = str(number).rstrip("0")
+    zeros = len(str(number)) - len(digits)
+    return f"{digits}e{zeros}" if zeros > 3 else str(number)

@@ -21,8 +21,8 @@ SAID = {
 }
 
 
-def print_explanation(found: Explanation) -> None:
-    """Prints why a job is in its present state."""
+def print_explanation(found: Explanation, trust: tuple[str, ...] = ()) -> None:
+    """Prints why a job is in its present state, and the assumptions of its receipt."""
     render.say(f"job: {found.job}")
     render.say(f"state: {found.state.replace('_', ' ')} (stage {found.stage})")
     if found.round:
@@ -43,6 +43,10 @@ def print_explanation(found: Explanation) -> None:
     if notes := found.notes:
         render.title("What was decided, and when")
         render.say_table(("time", "what"), [(_clock_time(line.time_ms), line.text) for line in notes])
+    if trust:
+        render.title("What you still trust")
+        for sentence in trust:
+            render.say_wrapped(sentence)
 
 
 def _member(row: Member) -> tuple[object, ...]:
@@ -98,6 +102,8 @@ def refusal(found: Quote) -> QuorateError | None:
     from quorate.doors.problems import error_named
 
     field = {"CohortTooLarge": "replication", "UnaffordableJob": "budget"}.get(found.error, "roster")
+    if found.detail.startswith("no provider is in region"):
+        return error_named(found.error, found.detail, field="region", fix="name one of them, or leave --region out")
     fix = f"--budget {found.needed_micro}" if found.needed_micro else ""
     return error_named(found.error, found.detail, field=field, fix=fix)
 

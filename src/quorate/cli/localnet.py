@@ -116,8 +116,8 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
     if days := load_config(home / "node" / "config.json").keep_days:
         render.note(f"everything is kept for at least {render.plural(days, 'day')}")
     render.note(f"home {home}")
-    replicas = f" --replication {min(providers, 4)}" if providers > 2 else ""
-    render.note(f"next: quorate run --wasm ./my_program.wasm --input ./input.json --private{replicas}")
+    unchecked = "" if providers > 2 else " --proof trust"
+    render.note(f"next: quorate run script.py --file data.csv{unchecked}")
 
 
 def _founding(threshold: str | None, reputation_gate: int | None, draw_blocks: int | None) -> Founding:

@@ -16,8 +16,6 @@ from quorate.cli import render
 from quorate.cli.foreground import farewell
 
 if TYPE_CHECKING:
-    from cyclopts import CycloptsError
-
     from quorate.errors import QuorateError
 
 USAGE = 2
@@ -55,15 +53,20 @@ def _run(given: list[str]) -> int:
     from cyclopts import CycloptsError
 
     from quorate.cli.tree import app
+    from quorate.cli.usage import WrongUsage, usage_line
     from quorate.errors import QuorateError
 
     # `app.meta` only takes --home out, and doubles the time of reading the command line.
-    reader = app.meta if any(word.startswith("--home") for word in given) else app
+    reader, words, own = app, given, _own(given)
+    if any(word.startswith("--home") for word in own):
+        reader, words = app.meta, given if own == given else [*own, "--", *given[len(own) :]]  # each reading takes a --
     try:
-        answer = reader(given or ["--help"], exit_on_error=False, print_error=False, result_action="return_value")
+        answer = reader(words or ["--help"], exit_on_error=False, print_error=False, result_action="return_value")
         return answer if isinstance(answer, int) else 0
     except CycloptsError as error:
-        return _end(USAGE, "Usage", f"error: {_usage(error)}", given)
+        return _end(USAGE, "Usage", f"error: {usage_line(error)}", given)
+    except WrongUsage as error:
+        return _end(USAGE, "Usage", f"error: {error}", given)
     except QuorateError as error:
         return ended_with(error, given)
     except OSError as error:
@@ -77,52 +80,40 @@ def _run(given: list[str]) -> int:
         return _end(INTERNAL, type(error).__name__, said, given)
 
 
+def _own(given: list[str]) -> list[str]:
+    """The words before `--`. The others belong to the user's program."""
+    return given[: given.index("--")] if "--" in given else given
+
+
 def ended_with(error: QuorateError, given: list[str]) -> int:
     """Prints the error; the answer is its exit code."""
     from quorate.doors.problems import exit_code, problem_of
 
-    error.fix = _in_options(error.fix)
+    _name_options(error)
     problem = problem_of(error)
     more = {"field": problem.field, "limit": problem.limit, "fix": problem.fix, "detail": problem.detail}
     return _end(exit_code(error), problem.title, f"error: {error}", given, **more)
 
 
-def _in_options(fix: str) -> str:
-    """The advice, with the names of command-line options instead of the fields of a job."""
+def _name_options(error: QuorateError) -> None:
+    """Replaces the fields of a job by the options that set them."""
     import re
 
     from quorate.cli.options import OPTION_OF_FIELD
 
     fields = "|".join(rf"(?<!-)\b{name}\b" for name in OPTION_OF_FIELD)
-    return re.sub(fields, lambda found: OPTION_OF_FIELD[found[0]], fix)
+    error.field = OPTION_OF_FIELD.get(error.field, error.field).removeprefix("--")
+    error.fix = re.sub(fields, lambda found: OPTION_OF_FIELD[found[0]], error.fix)
 
 
 def _end(code: int, title: str, said: str, given: list[str], **more: str) -> int:
     """Prints one line on standard error and, with --json, the same as JSON on standard output."""
     line = " ".join(f"quorate: {said}".split())
-    if "--json" in given:
+    if "--json" in _own(given):
         told = more or {"detail": line.removeprefix("quorate: ").removeprefix("error: ")}
         render.say_json({"error": {"title": title, "exit_code": code, **told}})
     render.note(line)
     return code
-
-
-def _usage(error: CycloptsError) -> str:
-    """The error of cyclopts in one line, with a pointer to the help."""
-    from cyclopts import MissingArgumentError, UnknownOptionError
-
-    command = " ".join(("quorate", *(error.command_chain or ())))
-    text = " ".join(str(error).split())
-    text = text if text.endswith("...") else text.rstrip(".")
-    if isinstance(error, MissingArgumentError) and error.argument is not None and "Did you mean" not in text:
-        argument = error.argument
-        positional = argument.field_info.kind is argument.field_info.POSITIONAL_OR_KEYWORD
-        text = f"{argument.name.removeprefix('--').upper() if positional else argument.name}: missing"
-    if isinstance(error, UnknownOptionError) and error.token.keyword:
-        begun = error.token.keyword
-        names = [name for argument in error.argument_collection for name in argument.names if name.startswith(begun)]
-        text = f"Unknown option: {begun}. Did you mean {names[0]}?" if names else text
-    return f"{text}; fix: see {command} --help"
 
 
 def _of_the_world(error: OSError) -> QuorateError:

@@ -22,6 +22,7 @@ FILLED_MAX = 100
 PLAIN_WIDTH = 200
 """Columns to use without a terminal, so that nothing is cut off in a file."""
 SHORT_ID = 12
+NOTE_NAMES = 8
 WORD_MAX, CELL_FRAME = 16, 2
 """Tables may break words that are longer than this; the columns that the frame of a cell takes."""
 MARKS = {
@@ -52,6 +53,22 @@ def note(line: str) -> None:
         print(line, file=sys.stderr, flush=True)
     except OSError:
         silence(sys.stderr)
+
+
+def note_field(name: str, text: str) -> None:
+    """A note with a word in front. A terminal gets it wrapped between words."""
+    import textwrap
+
+    line = f"{name:<{NOTE_NAMES}} {printable(text)}"
+    if sys.stderr.isatty():
+        margin = " " * (NOTE_NAMES + 1)
+        line = textwrap.fill(line, max(40, _width(sys.stderr)), subsequent_indent=margin, break_on_hyphens=False)
+    note(line)
+
+
+def printable(text: str) -> str:
+    """The text without characters that would steer a terminal. Names of files may come from strangers."""
+    return "".join(character if character.isprintable() else "?" for character in text)
 
 
 def silence(stream: IO[str]) -> None:
@@ -198,7 +215,7 @@ def title(text: str) -> None:
 
 
 def elapsed(milliseconds: int) -> str:
-    """A time with its unit, as `compute status` prints it: 1.4s."""
+    """A time with its unit, as `status` prints it: 1.4s."""
     return f"{milliseconds / 1000:.1f}s"
 
 
@@ -223,6 +240,21 @@ def size(count: int) -> str:
         if count < factor << 10 or unit == "GiB":
             return f"{count / factor:.1f}".removesuffix(".0") + f" {unit}"
     raise AssertionError
+
+
+def file_size(count: int) -> str:
+    """The size of a user's files, as a file manager shows it: 99 bytes, 3.8 kB, 340 kB, 480 MB."""
+    for unit, factor in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
+        if count >= 0.9995 * factor:
+            return f"{count / factor:.{int(count < 10 * factor)}f}".removesuffix(".0") + f" {unit}"
+    return plural(count, "byte")
+
+
+def age(milliseconds: int) -> str:
+    """A time in its largest unit: 40 s, 5 min, 3 h, 12 d."""
+    seconds = max(0, milliseconds // 1000)
+    units = (("d", 86_400), ("h", 3_600), ("min", 60))
+    return next((f"{seconds // factor} {unit}" for unit, factor in units if seconds >= factor), f"{seconds} s")
 
 
 def money(micro: int) -> str:

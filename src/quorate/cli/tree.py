@@ -7,22 +7,23 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
-from cyclopts import App, Parameter
+from cyclopts import App, Group, Parameter
 
 from quorate.cli.everywhere import EVERYWHERE, PLAIN, OutputOptions
+from quorate.cli.job_verbs import JOB_VERBS
 
 if TYPE_CHECKING:
     from cyclopts.help import HelpPanel
     from rich.console import Console, ConsoleOptions
 
+JOBS = Group("Jobs", sort_key=0)
 OPTIONS = Parameter(negative="", negative_iterable=(), show_default=lambda value: value or None)
 
 ROOT_EPILOGUE = """\
 Example:
   quorate demo
-  quorate localnet up --nodes 4
-  quorate submit --wasm ./my_program.wasm --input ./input.json \\
-      --private --replication 4
+  quorate localnet up
+  quorate run sales.py --file sales.csv
 
 Exit codes:
     0       done
@@ -78,6 +79,7 @@ app = App(
     help_format="plaintext",
     help_formatter=FilledParagraphs(),
     help_epilogue=ROOT_EPILOGUE,
+    group_commands=Group("Commands", sort_key=1),
     version=_version,
     default_parameter=OPTIONS,
     exit_on_error=False,
@@ -88,9 +90,11 @@ app = App(
 app.meta.suppress_keyboard_interrupt = False
 app["--help"].group = EVERYWHERE
 app["--version"].group = EVERYWHERE
+for place, (verb, purpose) in enumerate(JOB_VERBS.items()):
+    app.command(f"quorate.cli.compute:verb_{verb}", name=verb, help=purpose, group=JOBS, sort_key=place)
 app.command("quorate.cli.demo:app", name="demo", help="Watch a private job run, from submission to a verified receipt.")
 app.command("quorate.cli.localnet:app", name="localnet", help="Start, show and stop a network on this machine.")
-app.command("quorate.cli.compute:app", name="compute", help="Submit jobs, follow them, open their results.")
+app.command("quorate.cli.compute:app", name="compute", help="The verbs of jobs once more: compute run is run.")
 app.command("quorate.cli.contract:app", name="contract", help="Build, run, deploy and call contracts.")
 app.command("quorate.cli.verify:app", name="verify", help="Verify a receipt offline.")
 app.command("quorate.cli.doctor:app", name="doctor", help="What is real, simulated or absent on this machine.")

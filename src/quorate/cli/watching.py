@@ -38,6 +38,11 @@ def teller(stream: IO[str], *, json: bool = False) -> Teller:
     return LineTeller(render.say if stream is sys.stdout else render.note)
 
 
+def passing_teller(stream: IO[str]) -> Teller:
+    """A teller that leaves no line behind. So only a terminal shows anything."""
+    return LiveTeller(stream, lasting=False) if render.wants_motion(stream) else LineTeller(lambda line: None)
+
+
 async def follow(client: Client, job: str, shown: Teller, *, settled: bool = False) -> JobView:
     """Shows every change until the job has ended or, with `settled`, is paid. Returns the final view.
 
@@ -118,9 +123,10 @@ def _as_json(view: Any) -> None:
 class LiveTeller:
     """A live line: the phase, a bar of the replies, the time."""
 
-    def __init__(self, stream: IO[str]) -> None:
+    def __init__(self, stream: IO[str], *, lasting: bool = True) -> None:
         from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn
 
+        self._lasting = lasting
         self._view: JobView | None = None
         self._seen_s = time.monotonic()
         self._progress = Progress(
@@ -142,14 +148,15 @@ class LiveTeller:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._progress.stop()
-        if self._view is not None and error is None:
+        if self._lasting and self._view is not None and error is None:
             self._progress.console.print(f"state: {self._view.line}  elapsed: {render.elapsed(self._view.elapsed_ms)}")
 
     def tell(self, view: JobView) -> None:
         self._view, self._seen_s = view, time.monotonic()
         more = f"round {view.round} of {view.rounds_max}" if view.round > 1 else ""
-        if view.clock not in ("", "none"):
-            more = f"{more}  {view.clock} clock".strip()
+        if view.clock == "run":
+            each = " for each run" if view.elements > 1 else ""
+            more = f"of at most {render.duration(view.run_ms_max)}{each}  {more}".strip()
         total = view.replicas if view.round and not view.ended else None
         self._progress.update(self._task, description=view.line, total=total, completed=view.replied, more=more)
 

@@ -321,6 +321,7 @@ class Builder:
             resources=resources,
             proof=proof,
             left_open=left_open,
+            name=self._workspace.name if self._workspace else "",
             timeouts=timeouts,
             **{**_defaults(timeouts), **rest},
         )

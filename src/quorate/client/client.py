@@ -115,6 +115,14 @@ class Client:
         """Submits many jobs in batches, which is faster. If a job cannot be matched, its state says so."""
         return tuple(job.hex() for job in await self._submitter.submit_many(drafts))
 
+    async def knows(self, key: str, draft: Draft) -> bool:
+        """Whether the node has this draft under `key` already. Raises IdempotencyConflict."""
+        return await self._submitter.knows(draft, key)
+
+    def name_of(self, job: str) -> str:
+        """The name of the job's program. Only the client that submitted the job knows it."""
+        return self._keyring.name_of(_id(job))
+
     async def status(self, job: str) -> JobView:
         return await self._courier.ask(verbs.status, _named(job))
 

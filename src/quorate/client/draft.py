@@ -80,6 +80,8 @@ class Draft:
     call: ContractCall | None = None
     privacy: tuple[str, ...] = ()
     left_open: frozenset[str] = frozenset()
+    name: str = field(default="", repr=False)
+    """For the user's list of jobs. It stays with the client."""
     data: tuple[DataUse, ...] = ()
     choices: tuple[tuple[Program, bytes], ...] = field(default=(), repr=False)
 
@@ -131,7 +133,7 @@ class Draft:
         rest = {
             name: getattr(self, name)
             for name in self.__dataclass_fields__
-            if name not in ("module", "dependencies", "input", "protections", *self.left_open)
+            if name not in ("module", "dependencies", "input", "protections", "name", *self.left_open)
         }
         rest["program"] = self.variants[0].program
         limits = msgspec.structs.asdict(self.limits)

@@ -4,6 +4,7 @@ this folder.
     client/identity.key            signs and pays for jobs
     client/jobs/<job>.key          the secrets of one private job: content key, salt, result key, ownership secret;
                                    and the job as it was signed
+    client/names/<job>             the name of the job's program, which the node must not learn
     client/submitted/<digest>.ref  the job that was submitted under a client key of the user
 
 All secrets of a job are on disk before anything about the job is sent. No file is ever overwritten.
@@ -11,7 +12,7 @@ All secrets of a job are on disk before anything about the job is sent. No file 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from quorate.adapters.files import ProcessLock, make_private_folder
@@ -59,12 +60,22 @@ class Keyring:
             raise WrongKey(f"{path} is the key of another job", field="key", fix="restore it from a copy")
         return keys
 
+    def save_names(self, names: Mapping[JobId, str]) -> None:
+        write_secrets(self._folder / "names", {job.hex(): name.encode(errors="replace") for job, name in names.items()})
+
+    def name_of(self, job: JobId) -> str:
+        try:
+            return read_secret(self._folder / "names" / job.hex()).decode(errors="replace")
+        except MissingKey:
+            return ""
+
     def has(self, job: JobId) -> bool:
         return self._job_path(job).exists()
 
     def drop(self, job: JobId) -> None:
         """Deletes the keys of a job that was refused before anyone took it."""
         self._job_path(job).unlink(missing_ok=True)
+        (self._folder / "names" / job.hex()).unlink(missing_ok=True)
 
     def claim(self, key: str) -> ProcessLock:
         """Locks `key`, so that no other process of this user submits under it. The lock ends when it is released or

@@ -118,6 +118,10 @@ class Submitter:
             await asyncio.wait([wrapping])
         return jobs
 
+    async def knows(self, draft: Draft, key: str) -> bool:
+        async with self._claimed(key):
+            return await self._known(draft, key) is not None
+
     async def _known(self, draft: Draft, key: str) -> JobId | None:
         """The job that was submitted under this key, if the node has it. Its secrets are in the key file, so its
         submission can go on."""
@@ -162,6 +166,8 @@ class Submitter:
         fresh = {each.job_id: (each.job, each.keys) for each in sealed if each.keys is not None}
         if fresh:
             self._keyring.save(keys for _, keys in fresh.values())
+        if names := {each.job_id: draft.name for each, draft in zip(sealed, drafts, strict=True) if draft.name}:
+            self._keyring.save_names(names)
         self._fresh |= fresh
         return sealed
 

@@ -10,7 +10,7 @@ from quorate.errors import AboveCap, InvalidField, OtherVersion, TooLarge
 from quorate.model.codec import Part, Value, decode, entry_in
 from quorate.model.identity import KeyBundle
 from quorate.model.job import Job, JobLimits
-from quorate.model.units import LEDGER_KEYS_MAX, Bytes32, Count, Hash, Micro, Ms, Word
+from quorate.model.units import KIB, LEDGER_KEYS_MAX, MIB, Bytes32, Count, Hash, Micro, Ms, Word
 
 PROTOCOL_VERSION = 1
 """The version of the protocol that this program speaks. Raise it with every change of a value or of a rule."""
@@ -129,7 +129,10 @@ def check_caps(job: Job, genesis: Genesis) -> None:
 
 
 def _with_unit(field: str, value: int) -> str:
-    """A limit of a job as people say it. Times are in seconds, as on the command line."""
+    """A limit of a job as people say it. The units are those of the command line."""
     if field.endswith("_ms"):
         return f"{value / 1000:.10g} s"
+    for name, unit, factor in (("memory_bytes", "MiB", MIB), ("output_bytes", "KiB", KIB)):
+        if field == name and not value % factor:
+            return f"{value // factor} {unit}"
     return f"{value} bytes" if field.endswith("_bytes") else str(value)

@@ -26,7 +26,7 @@ class JobView(msgspec.Struct, frozen=True):
     `round`, `replied` of `replicas` members have committed to their claims or, later, opened them. `elements` is 1
     unless the job is an array. `clock` is the phase clock that runs. `settled`: the job will not change any more.
     `needs_wraps`: the node waits for the client to wrap the input key. `outcome` says how the program ended, as the
-    members agreed, in a word of `quorate.model.trap`. `fuel_max` and `run_ms_max` are the limits of
+    members agreed, in a word of `quorate.model.trap`. The four fields from `fuel_max` on are the limits of
     one run of the program. `agreed` members stand behind the result, and `setbacks` says of each other member of that
     round what went wrong."""
 
@@ -52,6 +52,8 @@ class JobView(msgspec.Struct, frozen=True):
     output_media: str
     fuel_max: int
     run_ms_max: int
+    memory_bytes_max: int
+    output_bytes_max: int
     price_max_micro: int
     paid_micro: int
     settled: bool

@@ -157,7 +157,8 @@ class TierWords(NamedTuple):
     summary: str
     """For lists of all tiers."""
     note: str
-    """For the command line, when a job is submitted."""
+    """For the command line, when a job is submitted: who can read what was sent. It may have the place
+    `{providers}`."""
     who_sees: str
     asked: str
     """How many members saw the job. It has the places `{asked}` and `{drawn}`."""

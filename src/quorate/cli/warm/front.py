@@ -8,6 +8,7 @@ import os
 import stat
 import sys
 
+from quorate.cli.job_verbs import JOB_VERBS
 from quorate.cli.warm import circumstances
 from quorate.cli.warm.handover import BEGUN, NUMBER_BYTES_MAX, HandedCommand
 from quorate.errors import InvalidField, WorldError
@@ -29,7 +30,7 @@ def hand_over(given: list[str]) -> int | None:
     """The exit code of the command, or None if it has not begun. Raises InvalidField for a wrong VARIABLE, and
     WorldError if the fork was killed."""
     home, words = _without_home(given)
-    if words[:1] != ["compute"] or not (idle_s := _idle_s()):
+    if not words or words[0] not in ("compute", *JOB_VERBS) or not (idle_s := _idle_s()):
         return None
     try:
         home, numbers = home_path(home), _inherited()
@@ -54,6 +55,7 @@ def _idle_s() -> int:
 
 def _without_home(given: list[str]) -> tuple[str, list[str]]:
     """The value of --home, and the other words. This only finds the warm process; the fork reads all words again."""
+    given = given[: given.index("--")] if "--" in given else given
     words = [part for word in given for part in (word.split("=", 1) if word.startswith("--") else [word])]
     if "--home" not in words[:-1]:
         return "", words

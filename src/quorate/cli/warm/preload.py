@@ -1,4 +1,4 @@
-"""Does once what every `quorate compute` would do before its work. What is missing here is loaded by the fork.
+"""Does once what every command for jobs would do before its work. What is missing here is loaded by the fork.
 
 Nothing here may read a key, draw a secret, start a thread or keep a descriptor: every fork would inherit it.
 """
@@ -14,9 +14,8 @@ LATE_IMPORTS = (
     "concurrent.futures.thread",
     "cryptography.hazmat.backends.openssl.backend",
     "cryptography.hazmat.primitives.kdf.hkdf",
-    "quorate.cli.explaining",
-    "quorate.cli.files_out",
-    "quorate.cli.watching",
+    "quorate.cli.drafting",
+    "quorate.cli.handing_out",
     "quorate.client.client",
     "rich.progress",
 )
@@ -35,6 +34,6 @@ def preload() -> list[Callable[[], object]]:
         import_module(name)
     ristretto.library()
     outline_of(EMPTY_MODULE, "program")  # makes the engine that validates programs
-    commands = (app["compute"][name] for name in ("run", "submit", "quote"))
+    commands = (app[name] for name in ("run", "submit", "quote"))
     options = [partial(command.prepare, OPTIONS) for command in commands if isinstance(command, PreparedApp)]
     return [*options, *(partial(prepare, kind) for kind in Value.__subclasses__())]

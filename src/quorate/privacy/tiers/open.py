@@ -91,7 +91,7 @@ OPEN = Tier(
     public=OpenPublic(),
     words=TierWords(
         summary="provider sees input and output",
-        note="public: provider sees input and output, and so may everyone on the network; --private seals them",
+        note="everyone on the network may read them",
         who_sees=(
             "provider sees input and output: the job is public, and anyone who is given its input or result may read it"
         ),

@@ -236,7 +236,7 @@ SEALED = Tier(
     public=SealedPublic(),
     words=TierWords(
         summary="the selected executors see input and output, nobody else does",
-        note="sealed: only the providers drawn for this job can read its input and result",
+        note="{providers} can read them",
         who_sees=EXECUTORS_SEE,
         asked=(
             "{drawn} drawn members could get the input key; {asked} were asked to run the job, and could read input "

@@ -175,6 +175,8 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
         output_media=job.core.output_media,
         fuel_max=job.core.limits.fuel,
         run_ms_max=job.core.limits.run_ms,
+        memory_bytes_max=job.core.limits.memory_bytes,
+        output_bytes_max=job.core.limits.output_bytes,
         price_max_micro=price_max_micro(terms),
         paid_micro=state.settled.paid_micro if state.settled else 0,
         settled=state.stage == "done",

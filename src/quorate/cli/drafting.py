@@ -1,0 +1,227 @@
+"""Turns the words and options of `run`, `submit` and `quote` into a draft.
+
+Wrong or contradictory options are refused here or by the builder, before anything is sealed or sent. The error names
+the option.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+import os
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Literal
+
+import msgspec
+
+from quorate.cli import standard_input
+from quorate.cli.options import JobOptions
+from quorate.cli.summary import FewNotes
+from quorate.cli.usage import WrongUsage
+from quorate.client.builder import Builder
+from quorate.client.defaults import QUORUM, AskedLimits
+from quorate.client.draft import Draft
+from quorate.client.elements import lines_of
+from quorate.client.run import RunRequest, builder_of
+from quorate.client.sources import content_of
+from quorate.errors import ContradictoryOptions, InvalidField, UserError
+from quorate.execute.wasm.guard import inspect
+from quorate.execute.wasm.policy import ENTRY_DEFAULT, check_program
+from quorate.model.demands import OWN_SEQUENCER, SIMULATED, Demands
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.units import AMOUNT_MAX, HOUR_MS, KIB, MIB
+from quorate.verify.methods import chosen
+
+STANDARD_INPUT = Path("-")
+SECONDS_MAX = 10**6
+HOURS_MIN, HOURS_MAX = 0.001, 24
+
+
+def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
+    """The job as a draft, not sealed yet. `words` are the program and its arguments. Raises a UserError."""
+    request = request_of(options, words)
+    builder = builder_of(request)
+    for path in options.dependency:
+        builder.dependency(path)
+    builder.timeouts(**_clocks(options)).resources(**_resources(options)).regions(*options.region)
+    if options.tier:
+        builder.tier(options.tier)
+    if options.entry:
+        builder.entry(options.entry)
+    if options.input_type or options.output_type:
+        builder.media(input=options.input_type, output=options.output_type)
+    if options.budget is not None:
+        builder.budget(_amount("budget", options.budget))
+    if options.allow:
+        builder.demands(_demands(options.allow))
+    _give_proof(builder, options)
+    return dataclasses.replace(_in_profile(builder.build(), options.profile), name=Path(request.program).name)
+
+
+def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
+    """What is to run, with which files and limits. It reads standard input."""
+    _refuse_contradictions(options)
+    program, arguments = _command(options, words)
+    return RunRequest(
+        program=program,
+        arguments=[_text("arguments", word) for word in (*arguments, *options.arg)],
+        files=options.file,
+        folders=options.dir,
+        environment=dict(map(_variable, options.env)),
+        runtime=options.runtime,
+        public=options.public,
+        without=options.without,
+        limits=_limits(options),
+        note=FewNotes(),
+        inputs=_inputs(options),
+    )
+
+
+def _command(options: JobOptions, words: Sequence[str]) -> tuple[Path, Sequence[str]]:
+    if options.wasm is not None:
+        return options.wasm, words
+    if not words:
+        raise WrongUsage("PROGRAM: missing", "run")
+    return Path(words[0]), words[1:]
+
+
+def _refuse_contradictions(options: JobOptions) -> None:
+    for name, other, both in (
+        ("array", "input", options.array is not None and options.input is not None),
+        ("public", "private", options.public and options.private),
+        ("hours", "run-seconds", options.hours is not None and options.run_seconds is not None),
+    ):
+        if both:
+            raise ContradictoryOptions(f"given with --{other}", field=name, fix="give one of them")
+    if options.array_seconds is not None and options.array is None:
+        raise ContradictoryOptions("given without --array", field="array-seconds", fix="use --run-seconds")
+
+
+def _variable(entry: str) -> tuple[str, str]:
+    name, equals, value = _text("env", entry).partition("=")
+    if not name or not (equals or name in os.environ):
+        what = f"{name[:40]} is not set here" if name else "a variable has no name"
+        raise InvalidField(what, field="env", fix="--env NAME=value")
+    return name, value if equals else _text("env", os.environ[name])
+
+
+def _text(name: str, word: str) -> str:
+    try:
+        word.encode()
+    except UnicodeEncodeError:
+        raise InvalidField("holds bytes that are not UTF-8", field=name, fix="send them in a file") from None
+    return word
+
+
+def _inputs(options: JobOptions) -> list[bytes]:
+    """The standard input of each run."""
+    if options.array is not None:
+        return lines_of(_read(options.array, "array"))
+    if options.input is None and not standard_input.is_redirected():
+        return [b""]
+    return [_read(options.input or STANDARD_INPUT, "input")]
+
+
+def _read(source: Path, name: str) -> bytes:
+    return standard_input.read_all(name) if source == STANDARD_INPUT else content_of(source, name, INPUT_BYTES_MAX)
+
+
+def _limits(options: JobOptions) -> AskedLimits:
+    given = {
+        "memory_bytes": ("memory-mib", options.memory_mib, MIB),
+        "fuel": ("fuel", options.fuel, 1),
+        "output_bytes": ("output-kib", options.output_kib, KIB),
+    }
+    limits = _amounts(given) | _milliseconds_of({"run": options.run_seconds})
+    if options.hours is not None:
+        if not HOURS_MIN <= options.hours <= HOURS_MAX:
+            limit = f"{HOURS_MIN} to {HOURS_MAX} hours"
+            raise InvalidField(f"{options.hours:g}", field="hours", limit=limit, fix="choose a time in between")
+        limits["run_ms"] = round(options.hours * HOUR_MS)
+    return AskedLimits(**limits)
+
+
+def _resources(options: JobOptions) -> dict[str, int]:
+    """The demands on the machine that were given, by field."""
+    given = {
+        "cpu_cores": ("cpu-cores", options.cpu_cores, 1),
+        "storage_bytes": ("storage-mib", options.storage_mib, MIB),
+        "bandwidth_bytes_per_s": ("bandwidth-kib", options.bandwidth_kib, KIB),
+        "gpu_units": ("gpu-units", options.gpu_units, 1),
+    }
+    return _amounts(given)
+
+
+def _amounts(given: dict[str, tuple[str, int | None, int]]) -> dict[str, int]:
+    """`given` has the option, its value and its unit for each field."""
+    return {field: _amount(name, count, unit) for field, (name, count, unit) in given.items() if count is not None}
+
+
+def _clocks(options: JobOptions) -> dict[str, int]:
+    named = {"match": options.match_seconds, "transfer": options.transfer_seconds, "verify": options.verify_seconds}
+    clocks = _milliseconds_of(named)
+    if options.array_seconds is not None:
+        clocks["run_ms"] = _milliseconds("array-seconds", options.array_seconds)
+    return clocks
+
+
+def _milliseconds_of(named: dict[str, float | None]) -> dict[str, int]:
+    return {
+        f"{name}_ms": _milliseconds(f"{name}-seconds", seconds)
+        for name, seconds in named.items()
+        if seconds is not None
+    }
+
+
+def _milliseconds(name: str, seconds: float) -> int:
+    if not math.isfinite(seconds) or not 0.001 <= seconds <= SECONDS_MAX:
+        raise InvalidField(
+            f"{seconds:g}", field=name, limit=f"0.001 to {SECONDS_MAX} seconds", fix="choose another time"
+        )
+    return round(seconds * 1000)
+
+
+def _amount(name: str, count: int, unit: int = 1) -> int:
+    most = AMOUNT_MAX // unit
+    if not 1 <= count <= most:
+        raise InvalidField(str(count), field=name, limit=f"1 to {most}", fix="choose a number in between")
+    return count * unit
+
+
+def _demands(allow: tuple[str, ...]) -> Demands:
+    for name in allow:
+        if (not name.startswith(SIMULATED) and name != OWN_SEQUENCER) or len(name) > 128:
+            limit = f"{OWN_SEQUENCER}, or a name that begins with {SIMULATED}"
+            raise InvalidField(repr(name[:40]), field="allow", limit=limit, fix="see quorate doctor")
+    if len(allow) > 8:
+        raise InvalidField(f"{len(allow)} names", field="allow", limit="8", fix="name fewer")
+    return Demands(require_post_quantum=False, jail_layers_min=(), allow=tuple(sorted(set(allow))), reputation_min=0)
+
+
+def _give_proof(builder: Builder, options: JobOptions) -> None:
+    if options.threshold is not None and options.threshold < 1:
+        fix = "leave it out for the threshold of the network"
+        raise InvalidField(str(options.threshold), field="threshold", limit="1 to the number of replicas", fix=fix)
+    replicas = None if options.replication == 1 else options.replication
+    if options.proof in (None, QUORUM.method) and options.replication is None and options.one_in is None:
+        if options.threshold is None:
+            return  # `Client.fit` chooses
+        replicas = QUORUM.replicas
+    try:
+        proof = chosen(options.proof, replicas, options.threshold or 0, options.one_in)
+    except UserError as fault:
+        fault.field, fault.fix = fault.field.replace("_", "-"), re.sub(" (proof|replication) ", r" --\1 ", fault.fix)
+        raise
+    builder.replication(options.replication or proof.replicas)
+    builder.proof(proof.method, threshold=proof.threshold, one_in=options.one_in)
+
+
+def _in_profile(draft: Draft, profile: Literal["pure", "command"] | None) -> Draft:
+    """The draft in the profile asked for. Raises ForbiddenImport or MissingEntry when the module does not fit it."""
+    if profile is None or profile == draft.program.profile:
+        return draft
+    check_program(inspect(draft.module), profile, "")
+    program = msgspec.structs.replace(draft.program, profile=profile, entry=ENTRY_DEFAULT[profile])
+    return dataclasses.replace(draft, program=program)

@@ -1,0 +1,126 @@
+"""Hands a result to the user: the program's output, its files, and its error if it failed."""
+
+from __future__ import annotations
+
+import os
+from base64 import b64encode
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from quorate import errors
+from quorate.cli import render, summary
+from quorate.cli.ends import limit_reached, program_error
+from quorate.cli.everywhere import OutputOptions
+from quorate.cli.files_out import require_place, write_whole
+from quorate.client.result_files import save_files
+from quorate.doors.problems import exit_code
+from quorate.model.media import is_of_media
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.client.elements import Element
+    from quorate.client.results import Result
+    from quorate.model.job import JobLimits
+    from quorate.model.views import JobView
+
+
+class Destination(NamedTuple):
+    """Where the program's files go, and where its standard output goes. None is the usual place."""
+
+    folder: Path | None = None
+    stdout: Path | None = None
+
+
+def destination(out: Path | None, *, older: bool = False) -> Destination:
+    """What --out means. In the `older` spellings it names a file. Call this before anything is paid for."""
+    if out is None:
+        return Destination()
+    if older and not out.is_dir():
+        require_place(out)
+        return Destination(stdout=out)
+    nearest = next(path for path in (out, *out.parents) if os.path.lexists(path))
+    if not nearest.is_dir() or not os.access(nearest, os.W_OK | os.X_OK):
+        fix = "name another one; > FILE saves the standard output"
+        raise errors.InvalidField(f"{nearest} is no folder that you may write to", field="out", fix=fix)
+    return Destination(folder=out)
+
+
+async def hand_out(
+    client: Client, view: JobView, where: Destination, output: OutputOptions, *, ran: bool = False
+) -> int:
+    """If the program failed, its output comes first and the error after it. `ran`: this command ran the job."""
+    found = await client.result(view.job)
+    parts = found.elements()
+    plaintext = stdout_of(parts)
+    log = await client.logs(view.job) if view.program_failed else b""
+    error = _bad_end(view, client.genesis.caps.limits, parts, log)
+    # The files come first, because a reader such as `head` may end this command.
+    saved = save_files(files_of(parts), where.folder)
+    if where.stdout is not None:
+        write_whole(where.stdout, plaintext, secret=True)
+    if output.json:
+        written = None if where.stdout is None else {"out": str(where.stdout), "bytes": len(plaintext)}
+        files = [{"path": file.path, "place": str(file.place), "how": file.how} for file in saved]
+        render.say_json(_opened(found, view, parts, written) | {"files": files})
+        return 0 if error is None else exit_code(error)
+    if where.stdout is not None:
+        render.note_field("wrote", f"{where.stdout}, {render.file_size(len(plaintext))}")
+    else:
+        render.say_bytes(plaintext)
+    if where.folder is not None and not saved and error is None:
+        render.note_field("note", "the program made no file for --out; > FILE saves its standard output")
+    if ran and error is None:
+        render.note_field("done", summary.end_line(view, saved))
+    elif saved:
+        render.note_field("saved", "; ".join(summary.files_parts(saved)))
+    if error is not None:
+        raise error
+    return 0
+
+
+def stdout_of(parts: tuple[Element, ...]) -> bytes:
+    """The runs of an array get one line each. A newline at the end of an output is not doubled."""
+    if len(parts) == 1:
+        return parts[0].written
+    return b"".join(part.written.removesuffix(b"\n") + b"\n" for part in parts)
+
+
+def files_of(parts: tuple[Element, ...]) -> dict[str, bytes]:
+    """The runs of an array get one folder each, named by their number."""
+    if len(parts) == 1:
+        return dict(parts[0].files)
+    return {f"{part.place}/{path}": content for part in parts for path, content in part.files.items()}
+
+
+def _bad_end(view: JobView, caps: JobLimits, parts: tuple[Element, ...], log: bytes) -> errors.JobFailed | None:
+    bad = [part for part in parts if not part.ok]
+    if not bad:
+        if all(is_of_media(part.written, view.output_media) for part in parts):
+            return None
+        return errors.JobFailed(f"the result is no {view.output_media}", field="job", fix="ask the program's author")
+    first = bad[0]
+    if len(parts) == 1:
+        return program_error(view, caps, first.status, first.exit_code, log)
+    assert first.error is not None
+    said = f"{len(bad)} of {len(parts)} elements ended badly: {first.error.message}"
+    _, fix = limit_reached(view, caps, first.status) or ("", "--json shows how each of them ended")
+    return errors.JobFailed(said, field="job", fix=fix)
+
+
+def _opened(found: Result, view: JobView, parts: tuple[Element, ...], written: dict[str, Any] | None) -> dict[str, Any]:
+    """The result as data for JSON. `written` describes the file that has the output; without it, the output is here."""
+    job = {"job": found.job, "state": view.state, "status": found.status, "media_type": view.output_media}
+    spent = {"elapsed_ms": view.elapsed_ms, "paid_micro": found.paid_micro if view.settled else None}
+    ends = [{"exit_code": part.exit_code, **(_output(part) if written is None else {})} for part in parts]
+    if view.elements > 1:
+        elements = [{"status": part.status, **end} for part, end in zip(parts, ends, strict=True)]
+        return {**job, "elements": elements, **(written or {}), **spent}
+    return {**job, **ends[0], **(written or {}), **spent}
+
+
+def _output(part: Element) -> dict[str, str | None]:
+    try:
+        text = part.written.decode()
+    except UnicodeDecodeError:
+        text = None
+    return {"output": text, "output_base64": b64encode(part.written).decode()}

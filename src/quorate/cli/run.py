@@ -1,0 +1,196 @@
+"""The commands that take a program: `quorate run`, `submit` and `quote`."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+from typing import TYPE_CHECKING, Annotated, Any
+
+from cyclopts import Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.explaining import print_quote, print_short_quote, refusal
+from quorate.cli.foreground import with_client
+from quorate.cli.help_pages import ASKED, ENDED, FILES, PAID, WORLD, epilogue
+from quorate.cli.options import CLOCKS, WHAT, JobOptions, per_mille
+from quorate.cli.results import Out
+from quorate.cli.watching import ending, follow, passing_teller
+from quorate.doors.problems import exit_code
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.client.defaults import Fitted
+    from quorate.client.draft import Draft
+    from quorate.model.views import JobView
+
+PATIENCE_STEPS, PATIENCE_STEP_S = 4, 0.2
+SETTLING_S = 2.0
+"""How long a result waits for its payment, so that the last line can name the price."""
+
+PROGRAM_HELP = "A .py, .wasm, .wat, .go or .rs file, then its arguments. Those that begin with - go behind --."
+KEY_HELP = "Your own name for this submission: the same key again is the same job, never a second one."
+ProgramWords = Annotated[str, Parameter(name="PROGRAM", group=WHAT, help=PROGRAM_HELP)]
+Key = Annotated[str, Parameter(group=CLOCKS, help=KEY_HELP)]
+
+NO_OPTIONS = JobOptions()
+REFUSALS = (*FILES, *ASKED, *PAID, *WORLD)
+RUN_PAGE = epilogue(
+    "quorate run sales.py --file sales.csv\nquorate run words.wasm < book.txt > counts.txt\n"
+    "quorate run main.go --dir notes --out results\nquorate run train.py --hours 6 -- --epochs 20",
+    *REFUSALS,
+    errors.IdempotencyConflict,
+    *ENDED,
+    done="the program ended well; its output is on standard output",
+)
+SUBMIT_PAGE = epilogue(
+    "quorate submit sales.py --file sales.csv\nquorate status --watch\nquorate result",
+    *REFUSALS,
+    errors.IdempotencyConflict,
+    errors.MatchTimeout,
+    done="the node has the job and runs it to its end",
+)
+QUOTE_PAGE = epilogue("quorate quote sales.py --file sales.csv --colluders 20%", *REFUSALS)
+
+
+def run(
+    *words: ProgramWords,
+    options: JobOptions = NO_OPTIONS,
+    out: Annotated[Out, Parameter(group=WHAT)] = None,
+    key: Key = "",
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Run a program on other machines, print its output, and save the files that it made.
+
+    Script, arguments, files and result are sealed: only the providers that run the job can read them. A compiled
+    program itself is not sealed. Ctrl-C leaves the job running.
+    """
+    from quorate.cli.drafting import draft_of
+    from quorate.cli.handing_out import destination, hand_out
+
+    where = destination(out, older=options.wasm is not None)
+    draft = draft_of(options, words)
+
+    async def work(client: Client) -> int:
+        job, _ = await submitted(client, draft, key, output)
+        return await hand_out(client, await finished(client, job, output), where, output, ran=True)
+
+    return with_client(work)
+
+
+async def finished(client: Client, job: str, output: OutputOptions) -> JobView:
+    """Waits until the job has a result, and passes the program's log on. Raises the error that ended the job."""
+    view = await follow(client, job, passing_teller(sys.stderr))
+    if error := ending(view):
+        raise error
+    if not output.json and (log := await client.logs(job)):
+        render.note(log.decode(errors="replace").removesuffix("\n"))
+    with contextlib.suppress(errors.WorldError):
+        view = view if view.settled else await client.wait_settled(job, SETTLING_S)
+    return view
+
+
+def submit(*words: ProgramWords, options: JobOptions = NO_OPTIONS, key: Key = "", output: OutputOptions = PLAIN) -> int:
+    """Start a job like `run`, but do not wait for it. Its id is the last word printed."""
+    from quorate.cli.drafting import draft_of
+
+    draft = draft_of(options, words)
+
+    async def work(client: Client) -> int:
+        job, sent = await submitted(client, draft, key, output)
+        if output.json:
+            render.say_json(_taken(job, sent))
+            return 0
+        render.note_field("next", f"quorate status {render.short(job)} --watch")
+        render.say(job)
+        return 0
+
+    return with_client(work)
+
+
+async def submitted(client: Client, draft: Draft, key: str, output: OutputOptions) -> tuple[str, Draft]:
+    """The id of the job, and the draft as it was fitted to the network."""
+    from quorate.cli.summary import announce
+
+    known = bool(key) and await client.knows(key, draft)  # then it does not matter who could run it now
+    if not known:
+        draft, quoted = await _fitted_soon(client, draft)
+        if not output.json:
+            announce(draft, quoted)
+    foreground.on_interruption("interrupted while submitting; quorate list shows whether the job was taken")
+    job = await client.submit(draft, key)
+    foreground.follow(job)
+    if known and not output.json:
+        render.note_field("again", f"this --key names job {render.short(job)}; no second job is started")
+    return job, draft
+
+
+async def _fitted_soon(client: Client, draft: Draft) -> Fitted:
+    """Tries for a moment, because providers may be just starting."""
+    import asyncio
+
+    for _ in range(PATIENCE_STEPS):
+        with contextlib.suppress(errors.CohortTooLarge):
+            return await _fitted(client, draft)
+        await asyncio.sleep(PATIENCE_STEP_S)
+    return await _fitted(client, draft)
+
+
+async def _fitted(client: Client, draft: Draft) -> Fitted:
+    """Refuses a job that no provider can take now. Otherwise its user would wait until the match clock runs out."""
+    fitted = await client.fit(draft)
+    if error := refusal(fitted.quote):
+        error.fix = error.fix or "quorate quote shows which providers were left out, and why"
+        raise error
+    return fitted
+
+
+def _taken(job: str, draft: Draft) -> dict[str, Any]:
+    return {
+        "job": job,
+        "private": draft.private,
+        "proof": draft.proof.method,
+        "replicas": draft.proof.replicas,
+        "elements": draft.elements,
+        "program": draft.program.digest.hex(),
+    }
+
+
+def quote(
+    *words: ProgramWords,
+    options: JobOptions = NO_OPTIONS,
+    colluders: str = "20%",
+    details: bool = False,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """See the price, who can read your data and the odds of a wrong result before you pay.
+
+    Parameters
+    ----------
+    colluders
+        The share of the providers that you expect to work together against you, such as 20% or 0.2.
+    details
+        Also show the escrow, the providers, other choices, and what you still trust. --json always has them.
+    """
+    from quorate.cli.drafting import draft_of
+
+    share, draft = per_mille(colluders), draft_of(options, words)
+
+    async def work(client: Client) -> int:
+        fitted = draft
+        with contextlib.suppress(errors.CohortTooLarge):  # the quote then says who was left out
+            fitted = (await client.fit(draft)).draft
+        found = await client.quote(fitted, share)
+        if output.json:
+            render.say_json(found)
+        elif details:
+            print_quote(found)
+        else:
+            print_short_quote(found)
+        error = refusal(found)
+        if error is None or output.json:
+            return 0 if error is None else exit_code(error)
+        raise error
+
+    return with_client(work)

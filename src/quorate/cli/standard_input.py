@@ -1,0 +1,63 @@
+"""Decides whether standard input is meant for the program, and reads it.
+
+A command often inherits a pipe that nobody will ever write to or close, as under `ssh` or a test runner. Waiting for it
+would hang. A slow command in front of `|` looks the same at first, and going on without its data would give a wrong
+result. The two differ in that the second pipe is the standard output of a process.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+import stat
+import sys
+
+from quorate.cli import render
+from quorate.errors import TooLarge
+
+PATIENCE_S = 1.0
+
+
+def is_redirected(descriptor: int = 0) -> bool:
+    """Whether a file or another command feeds this descriptor. It reads nothing, and says if a pipe stays silent."""
+    try:
+        found = os.fstat(descriptor)
+    except OSError:
+        return False
+    if stat.S_ISCHR(found.st_mode):  # a terminal or /dev/null
+        return False
+    if _is_ready(descriptor, PATIENCE_S):
+        return True
+    if stat.S_ISFIFO(found.st_mode) and _is_output_of_a_process(found):
+        render.note_field("waiting", "for standard input; to run without it, add < /dev/null")
+        return True
+    if _is_ready(descriptor, 0):  # the writer may have ended during the search
+        return True
+    render.note_field("warning", "standard input is silent and is not sent; --input - waits for it")
+    return False
+
+
+def _is_ready(descriptor: int, seconds: float) -> bool:
+    watcher = select.poll()
+    watcher.register(descriptor, select.POLLIN)
+    return bool(watcher.poll(1000 * seconds))
+
+
+def _is_output_of_a_process(pipe: os.stat_result) -> bool:
+    for pid in filter(str.isdecimal, os.listdir("/proc")):
+        with contextlib.suppress(OSError):
+            if os.path.samestat(os.stat(f"/proc/{pid}/fd/1"), pipe):
+                return True
+    return False
+
+
+def read_all(option: str) -> bytes:
+    """Standard input to its end. Raises TooLarge for `option`."""
+    from quorate.model.job import INPUT_BYTES_MAX
+
+    data = sys.stdin.buffer.read(INPUT_BYTES_MAX + 1)
+    if len(data) > INPUT_BYTES_MAX:
+        fix = "save it to a file, and send that with quorate data add"
+        raise TooLarge("standard input is too long", field=option, limit=render.size(INPUT_BYTES_MAX), fix=fix)
+    return data

@@ -1,0 +1,109 @@
+"""The few lines that `run` and `submit` write to standard error, around the output of the program:
+
+    sealed   sales.py, sales.csv (340 kB); the 4 providers that run it can read them
+    price    at most 410,000 micro-credits
+    done     in 1.7 s; 4 of 4 agree; 130,000 micro-credits; new file by_region.csv
+
+There are never more than ten. Everything else is in `explain` and in the receipt.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from quorate.cli import render
+from quorate.client.defaults import QUORUM
+from quorate.model.codec import decode
+from quorate.model.workspace import RUN_INPUT, RunInput
+from quorate.verify.methods import method_of
+
+if TYPE_CHECKING:
+    from quorate.client.draft import Draft
+    from quorate.client.result_files import SavedFile
+    from quorate.model.views import JobView, Quote
+
+NAMES_MAX = 3
+NOTES_MAX = 4
+PACKAGES = ".packages/"
+"""The files below it travel with a script, but the user has not named them."""
+
+
+class FewNotes:
+    """Prints the first warnings about a program, and says so if there are more."""
+
+    def __init__(self) -> None:
+        self._count = 0
+
+    def __call__(self, line: str) -> None:
+        self._count += 1
+        if self._count <= NOTES_MAX + 1:
+            render.note_field("note", line if self._count <= NOTES_MAX else "further notes are left out")
+
+
+def announce(draft: Draft, quote: Quote) -> None:
+    """Says what is sent, who can read it, and what it may cost."""
+    render.note_field("sealed" if draft.private else "public", sent_line(draft))
+    render.note_field("price", f"at most {render.money(quote.most_micro + quote.attempts_micro)}")
+
+
+def sent_line(draft: Draft) -> str:
+    replicas, places = draft.proof.replicas, method_of(draft.proof).places
+    count = f"{replicas} or {places}" if places > replicas else str(replicas)
+    providers = "the provider that runs it" if places == 1 else f"the {count} providers that run it"
+    line = f"{_contents(draft)}; {draft.tier.words.note.format(providers=providers)}"
+    if "proof" in draft.left_open and replicas < QUORUM.replicas:
+        return f"{line}; only {replicas} providers fit, so all {replicas} must agree"
+    return line
+
+
+def _contents(draft: Draft) -> str:
+    """What the input holds. A module is no part of it, so it is not named."""
+    if draft.input_media != RUN_INPUT:
+        return _input_and_result(len(draft.input))
+    sent = decode(draft.input, RunInput)
+    size = sum(map(len, sent.inputs))
+    files = [file for file in sent.workspace.files if not file.path.startswith(PACKAGES)]
+    if not files:
+        return _input_and_result(size)
+    script = [file.path for file in files if file.path == sent.workspace.name]
+    others = [file.path for file in files if file.path not in script]
+    if len(files) > NAMES_MAX:
+        others = list(dict.fromkeys("".join(path.partition("/")[:2]) for path in others))
+    names = _some([*script, *others, *(["input"] if size else [])])
+    total = render.file_size(size + sum(len(file.content) for file in files))
+    return f"{names} ({total})" + (" and result" if len(files) == 1 and not size else "")
+
+
+def _input_and_result(size: int) -> str:
+    return f"input ({render.file_size(size)}) and result" if size else "input and result"
+
+
+def _some(names: Sequence[str]) -> str:
+    if len(names) <= NAMES_MAX:
+        return ", ".join(names)
+    return f"{', '.join(names[: NAMES_MAX - 1])} and {len(names) - NAMES_MAX + 1:,} more"
+
+
+def end_line(view: JobView, saved: Sequence[SavedFile]) -> str:
+    """Time, vote, price and files of a job that has a result."""
+    vote = view.vote_line if view.agreed > 1 else "1 provider, unchecked"
+    paid = render.money(view.paid_micro) if view.settled else "not paid yet"
+    return "; ".join((f"in {render.duration(view.elapsed_ms)}", vote, paid, *files_parts(saved)))
+
+
+def files_parts(saved: Sequence[SavedFile]) -> list[str]:
+    """What became of the result's files, one part for each fate."""
+    forms = {
+        "new": "new {files} {places}",
+        "same": "{places} as before",
+        "replaced": "replaced {places}",
+        "beside": "kept your {paths} and wrote {places} (--out . replaces)",
+        "hidden": "left out the hidden {files} {paths} (quorate result --out FOLDER saves all)",
+    }
+    parts = []
+    for how, form in forms.items():
+        if files := [file for file in saved if file.how == how]:
+            places, paths = _some([str(file.place) for file in files]), _some([file.path for file in files])
+            parts.append(form.format(files="files" if len(files) > 1 else "file", places=places, paths=paths))
+    return parts
