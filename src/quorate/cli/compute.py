@@ -18,6 +18,7 @@ from quorate.cli.ends import failed
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ASKED, ENDED, FOUND, WORLD, epilogue
+from quorate.cli.job_verbs import JOB_VERBS
 from quorate.cli.logs import LOGS_PAGE, logs
 from quorate.cli.naming import JobArgument, job_named
 from quorate.cli.prepared import PreparedApp
@@ -180,6 +181,8 @@ app.command(quote, help_epilogue=QUOTE_PAGE)
 app.command(result, help_epilogue=RESULT_PAGE)
 app.command(logs, help_epilogue=LOGS_PAGE)
 app.command(receipt, help_epilogue=RECEIPT_PAGE)
+for _verb, _help in JOB_VERBS.items():
+    app[_verb].help = _help
 
 
 def __getattr__(name: str) -> App:

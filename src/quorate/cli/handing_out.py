@@ -66,7 +66,7 @@ async def hand_out(
     if where.stdout is not None:
         render.note_field("wrote", f"{where.stdout}, {render.file_size(len(plaintext))}")
     else:
-        render.say_bytes(plaintext)
+        render.say_bytes(plaintext, before_notes=ran or bool(saved or error))
     if where.folder is not None and not saved and error is None:
         render.note_field("note", "the program made no file for --out; > FILE saves its standard output")
     if ran and error is None:

@@ -92,13 +92,13 @@ def _plain(item: Any) -> Any:
     return item.hex() if isinstance(item, bytes) else msgspec.to_builtins(item)
 
 
-def say_bytes(data: bytes) -> None:
+def say_bytes(data: bytes, *, before_notes: bool = False) -> None:
     """Writes the bytes unchanged. On a terminal, it ends an unfinished last line, so that the prompt starts on a new
-    one."""
+    one. So it does if notes will follow in the same file."""
     sys.stdout.flush()
     sys.stdout.buffer.write(data)
     sys.stdout.buffer.flush()
-    if data and not data.endswith(b"\n") and sys.stdout.isatty():
+    if data and not data.endswith(b"\n") and (sys.stdout.isatty() or (before_notes and os.path.sameopenfile(1, 2))):
         note("")
 
 

@@ -51,10 +51,7 @@ def result(
     decrypt: bool = False,
     output: OutputOptions = PLAIN,
 ) -> int:
-    """Print exactly the bytes that the program wrote, and save the files that it made. For an array, print the output
-    of each run on a line.
-
-    A sealed result is opened on this machine, with the key in your own files.
+    """Print the output of a job and save its files.
 
     Parameters
     ----------

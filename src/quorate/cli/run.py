@@ -61,11 +61,7 @@ def run(
     key: Key = "",
     output: OutputOptions = PLAIN,
 ) -> int:
-    """Run a program on other machines, print its output, and save the files that it made.
-
-    Script, arguments, files and result are sealed: only the providers that run the job can read them. A compiled
-    program itself is not sealed. Ctrl-C leaves the job running.
-    """
+    """Run a program on other machines, print its output, and save the files that it made."""
     from quorate.cli.drafting import draft_of
     from quorate.cli.handing_out import destination, hand_out
 
