@@ -111,8 +111,12 @@ class Machines(Generic[State, Event, Effect]):
     def keys_beginning(self, text: str) -> list[bytes]:
         """The keys of all known machines that begin with these hexadecimal digits."""
         found = {key for key in (*self.live, *self._ended) if key.hex().startswith(text)}
-        lowest = bytes.fromhex(text + "0" * (len(text) % 2))
-        for kind in (self._ended_noun, self.old.kind):
+        return sorted(found.union(self.saved_keys_beginning(text)))
+
+    def saved_keys_beginning(self, text: str) -> list[bytes]:
+        """The same for machines that have been saved. It reads a few rows, however many machines there are."""
+        found, lowest = set[bytes](), bytes.fromhex(text + "0" * (len(text) % 2))
+        for kind in (self.machine.noun, self._ended_noun, self.old.kind):  # in the order in which a machine moves
             following = keys_after(self._rows.store, kind, lowest)
             found.update(takewhile(lambda key: key.hex().startswith(text), following))
         return sorted((found | {lowest}) if self.knows(lowest) else found)

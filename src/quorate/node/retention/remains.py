@@ -6,7 +6,7 @@ paths. So their remains are compressed together, as one volume. A small row for 
 
 from __future__ import annotations
 
-import zlib
+import lzma
 from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
@@ -17,8 +17,10 @@ from quorate.errors import MalformedBytes
 from quorate.node.retention.calendar import YEAR_DAYS, Calendar
 from quorate.node.rows import own_row, pack, unpack
 
-VOLUME_BYTES = 256 << 10
+VOLUME_BYTES = 1 << 20
 """A volume takes no more once it has this size. To read one machine, the node unpacks its whole volume."""
+NAME_BYTES = 16
+"""A volume is named by this much of the key of its last machine."""
 
 
 class Remains(NamedTuple):
@@ -48,11 +50,11 @@ class Volumes:
             volume.machines[key] = data
             size += len(data)
             if size >= VOLUME_BYTES or count == len(machines):
-                self._write(key, volume, ended_hour)
+                self._write(key[:NAME_BYTES], volume, ended_hour)
                 volume, size = Volume(now_ms, {}), 0
 
     def _write(self, name: bytes, volume: Volume, ended_hour: int) -> None:
-        self._rows.put(self._volume_kind, name, zlib.compress(pack(volume)))
+        self._rows.put(self._volume_kind, name, lzma.compress(pack(volume), preset=1))
         for key in volume.machines:
             self._rows.put(self.kind, key, name)
         rows = [*((self.kind, key) for key in volume.machines), (self._volume_kind, name)]
@@ -73,6 +75,6 @@ class Volumes:
 @lru_cache(maxsize=8)
 def _volume(row: bytes) -> Volume:
     try:
-        return unpack(zlib.decompress(row), Volume)
-    except zlib.error as fault:
+        return unpack(lzma.decompress(row), Volume)
+    except lzma.LZMAError as fault:
         raise MalformedBytes(str(fault), field="volume") from None
