@@ -55,7 +55,7 @@ CASES = [
     ("UnusedDependency", (*ANSWER, "--dependency", str(guests.REVERSE)), ("dependencies: ", "fix: ")),
     ("NotWasm", (*ANSWER, "--dependency", "{files}/plain.txt"), ("dependency: ",)),
     ("TooLarge", ("--wasm", str(guests.REVERSE), "--input", "{files}/large.bin", "--private"), ("input: ", "limit: ")),
-    ("AboveCap", (*ANSWER, "--memory-mib", "1000"), ("memory", "limit: 268435456", "fix: ")),
+    ("AboveCap", (*ANSWER, "--memory-mib", "5000"), ("memory", "limit: 4294967296", "fix: ")),
     ("AboveCap", (*ANSWER, "--fuel", str(10**16)), ("fuel", "limit: ")),
     ("AboveCap", (*ANSWER, "--run-seconds", "100000"), ("run_ms", "limit: ")),
     ("ContradictoryOptions", (*ANSWER, "--proof", "trust", "--replication", "3"), ("replication: ", "fix: ")),
@@ -84,7 +84,7 @@ def test_a_bad_submission_is_refused(
 def test_a_refused_submission_leaves_no_key_and_no_job(network: Network) -> None:
     folder = network.home / "client" / "jobs"
     before = len(quorate(network.home, "compute", "list").stdout), set(folder.glob("*"))
-    done = quorate(network.home, "compute", "submit", *ANSWER, "--private", "--memory-mib", "1000")
+    done = quorate(network.home, "compute", "submit", *ANSWER, "--private", "--memory-mib", "5000")
     is_refused(done, "AboveCap")
     assert before == (len(quorate(network.home, "compute", "list").stdout), set(folder.glob("*")))
 

@@ -159,7 +159,6 @@ def stranger_folder(network: Network, name: str, *, listen: int) -> Path:
     shutil.move(made.key_path, folder / "tls.key")
     write_secret(folder / "identity.key", identity.to_bytes())
     write_secret(folder / "seal.key", SealKey.generate(os.urandom).to_bytes())
-    write_secret(folder / "artefact.key", os.urandom(32))
     others = [f"127.0.0.1:{process.port}" for process in recorded(network.home)]
     member = json.loads((network.home / "provider-1" / "config.json").read_bytes())
     config = {**member, "name": name, "listen": f"127.0.0.1:{listen}", "connect": others}

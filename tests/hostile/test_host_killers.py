@@ -138,10 +138,10 @@ def nested(depth: int, functions: int = 1) -> bytes:
 
 async def test_6_small_modules_that_take_seconds_to_compile(pool_of):
     with pytest.raises(TooLarge, match="nested"):
-        inspect(nested(2000))
-    pool = await pool_of(compile_s=0.4)
+        inspect(nested(9000))
+    pool = await pool_of(compile_s=0.4, framed_bytes_max=4 * MIB)
     with pytest.raises(TooLarge, match="nested"):
-        await pool.run(task(nested(2000)))
+        await pool.run(task(nested(9000)))
     bomb = nested(1000, 250)
     assert inspect(bomb)
     (pid,) = pool.pids

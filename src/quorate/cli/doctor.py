@@ -240,10 +240,10 @@ async def _shown(home: Path) -> Passed:
     from quorate.node.config import NodeConfig
     from quorate.node.roles.provider.selftest import self_test
 
-    pool = WorkerPool(PoolSettings(slots=1))
     config = NodeConfig(
         roles=("provider",), name="doctor", home=str(home), listen="", connect=(), slots=slots_default()
     )
+    pool = WorkerPool(PoolSettings(slots=1, memory_bytes_max=config.guest_memory_bytes_max))
     try:
         await pool.start()
         return await self_test(config, pool)

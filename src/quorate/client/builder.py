@@ -35,7 +35,7 @@ from quorate.model.media import is_of_media, require_media
 from quorate.model.program import DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
 from quorate.model.resources import PLAIN, asked
 from quorate.model.transaction import ContractHead
-from quorate.model.units import Digest, MicroCredits, Millis
+from quorate.model.units import MIB, Digest, MicroCredits, Millis
 from quorate.model.workspace import RUN_INPUT, Workspace
 from quorate.privacy.tiers import tier_named
 from quorate.verify.methods import chosen, method_of, require_options
@@ -43,6 +43,8 @@ from quorate.verify.methods import chosen, method_of, require_options
 MATCH_MS, TRANSFER_MS, VERIFY_MS = 30_000, 300_000, 60_000
 DATA_BYTES_PER_MS = 1_000
 """The transfer clock lets a member fetch data sets at 1 MB a second."""
+PREPARE_MS_PER_MIB = 5_000
+"""It also covers compiling. A provider gives its compiler as much for each MiB; real programs need a third."""
 ARRAY_RUN_MS = 600_000
 """How long all elements of an array may take unless `timeouts` says otherwise."""
 EXPIRY_SLACK_MS = 600_000
@@ -426,6 +428,8 @@ class Builder:
         run_ms = max(limits.run_ms, min(elements * limits.run_ms, ARRAY_RUN_MS))
         clocks = {"match_ms": MATCH_MS, "transfer_ms": TRANSFER_MS, "run_ms": run_ms, "verify_ms": VERIFY_MS}
         clocks["transfer_ms"] += sum(use.size_bytes for use in self._rest.get("data", ())) // DATA_BYTES_PER_MS
+        code_bytes = len(self._module or b"") + sum(map(len, self._dependencies.values()))
+        clocks["transfer_ms"] += code_bytes // MIB * PREPARE_MS_PER_MIB
         return Timeouts(**{name: Millis(value) for name, value in (clocks | self._timeouts).items()})
 
 

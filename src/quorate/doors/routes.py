@@ -25,7 +25,6 @@ from quorate.doors.forms import BODY, EVENTS, JobChanges, Parameters, form_of
 from quorate.doors.verbs import VERBS, Caller, Verb
 from quorate.errors import InvalidField, QuorateError, TooLarge, UserError, WorldError
 from quorate.model.codec import Value
-from quorate.model.network import Genesis
 from quorate.model.units import MIB
 from quorate.model.views import JobView
 from quorate.node.roles.requester.desk import JobDesk
@@ -38,8 +37,6 @@ BODY_MAX: dict[str, int] = {
 }
 """The paths that take more than a small body, because their values ask for more than the usual room."""
 BODIES_BYTES_MAX = 256 * MIB
-SEALED_OVERHEAD_BYTES = MIB
-"""More than sealing can add to the largest input."""
 _fields: Callable[[type], dict[str, Any]] = cache(get_type_hints)
 
 
@@ -59,7 +56,7 @@ def app(desk: JobDesk, caller: Caller) -> FastAPI:
     door.add_exception_handler(HTTPException, _unknown_path)
     door.add_exception_handler(QuorateError, _refused)
     door.add_exception_handler(Exception, _refused)
-    door.add_middleware(BodyLimit, blob_bytes_max=blob_bytes_max(desk.genesis))
+    door.add_middleware(BodyLimit, blob_bytes_max=desk.genesis.caps.blob_bytes)
     return door
 
 
@@ -101,11 +98,6 @@ def version_of(view: JobView) -> str:
     """A version that changes with the view. It ignores fields that only count time."""
     steady = msgspec.structs.replace(view, elapsed_ms=0)
     return digest("job view", msgspec.json.encode(steady)).hex()[:16]
-
-
-def blob_bytes_max(genesis: Genesis) -> int:
-    """The size of the largest blob that this network uses: a program or a sealed input."""
-    return max(genesis.caps.program_bytes, genesis.caps.input_bytes + SEALED_OVERHEAD_BYTES)
 
 
 class BodyLimit:

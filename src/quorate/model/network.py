@@ -36,6 +36,11 @@ class Caps(Part, frozen=True):
     program_bytes: Count
     replicas: Count
 
+    @property
+    def blob_bytes(self) -> int:
+        """The size of the largest blob: a program, or an input with more than sealing can add to it."""
+        return max(self.program_bytes, self.input_bytes + MIB)
+
 
 class Windows(Part, frozen=True):
     """The windows of a forced round, in milliseconds of block time: members first commit, then open."""

@@ -6,6 +6,7 @@ QUORATE_HOME/
   client/                   the user's identity key and one key file per job (client-2/ ... of further users)
   node/                     the requester's node, with its door (door.sock)
   sequencer/  provider-1/   one folder for each further process: keys, certificate, store, blobs, log
+  artefacts/ artefact.key   the machine code that the providers have compiled, and the key that authenticates it
   warm/                     the sockets of the processes that keep `quorate compute` loaded
 """
 
@@ -29,9 +30,10 @@ SOCKET_PATH_BYTES_MAX = 107
 class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The settings of one process. Other paths follow from `home` and `name`. The operator may state a bandwidth here;
     nothing measures it. `contract_engine` runs bytecode contracts; restart the process after changing it.
-    `providers_here` is how many providers share the memory of this machine. If less than `free_bytes_min` bytes are
-    free on its disk, the node takes no new work, because running work needs the rest. The node keeps everything
-    for at least `keep_days`, also what it would remove earlier."""
+    `providers_here` is how many providers share the memory of this machine. A provider offers each guest its share, and
+    at most `guest_memory_bytes_max`. If less than `free_bytes_min` bytes are free on its disk, the node takes no new
+    work, because running work needs the rest. The node keeps everything for at least `keep_days`, also what it would
+    remove earlier."""
 
     roles: tuple[str, ...]
     """Names from `ROLES` in `node/wiring.py`."""
@@ -43,6 +45,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     device_class: str = "Gateway"
     slots: int = 2
     providers_here: int = 1
+    guest_memory_bytes_max: Count = 4096 * MIB
     contract_engine: Literal["machine", "translation"] = "machine"
     stated_bandwidth_bytes_per_s: Count = 0
     base_micro: int = 100

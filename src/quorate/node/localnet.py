@@ -36,7 +36,6 @@ from quorate.errors import (
     PortTaken,
     WorldError,
 )
-from quorate.execute.placement import slots_default
 from quorate.model.codec import encode
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.job import INPUT_BYTES_MAX, JobLimits
@@ -45,6 +44,7 @@ from quorate.model.units import DAY_MS, MIB, Digest, Fuel, MicroCredits, Millis
 from quorate.node.config import NodeConfig, check_socket_path, load_config, load_genesis
 from quorate.node.home import WARM
 from quorate.node.processes import RECORD, Process, ProcessEnd, is_alive, record, recorded, start_time, warm_processes
+from quorate.node.roles.provider.memory import slots_for_each
 
 VALID_MS = 10 * 365 * DAY_MS
 NODES = 4
@@ -57,7 +57,7 @@ EPOCH_MS = 60_000
 STAKE_MICRO = 10**9
 BOND_MICRO = 1_000
 KIBIBYTE_MICRO = 1_000
-LIMITS_MAX = JobLimits(memory_bytes=256 * MIB, fuel=Fuel(10**15), run_ms=Millis(DAY_MS), output_bytes=16 * MIB)
+LIMITS_MAX = JobLimits(memory_bytes=4096 * MIB, fuel=Fuel(10**15), run_ms=Millis(DAY_MS), output_bytes=64 * MIB)
 """The most that a job may ask for: a day, and fuel for about as long (a second takes up to 10^10)."""
 WINDOWS = Windows(commit_ms=Millis(10_000), reveal_ms=Millis(60_000), cancel_ms=Millis(10_000))
 """`reveal_ms` is longer than a restart of the network, because a committed member that is away for this whole window
@@ -238,7 +238,7 @@ def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genes
             (home / name / "tls.pem").write_bytes(certificate)
         if name.startswith("provider"):
             write_secret(home / name / "seal.key", SealKey.generate(os.urandom).to_bytes())
-            write_secret(home / name / "artefact.key", os.urandom(32))
+    write_secret(home / "artefact.key", os.urandom(32))
     genesis = _genesis(home.name, identities, now, founding)
     (home / "network.cbor").write_bytes(encode(genesis))
     return genesis
@@ -268,7 +268,7 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
         caps=Caps(
             limits=LIMITS_MAX,
             input_bytes=INPUT_BYTES_MAX,
-            program_bytes=16 * MIB,
+            program_bytes=128 * MIB,
             replicas=15,
         ),
         windows=founding.windows,
@@ -292,11 +292,11 @@ def _configure(home: Path, names: list[str], *, wire_log: bool, keep_days: int) 
     """Gives each process new ports. Its roles, prices and other settings stay as its operator left them."""
     ports = _free_ports(len(names))
     endpoints = tuple(f"127.0.0.1:{port}" for port in ports)
-    configs = []
+    configs, slots = [], slots_for_each(len(names) - 2)
     for name, endpoint in zip(names, endpoints, strict=True):
         path = home / name / "config.json"
         config = msgspec.structs.replace(
-            load_config(path) if path.exists() else _first_config(name),
+            load_config(path) if path.exists() else _first_config(name, slots),
             name=name,
             home=str(home),
             listen=endpoint,
@@ -312,9 +312,9 @@ def _configure(home: Path, names: list[str], *, wire_log: bool, keep_days: int) 
     return configs
 
 
-def _first_config(name: str) -> NodeConfig:
+def _first_config(name: str, slots: int) -> NodeConfig:
     role = "sequencer" if name == "sequencer" else "requester" if name == "node" else "provider"
-    return NodeConfig(roles=(role,), name=name, home="", listen="", connect=(), slots=slots_default())
+    return NodeConfig(roles=(role,), name=name, home="", listen="", connect=(), slots=slots)
 
 
 def _free_ports(count: int) -> list[int]:
@@ -470,9 +470,9 @@ def _signal(process: Process, number: signal.Signals) -> None:
 def _purge(home: Path) -> None:
     """Removes only files that a network has made. A folder with other files stays."""
     others = (path.name for path in home.glob("client-*"))
-    for name in ("client", *others, *_existing(home)):
+    for name in ("client", "artefacts", *others, *_existing(home)):
         shutil.rmtree(home / name, ignore_errors=True)
-    for name in ("network.cbor", "authority.pem", "authority.key", RECORD, SUPERVISOR, SUPERVISOR_LOG):
+    for name in ("network.cbor", "authority.pem", "authority.key", "artefact.key", RECORD, SUPERVISOR, SUPERVISOR_LOG):
         (home / name).unlink(missing_ok=True)
     with contextlib.suppress(OSError):
         home.rmdir()

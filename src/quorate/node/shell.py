@@ -93,7 +93,7 @@ class Shell:
         self.steady = SteadyClock(ports.clock)
         self.disk = Disk(ports.store, ports.blobs, ports.lacking, lambda: self.put(self._room_changed))
         self.timers = Timers()
-        self.fetcher = Fetcher(self.ports.blobs, ports.transport, genesis.caps.input_bytes + (1 << 20))
+        self.fetcher = Fetcher(self.ports.blobs, ports.transport, genesis.caps.blob_bytes)
         self.heard: dict[NodeId, Millis] = {}
         self.skewed: dict[NodeId, int] = {}
         pinned = [*genesis.ledger, *(account.bundle for account in genesis.accounts), identity.bundle]

@@ -7,6 +7,8 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 
+import msgspec
+
 from quorate.adapters.blobs import FileBlobs
 from quorate.adapters.chain.sequencer import SequencerChain
 from quorate.adapters.clock import SystemClock
@@ -20,7 +22,7 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import InvalidField
-from quorate.execute.engine import Engine
+from quorate.execute.engine import FULL, Engine
 from quorate.execute.isolate import WorkerPool
 from quorate.execute.placement import PoolSettings
 from quorate.execute.wasm.artefacts import ArtefactStore
@@ -30,6 +32,7 @@ from quorate.model.units import NodeId
 from quorate.node.config import NodeConfig, load_genesis
 from quorate.node.membership import genesis_members
 from quorate.node.role import Role
+from quorate.node.roles.provider.memory import memory_for_a_guest
 from quorate.node.roles.provider.role import Duty, Provider
 from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
@@ -73,8 +76,14 @@ def _ports(config: NodeConfig, genesis: Genesis, node: NodeId) -> Ports:
 
 def _provider(config: NodeConfig, node: Shell) -> Provider:
     seal_key = SealKey.from_bytes(read_secret(config.folder / "seal.key"))
-    artefacts = ArtefactStore(config.folder / "artefacts", read_secret(config.folder / "artefact.key"))
-    engine = WorkerPool(PoolSettings(slots=config.slots, contract_engine=config.contract_engine), artefacts)
+    artefacts = ArtefactStore(Path(config.home) / "artefacts", read_secret(Path(config.home) / "artefact.key"))
+    # The jail of a worker is sized by the present share, so the self-test must not offer more.
+    share = min(config.guest_memory_bytes_max, memory_for_a_guest(config.slots, config.providers_here))
+    config = msgspec.structs.replace(config, guest_memory_bytes_max=share)
+    settings = PoolSettings(
+        slots=config.slots, contract_engine=config.contract_engine, memory_bytes_max=max(share, FULL.memory_bytes)
+    )
+    engine = WorkerPool(settings, artefacts)
 
     async def measure(started: Engine) -> Offer:
         now_ms = node.ports.clock.now_ms()

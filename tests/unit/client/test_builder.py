@@ -409,6 +409,6 @@ def test_a_draft_is_immutable_and_known_by_its_fingerprint() -> None:
 def test_a_file_that_is_too_large_is_refused_with_its_real_size(tmp_path: Path) -> None:
     large = tmp_path / "large.wasm"
     with large.open("wb") as file:
-        file.truncate(25 * MIB)
-    with pytest.raises(TooLarge, match=r"26,214,400 bytes are too many.*limit: 4,194,304 bytes; fix: strip it"):
+        file.truncate(250 * MIB)
+    with pytest.raises(TooLarge, match=r"262,144,000 bytes are too many.*limit: 134,217,728 bytes; fix: strip it"):
         Job.builder().wasm(large)

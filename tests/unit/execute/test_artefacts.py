@@ -1,15 +1,35 @@
 """Compiled code comes back from the disk whole and ours, or not at all."""
 
 import os
+import tempfile
+from pathlib import Path
 
 import pytest
 
 from quorate.errors import WorldError
-from quorate.execute.wasm.artefacts import ArtefactStore, seal, unseal
+from quorate.execute.wasm.artefacts import ArtefactStore, open_sealed, seal_file
 
 KEY = bytes(range(32))
 DIGEST = b"d" * 32
 KIND = "wasmtime-1+abc wide x86_64"
+
+
+def seal(key, kind, digest, code):
+    with tempfile.TemporaryFile() as file:
+        file.write(code)
+        seal_file(key, kind, digest, file)
+        file.seek(0)
+        return file.read()
+
+
+def unseal(key, kind, digest, sealed):
+    with tempfile.NamedTemporaryFile(buffering=0) as file:
+        file.write(sealed)
+        descriptor = open_sealed(key, kind, digest, Path(file.name))
+    if descriptor is None:
+        return None
+    with os.fdopen(descriptor, "rb") as opened:
+        return opened.read()[:-32]
 
 
 def test_round_trip():

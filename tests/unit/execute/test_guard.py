@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import MalformedModule, NotWasm, TooLarge, UserError
-from quorate.execute.wasm.guard import GuardLimits, inspect
+from quorate.execute.wasm.guard import CONTRACTS, GuardLimits, inspect
 from quorate.execute.wasm.sections import MAGIC, FunctionType
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
 
@@ -92,9 +92,9 @@ def test_refuses_malformed(name, data):
         inspect(data)
 
 
-def test_a_module_with_exceptions_is_told_what_to_do():
+def test_a_contract_with_exceptions_is_told_what_to_do():
     with pytest.raises(MalformedModule, match=r"uses WebAssembly exceptions.*build it without exceptions"):
-        inspect(MAGIC + section(13, b"\x00"))
+        inspect(MAGIC + section(13, b"\x00"), CONTRACTS)
 
 
 @pytest.mark.parametrize(

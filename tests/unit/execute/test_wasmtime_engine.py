@@ -230,7 +230,14 @@ def test_settings_that_outcomes_depend_on():
     assert SETTINGS["consume_fuel"] is True
     assert SETTINGS["cranelift_nan_canonicalization"] is True
     assert SETTINGS["wasm_relaxed_simd_deterministic"] is True
-    for off in ("wasm_threads", "shared_memory", "wasm_gc", "gc_support", "wasm_memory64", "wasm_multi_memory"):
+    for off in (
+        "wasm_threads",
+        "shared_memory",
+        "wasm_gc",
+        "wasm_function_references",
+        "wasm_memory64",
+        "wasm_multi_memory",
+    ):
         assert SETTINGS[off] is False
 
 
@@ -294,10 +301,10 @@ def test_relaxed_simd_takes_its_deterministic_form(run):
         '(module (memory i64 1) (func (export "run")))',
         '(module (memory 1) (memory 1) (func (export "run")))',
         '(module (type (struct)) (func (export "run")))',
-        '(module (tag) (func (export "run")))',
+        '(module (func (export "run") try catch_all end))',
         '(module (type $f (func)) (func (export "run") (param (ref $f))))',
     ],
-    ids=["threads", "memory64", "multi_memory", "gc", "exceptions", "typed_references"],
+    ids=["threads", "memory64", "multi_memory", "gc", "legacy_exceptions", "typed_references"],
 )
 def test_late_proposals_are_refused(engine, wat):
     with pytest.raises(MalformedModule):

@@ -60,10 +60,24 @@ def test_a_system_that_does_not_say_has_none(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("free_mib", "slots", "providers", "each_mib"),
-    [(8_000, 4, 4, 256), (8_000, 1, 1, 256), (2_000, 4, 4, 64), (2_000, 2, 1, 256), (100, 4, 64, 0)],
+    [
+        (8_000, 4, 4, 256),
+        (8_000, 1, 1, 4096),
+        (64_000, 1, 1, 4096),
+        (2_000, 4, 4, 64),
+        (2_000, 2, 1, 512),
+        (100, 4, 64, 0),
+    ],
 )
 def test_all_slots_share_what_is_free(
     monkeypatch: pytest.MonkeyPatch, free_mib: int, slots: int, providers: int, each_mib: int
 ) -> None:
     monkeypatch.setattr(memory, "memory_available", lambda: free_mib * MIB)
     assert memory_for_a_guest(slots, providers) // MIB == each_mib
+
+
+@pytest.mark.parametrize(("free_mib", "slots"), [(64_000, 4), (13_000, 3), (9_000, 2), (1_000, 2)])
+def test_new_providers_give_up_slots_for_memory(monkeypatch: pytest.MonkeyPatch, free_mib: int, slots: int) -> None:
+    monkeypatch.setattr(memory, "memory_available", lambda: free_mib * MIB)
+    monkeypatch.setattr("os.sched_getaffinity", lambda _: range(8))
+    assert memory.slots_for_each(4) == slots

@@ -32,7 +32,7 @@ pytestmark = pytest.mark.skipif(
 async def offer_of(home: Path, **settings: object) -> Offer:
     config = NodeConfig(roles=("provider",), name="p", home=str(home), listen="", connect=(), **settings)  # type: ignore[arg-type]
     config.folder.mkdir(exist_ok=True)
-    engine = WorkerPool(PoolSettings(slots=1))
+    engine = WorkerPool(PoolSettings(slots=1, memory_bytes_max=config.guest_memory_bytes_max))
     await engine.start()
     try:
         return await measured_offer(config, Digest(bytes(32)), NodeId(bytes(32)), engine, b"", 1_000)
@@ -61,8 +61,8 @@ async def test_an_offer_says_what_the_machine_has(tmp_path: Path) -> None:
 async def test_memory_and_tiers_are_what_a_guest_was_seen_to_use(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert (await offer_of(tmp_path)).memory_bytes_max == 256 * MIB
-    for memory, tiers in ((64 * MIB, {"tier:light"}), (8 * MIB, set())):
+    assert (await offer_of(tmp_path, guest_memory_bytes_max=300 * MIB)).memory_bytes_max == 256 * MIB
+    for memory, tiers in ((4096 * MIB, {"tier:light", "tier:full"}), (64 * MIB, {"tier:light"}), (8 * MIB, set())):
         monkeypatch.setattr(selftest, "memory_for_a_guest", lambda slots, providers, most=memory: most)
         offer = await offer_of(tmp_path)
         assert offer.memory_bytes_max == memory

@@ -23,9 +23,10 @@ from quorate.model.units import MIB
 
 class GuardLimits(NamedTuple):
     module_bytes: int = 128 * MIB
-    body_bytes: int = 256 * 1024
+    body_bytes: int = MIB
     functions: int = 150_000
-    depth: int = 1_024
+    depth: int = 8_192
+    """Go nests a block for each place where a function can go on, and its own library passes 1,024."""
     imports: int = 256
     exports: int = 2_000
     tables: int = 10
@@ -34,7 +35,10 @@ class GuardLimits(NamedTuple):
 
 
 DEFAULT = GuardLimits()
-CONTRACTS = GuardLimits(module_bytes=4 * MIB, functions=20_000, contract=True)
+CONTRACTS = GuardLimits(module_bytes=4 * MIB, body_bytes=256 * 1024, functions=20_000, depth=1_024, contract=True)
+WALKED_BYTES_MAX = 256 * 1024
+"""In a larger module, only functions that could nest too deeply are walked: all of Python would take six seconds. The
+engine refuses wrong instructions in the others."""
 
 _LEB = rb"[\x80-\xff]{0,9}[\x00-\x7f]"
 # Each alternative starts with another byte, so the matcher never has to backtrack. The atomic group tells it so.
@@ -74,7 +78,8 @@ def inspect(module: bytes, limits: GuardLimits = DEFAULT) -> Outline:
     _refuse_above("table elements", found.table_elements_min, limits.table_elements)
     for start, end in found.bodies:
         _refuse_above("bytes in one function", end - start, limits.body_bytes)
-        _refuse_above("nested blocks", _depth(module, start, end), limits.depth)
+        if len(module) <= WALKED_BYTES_MAX or _openers(module[start:end]) > limits.depth:
+            _refuse_above("nested blocks", _depth(module, start, end), limits.depth)
     return found
 
 
@@ -101,6 +106,11 @@ def inspect_together(outlines: Sequence[Outline], limits: GuardLimits = DEFAULT)
 def _refuse_above(what: str, value: int, limit: int) -> None:
     if value > limit:
         raise TooLarge(f"the module has {value} {what}", field="module", limit=f"{limit} {what}")
+
+
+def _openers(body: bytes) -> int:
+    """How many bytes could open a block."""
+    return len(body) - len(body.translate(None, b"\x02\x03\x04\x1f"))
 
 
 def _depth(module: bytes, start: int, end: int) -> int:

@@ -6,8 +6,11 @@ from __future__ import annotations
 import contextlib
 from pathlib import Path
 
-from quorate.model.program import TIER_LIMITS
+from quorate.execute.engine import MEMORY_BYTES_MAX
+from quorate.execute.placement import slots_default
+from quorate.model.units import MIB
 
+EVERYDAY_BYTES = 1024 * MIB
 PROC = Path("/proc")
 CGROUPS = Path("/sys/fs/cgroup")
 V1_UNLIMITED = 1 << 60
@@ -16,11 +19,22 @@ this mean no limit."""
 
 
 def memory_for_a_guest(slots: int, providers: int) -> int:
-    """The bytes that each guest may have if all slots of `providers` such providers are in use, at most as much as the
-    largest tier. The amount is rounded down to a power of two, because an offer is valid for days and must not change
-    with every program that starts."""
+    """The bytes that each guest may have if all slots of `providers` such providers are in use, at most as much as
+    WebAssembly can address. The amount is rounded down to a power of two, because an offer is valid for days and must
+    not change with every program that starts."""
     share = memory_available() // (slots * providers)
-    return min(1 << share.bit_length() - 1 if share else 0, TIER_LIMITS["full"][0])
+    return min(power_of_two_in(share), MEMORY_BYTES_MAX)
+
+
+def slots_for_each(providers: int) -> int:
+    """The slots of new providers that share this machine. They have fewer than it has cores if that leaves each guest
+    the memory for everyday work. Two remain, so that a short job can run beside a long one."""
+    return min(slots_default(), max(2, memory_available() // (max(1, providers) * EVERYDAY_BYTES)))
+
+
+def power_of_two_in(amount: int) -> int:
+    """The largest power of two that is not above `amount`; 0 for 0."""
+    return 1 << amount.bit_length() >> 1
 
 
 def memory_available(proc: Path = PROC, cgroups: Path = CGROUPS) -> int:

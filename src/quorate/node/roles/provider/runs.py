@@ -7,6 +7,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 from typing import NamedTuple
+from weakref import WeakValueDictionary
 
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import BadCommitment, BadSeal, MalformedBytes, TooLarge, UserError
@@ -17,6 +18,7 @@ from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.guard import DEFAULT as GUARD
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseState
+from quorate.model.program import Program
 from quorate.node.roles.provider.held import HeldBlobs
 from quorate.node.shell import Shell
 from quorate.privacy.tier import Place
@@ -36,6 +38,14 @@ class Ended(NamedTuple):
     blobs: tuple[bytes, ...] = ()
 
 
+class ProgramInUse:
+    """The modules of a program, read once for all runs that need them at the same time."""
+
+    def __init__(self) -> None:
+        self.reading = asyncio.Lock()
+        self.modules: tuple[Module, ...] | None = None
+
+
 class Runs:
     """The runs of one provider. `tell` passes an event to a lease while its guest runs."""
 
@@ -52,14 +62,18 @@ class Runs:
         self._held = held
         self._seal_key = seal_key
         self._tell = tell
+        self._in_use: WeakValueDictionary[tuple[bytes, Program], ProgramInUse] = WeakValueDictionary()
         self._tellings: dict[bytes, asyncio.TimerHandle] = {}
 
     async def run(self, key: bytes, state: LeaseState) -> Ended:
         """Runs the guest of a lease. The blobs are its result, its log, and what the run leaves behind."""
         job = state.job
         kind, tier = kind_of(job.core.program), tier_of(job.core).member
+        program = self._in_use.setdefault((state.node, job.core.program), ProgramInUse())
         try:
-            modules, blob = await self._modules(state), await self._held.sound(job.input_digest, state.node)
+            async with program.reading:
+                modules = program.modules = program.modules or await self._modules(state)
+            blob = await self._held.sound(job.input_digest, state.node)
         except TooLarge as fault:
             return Ended(lease.Unopenable(named(fault)))
         further = await self._further(state, kind)

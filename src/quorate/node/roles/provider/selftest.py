@@ -23,7 +23,7 @@ from quorate.model.program import TIER_LIMITS
 from quorate.model.trap import RunStatus
 from quorate.model.units import DAY_MS, Digest, Fuel, MicroCredits, Millis, NodeId
 from quorate.node.config import NodeConfig
-from quorate.node.roles.provider.memory import memory_for_a_guest
+from quorate.node.roles.provider.memory import memory_for_a_guest, power_of_two_in
 
 log = logging.getLogger("quorate.node")
 
@@ -33,26 +33,28 @@ FUEL_OFFERED = 10**15
 
 
 # (module (memory (export "memory") 1)
-#   (func (export "run") (result i32) (local $at i32) (local $left i32)
+#   (func (export "run") (result i32) (local $page i32) (local $left i32)
 #     (loop $grow (br_if $grow (i32.ne (memory.grow (memory.size)) (i32.const -1))))
 #     (loop $touch
-#       (i32.store8 (local.get $at) (i32.const 1))
-#       (local.set $at (i32.add (local.get $at) (i32.const 4096)))
-#       (br_if $touch (i32.lt_u (local.get $at) (i32.mul (memory.size) (i32.const 65536)))))
-#     (local.set $left (i32.const 19800000))
+#       (i32.store8 (i32.mul (local.get $page) (i32.const 4096)) (i32.const 1))
+#       (local.set $page (i32.add (local.get $page)
+#         (select (i32.const 1) (i32.const 65536) (i32.lt_u (local.get $page) (i32.const 65535)))))
+#       (br_if $touch (i32.lt_u (local.get $page) (i32.mul (memory.size) (i32.const 16)))))
+#     (local.set $left (i32.const 19700000))
 #     (loop $work (br_if $work (local.tee $left (i32.sub (local.get $left) (i32.const 1)))))
 #     (memory.size)))
 FILLS = bytes.fromhex(
-    "0061736d010000000105016000017f030201000503010001071002066d656d6f727902000372756e00000a45014301027f03403f"
-    "004000417f470d000b0340200041013a000020004180206a210020003f00418080046c490d000b41c0bfb8092101034020014101"
-    "6b22010d000b3f000b"
+    "0061736d010000000105016000017f030201000503010001071002066d656d6f727902000372756e00000a52015001027f03403f"
+    "004000417f470d000b034020004180206c41013a00002000410141808004200041ffff03491b6a210020003f0041106c490d000b"
+    "41a0b2b20921010340200141016b22010d000b3f000b"
 )
-"""This program doubles its memory until it gets no more, writes to each page, computes for a while, and returns the
+"""This program doubles its memory until it gets no more. It writes to each page of the first 256 MiB, and to the last
+page of each further 256 MiB: gigabytes would take seconds at each start. It computes for a while, and returns the
 size."""
 
 
 class Passed(NamedTuple):
-    """The results: the capabilities and tiers that passed, the memory that a guest filled, and the `layers` of its
+    """The results: the capabilities and tiers that passed, the memory that a guest got, and the `layers` of its
     jail."""
 
     capabilities: tuple[str, ...]
@@ -113,8 +115,7 @@ def storage_offered(folder: Path) -> int:
     """The free bytes on the file system of `folder`, rounded down to a power of two. An offer is valid for days, and
     must not change with every blob."""
     found = os.statvfs(folder)
-    free_bytes = found.f_bavail * found.f_frsize
-    return 1 << free_bytes.bit_length() - 1 if free_bytes else 0
+    return power_of_two_in(found.f_bavail * found.f_frsize)
 
 
 async def _capabilities(engine: Engine) -> tuple[list[str], str, tuple[str, ...]]:
@@ -132,15 +133,17 @@ async def _capabilities(engine: Engine) -> tuple[list[str], str, tuple[str, ...]
 
 
 async def _strength(config: NodeConfig, engine: Engine) -> tuple[list[str], int]:
-    """The tiers that passed, and the memory that a guest filled, page by page. The light tier is tested at its limits.
+    """The tiers that passed, and the memory that a guest got. The light tier is tested at its limits.
     The full tier is tested with all of its memory, but only with the fuel of the light tier. Its speed shows whether
     the whole fuel would fit into the time limit; running all of it would take seconds at each start."""
-    memory = memory_for_a_guest(config.slots, config.providers_here)
+    memory = min(
+        memory_for_a_guest(config.slots, config.providers_here), power_of_two_in(config.guest_memory_bytes_max)
+    )
     light = await _filled(engine, min(memory, TIER_LIMITS["light"][0]))
     if light is None:
         return [], 0
-    if memory > TIER_LIMITS["light"][0] and await _filled(engine, memory) is None:
-        memory = TIER_LIMITS["light"][0]
+    while memory > TIER_LIMITS["light"][0] and await _filled(engine, memory) is None:
+        memory //= 2
     fits = []
     for tier, (memory_bytes, fuel, run_ms) in TIER_LIMITS.items():
         if memory >= memory_bytes and light.cpu_ms * fuel <= run_ms * light.fuel_used:
@@ -151,7 +154,7 @@ async def _strength(config: NodeConfig, engine: Engine) -> tuple[list[str], int]
 
 
 async def _filled(engine: Engine, memory_bytes: int) -> Execution | None:
-    """Runs a program that writes to every page of `memory_bytes` and uses the light tier's fuel. None if it failed."""
+    """Runs a program that takes all of `memory_bytes` and uses the light tier's fuel. None if it failed."""
     fuel = TIER_LIMITS["light"][1]
     execution = await engine.run(
         Task(
