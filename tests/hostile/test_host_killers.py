@@ -257,5 +257,5 @@ def test_13_copy_on_write_images_abort_on_memories_of_our_own():
 
 def test_the_version_that_all_this_was_found_with():
     """A new wasmtime is a new engine: read its release notes, see that all of this still holds, then change it."""
-    assert wasmtime_engine.wasmtime_version() == "50.0.1"
+    assert settings.wasmtime_version() == "50.0.1"
     assert hasattr(wasmtime._bindings, "wasmtime_config_host_memory_creator_set")

@@ -48,7 +48,14 @@ def test_defaults_and_tiers():
 
 @pytest.mark.parametrize(
     "fields",
-    [{"memory_bytes": 0}, {"memory_bytes": 2**32}, {"fuel": 0}, {"fuel": 2**63}, {"run_ms": 0}, {"output_bytes": -1}],
+    [
+        {"memory_bytes": 0},
+        {"memory_bytes": 2**32 + 1},
+        {"fuel": 0},
+        {"fuel": 2**63},
+        {"run_ms": 0},
+        {"output_bytes": -1},
+    ],
 )
 def test_limits_outside_their_domain_are_refused(fields):
     with pytest.raises(InvalidField) as caught:
