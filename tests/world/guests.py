@@ -15,7 +15,7 @@ from tests.world.callees import called
 from tests.world.weather import Weather
 
 from quorate.crypto.sealing import public_result_tag
-from quorate.execute.engine import CONTRACT, Batch, Execution, RunEnd, Task
+from quorate.execute.engine import CONTRACT, Batch, Execution, Glimpse, RunEnd, Tail, Task
 from quorate.model.codec import encode
 from quorate.model.output import Output
 from quorate.model.trap import RunStatus
@@ -38,6 +38,10 @@ def ending(given: bytes) -> RunStatus:
 def output(given: bytes) -> bytes:
     """What an honest run writes."""
     return given[::-1]
+
+
+def said_aloud(seconds: int) -> bytes:
+    return b"".join(b"this is second %d\n" % second for second in range(seconds))
 
 
 def honest_tag(given: bytes) -> Digest:
@@ -64,6 +68,7 @@ class Guests:
         self._dice = dice
         self._slots = asyncio.Semaphore(SLOTS)
         self._running: dict[bytes, asyncio.Event] = {}
+        self._began: dict[bytes, tuple[float, bytes]] = {}
         self._waiting: set[bytes] = set()
 
     async def start(self) -> None:
@@ -75,6 +80,17 @@ class Guests:
 
     def is_running(self, task_id: bytes) -> bool:
         return task_id in self._running
+
+    def glimpse(self, task_id: bytes) -> Glimpse | None:
+        """A guest whose input ends with `aloud` writes a line and comes on by a thousandth each second."""
+        if task_id not in self._began:
+            return None
+        began_s, given = self._began[task_id]
+        seconds = int(asyncio.get_running_loop().time() - began_s)
+        if not given.endswith(b"aloud"):
+            return Glimpse(1000 * seconds)
+        lines = said_aloud(seconds)
+        return Glimpse(1000 * seconds, seconds, stderr=Tail(len(lines), lines))
 
     async def cancel(self, task_id: bytes) -> bool:
         stopped = self._running.get(task_id)
@@ -92,10 +108,11 @@ class Guests:
                 return self.ended(RunStatus.CANCELLED)
             self._waiting.discard(task.id)
             stopped = self._running[task.id] = asyncio.Event()
+            self._began[task.id] = asyncio.get_running_loop().time(), task.stdin
             try:
                 return await self._in_slot(task, stopped)
             finally:
-                del self._running[task.id]
+                del self._running[task.id], self._began[task.id]
 
     async def _in_slot(self, task: Task, stopped: asyncio.Event) -> Execution:
         took_ms, limit_ms = self._takes_ms(task), task.limits.run_ms

@@ -25,7 +25,7 @@ from quorate.model.units import JobId
 from quorate.model.views import Ids
 
 CONTRACT = assemble(".memory 64\n.cycles 100\n.state 64\n.func one() -> 1\n PUSH 1\n RET\n")
-BY_NAME = (verbs.status, verbs.events, verbs.explain, verbs.cancel, verbs.result, verbs.receipt)
+BY_NAME = (verbs.status, verbs.events, verbs.live, verbs.explain, verbs.cancel, verbs.result, verbs.receipt)
 REFUSALS = {
     **dict.fromkeys((*BY_NAME, verbs.draws, verbs.wrap, verbs.wait), UnknownJob),
     **dict.fromkeys((verbs.submit, verbs.deploy, verbs.has_blob), PolicyRefused),

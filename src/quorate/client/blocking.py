@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from quorate.client.client import COLLUDERS_PER_MILLE, USER, Home, aconnect
 from quorate.client.defaults import Fitted
 from quorate.client.draft import Draft
+from quorate.client.live import Live
 from quorate.client.results import Result
 from quorate.client.sealing import Parties
 from quorate.language.state import EMPTY_STATE
@@ -87,7 +88,15 @@ class Quorate:
         return self._run(self._client.status(job))
 
     def watch(self, job: str) -> Iterator[JobView]:
-        views = self._client.watch(job)
+        return self._each(self._client.watch(job))
+
+    def live(self, job: str) -> Live:
+        return self._run(self._client.live(job))
+
+    def follow(self, job: str) -> Iterator[Live]:
+        return self._each(self._client.follow(job))
+
+    def _each(self, views: AsyncIterator[T]) -> Iterator[T]:
         try:
             while (view := self._run(_next(views))) is not None:
                 yield view
@@ -149,7 +158,7 @@ class Quorate:
         return self._run(self._client.network())
 
 
-async def _next(views: AsyncIterator[JobView]) -> JobView | None:
+async def _next(views: AsyncIterator[T]) -> T | None:
     return await anext(views, None)
 
 

@@ -24,6 +24,7 @@ from quorate.client.deploying import call_before_deployment, deployment_of, usua
 from quorate.client.draft import Draft
 from quorate.client.draws import Notary
 from quorate.client.keyring import Keyring
+from quorate.client.live import Live, LiveReader
 from quorate.client.programs import outline_of
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
 from quorate.client.sealing import Parties, quoted_core
@@ -136,6 +137,20 @@ class Client:
                     yield view
             except NoNetwork:
                 await self._courier.wait_for_return()
+
+    async def live(self, job: str) -> Live:
+        """What the members are doing now, the progress, and the newest part of the live log. Nobody has voted on it."""
+        return await (await self._live_reader(job)).look()
+
+    async def follow(self, job: str) -> AsyncIterator[Live]:
+        """Yields `live` twice a second until the job has ended, each time with the new part of the log. The last second
+        of a run is only in its result and its `logs`. If the node restarts, this goes on where it was."""
+        async for seen in (await self._live_reader(job)).follow():
+            yield seen
+
+    async def _live_reader(self, job: str) -> LiveReader:
+        view = await self.status(job)
+        return LiveReader(self._courier, view.job, self._keys(view))
 
     async def wait(self, job: str, timeout_s: float | None = None, *, final: bool = True) -> Result:
         """Waits for the result and returns it once the job is settled. With `final=False` it returns as soon as the

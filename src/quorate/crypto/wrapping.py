@@ -31,7 +31,7 @@ WRAP_OVERHEAD = 1120 + 16
 """The encapsulation and the tag."""
 WRAPPED_SECRET_MAX = 256
 
-SealedPart = Literal["input", "result", "log"]
+SealedPart = Literal["input", "result", "log", "live"]
 
 
 class WrapInfo(Value, frozen=True, tag="wrap_info"):

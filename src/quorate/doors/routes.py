@@ -25,7 +25,7 @@ from quorate.doors.forms import BODY, EVENTS, JobChanges, Parameters, form_of
 from quorate.doors.verbs import VERBS, Caller, Verb
 from quorate.errors import InvalidField, QuorateError, TooLarge, UserError, WorldError
 from quorate.model.codec import Value
-from quorate.model.units import MIB
+from quorate.model.units import AMOUNT_MAX, MIB
 from quorate.model.views import JobView
 from quorate.node.roles.requester.desk import JobDesk
 
@@ -148,7 +148,7 @@ def _refuse_above(limit: int, size: int) -> None:
 
 
 def _number(text: str, field: str) -> int:
-    if not text.isascii() or not text.isdigit() or len(text) > 9:
+    if not text.isascii() or not text.isdigit() or len(text) > len(str(AMOUNT_MAX)):
         raise InvalidField(repr(text[:20]), field=field, limit="a whole number")
     return int(text)
 

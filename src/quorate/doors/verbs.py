@@ -33,7 +33,7 @@ from quorate.model.outcome import Outcome, Receipt
 from quorate.model.submission import Accepted, Await, DeployOrder, Draws, JobIds, QuoteRequest, Submission, Wraps
 from quorate.model.transaction import AskContract, ContractHead
 from quorate.model.units import DIGEST_BYTES, MIB, Digest, JobId, NodeId
-from quorate.model.views import Explanation, Ids, JobList, JobView, NetworkView, Quote, Ready
+from quorate.model.views import Explanation, Ids, JobList, JobView, LiveView, NetworkView, Quote, Ready
 
 if TYPE_CHECKING:
     from quorate.jobs.requester.state import JobState
@@ -134,6 +134,11 @@ class JobName(Parameters, frozen=True):
     ]
 
 
+class LogPlace(JobName, frozen=True):
+    stdout: Annotated[int, Meta(ge=0, description="How many bytes of standard output the caller has read.")] = 0
+    stderr: Annotated[int, Meta(ge=0, description="How many bytes of standard error the caller has read.")] = 0
+
+
 class Newest(Parameters, frozen=True):
     limit: Annotated[int, Meta(ge=1, le=LISTED_MAX, description="The most jobs in the answer.")] = 100
 
@@ -203,6 +208,12 @@ async def status(desk: JobDesk, caller: Caller, ask: JobName) -> JobView:
 async def events(desk: JobDesk, caller: Caller, ask: JobName) -> JobChanges:
     """The state of a job at each change, until the job is settled."""
     return _changes(desk, _find(desk, caller, ask).job_id)
+
+
+@verb("GET", "/v1/jobs/{job}/live", Who.OWN)
+async def live(desk: JobDesk, caller: Caller, ask: LogPlace) -> LiveView:
+    """What each member is doing, and the live log. For a private job, progress and log are sealed."""
+    return desk.live(_find(desk, caller, ask), {"stdout": ask.stdout, "stderr": ask.stderr})
 
 
 @verb("GET", "/v1/jobs/{job}/explain", Who.OWN)

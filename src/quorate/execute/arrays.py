@@ -14,8 +14,9 @@ from collections import deque
 import msgspec
 
 from quorate.errors import InvalidField, QuorateError
-from quorate.execute.engine import Batch, Engine, Execution, RunEnd, Task
+from quorate.execute.engine import Batch, Engine, Execution, Glimpse, RunEnd, Task
 from quorate.model.job import ELEMENT_FUEL_MIN
+from quorate.model.live import PROGRESS_MAX
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
@@ -50,6 +51,11 @@ class Arrays:
         array = self._under_way.get(task_id)
         return array.has_begun if array is not None else self._engine.is_running(task_id)
 
+    def glimpse(self, task_id: bytes) -> Glimpse | None:
+        """Like `Engine.glimpse`."""
+        array = self._under_way.get(task_id)
+        return array.glimpse() if array is not None else self._engine.glimpse(task_id)
+
     async def cancel(self, task_id: bytes) -> bool:
         """Like `Engine.cancel`."""
         array = self._under_way.get(task_id)
@@ -82,6 +88,14 @@ class _Array:
     @property
     def has_begun(self) -> bool:
         return self._began_s is not None or any(map(self._engine.is_running, self._batches))
+
+    def glimpse(self) -> Glimpse | None:
+        """The progress of an array is the share of its elements that have ended. It has no live log, because each
+        member runs the elements in another order."""
+        if not self.has_begun:
+            return None
+        cpu_ms = self._total.cpu_ms + sum(seen.cpu_ms for seen in map(self._engine.glimpse, self._batches) if seen)
+        return Glimpse(cpu_ms, PROGRESS_MAX * len(self._ends) // len(self._task.inputs))
 
     async def run(self, lanes: int) -> Execution:
         self._batch_max = max(1, min(BATCH_ELEMENTS, -(-len(self._pending) // lanes)))

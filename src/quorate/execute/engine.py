@@ -148,12 +148,34 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
     ends: tuple[RunEnd, ...] = ()
 
 
+class Tail(NamedTuple):
+    """The newest bytes of a stream, and how many it has had in all."""
+
+    end: int = 0
+    data: bytes = b""
+
+    def between(self, start: int, end: int) -> bytes:
+        """The bytes before position `end`, back to `start` or as far as they are here."""
+        first = self.end - len(self.data)
+        return self.data[max(0, start - first) : end - first] if first <= end <= self.end else b""
+
+
+class Glimpse(NamedTuple):
+    """A guest while it runs: its processor time, the progress that it has reported (0 to 1000), and its output."""
+
+    cpu_ms: int = 0
+    progress: int | None = None
+    stdout: Tail = Tail()
+    stderr: Tail = Tail()
+
+
 class Engine(Protocol):
     """Runs tasks in the order in which they arrive, one in each slot.
 
     `run` raises a UserError if the module or task can never run. Otherwise it returns an Execution, also for failures.
-    `is_running` is true as soon as the guest has a slot. `cancel` returns once the guest is gone, or False if there is
-    no such task. `close` ends all processes and may be called twice.
+    `is_running` is true as soon as the guest has a slot. From then on `glimpse` shows what it does; before, it returns
+    None. `cancel` returns once the guest is gone, or False if there is no such task. `close` ends all processes and may
+    be called twice.
     """
 
     async def start(self) -> None: ...
@@ -161,6 +183,8 @@ class Engine(Protocol):
     async def run(self, task: Task) -> Execution: ...
 
     def is_running(self, task_id: bytes) -> bool: ...
+
+    def glimpse(self, task_id: bytes) -> Glimpse | None: ...
 
     async def cancel(self, task_id: bytes) -> bool: ...
 

@@ -15,6 +15,7 @@ from quorate.model.claim import Commit, Delivery, DeliveryAck, Opening, RoundAbo
 from quorate.model.codec import Value, noun, noun_in
 from quorate.model.evidence import Hello, Proven
 from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, WindowsOpened
+from quorate.model.live import AskLog, LogPart, Pulse
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer, AskContract, AskOffer, AskStanding, ContractHead, Standing
 
@@ -36,14 +37,17 @@ VALUES: dict[str, type[Value]] = {noun(kind): kind for kind in _LETTERS}
 _PLAIN: tuple[type[Value], ...] = (
     Answer,
     AskContract,
+    AskLog,
     AskOffer,
     AskStanding,
     Brief,
     ContractHead,
     Delivery,
     Hello,
+    LogPart,
     Opening,
     Proven,
+    Pulse,
     Standing,
     Started,
 )

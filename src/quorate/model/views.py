@@ -9,6 +9,7 @@ from collections import Counter
 
 import msgspec
 
+from quorate.model.live import StreamName
 from quorate.model.outcome import ENDINGS
 
 VERIFYING = "verifying"
@@ -90,6 +91,34 @@ class JobView(msgspec.Struct, frozen=True):
             return self.doing
         what = "claims opened" if self.doing == VERIFYING else "validators replied"
         return f"{self.doing} ({self.replied}/{self.replicas} {what})"
+
+
+class MemberPulse(msgspec.Struct, frozen=True):
+    """One member of the present round. `stage` is asked, fetching, preparing, running, done, or silent after three
+    missing signs of life. `cpu_ms` and `progress` are those of its last pulse."""
+
+    node: str
+    stage: str
+    cpu_ms: int
+    progress: bytes
+
+
+class LivePart(msgspec.Struct, frozen=True):
+    """The bytes of a stream before position `end`, as the member `node` sent them: sealed, if the job is private."""
+
+    node: str
+    stream: StreamName
+    end: int
+    data: bytes
+
+
+class LiveView(msgspec.Struct, frozen=True):
+    """What the members of a job tell while they work. Nobody has voted on it."""
+
+    agreement: str
+    ended: bool
+    members: tuple[MemberPulse, ...]
+    parts: tuple[LivePart, ...]
 
 
 class Ids(msgspec.Struct, frozen=True):

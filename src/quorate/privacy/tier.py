@@ -27,6 +27,8 @@ from quorate.model.units import KIB, Bytes32, Digest, JobId, NodeId
 OutputPart = Literal["result", "log"]
 OpenCopy = Callable[[OutputPart, NodeId, bytes], tuple[bytes, Digest]]
 """Opens the copy that a member has delivered. Returns its plain bytes and their tag. Raises BadSeal."""
+OpenLive = Callable[[Digest, NodeId, bytes], bytes]
+"""Opens what a member of an agreement has sent during its run. Raises BadSeal."""
 SecretBytes = Annotated[bytes, msgspec.Meta(max_length=1024)]
 
 
@@ -120,6 +122,8 @@ class OwnerSide(Protocol):
     def opener(self, outcome: Outcome, keys: JobKeys | None) -> OpenCopy:
         """Raises WrongKey if `keys` are not those of the job (protocol message 10)."""
 
+    def live_opener(self, keys: JobKeys | None) -> OpenLive: ...
+
 
 class MemberSide(Protocol):
     """What a provider does before and after a run (protocol messages 6 and 7)."""
@@ -128,6 +132,9 @@ class MemberSide(Protocol):
         """Raises BadSeal or BadCommitment if the input is not what the job has committed to."""
 
     def seal(self, job: Job, place: Place, opened: OpenedInput, execution: Execution, draw: RandomBytes) -> Sealed: ...
+
+    def seal_live(self, job: Job, agreement: Digest, member: NodeId, data: bytes, draw: RandomBytes) -> bytes:
+        """Progress or a part of the live log, as it is sent."""
 
     def self_test(self, draw: RandomBytes) -> bool:
         """Whether the tier works on this machine."""

@@ -15,12 +15,15 @@ PROBES_WITHOUT_WORDS = 4
 comes back is told again at once."""
 SILENCE_MS = 5_000
 """A peer that sends nothing for this long loses its places. It should send a sign of life every second."""
+QUIET_MS = 3_000
+"""After three missing signs of life a member is shown as silent, and a round with enough commitments does not wait for
+it."""
 RETURN_MS = 20_000
 """A provider that died has started again by then, also on a busy machine. A job waits so long for a member that nobody
 can replace."""
 RUN_GRACE_MS = 3_000
 """Extra time after the run limit for sealing and saving. A member that started counts as silent after it."""
-PATIENCE_MS = 5_000
+PATIENCE_MS = 3_000
 """How long a round waits at least for its last members, once enough of the others have committed."""
 OPEN_GRACE_MS = 1_000
 """How long the node waits for the remaining openings after the outcome is decided, so that their members are paid."""
@@ -28,6 +31,11 @@ OPEN_MS = 10_000
 """How long a committed member may take to open."""
 STOP_MS = 10_000
 """How long members may take to confirm that the guest is stopped."""
+STOP_PROBE_MS = 400
+"""How often an order to stop is sent again."""
+STOP_SILENCE_MS = 1_500
+"""A member that sends nothing for this long after an order to stop is not waited for. If its guest still runs, its next
+pulse gets the order again."""
 
 ADVICE = {
     "MatchTimeout": "raise match_ms; quorate quote --details shows who could run it",

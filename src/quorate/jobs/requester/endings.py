@@ -15,7 +15,7 @@ from collections.abc import Mapping
 import msgspec
 
 from quorate.jobs.events import Received, Settled, TransactionRefused
-from quorate.jobs.requester.clocks import SILENCE_MS, running_clock
+from quorate.jobs.requester.clocks import STOP_SILENCE_MS, running_clock
 from quorate.jobs.requester.state import Arrival, JobState, JobStep, Slot, Stored, note, replace, with_all_probed
 from quorate.jobs.requester.statements import cancel_order, delivery_ack, openings, own_statements
 from quorate.model.assignment import CancelAck
@@ -28,6 +28,8 @@ from quorate.model.units import Millis, NodeId
 from quorate.model.verdict import Verdict
 from quorate.verify.methods import method_of
 from quorate.verify.verdicts import verdict_of, vote_of
+
+CANCELLED = "cancelled by the requester"
 
 
 def expire(state: JobState, now: Millis) -> JobStep:
@@ -52,7 +54,7 @@ def give_up(state: JobState, now: Millis, ending: Ending, error: str, detail: st
 
 def cancel(state: JobState, now: Millis) -> JobStep:
     if not state.ended_ms:
-        state = replace(state, error="JobCancelled", detail="cancelled by the requester")
+        state = replace(state, error="JobCancelled", detail=CANCELLED)
     ending: Ending = "cancelled" if state.ending == "completed" else state.ending
     state = note(replace(state, ending=ending), now, state.detail or "cancelled")
     if not state.agreement or not state.escrow:
@@ -96,7 +98,7 @@ def stop_tick(state: JobState, heard: Mapping[NodeId, Millis], now: Millis) -> J
         slot.member
         for slot in state.current.slots
         if slot.member not in state.stopped
-        and now <= max(heard.get(slot.member, Millis(0)), state.stage_ms) + SILENCE_MS
+        and now <= max(heard.get(slot.member, Millis(0)), state.stage_ms) + STOP_SILENCE_MS
     ]
     if not alive:
         return _conclude(state, now)

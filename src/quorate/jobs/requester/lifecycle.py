@@ -241,8 +241,11 @@ def _cancel(state: JobState, event: JobEvent, now: Millis) -> JobStep:
 
 
 def _cancel_later(state: JobState, event: JobEvent, now: Millis) -> JobStep:
-    """Waits with the cancellation until the ledger has answered, because the escrow may be opening right now."""
-    return (state if state.ended_ms else replace(state, ending="cancelled")), ()
+    """Ends the job for its user at once. The escrow may be opening right now, and is cancelled when the ledger has
+    answered."""
+    if state.ended_ms:
+        return state, ()
+    return endings.give_up(state, now, "cancelled", "JobCancelled", endings.CANCELLED)
 
 
 def _settled(state: JobState, event: JobEvent, now: Millis) -> JobStep:

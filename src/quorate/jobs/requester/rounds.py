@@ -13,18 +13,19 @@ from collections.abc import Mapping
 
 import msgspec
 
-from quorate.cohort.selection import candidates, wrapped_members
 from quorate.crypto.digests import remembered_digest
 from quorate.jobs.events import Received
-from quorate.jobs.requester import endings
+from quorate.jobs.requester import endings, reserves
 from quorate.jobs.requester.clocks import (
     OPEN_GRACE_MS,
     OPEN_MS,
     PROBE_MS,
     PROBES_WITHOUT_WORDS,
+    QUIET_MS,
     RETURN_MS,
     RUN_GRACE_MS,
     SILENCE_MS,
+    STOP_PROBE_MS,
     patience_ends,
 )
 from quorate.jobs.requester.state import (
@@ -56,7 +57,7 @@ def start(state: JobState, now: Millis) -> JobStep:
     """Starts the next round with a new cohort, or ends the job if rounds or members are used up."""
     if state.settlement is not None:
         return endings.undelivered(state, now)
-    cohort, width = _next_cohort(state)
+    cohort, width = reserves.next_cohort(state)
     if not cohort:
         return endings.reject(state, now)
     slots = tuple(Slot(member=member, assigned_ms=now, probed_ms=now, heard_ms=now) for member in cohort)
@@ -64,25 +65,6 @@ def start(state: JobState, now: Millis) -> JobStep:
     state = replace(state, stage="round", stage_ms=now, rounds=(*state.rounds, current), decided_ms=Millis(0))
     state = note(state, now, f"round {current.number}: drawn {', '.join(member.hex()[:8] for member in cohort)}")
     return state, _ask(state, *cohort)
-
-
-def _next_cohort(state: JobState) -> tuple[list[NodeId], int]:
-    """The members of a new round and its width. No members if rounds or members are used up, or the ledger has
-    settled."""
-    number, proof = len(state.rounds) + 1, state.terms.proof
-    width = method_of(proof).width_at_start(number)
-    former = frozenset(slot.member for past in state.rounds for slot in past.slots)
-    pool = [member for member in _eligible(state, former) if member not in former]
-    enough = state.settlement is None and number <= state.terms.rounds and len(pool) >= method_of(proof).needed(width)
-    return pool[:width] if enough else [], width
-
-
-def _eligible(state: JobState, former: frozenset[NodeId]) -> tuple[NodeId, ...]:
-    """The members that may be asked, in draw order. The client has wrapped the key for them, and the ledger knows that
-    they were drawn."""
-    terms = state.terms
-    allowed = set(wrapped_members(state.order, method_of(terms.proof).places, terms.rounds, terms.reserves))
-    return tuple(entry.provider for entry in candidates(state.order, former) if entry.provider in allowed)
 
 
 def _ask(state: JobState, *members: NodeId, again: bool = False) -> tuple[Effect, ...]:
@@ -231,12 +213,17 @@ def _without(state: JobState, slot: Slot, why: str, now: Millis) -> JobStep:
     return state, () if slot.ack is None else (Send(slot.member, cancel_order(state)),)
 
 
-def _close_without_the_late(state: JobState, now: Millis) -> JobStep:
-    effects: list[Effect] = []
-    for slot in state.current.live:
-        if slot.commit is None:
-            state, stop = _without(state, slot, "late, enough others were done", now)
-            effects.extend(stop)
+def _close_without_the_late(state: JobState, heard: Mapping[NodeId, Millis], now: Millis) -> JobStep:
+    """Closes a round that has enough commitments: when its patience ends, or sooner if all others are silent."""
+    late = [slot for slot in state.current.live if slot.commit is None]
+    silent = [slot for slot in late if now >= slot.last_heard(heard) + QUIET_MS]
+    if now < patience_ends(state) and silent != late:
+        return state, ()
+    effects = list(_roll(state) if silent else ())
+    for slot in late:
+        why = _silence_of(slot) if slot in silent else "late, enough others were done"
+        state, stop = _without(state, slot, why, now)
+        effects.extend(stop)
     state, closing = _close_if_ready(state, now)
     return state, (*effects, *closing)
 
@@ -249,20 +236,11 @@ def _roll(state: JobState) -> tuple[Effect, ...]:
     return (Post(CallRoll(network=state.terms.network, agreement=state.agreement_id)),)
 
 
-def _spare(state: JobState) -> list[NodeId]:
-    """The members that may still take a place in this round, in draw order. None once the ledger has settled."""
-    if state.settlement is not None:
-        return []
-    former = frozenset(slot.member for past in state.rounds[:-1] for slot in past.slots)
-    asked = {slot.member for slot in state.current.slots}
-    return [member for member in _eligible(state, former) if member not in asked]
-
-
 def _fill(state: JobState, now: Millis) -> JobStep:
     """Gives free places to the next members of the draw. If nobody is left, the round goes on with the members it
     has."""
     current = state.current
-    spare = _spare(state)[: current.width - len(current.live)]
+    spare = reserves.spare(state)[: current.width - len(current.live)]
     fresh = tuple(Slot(member=member, assigned_ms=now, probed_ms=now, heard_ms=now) for member in spare)
     if fresh:
         state = with_round(state, msgspec.structs.replace(current, slots=(*current.slots, *fresh)))
@@ -357,8 +335,8 @@ def tick(state: JobState, heard: Mapping[NodeId, Millis], now: Millis) -> JobSte
             if why and state.stage == "round":
                 state, more = _lose(state, slot, why, now)
                 effects.extend((*_roll(state), *more))
-    if state.stage == "round" and now >= patience_ends(state):
-        state, more = _close_without_the_late(state, now)
+    if state.stage == "round" and state.current.enough_ms:
+        state, more = _close_without_the_late(state, heard, now)
         effects.extend(more)
     if state.stage == "opening":
         state, more = _opening_tick(state, now)
@@ -371,21 +349,29 @@ def _silence_borne(state: JobState, last_ms: Millis) -> int:
     """How long a member may be silent before it loses its place. If no other member can do its work, the round waits
     until a provider that died has started again, and a long round waits as long as it had run. A silent member of a
     call is reported soon, because the next call on the contract needs it too."""
-    if _spare(state) or _next_cohort(state)[0]:
+    if reserves.spare(state) or reserves.next_cohort(state)[0]:
         return SILENCE_MS
     return max(SILENCE_MS if state.value.core.call else RETURN_MS, last_ms - state.stage_ms)
+
+
+def _silence_of(slot: Slot) -> str:
+    return "silent" if slot.ack else "unreached"
 
 
 def _lost(state: JobState, slot: Slot, heard: Mapping[NodeId, Millis], now: Millis) -> str:
     if slot.commit is not None:
         return ""
-    last_ms = Millis(max(heard.get(slot.member, Millis(0)), slot.heard_ms))
+    last_ms = slot.last_heard(heard)
     if now > last_ms + _silence_borne(state, last_ms):
-        return "silent" if slot.ack else "unreached"
+        return _silence_of(slot)
     if slot.started_ms and now > slot.started_ms + state.value.core.run_ms_most + RUN_GRACE_MS:
         return "run clock"
     # If nobody can take the place, the member keeps it until the clock of the whole round ends the job.
-    if not slot.started_ms and now >= slot.assigned_ms + state.value.core.timeouts.transfer_ms and _spare(state):
+    if (
+        not slot.started_ms
+        and now >= slot.assigned_ms + state.value.core.timeouts.transfer_ms
+        and reserves.spare(state)
+    ):
         return "transfer clock"
     return ""
 
@@ -466,7 +452,8 @@ def next_probe(state: JobState) -> Millis:
     if state.stage not in ("round", "opening", "delivering", "stopping") or not state.rounds:
         return Millis(1 << 62)
     slots = state.current.slots if state.stage == "stopping" else state.current.live
-    due = min((slot.probed_ms + PROBE_MS for slot in slots if _awaited(state, slot)), default=1 << 62)
+    every_ms = STOP_PROBE_MS if state.stage == "stopping" else PROBE_MS
+    due = min((slot.probed_ms + every_ms for slot in slots if _awaited(state, slot)), default=1 << 62)
     if state.stage == "round":
         due = min(due, patience_ends(state))
     if state.stage == "opening":

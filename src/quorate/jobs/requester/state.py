@@ -3,6 +3,7 @@ states."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, Literal, TypeAlias
 
@@ -47,6 +48,10 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
     gone: str = ""
     came_back: bool = False
     reported: bool = False
+
+    def last_heard(self, heard: Mapping[NodeId, Millis]) -> Millis:
+        """The last sign of life of the member. `heard` has the time of each peer's last message of any kind."""
+        return max(heard.get(self.member, self.heard_ms), self.heard_ms)
 
 
 class Round(msgspec.Struct, frozen=True, kw_only=True):
@@ -281,6 +286,12 @@ def quotes(state: JobState, statement: Signed) -> bool:
     """Whether the job keeps this statement of a member. Its stamp must then be kept too."""
     slots = (slot for past in state.rounds for slot in past.slots)
     return any(statement in (slot.ack, slot.commit) for slot in slots) or statement in state.cancel_acks
+
+
+def has_no_use_for(state: JobState, member: NodeId) -> bool:
+    """Whether the job has ended, or the member has lost its place."""
+    slots = (slot for past in state.rounds for slot in past.slots)
+    return bool(state.ended_ms) or any(slot.member == member and slot.gone for slot in slots)
 
 
 # Changes of the state, for the handlers

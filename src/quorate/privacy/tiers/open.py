@@ -12,7 +12,7 @@ from quorate.model.codec import encode
 from quorate.model.job import Job, JobCore
 from quorate.model.offer import Offer
 from quorate.model.outcome import Outcome
-from quorate.model.units import Digest, JobId
+from quorate.model.units import Digest, JobId, NodeId
 from quorate.privacy.claims import claim, plain_outcome
 from quorate.privacy.tier import (
     CoreKeys,
@@ -20,6 +20,7 @@ from quorate.privacy.tier import (
     MemberSide,
     OpenCopy,
     OpenedInput,
+    OpenLive,
     OwnerSide,
     Place,
     PublicSide,
@@ -53,6 +54,9 @@ class OpenOwner(OwnerSide):
     def opener(self, outcome: Outcome, keys: JobKeys | None) -> OpenCopy:
         return lambda part, member, blob: (blob, public_result_tag(blob) if part == "result" else public_log_tag(blob))
 
+    def live_opener(self, keys: JobKeys | None) -> OpenLive:
+        return lambda agreement, member, data: data
+
 
 class OpenMember(MemberSide):
     def open(self, job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
@@ -62,6 +66,9 @@ class OpenMember(MemberSide):
         output, log = plain_outcome(execution)
         tags = public_result_tag(output), public_log_tag(log)
         return Sealed(claim(execution, tags, (output, log)), output, log)
+
+    def seal_live(self, job: Job, agreement: Digest, member: NodeId, data: bytes, draw: RandomBytes) -> bytes:
+        return data
 
     def self_test(self, draw: RandomBytes) -> bool:
         return True  # it needs nothing beyond an engine

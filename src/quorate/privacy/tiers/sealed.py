@@ -54,6 +54,7 @@ from quorate.privacy.tier import (
     MemberSide,
     OpenCopy,
     OpenedInput,
+    OpenLive,
     OutputPart,
     OwnerSide,
     Place,
@@ -165,6 +166,11 @@ class SealedOwner(OwnerSide):
 
         return open_copy
 
+    def live_opener(self, keys: JobKeys | None) -> OpenLive:
+        assert keys is not None
+        job, seal_key = keys.job, keys.seal_key
+        return lambda agreement, member, data: open_from(seal_key, data, output_info(job, agreement, member, "live"))
+
 
 class SealedMember(MemberSide):
     def open(self, job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
@@ -188,6 +194,11 @@ class SealedMember(MemberSide):
             else b"",
         )
         return Sealed(claim(execution, tags, blobs), *blobs)
+
+    def seal_live(self, job: Job, agreement: Digest, member: NodeId, data: bytes, draw: RandomBytes) -> bytes:
+        """Each part has a new key. So a member that restarts cannot use a nonce twice, and other members cannot read
+        it."""
+        return seal_to(job.core.result_key, data, output_info(job, agreement, member, "live"), draw)
 
     def self_test(self, draw: RandomBytes) -> bool:
         key = SealKey.generate(draw)

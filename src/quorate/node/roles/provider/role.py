@@ -35,6 +35,7 @@ from quorate.model.codec import Value, decode, noun
 from quorate.model.effects import Check, Effect, Fetch, Post, Run, Send, Stop
 from quorate.model.evidence import Proven, Signed
 from quorate.model.ledger_events import WindowsOpened
+from quorate.model.live import AskLog
 from quorate.model.offer import Offer
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import POSTED_RESULT_BYTES_MAX, Answer, AskOffer, ForceReveal, Present, Settle
@@ -48,6 +49,7 @@ from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.checking import refusal_of
 from quorate.node.roles.provider.held import HeldBlobs
 from quorate.node.roles.provider.promise import Promise
+from quorate.node.roles.provider.pulses import Pulses
 from quorate.node.roles.provider.runs import Ended, Runs, named
 from quorate.node.rows import pack
 from quorate.node.shell import Shell
@@ -91,6 +93,7 @@ class Provider(Role):
         self.held = HeldBlobs(node)
         self.leases = Machines(node, LEASE, self._carry_out)
         self.briefs = Briefs()
+        self.pulses = Pulses(node, self.leases.live, lambda key: self.runs.arrays.glimpse(key))
         self._forget_briefs = node.alarm("briefs", self._forget_old_briefs)
 
     async def open(self) -> None:
@@ -124,6 +127,7 @@ class Provider(Role):
     def letters(self) -> Mapping[type[Value], LetterReader]:
         return {
             AskOffer: lambda letter, turn: self.promise.asked(letter, turn),
+            AskLog: self.pulses.asked,
             Brief: self._remember,
             Assignment: self._assigned,
             CancelOrder: self._ordered_to_stop,
@@ -262,6 +266,7 @@ class Provider(Role):
         else:
             context = state.context
             node.kept.keep((state.assignment, context.job, context.agreement, *context.escrow.checkpoints))
+            self.pulses.wake()
         self.leases.step(key, lease.Checked(refusal), turn)
 
     def _fetch(self, key: bytes, effect: Fetch, turn: Turn) -> None:

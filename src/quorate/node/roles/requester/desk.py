@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TypeVar
 
 from quorate.cohort.selection import wrapped_members
@@ -16,11 +16,12 @@ from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped
 from quorate.model.job import Job
+from quorate.model.live import StreamName
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.submission import Accepted, Await, DeployOrder, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
 from quorate.model.transaction import AskContract, ContractHead
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId, NodeId
-from quorate.model.views import Explanation, JobView, NetworkView, Quote
+from quorate.model.views import Explanation, JobView, LiveView, NetworkView, Quote
 from quorate.node.fetching import Shelf
 from quorate.node.retention.calendar import YEAR_DAYS
 from quorate.node.roles.requester import views
@@ -213,6 +214,9 @@ class JobDesk:
 
     def view(self, state: JobState, *, notes: bool = True) -> JobView:
         return views.view_of(state, self._node.ports.clock.now_ms(), notes=notes)
+
+    def live(self, state: JobState, after: Mapping[StreamName, int]) -> LiveView:
+        return self._requester.live.view(state, after, self._node.heard, self._node.now())
 
     def explain(self, state: JobState) -> Explanation:
         return explain(state, self._node.ports.clock.now_ms())

@@ -14,15 +14,26 @@ from typing import Any
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
 from quorate.jobs.events import Received, Restarted, Settled, TransactionRefused
 from quorate.jobs.requester import lifecycle
-from quorate.jobs.requester.state import JobEvent, JobState, Opened, Returned, Stored, Tick, quotes
+from quorate.jobs.requester.state import (
+    JobEvent,
+    JobState,
+    Opened,
+    Returned,
+    Stored,
+    Tick,
+    has_no_use_for,
+    quotes,
+    slot_of,
+)
 from quorate.mail.nouns import EVENTS, VALUES
 from quorate.mail.postbox import Letter
 from quorate.model.agreement import EscrowOpened
-from quorate.model.assignment import Ack, Brief, CancelAck, Started
+from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
 from quorate.model.effects import Effect, Fetch, FindOffers, Keep, Post, Send
 from quorate.model.evidence import PARCEL_BYTES_MAX, Proven, Signed
+from quorate.model.live import LogPart, Pulse
 from quorate.model.offer import Offer
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer, AskContract, ContractHead, Standing
@@ -33,6 +44,7 @@ from quorate.node.role import LetterReader, Role
 from quorate.node.roles.requester.ageing import job_ageing
 from quorate.node.roles.requester.contracts import ContractDesk
 from quorate.node.roles.requester.history import JobHistory, listing
+from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.offers import Offers
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.waiting import Waiting
@@ -62,6 +74,7 @@ class Requester(Role):
         self.offers = Offers(node, self.trade)
         self.contracts = ContractDesk(node)
         self.waiting = Waiting()
+        self.live = LiveJobs()
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self.history = JobHistory(self.jobs, node.ports.store)
         self.by_agreement: dict[bytes, JobId] = {}
@@ -97,6 +110,8 @@ class Requester(Role):
             Offer: self.offers.heard,
             Standing: self.offers.standing,
             ContractHead: self.contracts.answered_head,
+            Pulse: self._pulse,
+            LogPart: self._log_part,
             **dict.fromkeys(FROM_MEMBERS, self._heard),
         }
 
@@ -110,6 +125,22 @@ class Requester(Role):
         state = self.jobs.get(job_id)
         if state is not None and letter.signed is not None and quotes(state, letter.signed):
             self.node.kept.keep((letter.signed,))
+
+    def _pulse(self, letter: Letter, turn: Turn) -> None:
+        """A member that works without a place has missed its order to stop. It might go on for a day, so it is told
+        again."""
+        pulse = decode(letter.body, Pulse)
+        state = self.jobs.live.get(self.by_agreement.get(pulse.agreement, b""))
+        if state is None or has_no_use_for(state, letter.sender):
+            turn.send(letter.sender, CancelOrder(network=self.node.network, agreement=pulse.agreement), after_save=True)
+        elif state.stage == "round" and slot_of(state.current, letter.sender):
+            questions = self.live.pulse(state, letter.sender, pulse, self.node.now())
+            self._carry_out(state.job_id, tuple(questions), turn)
+
+    def _log_part(self, letter: Letter, turn: Turn) -> None:
+        part = decode(letter.body, LogPart)
+        if job_id := self.by_agreement.get(part.agreement):
+            self.live.part(job_id, letter.sender, part)
 
     # Machines
 

@@ -1,0 +1,94 @@
+"""A window is a little shared memory through which the pool sees what the guest of one worker does.
+
+The worker copies the guest's output into two rings, and sends no message for it. The pool looks when it wants to. So a
+guest that prints without end costs the provider nothing more, a short run is never looked at, and the last line before
+a long silence is there at once. The pool does not trust what it sees: any numbers lead to at most two rings of bytes.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import mmap
+import os
+import time
+
+from quorate.execute.engine import Glimpse, Tail
+from quorate.model.live import PROGRESS_MAX, STREAMS, TAIL_BYTES
+from quorate.model.units import AMOUNT_MAX
+
+_STEP, _CPU_MS, _PROGRESS, _BEGUN, _DONE, _WORDS = 0, 1, 2, 3, 5, 7
+"""The words at the start. `_BEGUN` and `_DONE` have one for each stream: its length after the write that is under way,
+and after the last whole write."""
+_HEAD_BYTES = 8 * _WORDS
+WINDOW_BYTES = _HEAD_BYTES + len(STREAMS) * TAIL_BYTES
+_NO_STEP, _NO_PROGRESS = 0, PROGRESS_MAX + 1
+
+
+def new_window() -> int:
+    """The descriptor of new memory for a window. Nobody can change its size, so that reading it never faults."""
+    descriptor = os.memfd_create("window", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
+    try:
+        os.ftruncate(descriptor, WINDOW_BYTES)
+        fcntl.fcntl(descriptor, fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW | fcntl.F_SEAL_SEAL)
+    except OSError:
+        os.close(descriptor)
+        raise
+    return descriptor
+
+
+class Window:
+    """One side of a window. The caller may close the descriptor afterwards."""
+
+    def __init__(self, descriptor: int) -> None:
+        memory = memoryview(mmap.mmap(descriptor, WINDOW_BYTES))
+        self._words = memory[:_HEAD_BYTES].cast("Q")
+        self._rings = [memory[at : at + TAIL_BYTES] for at in range(_HEAD_BYTES, WINDOW_BYTES, TAIL_BYTES)]
+
+    # The worker's side
+
+    def begin(self, step: int) -> None:
+        self._words[_CPU_MS] = time.process_time_ns() // 1_000_000
+        self._words[_PROGRESS] = _NO_PROGRESS
+        self._words[_STEP] = step
+
+    def wrote(self, descriptor: int, data: bytes) -> None:
+        """The guest has written to standard output (1) or standard error (2)."""
+        stream = descriptor - 1
+        end = self._words[_BEGUN + stream] = self._words[_DONE + stream] + len(data)
+        ring, kept = self._rings[stream], data[-TAIL_BYTES:]
+        at = (end - len(kept)) % TAIL_BYTES
+        first = min(len(kept), TAIL_BYTES - at)
+        ring[at : at + first] = kept[:first]
+        ring[: len(kept) - first] = kept[first:]
+        self._words[_DONE + stream] = end
+
+    def progressed(self, per_mille: int) -> None:
+        self._words[_PROGRESS] = per_mille
+
+    def end(self) -> None:
+        """Wipes what the guest wrote, because the next guest may be somebody else's."""
+        self._words[_STEP] = _NO_STEP
+        for stream, ring in enumerate(self._rings):
+            if used := min(self._words[_BEGUN + stream], TAIL_BYTES):
+                ring[:used] = bytes(used)
+                self._words[_BEGUN + stream] = self._words[_DONE + stream] = 0
+
+    # The pool's side
+
+    def glimpse(self, step: int, worker_cpu_ms: int) -> Glimpse:
+        """What the guest of `step` has done so far. The worker goes on meanwhile, so the words are read before and
+        after the rings: bytes that it may have overwritten in between are left out."""
+        before = self._words.tolist()
+        rings = [bytes(ring) for ring in self._rings]
+        after = self._words.tolist()
+        if not before[_STEP] == after[_STEP] == step:
+            return Glimpse()
+        stdout, stderr = (_tail(ring, before[_DONE + at], after[_BEGUN + at]) for at, ring in enumerate(rings))
+        progress = before[_PROGRESS] if before[_PROGRESS] <= PROGRESS_MAX else None
+        return Glimpse(max(0, worker_cpu_ms - before[_CPU_MS]), progress, stdout, stderr)
+
+
+def _tail(ring: bytes, done: int, begun: int) -> Tail:
+    size = max(0, min(done, TAIL_BYTES - max(0, begun - done)))
+    at = done % TAIL_BYTES
+    return Tail(min(done, AMOUNT_MAX), (ring[at:] + ring[:at])[TAIL_BYTES - size :])

@@ -1,0 +1,77 @@
+"""Tells requesters' nodes how their long jobs are getting on, and gives them the live log (ADR 0067)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from itertools import islice
+
+from quorate.execute.engine import Glimpse
+from quorate.jobs.member import lease
+from quorate.jobs.member.lease import LeaseState
+from quorate.mail.postbox import Letter
+from quorate.model.codec import decode
+from quorate.model.live import PULSE_MS, STREAMS, AskLog, LogPart, Pulse, StreamName, WorkStage
+from quorate.model.units import Millis
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+from quorate.privacy.tiers import tier_of
+
+AGE_MS_MIN = PULSE_MS // 2
+"""A job that is done sooner has no pulse."""
+PULSES_MAX = 32
+"""Only so many of the oldest leases have a pulse. The others wait in the queue behind them."""
+
+
+class Pulses:
+    """`leases` are those under way, the oldest first. `glimpse` looks at the guest of one."""
+
+    def __init__(
+        self, node: Shell, leases: Mapping[bytes, LeaseState], glimpse: Callable[[bytes], Glimpse | None]
+    ) -> None:
+        self._node = node
+        self._leases = leases
+        self._glimpse = glimpse
+        self._alarm = node.alarm("pulses", self._beat)
+        self._may_ask: set[tuple[bytes, StreamName]] = set()
+
+    def wake(self) -> None:
+        """Call it when work begins."""
+        if not self._alarm.is_set:
+            self._alarm.set(Millis(self._node.now() + PULSE_MS))
+
+    def _beat(self, key: bytes, turn: Turn) -> None:
+        self._may_ask.clear()
+        for state in islice(filter(lease.is_at_work, self._leases.values()), PULSES_MAX):
+            self.wake()
+            if state.stage != "stopping" and self._node.now() >= state.since_ms + AGE_MS_MIN:
+                turn.send(state.node, self._pulse(state), after_save=False)
+                self._may_ask.update((state.agreement_id, stream) for stream in STREAMS)
+
+    def _pulse(self, state: LeaseState) -> Pulse:
+        seen = self._glimpse(state.agreement_id)
+        stage: WorkStage = "running" if seen else "fetching" if state.stage in ("new", "fetching") else "preparing"
+        seen = seen or Glimpse()
+        return Pulse(
+            agreement=state.agreement_id,
+            stage=stage,
+            cpu_ms=seen.cpu_ms,
+            progress=b"" if seen.progress is None else self._sealed(state, seen.progress.to_bytes(2)),
+            stdout_bytes=seen.stdout.end,
+            stderr_bytes=seen.stderr.end,
+        )
+
+    def asked(self, letter: Letter, turn: Turn) -> None:
+        """Answers only the job's own node, and only once for each pulse and stream."""
+        ask = decode(letter.body, AskLog)
+        state = self._leases.get(ask.agreement)
+        if state is None or letter.sender != state.node or (ask.agreement, ask.stream) not in self._may_ask:
+            return
+        self._may_ask.remove((ask.agreement, ask.stream))
+        seen = self._glimpse(ask.agreement) or Glimpse()
+        if data := (seen.stdout if ask.stream == "stdout" else seen.stderr).between(ask.start, ask.end):
+            part = LogPart(agreement=ask.agreement, stream=ask.stream, end=ask.end, data=self._sealed(state, data))
+            turn.send(state.node, part, after_save=False)
+
+    def _sealed(self, state: LeaseState, data: bytes) -> bytes:
+        job, node = state.job, self._node
+        return tier_of(job.core).member.seal_live(job, state.agreement_id, node.node_id, data, node.ports.entropy.draw)
