@@ -90,3 +90,34 @@ def private(module: Path | str | bytes, data: bytes, replicas: int = 3) -> Draft
 
 def public(module: Path | str | bytes, data: bytes = b"", replicas: int = 3) -> Draft:
     return Job.builder().wasm(module).public_input(data).replication(replicas).build()
+
+
+TALKER = wat_to_wasm("""(module
+  (import "wasi_snapshot_preview1" "fd_read" (func $read (param i32 i32 i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "fd_write" (func $write (param i32 i32 i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "path_open" (func $open (param i32 i32 i32 i32 i32 i64 i64 i32 i32) (result i32)))
+  (memory (export "memory") 1)
+  (data (i32.const 32) "dev/progress") (data (i32.const 48) "400") (data (i32.const 56) "the end\\n")
+  (func $say (param $to i32) (param $at i32) (param $size i32)
+    (i32.store (i32.const 0) (local.get $at)) (i32.store (i32.const 4) (local.get $size))
+    (drop (call $write (local.get $to) (i32.const 0) (i32.const 1) (i32.const 8))))
+  (func (export "_start") (local $size i32) (local $left i64)
+    (i32.store (i32.const 0) (i32.const 64)) (i32.store (i32.const 4) (i32.const 60000))
+    (drop (call $read (i32.const 0) (i32.const 0) (i32.const 1) (i32.const 8)))
+    (local.set $size (i32.sub (i32.load (i32.const 8)) (i32.const 8)))
+    (call $say (i32.const 1) (i32.const 72) (local.get $size))
+    (call $say (i32.const 2) (i32.const 72) (local.get $size))
+    (drop (call $open (i32.const 3) (i32.const 0) (i32.const 32) (i32.const 12) (i32.const 0)
+      (i64.const 64) (i64.const 0) (i32.const 0) (i32.const 16)))
+    (call $say (i32.load (i32.const 16)) (i32.const 48) (i32.const 3))
+    (local.set $left (i64.load (i32.const 64)))
+    (loop (br_if 0 (i64.ne (local.tee $left (i64.sub (local.get $left) (i64.const 1))) (i64.const 0))))
+    (call $say (i32.const 1) (i32.const 56) (i32.const 8))
+    (call $say (i32.const 2) (i32.const 56) (i32.const 8))))""")
+"""A command whose input is a number of turns and a text. It writes the text to both streams and reports a progress of
+0.4. Then it counts the turns without a word, and writes `the end` to both streams. Zero turns never end."""
+
+
+def talk(text: bytes, count: int = 0) -> bytes:
+    """The input of `TALKER`."""
+    return count.to_bytes(8, "little") + text

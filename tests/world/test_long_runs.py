@@ -38,7 +38,7 @@ def test_a_run_of_ten_minutes_is_not_taken_for_silence(replicas: int) -> None:
     async def story(world: World) -> None:
         began = asyncio.get_running_loop().time()
         job = await world.submit(draft(given, replicas))
-        short = await world.submit(draft(b"short", replicas))
+        short = await world.submit(draft(b"short", replicas, run_ms=60_000))
         assert await world.result(short) == output(b"short")
         assert asyncio.get_running_loop().time() - began < RUN_S / 10, "it did not wait for the long one"
         assert await world.result(job) == output(given)
@@ -70,11 +70,11 @@ def test_whoever_dies_during_a_run_goes_on_with_it() -> None:
 
 def test_one_that_nobody_can_replace_is_waited_for() -> None:
     """Three of three are needed, and one is away for far longer than a silence is borne."""
-    given = b"long %d" % RUN_S
+    given = b"long 100"
 
     async def story(world: World) -> None:
         job = await world.submit(draft(given, 3))
-        await asyncio.sleep(RUN_S / 2)
+        await asyncio.sleep(80)
         await world.computers["p00"].kill()
         await asyncio.sleep(10 * SILENCE_MS / 1000)
         await world.computers["p00"].start()

@@ -1,9 +1,9 @@
 """One worker process, as the pool handles it: it starts with almost nothing, talks in frames, and can always be
 killed.
 
-The worker inherits its socket, the files of the program that it is prepared for, an empty environment and a working
-folder that is already removed. The pool notices its end through its process descriptor (pidfd) and reaps it. Only then
-does it report the worker as gone.
+The worker inherits its socket, its window, the files of the program that it is prepared for, an empty environment and a
+working folder that is already removed. The pool notices its end through its process descriptor (pidfd) and reaps it.
+Only then does it report the worker as gone.
 """
 
 from __future__ import annotations
@@ -21,7 +21,9 @@ from typing import NamedTuple
 
 from quorate.errors import MalformedBytes, QuorateError, WorldError
 from quorate.execute import frames
-from quorate.execute.engine import Execution, Task
+from quorate.execute.engine import Execution, Glimpse, Task
+from quorate.execute.halts import ticks_of
+from quorate.execute.window import Window, new_window
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
@@ -109,14 +111,22 @@ class Child:
         self.head_since = self._loop.time()
         self._inbox = frames.FrameReader(frames.FromWorker)
         self._unsent = bytearray()
-        self._socket, self._process = _start(settings)
+        with new_window() as window:
+            self._window = Window(window)
+            self._socket, self._process = _start(settings, window)
         self._pidfd = os.pidfd_open(self._process.pid)
         self._loop.add_reader(self._socket.fileno(), self._readable)
         self._loop.add_reader(self._pidfd, self._ended)
         inherited = {digest: files.descriptors for digest, files in settings.prepared.items()}
         self.send(
-            frames.Setup(os.getpid(), settings.data_bytes, settings.niceness, settings.contract_engine, inherited)
+            frames.Setup(
+                os.getpid(), settings.data_bytes, settings.niceness, settings.contract_engine, inherited, window
+            )
         )
+
+    def glimpse(self) -> Glimpse:
+        """What the guest of the present step has done so far."""
+        return self._window.glimpse(self.steps[0].number, 1000 * ticks_of(self.pid) // os.sysconf("SC_CLK_TCK"))
 
     def can_run(self, ticket: Ticket) -> bool:
         return self.verdict is None and self.prepared.issuperset(ticket.prepared)
@@ -206,6 +216,7 @@ class Child:
         self._loop.remove_reader(self._socket.fileno())
         self._loop.remove_writer(self._socket.fileno())
         self._socket.close()
+        del self._window
         self.ready = False
         if self.timer is not None:
             self.timer.cancel()
@@ -213,7 +224,8 @@ class Child:
         self._on_gone(self)
 
 
-def _start(settings: ChildSettings) -> tuple[socket.socket, subprocess.Popen[bytes]]:
+def _start(settings: ChildSettings, window: int) -> tuple[socket.socket, subprocess.Popen[bytes]]:
+    prepared = [number for files in settings.prepared.values() for number in files.descriptors.values()]
     ours, theirs = socket.socketpair()
     try:
         for end in (ours, theirs):
@@ -228,7 +240,7 @@ def _start(settings: ChildSettings) -> tuple[socket.socket, subprocess.Popen[byt
                 env=dict(settings.environment),
                 cwd=folder,
                 close_fds=True,
-                pass_fds=[number for files in settings.prepared.values() for number in files.descriptors.values()],
+                pass_fds=[window, *prepared],
             )
         finally:
             os.rmdir(folder)

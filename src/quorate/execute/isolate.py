@@ -25,7 +25,7 @@ from quorate.errors import AboveCap, InvalidField, UnsupportedMachine, WorldErro
 from quorate.execute import answers, frames, jail
 from quorate.execute.child import Child, ChildSettings, Ticket, WorkerStep
 from quorate.execute.compiler import CompileFailed
-from quorate.execute.engine import Execution, Module, Task
+from quorate.execute.engine import Execution, Glimpse, Module, Task
 from quorate.execute.loading import ModuleLoading
 from quorate.execute.placement import (
     PoolSettings,
@@ -122,6 +122,10 @@ class WorkerPool:
         ticket = self._tickets.get(task_id)
         heads = (child.steps[0] for child in self._children if child.steps)
         return ticket is not None and any(step.ticket is ticket and not step.loads for step in heads)
+
+    def glimpse(self, task_id: bytes) -> Glimpse | None:
+        holder = self._holder_of(self._tickets[task_id]) if self.is_running(task_id) else None
+        return holder.glimpse() if holder else None
 
     def is_preparing(self, task_id: bytes) -> bool:
         """Whether the task waits for the machine code of a large program."""
@@ -221,8 +225,16 @@ class WorkerPool:
             if child is None:
                 break
             self._assign(child, self._queue.popleft())
-        if self._queue and not self._closed and self._worth_a_spawn():
+        if not self._queue or self._closed:
+            return
+        if self._worth_a_spawn():
             self._start_workers()
+        else:
+            self._look_again_soon()
+
+    def _look_again_soon(self) -> None:
+        if self._nudge is None:
+            self._nudge = asyncio.get_running_loop().call_later(SLOW_AFTER_S, self._take_back_from_slow)
 
     def _start_workers(self) -> None:
         busy = sum(child.ready and not child.idle for child in self._children)
@@ -234,8 +246,11 @@ class WorkerPool:
 
     def _worth_a_spawn(self) -> bool:
         """Whether to start another worker. It costs about 100 ms of processor time, which is too much for a queue that
-        will be empty sooner."""
-        if not any(child.can_run(self._queue[0]) for child in self._children):
+        will be empty sooner. But a guest that has run for as long already may go on for hours."""
+        long_ago = asyncio.get_running_loop().time() - self._settings.spawn_worth_us / 10**6
+        if all(
+            child.steps and child.head_since <= long_ago for child in self._children if child.can_run(self._queue[0])
+        ):
             return True
         each_us = self._speeds.expected_us(self._queue[0].task, self._settings.spawn_worth_us)
         return each_us * len(self._queue) >= self._settings.spawn_worth_us
@@ -250,8 +265,8 @@ class WorkerPool:
         child.send(*orders, answers.order(step.number, task))
         if not behind:
             self._clocks.start(child)
-        elif self._nudge is None:
-            self._nudge = asyncio.get_running_loop().call_later(SLOW_AFTER_S, self._take_back_from_slow)
+        else:
+            self._look_again_soon()
 
     def _take_back_from_slow(self) -> None:
         """If a guest turns out to be slow, withdraws the tasks behind it, so that other workers can take them."""
@@ -263,7 +278,7 @@ class WorkerPool:
                 taken += self._void_waiting(child)
         self._requeue(taken)
         if any(step.ticket for child in self._children for step in list(child.steps)[1:]):
-            self._nudge = asyncio.get_running_loop().call_later(SLOW_AFTER_S, self._take_back_from_slow)
+            self._look_again_soon()
         self._dispatch()
 
     def _void_waiting(self, child: Child) -> list[Ticket]:

@@ -11,7 +11,10 @@ import fcntl
 import mmap
 import os
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 
+from quorate.errors import WorldError
 from quorate.execute.engine import Glimpse, Tail
 from quorate.model.live import PROGRESS_MAX, STREAMS, TAIL_BYTES
 from quorate.model.units import AMOUNT_MAX
@@ -24,16 +27,16 @@ WINDOW_BYTES = _HEAD_BYTES + len(STREAMS) * TAIL_BYTES
 _NO_STEP, _NO_PROGRESS = 0, PROGRESS_MAX + 1
 
 
-def new_window() -> int:
+@contextmanager
+def new_window() -> Iterator[int]:
     """The descriptor of new memory for a window. Nobody can change its size, so that reading it never faults."""
-    descriptor = os.memfd_create("window", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
     try:
-        os.ftruncate(descriptor, WINDOW_BYTES)
-        fcntl.fcntl(descriptor, fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW | fcntl.F_SEAL_SEAL)
-    except OSError:
-        os.close(descriptor)
-        raise
-    return descriptor
+        with open(os.memfd_create("window", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING), "wb", buffering=0) as memory:
+            memory.truncate(WINDOW_BYTES)
+            fcntl.fcntl(memory, fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW | fcntl.F_SEAL_SEAL)
+            yield memory.fileno()
+    except OSError as fault:
+        raise WorldError(f"a worker process cannot be started: {fault}", field="worker") from None
 
 
 class Window:

@@ -1,10 +1,10 @@
 """A worker process: it imports everything it needs, warms up the engine, jails itself, and then runs one guest after
 another.
 
-The pool starts it as `python -I -m quorate.execute.worker`. It has its end of a socket pair as standard input.
-A prepared worker also inherits the files of a large program, for reading. It ends when the pool closes the other end,
-when it is killed, or when the machine fails during a run. The pool watches the deadlines. The worker also sets an alarm
-of the kernel, in case the pool itself is stopped.
+The pool starts it as `python -I -m quorate.execute.worker`. It has its end of a socket pair as standard input, and its
+window. A prepared worker also inherits the files of a large program, for reading. It ends when the pool closes the
+other end, when it is killed, or when the machine fails during a run. The pool watches the deadlines. The worker also
+sets an alarm of the kernel, in case the pool itself is stopped.
 
 Inside the jail, nothing can be imported or opened. So this file imports at its top even modules that are needed late.
 """
@@ -30,7 +30,8 @@ from quorate.execute.engine import CONTRACT, TURN_BYTES, TURN_MS, Limits, RunEnd
 from quorate.execute.wasm.linking import import_name
 from quorate.execute.wasm.machine_code import CODE
 from quorate.execute.wasm.settings import ensure_stack
-from quorate.execute.wasm.wasmtime_engine import CompiledProgram, HostFault, WasmtimeEngine, wat_to_wasm
+from quorate.execute.wasm.wasmtime_engine import CompiledProgram, GuestWorld, HostFault, WasmtimeEngine, wat_to_wasm
+from quorate.execute.window import Window
 from quorate.model.trap import FAILURES
 from quorate.model.units import Digest
 from quorate.model.workspace import files_bytes
@@ -86,7 +87,8 @@ class Worker:
     invalid module it keeps the error."""
 
     calls: CallRunner
-    """Set before the first frame is handled, as the pool asks."""
+    window: Window
+    """Both are set before the first frame is handled, as the pool asks."""
 
     def __init__(self, engine: WasmtimeEngine, meter: PeakMeter) -> None:
         self._engine = engine
@@ -138,7 +140,9 @@ class Worker:
 
     def _handle(self, frame: frames.Frame) -> None:
         if isinstance(frame, frames.RunTask):
+            self.window.begin(frame.number)
             self._run(frame)
+            self.window.end()
         elif isinstance(frame, frames.LoadModule):
             self._load(frame)
         elif isinstance(frame, frames.Forget):
@@ -204,7 +208,8 @@ class Worker:
                 return send(linked)
             if isinstance(order, frames.RunBatch):
                 return send(self._turn(order, linked, task))
-            return send(self._measured(order.number, lambda: self._engine.run(linked[0], task, linked[1]), task))
+            world = GuestWorld(listener=self.window)
+            return send(self._measured(order.number, lambda: self._engine.run(linked[0], task, linked[1], world), task))
         except UserError as fault:
             return send(frames.refusal_of(order.number, fault, fault.field))
 
@@ -290,6 +295,8 @@ def main() -> None:
         worker = Worker(engine, PeakMeter())
         setup = worker.receive_setup()
         worker.calls = CallRunner(setup.contract_engine)
+        worker.window = Window(setup.window)
+        os.close(setup.window)
         warm_up(engine)
         for digest, files in setup.prepared.items():
             worker.adopt(digest, files)

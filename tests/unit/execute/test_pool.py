@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 import pytest
+from tests.support.guests import TALKER, talk
 from tests.support.lateness import lateness
 from tests.support.meshes import until
 from tests.support.pools import worker_pools
@@ -436,7 +437,9 @@ async def test_the_worker_process_has_nothing_of_ours(pool_of):
     assert {item.split("=")[0] for item in environment.split("\0") if item} == {"LANG", "TZ", "PATH"}
     assert os.readlink(f"/proc/{pid}/cwd").endswith("(deleted)")
     opened = sorted(os.readlink(f"/proc/{pid}/fd/{number}").split(":")[0] for number in os.listdir(f"/proc/{pid}/fd"))
-    assert opened == sorted(["socket", "/dev/null", "/dev/null", f"/proc/{pid}/clear_refs", f"/proc/{pid}/status"])
+    assert opened == sorted(
+        ["socket", "/memfd", "/dev/null", "/dev/null", f"/proc/{pid}/clear_refs", f"/proc/{pid}/status"]
+    )
 
 
 async def test_a_worker_imports_no_heavy_part_of_the_node():
@@ -682,3 +685,23 @@ async def test_a_module_that_does_not_validate_leaves_no_artefact(pool_of, tmp_p
     with pytest.raises(MalformedModule):
         await pool.run(task(ANSWER[:-1]))
     assert list((tmp_path / "aot").iterdir()) == []
+
+
+async def test_the_pool_sees_a_silent_guests_last_line_and_runs_a_quick_task_beside_it():
+    def talker(text, turns):
+        return task(TALKER, profile="command", given=frozenset({"files"}), stdin=talk(text, turns), limits=FOREVER)
+
+    async with worker_pools() as make:
+        pool = await make(slots=2)
+        await pool.run(talker(b"the longer words of the guest before", 1))
+        await pool.run(task())
+        endless = talker(b"begun", 0)
+        assert pool.glimpse(endless.id) is None
+        running = asyncio.create_task(pool.run(endless))
+        async with asyncio.timeout(60):
+            while not ((seen := pool.glimpse(endless.id)) and seen.progress and seen.cpu_ms):
+                await asyncio.sleep(0.01)
+            assert (seen.progress, seen.stdout, seen.stderr) == (400, (5, b"begun"), (5, b"begun"))
+            assert (await pool.run(task())).status is RunStatus.SUCCESS
+        await pool.cancel(endless.id)
+        await running

@@ -294,11 +294,13 @@ class Provider(Role):
             self.node.errand(key, self._run(key))
 
     async def _run(self, key: bytes) -> None:
-        state = self.leases.live.get(key)
-        if state is None or state.stage != "running":
+        def is_wanted() -> bool:
+            return key in self.leases.live and self.leases.live[key].stage == "running"
+
+        if not is_wanted():
             return
         try:
-            event, blobs = await self.runs.run(key, state)
+            event, blobs = await self.runs.run(key, self.leases.live[key], is_wanted)
         except Exception as fault:
             if ends_node(fault):
                 raise

@@ -65,7 +65,7 @@ class Runs:
         self._in_use: WeakValueDictionary[tuple[bytes, Program], ProgramInUse] = WeakValueDictionary()
         self._tellings: dict[bytes, asyncio.TimerHandle] = {}
 
-    async def run(self, key: bytes, state: LeaseState) -> Ended:
+    async def run(self, key: bytes, state: LeaseState, is_wanted: Callable[[], bool]) -> Ended:
         """Runs the guest of a lease. The blobs are its result, its log, and what the run leaves behind."""
         job = state.job
         kind, tier = kind_of(job.core.program), tier_of(job.core).member
@@ -88,6 +88,8 @@ class Runs:
             return Ended(
                 lease.Unopenable("array_mismatch" if isinstance(fault, MalformedBytes) else "input_unopenable")
             )
+        if not is_wanted():
+            return Ended(None)  # it was cancelled while its blobs were read, when there was no guest to stop yet
         # Do not send Started for a run that ends at once, or that still waits for a slot.
         self._tellings[key] = asyncio.get_running_loop().call_later(STARTED_AFTER_S, self._tell_started, key)
         try:
