@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -38,6 +38,7 @@ from quorate.model.codec import decode, encode
 from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import Job, JobLimits
+from quorate.model.live import StreamName
 from quorate.model.network import PROTOCOL_VERSION, Caps, Checkpoint, Genesis, GenesisAccount, Windows
 from quorate.model.offer import Offer, Prices
 from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
@@ -48,7 +49,8 @@ from quorate.model.transaction import Standing, StandingEntry
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB, Digest, Fuel, JobId, MicroCredits, Millis, NodeId
 from quorate.model.verdict import Tally
-from quorate.model.views import Explanation, JobView, NetworkView, Quote
+from quorate.model.views import Explanation, JobView, LiveView, NetworkView, Quote
+from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.views import view_of
 from quorate.privacy.tier import OpenedInput, Place
@@ -360,6 +362,9 @@ class BoxedDesk:
             bundles=tuple(self.box.node.postbox.directory[item.signer] for item in quoted),
             stamps=self.box.stamps.of(quoted),
         )
+
+    def live(self, state: JobState, after: Mapping[StreamName, int]) -> LiveView:
+        return LiveJobs().view(state, after, {}, NOW)
 
     async def wrap(self, wraps: Wraps) -> None:
         self.wrapped.append(wraps)

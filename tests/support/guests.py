@@ -10,6 +10,7 @@ from tests.support.repository import ROOT
 from quorate import Job
 from quorate.client.builder import Builder
 from quorate.client.draft import Draft
+from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 
 GUESTS = ROOT / "examples" / "guests"
 AGGREGATION = ROOT / "examples" / "aggregation" / "aggregation.wasm"

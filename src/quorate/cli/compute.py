@@ -9,6 +9,7 @@ import sys
 import time
 from typing import TYPE_CHECKING
 
+import msgspec
 from cyclopts import App
 from msgspec.structs import asdict
 
@@ -19,6 +20,7 @@ from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ASKED, ENDED, FOUND, WORLD, epilogue
 from quorate.cli.job_verbs import JOB_VERBS
+from quorate.cli.live_log import LiveLog, work_line
 from quorate.cli.logs import LOGS_PAGE, logs
 from quorate.cli.naming import JobArgument, job_named
 from quorate.cli.prepared import PreparedApp
@@ -29,6 +31,7 @@ from quorate.doors.problems import exit_code
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
+    from quorate.client.live import Live
     from quorate.model.views import JobView
 
 
@@ -66,26 +69,39 @@ def status(job: JobArgument = None, *, watch: bool = False, output: OutputOption
         view = await job_named(client, job)
         foreground.follow(view.job)
         if watch:
-            view = await follow(client, view.job, teller(sys.stdout, json=output.json))
+            shown = teller(sys.stdout, json=output.json)
+            view = await follow(client, view.job, shown, log=LiveLog((), shown.note) if sys.stdout.isatty() else None)
             error = ending(view) or failed(view, client.genesis.caps.limits)
             if error is not None and not output.json:
                 raise error
             return 0 if error is None else exit_code(error)
+        seen = await _at_work(client, view)
         if output.json:
-            render.say_json(view)
+            work = {"progress": seen.progress, "members": [one._asdict() for one in seen.members]} if seen else {}
+            render.say_json(msgspec.to_builtins(view) | work)
         else:
-            _print_view(view, client)
+            _print_view(view, client, seen)
         foreground.on_interruption(foreground.NOTHING_DONE)
         return 0
 
     return with_client(work)
 
 
-def _print_view(view: JobView, client: Client) -> None:
+async def _at_work(client: Client, view: JobView) -> Live | None:
+    """What the members are doing. The state of a job needs no key, so a missing one is no error here."""
+    try:
+        return None if view.ended else await client.live(view.job)
+    except errors.MissingKey:
+        return None
+
+
+def _print_view(view: JobView, client: Client, seen: Live | None) -> None:
     render.say(f"job: {view.job}")
     if name := client.name_of(view.job):
         render.say(f"name: {render.printable(name)}")
     render.say(f"state: {view.line}")
+    if seen and seen.members:
+        render.say(f"work: {work_line(seen)}")
     if error := ending(view) or failed(view, client.genesis.caps.limits):
         render.say(f"error: {error.message}" + (f"; fix: {error.fix}" if error.fix else ""))
     if view.elements > 1:

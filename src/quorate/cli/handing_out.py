@@ -17,6 +17,7 @@ from quorate.doors.problems import exit_code
 from quorate.model.media import is_of_media
 
 if TYPE_CHECKING:
+    from quorate.cli.live_log import LiveLog
     from quorate.client.client import Client
     from quorate.client.elements import Element
     from quorate.client.results import Result
@@ -46,9 +47,16 @@ def destination(out: Path | None, *, older: bool = False) -> Destination:
 
 
 async def hand_out(
-    client: Client, view: JobView, where: Destination, output: OutputOptions, *, ran: bool = False
+    client: Client,
+    view: JobView,
+    where: Destination,
+    output: OutputOptions,
+    *,
+    ran: bool = False,
+    live: LiveLog | None = None,
 ) -> int:
-    """If the program failed, its output comes first and the error after it. `ran`: this command ran the job."""
+    """If the program failed, its output comes first and the error after it. `ran`: this command ran the job. `live` may
+    have printed a part of the output."""
     found = await client.result(view.job)
     parts = found.elements()
     plaintext = stdout_of(parts)
@@ -66,7 +74,9 @@ async def hand_out(
     if where.stdout is not None:
         render.note_field("wrote", f"{where.stdout}, {render.file_size(len(plaintext))}")
     else:
-        render.say_bytes(plaintext, before_notes=ran or bool(saved or error))
+        render.say_bytes(
+            live.rest("stdout", plaintext) if live else plaintext, before_notes=ran or bool(saved or error)
+        )
     if where.folder is not None and not saved and error is None:
         render.note_field("note", "the program made no file for --out; > FILE saves its standard output")
     if ran and error is None:

@@ -1,21 +1,30 @@
-"""`quorate logs`: what a program wrote to standard error."""
+"""`quorate logs`: what a program wrote to standard error, and its live log while it runs."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Annotated, Any
+
+from cyclopts import Parameter
 
 from quorate import errors
-from quorate.cli import render
+from quorate.cli import foreground, render
+from quorate.cli.ends import failed
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ENDED, FOUND, WORLD, epilogue
+from quorate.cli.live_log import LiveLog, harmless
 from quorate.cli.naming import JobArgument, job_named
+from quorate.cli.watching import ending
+from quorate.doors.problems import exit_code
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
+    from quorate.client.live import Live
+    from quorate.model.live import StreamName
+    from quorate.model.views import JobView
 
 LOGS_PAGE = epilogue(
-    "quorate logs\nquorate logs 3fa41b2c",
+    "quorate logs -f\nquorate logs 3fa41b2c",
     *FOUND,
     errors.NotFinished,
     errors.MissingKey,
@@ -26,12 +35,26 @@ LOGS_PAGE = epilogue(
 )
 
 
-def logs(job: JobArgument = None, *, output: OutputOptions = PLAIN) -> int:
+def logs(
+    job: JobArgument = None, *, follow: Annotated[bool, Parameter(alias="-f")] = False, output: OutputOptions = PLAIN
+) -> int:
     """Print what the program wrote to standard error; for an array, one run after the other. Only you can read the log
-    of a private job."""
+    of a private job.
+
+    A job without a result has a live log instead: both streams, as one provider reports them.
+
+    Parameters
+    ----------
+    follow
+        Print both streams as they come, until the job has ended. The exit code says how it ended.
+    """
 
     async def work(client: Client) -> int:
         view = await job_named(client, job)
+        if follow:
+            return await _follow(client, view, output)
+        if not view.has_result and (seen := await client.live(view.job)).log:
+            return _so_far(view, seen, output)
         logs = await client.element_logs(view.job)
         if output.json:
             render.say_json({"job": view.job, **_logs(logs)})
@@ -49,3 +72,57 @@ def logs(job: JobArgument = None, *, output: OutputOptions = PLAIN) -> int:
 def _logs(logs: tuple[bytes, ...]) -> dict[str, Any]:
     texts = [data.decode(errors="replace") for data in logs]
     return {"logs": texts} if len(texts) > 1 else {"log": texts[0]}
+
+
+def _so_far(view: JobView, seen: Live, output: OutputOptions) -> int:
+    if output.json:
+        render.say_json(_as_data(view, seen))
+        return 0
+    log = LiveLog(("stdout", "stderr"), render.say)
+    log.show(seen)
+    log.finish()
+    return 0
+
+
+async def _follow(client: Client, view: JobView, output: OutputOptions) -> int:
+    foreground.follow(view.job)
+    log = LiveLog(("stdout", "stderr"), render.say)
+    if not view.has_result:
+        async for seen in client.follow(view.job):
+            if not output.json:
+                log.show(seen)
+            elif seen.log:
+                render.say_json_line(_as_data(view, seen))
+        view = await client.status(view.job)
+    if view.has_result:
+        await _print_agreed(client, view, log, output)
+    else:
+        log.finish()
+    error = ending(view) or failed(view, client.genesis.caps.limits)
+    if error is not None and not output.json:
+        raise error
+    return 0 if error is None else exit_code(error)
+
+
+async def _print_agreed(client: Client, view: JobView, log: LiveLog, output: OutputOptions) -> None:
+    from quorate.cli.handing_out import stdout_of
+
+    parts = (await client.result(view.job)).elements()
+    agreed: dict[StreamName, bytes] = {"stdout": stdout_of(parts), "stderr": await client.logs(view.job)}
+    if output.json:
+        texts = {name: data.decode(errors="replace") for name, data in agreed.items()}
+        render.say_json_line({"job": view.job, "agreed": True, **texts})
+        return
+    for name, data in agreed.items():
+        if rest := log.rest(name, data):
+            render.say(harmless(rest))
+    if not view.program_failed:
+        render.note_field("done", f"in {render.duration(view.elapsed_ms)}; {view.vote_line}")
+
+
+def _as_data(view: JobView, seen: Live) -> dict[str, Any]:
+    texts = [
+        {"stream": text.stream, "skipped": text.skipped, "text": text.data.decode(errors="replace")}
+        for text in seen.log
+    ]
+    return {"job": view.job, "agreed": False, "progress": seen.progress, "live": texts}

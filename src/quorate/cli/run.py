@@ -14,9 +14,10 @@ from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.explaining import print_quote, print_short_quote, refusal
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ASKED, ENDED, FILES, PAID, WORLD, epilogue
+from quorate.cli.live_log import LiveLog
 from quorate.cli.options import CLOCKS, WHAT, JobOptions, per_mille
 from quorate.cli.results import Out
-from quorate.cli.watching import ending, follow, passing_teller
+from quorate.cli.watching import Teller, ending, follow, passing_teller
 from quorate.doors.problems import exit_code
 
 if TYPE_CHECKING:
@@ -70,17 +71,21 @@ def run(
 
     async def work(client: Client) -> int:
         job, _ = await submitted(client, draft, key, output)
-        return await hand_out(client, await finished(client, job, output), where, output, ran=True)
+        shown = passing_teller(sys.stderr)
+        log = LiveLog(("stdout", "stderr") if sys.stdout.isatty() and not where.stdout else ("stderr",), shown.note)
+        view = await finished(client, job, output, shown, log)
+        return await hand_out(client, view, where, output, ran=True, live=log)
 
     return with_client(work)
 
 
-async def finished(client: Client, job: str, output: OutputOptions) -> JobView:
-    """Waits until the job has a result, and passes the program's log on. Raises the error that ended the job."""
-    view = await follow(client, job, passing_teller(sys.stderr))
+async def finished(client: Client, job: str, output: OutputOptions, shown: Teller, live: LiveLog) -> JobView:
+    """Waits until the job has a result, and passes the program's log on. Only a terminal gets it live: pipes and files
+    get nothing but what was agreed on. Raises the error that ended the job."""
+    view = await follow(client, job, shown, log=live if sys.stderr.isatty() and not output.json else None)
     if error := ending(view):
         raise error
-    if not output.json and (log := await client.logs(job)):
+    if not output.json and (log := live.rest("stderr", await client.logs(job))):
         render.note(log.decode(errors="replace").removesuffix("\n"))
     with contextlib.suppress(errors.WorldError):
         view = view if view.settled else await client.wait_settled(job, SETTLING_S)

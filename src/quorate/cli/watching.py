@@ -10,11 +10,15 @@ from typing import IO, TYPE_CHECKING, Any, Protocol
 
 from quorate.cli import render
 from quorate.cli.ends import more_time
+from quorate.cli.live_log import LiveLog, work_line
 from quorate.errors import NoNetwork, QuorateError
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.model.views import JobView
+
+SHORT_JOB_S = 2.0
+"""A job that ends sooner shows only its agreed output."""
 
 
 class Teller(Protocol):
@@ -27,6 +31,12 @@ class Teller(Protocol):
     ) -> None: ...
 
     def tell(self, view: JobView) -> None: ...
+
+    def tell_work(self, line: str) -> None:
+        """Shows what the members are doing. It changes every second."""
+
+    def note(self, text: str) -> None:
+        """Prints lines that stay."""
 
 
 def teller(stream: IO[str], *, json: bool = False) -> Teller:
@@ -43,8 +53,11 @@ def passing_teller(stream: IO[str]) -> Teller:
     return LiveTeller(stream, lasting=False) if render.wants_motion(stream) else LineTeller(lambda line: None)
 
 
-async def follow(client: Client, job: str, shown: Teller, *, settled: bool = False) -> JobView:
-    """Shows every change until the job has ended or, with `settled`, is paid. Returns the final view.
+async def follow(
+    client: Client, job: str, shown: Teller, *, settled: bool = False, log: LiveLog | None = None
+) -> JobView:
+    """Shows every change until the job has ended or, with `settled`, is paid. Returns the final view. With a `log`, it
+    also shows the work of the members, and feeds the log.
 
     If the process that submitted the job died, this client gives the node the wrapped keys that are still due. If the
     node restarts, this waits for it. If the node stays away, the error says how to find the job later.
@@ -52,6 +65,7 @@ async def follow(client: Client, job: str, shown: Teller, *, settled: bool = Fal
     import asyncio
 
     helping = asyncio.create_task(client.wait_settled(job))
+    beside = [helping, *([asyncio.create_task(_tell_work(client, job, shown, log))] if log else [])]
     try:
         with shown:
             view = await _tell_changes(client, job, shown, settled)
@@ -62,8 +76,18 @@ async def follow(client: Client, job: str, shown: Teller, *, settled: bool = Fal
         error.fix = f"{error.fix}; the job goes on: quorate status {render.short(job)}"
         raise
     finally:
-        helping.cancel()
-        await asyncio.gather(helping, return_exceptions=True)
+        for task in beside:
+            task.cancel()
+        await asyncio.gather(*beside, return_exceptions=True)
+
+
+async def _tell_work(client: Client, job: str, shown: Teller, log: LiveLog) -> None:
+    import asyncio
+
+    await asyncio.sleep(SHORT_JOB_S)
+    async for seen in client.follow(job):
+        shown.tell_work(work_line(seen))
+        log.show(seen)
 
 
 async def _tell_changes(client: Client, job: str, shown: Teller, settled: bool) -> JobView | None:
@@ -113,6 +137,12 @@ class LineTeller:
             self._last = view.line
             self._write(f"state: {view.line}  elapsed: {render.elapsed(view.elapsed_ms)}")
 
+    def tell_work(self, line: str) -> None:
+        """A line each second would bury the others."""
+
+    def note(self, text: str) -> None:
+        render.note(text)
+
 
 def _as_json(view: Any) -> None:
     import msgspec
@@ -128,6 +158,7 @@ class LiveTeller:
 
         self._lasting = lasting
         self._view: JobView | None = None
+        self._work = ""
         self._seen_s = time.monotonic()
         self._progress = Progress(
             SpinnerColumn(),
@@ -158,7 +189,17 @@ class LiveTeller:
             each = " for each run" if view.elements > 1 else ""
             more = f"of at most {render.duration(view.run_ms_max)}{each}  {more}".strip()
         total = view.replicas if view.round and not view.ended else None
-        self._progress.update(self._task, description=view.line, total=total, completed=view.replied, more=more)
+        self._progress.update(
+            self._task, description=self._work or view.line, total=total, completed=view.replied, more=more
+        )
+
+    def tell_work(self, line: str) -> None:
+        self._work = line
+        if line:
+            self._progress.update(self._task, description=line)
+
+    def note(self, text: str) -> None:
+        self._progress.console.out(text)
 
     def elapsed(self) -> str:
         """The time that the node reported, and the time since then."""

@@ -145,7 +145,12 @@ class Client:
     async def follow(self, job: str) -> AsyncIterator[Live]:
         """Yields `live` twice a second until the job has ended, each time with the new part of the log. The last second
         of a run is only in its result and its `logs`. If the node restarts, this goes on where it was."""
-        async for seen in (await self._live_reader(job)).follow():
+        try:
+            reader = await self._live_reader(job)
+        except NoNetwork:
+            await self._courier.wait_for_return()
+            reader = await self._live_reader(job)
+        async for seen in reader.follow():
             yield seen
 
     async def _live_reader(self, job: str) -> LiveReader:

@@ -91,8 +91,8 @@ def test_a_batch_counts_as_all_of_its_runs():
     assert pick([busy], many, speeds(), PoolSettings(prefetch_bytes=6_399)) is None
 
 
-@pytest.mark.parametrize(("cores", "slots"), [(1, 1), (2, 2), (4, 4), (64, 4)])
-def test_a_machine_runs_a_guest_for_each_core_and_at_most_four(monkeypatch, cores, slots):
+@pytest.mark.parametrize(("cores", "slots"), [(1, 2), (2, 2), (4, 4), (64, 4)])
+def test_a_machine_runs_a_guest_for_each_core_but_two_to_four(monkeypatch, cores, slots):
     monkeypatch.setattr(placement.os, "sched_getaffinity", lambda process: set(range(cores)))
     assert placement.slots_default() == slots
 
