@@ -40,7 +40,7 @@ LIST_ENTRIES = 2
 def value_types() -> list[type[Value]]:
     """Every type with a byte form, in every module that is shipped."""
     for module in pkgutil.walk_packages(quorate.__path__, "quorate."):
-        if not module.name.endswith("__main__"):
+        if not module.name.endswith("__main__") and not module.name.startswith("quorate.guest"):
             importlib.import_module(module.name)
     found = {kind for kind in _below(Value) if kind.__module__.startswith("quorate.")}
     return sorted(found, key=noun)

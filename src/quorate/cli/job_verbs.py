@@ -9,7 +9,9 @@ JOB_VERBS = {
     "quote": "See the price, who can read your data and the odds of a wrong result before you pay.",
     "list": "List your jobs, newest first.",
     "status": "Print the state of a job.",
-    "logs": "Print what the program wrote to standard error.",
+    "logs": "Print what the program wrote to standard error; -f follows it.\n\n"
+    "A job without a result has a live log instead: both streams, as one provider reports them. Only you can read the "
+    "log of a sealed job.",
     "result": "Print the output of a job and save its files.\n\n"
     "The output is exactly the bytes that the program wrote; an array has a line for each run. A sealed result is opened "
     "on this machine, with the key in your own files.",

@@ -241,6 +241,7 @@ class Worker:
     def _measured(self, number: int, run: Callable[[], RunEnd], task: Task) -> frames.DoneTask:
         wall, cpu = self._begin(task.limits.run_ms)
         ended = run()
+        self.window.end()  # so that nothing of a job is left once its result is out
         cpu, wall = time.process_time_ns() - cpu, time.monotonic_ns() - wall
         signal.setitimer(signal.ITIMER_REAL, 0)
         return frames.DoneTask(
