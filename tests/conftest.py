@@ -16,6 +16,8 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, settings
 
+from quorate.execute.runtimes.shelf import RuntimeShelf
+
 IN_CI = os.environ.get("CI", "").lower() == "true"
 MARKERS = (
     "e2e: starts separate processes that talk over loopback",
@@ -38,6 +40,9 @@ settings.load_profile("ci" if IN_CI else "user")
 
 FRESH_SEED = os.environ.setdefault("QUORATE_SEED", str(random.SystemRandom().randrange(1 << 32)))
 """Here, so that all processes of a run share it."""
+os.environ.setdefault("QUORATE_TEST_RUNTIMES", str(RuntimeShelf().folder))
+os.environ["QUORATE_RUNTIMES"] = os.devnull
+"""A test sees the runtimes of this machine only if it asks for them: see `tests/support/runtimes.py`."""
 MAKES_OWN = ("MAKEFLAGS", "MAKELEVEL", "MFLAGS", "MAKEOVERRIDES")
 
 

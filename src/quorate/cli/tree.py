@@ -95,6 +95,7 @@ for place, (verb, purpose) in enumerate(JOB_VERBS.items()):
 app.command("quorate.cli.demo:app", name="demo", help="Watch a private job run, from submission to a verified receipt.")
 app.command("quorate.cli.localnet:app", name="localnet", help="Start, show and stop a network on this machine.")
 app.command("quorate.cli.compute:app", name="compute", help="The verbs of jobs once more: compute run is run.")
+app.command("quorate.cli.runtime:app", name="runtime", help="Install Python for the providers of this machine.")
 app.command("quorate.cli.contract:app", name="contract", help="Build, run, deploy and call contracts.")
 app.command("quorate.cli.verify:app", name="verify", help="Verify a receipt offline.")
 app.command("quorate.cli.doctor:app", name="doctor", help="What is real, simulated or absent on this machine.")

@@ -20,7 +20,7 @@ import sys
 import time
 from collections import deque
 from collections.abc import Callable
-from typing import TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadContract, InvalidField, QuorateError, UserError
@@ -35,6 +35,9 @@ from quorate.execute.window import Window
 from quorate.model.trap import FAILURES
 from quorate.model.units import Digest
 from quorate.model.workspace import files_bytes
+
+if TYPE_CHECKING:
+    from quorate.execute.runtimes.mapped import MappedRuntime
 
 CHANNEL = 0
 ALARM_GRACE_S = 2.0
@@ -94,6 +97,7 @@ class Worker:
         self._engine = engine
         self._meter = meter
         self._programs: dict[bytes, CompiledProgram | LoadedContract | QuorateError] = {}
+        self._runtimes: dict[bytes, MappedRuntime] = {}
         self._inbox = frames.FrameReader(frames.ToWorker)
         self._waiting: deque[frames.Frame] = deque()
         self._poll = select.poll()
@@ -122,7 +126,18 @@ class Worker:
 
     def adopt(self, digest: bytes, files: dict[str, int]) -> None:
         """Maps the inherited files of a prepared program. The jail does not stand yet, so no guest may run here."""
-        self._programs[digest] = self._engine.map(files[CODE])
+        # Other workers start sooner without these.
+        from quorate.execute.runtimes.mapped import MappedRuntime
+        from quorate.execute.runtimes.published import runtime_of
+
+        program = self._engine.map(files[CODE])
+        if known := runtime_of(digest):
+            program = self._engine.as_runtime(program)
+            self._runtimes[digest] = MappedRuntime(self._engine, known.runtime, files)
+        self._programs[digest] = program
+
+    def _runner(self, task: Task) -> WasmtimeEngine | MappedRuntime:
+        return self._runtimes.get(task.digest, self._engine)
 
     def _accept(self, data: bytes) -> None:
         for frame in self._inbox.feed(data):
@@ -208,8 +223,8 @@ class Worker:
                 return send(linked)
             if isinstance(order, frames.RunBatch):
                 return send(self._turn(order, linked, task))
-            world = GuestWorld(listener=self.window)
-            return send(self._measured(order.number, lambda: self._engine.run(linked[0], task, linked[1], world), task))
+            run, world = self._runner(task).run, GuestWorld(listener=self.window)
+            return send(self._measured(order.number, lambda: run(linked[0], task, linked[1], world), task))
         except UserError as fault:
             return send(frames.refusal_of(order.number, fault, fault.field))
 
@@ -254,7 +269,7 @@ class Worker:
         program, dependencies = linked
         wall, cpu = self._begin(task.limits.run_ms + TURN_MS)
         ends, kept, until = [], 0, wall + TURN_MS * 1_000_000
-        for ended in self._engine.run_each(program, task, order.inputs, dependencies):
+        for ended in self._runner(task).run_each(program, task, order.inputs, dependencies, GuestWorld()):
             ends.append(ended)
             kept += len(ended.output) + files_bytes(ended.files) + len(ended.log)
             if ended.status in FAILURES or kept >= TURN_BYTES or time.monotonic_ns() >= until:

@@ -25,6 +25,7 @@ from quorate.errors import InvalidField
 from quorate.execute.engine import FULL, Engine
 from quorate.execute.isolate import WorkerPool
 from quorate.execute.placement import PoolSettings
+from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer
@@ -83,13 +84,14 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
     settings = PoolSettings(
         slots=config.slots, contract_engine=config.contract_engine, memory_bytes_max=max(share, FULL.memory_bytes)
     )
-    engine = WorkerPool(settings, artefacts)
+    runtimes = RuntimeShelf()
+    engine = WorkerPool(settings, artefacts, runtimes.files)
 
     async def measure(started: Engine) -> Offer:
         now_ms = node.ports.clock.now_ms()
         return await measured_offer(config, node.network, node.node_id, started, seal_key.public, now_ms)
 
-    return Provider(node, Duty(engine, seal_key, measure))
+    return Provider(node, Duty(engine, seal_key, measure, runtimes))
 
 
 ROLES: Mapping[str, Callable[[NodeConfig, Shell], Role]] = {

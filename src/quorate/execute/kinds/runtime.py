@@ -3,9 +3,11 @@
 
 from __future__ import annotations
 
+import msgspec
+
 from quorate.errors import ContradictoryOptions, InvalidField
-from quorate.execute.engine import COMMAND
-from quorate.execute.kind import KnownProgram, ProgramKind
+from quorate.execute.engine import COMMAND, Task
+from quorate.execute.kind import Guest, KnownProgram, ProgramKind
 from quorate.execute.runtimes.published import runtime_of
 from quorate.model.job import JobCore
 from quorate.model.program import GIVEN, RUNTIME
@@ -18,8 +20,12 @@ class RuntimeKind(ProgramKind):
     profiles = (COMMAND,)
 
     def self_tests(self) -> tuple[KnownProgram, ...]:
-        """None at the start: runtimes come and go while a provider runs, and it tests each when it finds it."""
+        """None at the start of a provider. A runtime is tested when it is installed."""
         return ()
+
+    def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
+        """The task has no module, so the pool looks among the installed runtimes."""
+        return msgspec.structs.replace(super().task(key, core, guest), module=b"", dependencies=())
 
     def admit(self, core: JobCore) -> None:
         program = core.program

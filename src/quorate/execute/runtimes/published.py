@@ -17,6 +17,9 @@ from quorate.model.units import MIB, Digest
 
 TABLE = Path(__file__).with_name("published.toml")
 STARTER = Path(__file__).with_name("starter.py.txt")
+SCRIPT_ENTRY, PRELUDE_ENTRY = "__main__", "prelude"
+LIBRARY, FONTS, IMAGE = "library", "fonts", "image"
+"""The files of an installed runtime beside its machine code."""
 
 
 class PinnedWheel(NamedTuple):
@@ -29,6 +32,10 @@ class PinnedWheel(NamedTuple):
     module: str
     library: str
     licences: str
+
+    @property
+    def file_name(self) -> str:
+        return f"{self.package.replace('-', '_')}-{self.version}-py3-none-any.whl"
 
 
 class PublishedRuntime(NamedTuple):
@@ -99,7 +106,7 @@ def _read(name: str, row: dict[str, Any], starter: str) -> PublishedRuntime:
         digest=blob_digest(description),
         size_bytes=len(description),
         profile="command",
-        entry="__main__",
+        entry=SCRIPT_ENTRY,
         wasm_tier="none",
         dependencies=(),
         given=GIVEN,

@@ -22,7 +22,7 @@ import mmap
 
 PAGE_BYTES = mmap.PAGESIZE
 _PROT_NONE, _PROT_READ_WRITE = 0, 3
-_MAP_PRIVATE, _MAP_ANONYMOUS, _MAP_NORESERVE = 0x2, 0x20, 0x4000
+_MAP_PRIVATE, _MAP_FIXED, _MAP_ANONYMOUS, _MAP_NORESERVE = 0x2, 0x10, 0x20, 0x4000
 _MAP_FAILED = ctypes.c_void_p(-1).value
 
 _libc = ctypes.CDLL(None)
@@ -110,6 +110,12 @@ class LinearMemories:
     def choose(self, address: int) -> None:
         """Takes the memory at `address`, which the program exports, as its own."""
         self.own = next(region for region in self._regions.values() if region.address == address)
+
+    def cover(self, descriptor: int) -> bool:
+        """Replaces all of the program's own memory by the start of a file. The guest's writes never reach the file."""
+        assert self.own is not None
+        address, flags = self.own.address, _MAP_PRIVATE | _MAP_FIXED | _MAP_NORESERVE
+        return bool(_mmap(address, self.own.size, _PROT_READ_WRITE, flags, descriptor, 0) == address)
 
     def region(self, handle: int) -> Region:
         return self._regions[handle]

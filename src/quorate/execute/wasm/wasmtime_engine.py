@@ -201,6 +201,14 @@ class WasmtimeEngine:
             raise ValueError(f"the machine code cannot be used: {str(fault)[:200]}") from None
         return self._program(outline_in(descriptor), module)
 
+    def as_runtime(self, program: CompiledProgram) -> CompiledProgram:
+        """Links a runtime. Its author gave it a door to tools of the host, which refuses every call here."""
+        linker = self._wasi_linker()
+        for item in program.module.imports:
+            if item.module != abi.MODULE and isinstance(item.type, wasmtime.FuncType):
+                linker.define_func(item.module, item.name or "", item.type, lambda *operands: -1)
+        return program._replace(linked=linker.instantiate_pre(program.module))
+
     def artefact(self, program: CompiledProgram) -> bytes:
         return bytes(program.module.serialize())
 

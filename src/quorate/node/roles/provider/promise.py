@@ -24,10 +24,12 @@ WITHDRAWN_PAUSE_MS = 1_000
 
 
 class Promise:
-    """`offer` is the present offer."""
+    """`offer` is the present offer. Its capabilities are the measured ones and the installed `runtimes`."""
 
-    def __init__(self, node: Shell, measured: Offer) -> None:
+    def __init__(self, node: Shell, measured: Offer, runtimes: tuple[str, ...]) -> None:
         self._node = node
+        self._measured, self.runtimes = measured.capabilities, runtimes
+        measured = msgspec.structs.replace(measured, capabilities=self._measured + runtimes)
         self._saved = node.ports.store.load("own_offer", b"offer")
         self.offer = still_true(decode(self._saved, Offer), measured) if self._saved else measured
         self.renewal = node.alarm("offer", lambda key, turn: self.renew(turn))
@@ -64,6 +66,16 @@ class Promise:
         self.offer = msgspec.structs.replace(self.offer, issued_ms=Millis(issued), expires_ms=Millis(expires))
         self._post(turn)
         self.show(sorted(self._node.peers()), turn)
+
+    def offer_runtimes(self, runtimes: tuple[str, ...], turn: Turn) -> None:
+        """Makes a new offer. The old one stays valid unless it names a runtime that is gone."""
+        if runtimes == self.runtimes:
+            return
+        if not set(self.runtimes).issubset(runtimes):
+            self._withdraw(self.offer.issued_ms, turn)
+        self.runtimes = runtimes
+        self.offer = msgspec.structs.replace(self.offer, capabilities=self._measured + runtimes)
+        self.renew(turn)
 
     def room_changed(self, turn: Turn) -> None:
         if self._node.disk.lack:

@@ -3,9 +3,11 @@ and 5 to 10)."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from typing import Any, NamedTuple
 
 import msgspec
@@ -15,6 +17,7 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import WorldError
 from quorate.execute.arrays import Arrays
 from quorate.execute.engine import Engine
+from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseEvent, LeaseState
 from quorate.jobs.member.state import brief_of
@@ -58,6 +61,8 @@ from quorate.ports import Row
 
 log = logging.getLogger("quorate.node")
 
+RUNTIMES_LOOK_S = 0.5
+
 LEASE: MachineKind[LeaseState, LeaseEvent, Effect] = MachineKind(
     noun="lease",
     form=LeaseState,
@@ -73,11 +78,12 @@ LEASE: MachineKind[LeaseState, LeaseEvent, Effect] = MachineKind(
 
 class Duty(NamedTuple):
     """What only a provider has: an engine for guests, the private key that opens their inputs, and `measure`, which
-    makes the offer from a self-test."""
+    makes the offer from a self-test. `runtimes` has those that the operator installs."""
 
     engine: Engine
     seal_key: SealKey
     measure: Callable[[Engine], Awaitable[Offer]]
+    runtimes: RuntimeShelf | None = None
 
 
 class Provider(Role):
@@ -87,7 +93,7 @@ class Provider(Role):
 
     def __init__(self, node: Shell, duty: Duty) -> None:
         self.node = node
-        self.engine, self._seal_key, self._measure = duty
+        self.engine, self._seal_key, self._measure, self._runtimes = duty
         self.promise: Promise
         self.runs: Runs
         self.held = HeldBlobs(node)
@@ -98,12 +104,25 @@ class Provider(Role):
 
     async def open(self) -> None:
         await self.engine.start()
-        self.promise = Promise(self.node, await self._measure(self.engine))
+        measured = await self._measure(self.engine)
+        self.promise = Promise(self.node, measured, self._installed(measured))
         arrays = Arrays(self.engine, self.promise.offer.slots)
         self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)
 
     def restore(self, turn: Turn) -> None:
         self.promise.begin(turn)
+        if self._runtimes is not None:
+            self.node.spawn(self._watch_runtimes())
+
+    def _installed(self, offer: Offer) -> tuple[str, ...]:
+        return self._runtimes.capabilities(offer.memory_bytes_max) if self._runtimes else ()
+
+    async def _watch_runtimes(self) -> None:
+        """The operator adds and removes runtimes while the provider runs."""
+        while True:
+            await asyncio.sleep(RUNTIMES_LOOK_S)
+            if (installed := self._installed(self.promise.offer)) != self.promise.runtimes:
+                self.node.put(partial(self.promise.offer_runtimes, installed))
 
     async def close(self) -> None:
         """Stops the guests. Runs that this ends do not count as crashes of their jobs."""

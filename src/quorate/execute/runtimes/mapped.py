@@ -1,0 +1,126 @@
+"""A runtime in a worker: its files are mapped before the jail stands, and each script gets a new store.
+
+A runtime with a prelude exports `turn`, which runs source code and returns. Between two turns all of its state is in
+its memory. So a copy of the memory, the image, can be mapped into a new store. A runtime without a prelude is a plain
+command, and starts from nothing each time.
+"""
+
+from __future__ import annotations
+
+import mmap
+import struct
+import zipfile
+import zlib
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from msgspec.structs import replace
+
+from quorate.errors import InvalidField
+from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, RunEnd, Task
+from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PRELUDE_ENTRY, SCRIPT_ENTRY
+from quorate.execute.wasm.machine_code import MAC_BYTES
+from quorate.execute.wasm.wasi.content import HeldContent
+from quorate.execute.wasm.wasi.meter import GuestStopped
+from quorate.execute.wasm.wasi.session import WasiSession
+from quorate.execute.wasm.wasmtime_engine import CompiledProgram, GuestWorld, HostFault, Libraries, WasmtimeEngine
+from quorate.model.runtime import Runtime
+from quorate.model.trap import RunStatus
+
+if TYPE_CHECKING:
+    import wasmtime
+
+FONTS_FOLDER = "/usr/share/matplotlib"
+_ZIP_HEADER = struct.Struct("<26xHH")
+"""The header of a file in a zip archive. It ends with the lengths of the two fields that follow it."""
+
+
+class MappedRuntime:
+    """Runs tasks as the engine does. `files` are the verified descriptors of the runtime."""
+
+    def __init__(self, engine: WasmtimeEngine, runtime: Runtime, files: Mapping[str, int]) -> None:
+        self._engine, self._runtime = engine, runtime
+        self._image = files.get(IMAGE, -1)
+        self._image_bytes = len(_mapped(self._image)) if IMAGE in files else 0
+        self._entry = PRELUDE_ENTRY if runtime.prelude and IMAGE not in files else SCRIPT_ENTRY
+        self._library = f"/usr/local/lib/python{runtime.version.replace('.', '')}.zip"
+        self._contents: list[tuple[str, HeldContent]] = []
+        if LIBRARY in files:
+            self._contents = [(self._library, HeldContent(_mapped(files[LIBRARY]))), *_fonts(files[FONTS])]
+
+    def run(self, program: CompiledProgram, task: Task, dependencies: Libraries, world: GuestWorld) -> RunEnd:
+        """Runs the script that the workspace names. While the runtime is being installed it has no image yet: it then
+        runs only its prelude, and the output is the compressed image."""
+        if task.entry != self._entry or task.profile != COMMAND or dependencies:
+            raise InvalidField("a runtime runs only scripts", field="entry", limit=self._entry)
+        world = world._replace(mounts=(lambda meter: self._contents, *world.mounts))
+        call = f"start({[task.workspace.name, *task.args]!a}, {task.workspace.environment!a})"
+        source = f"exec({self._runtime.starter + call!a}, {{}})"
+        workspace = replace(task.workspace, name="python", environment=self._runtime.environment)
+        if task.entry == PRELUDE_ENTRY:
+            # Random numbers follow from the digest, and the runtime's own digest follows from the image.
+            task = replace(task, workspace=workspace, digest=self._runtime.module)
+            world = world._replace(enter=self._make_image)
+        elif self._runtime.prelude:
+            world = world._replace(enter=partial(self._from_image, source))
+        else:
+            task = replace(task, workspace=workspace, entry="_start", args=("-c", source))
+        ended = self._engine.run_admitted(program, task, world)
+        if self._engine.memory.refused and ended.exit_code == 1 and b"MemoryError" in ended.log[-1024:]:
+            return replace(ended, status=RunStatus.MEMORY_LIMIT, exit_code=0, files=())
+        return ended
+
+    def run_each(
+        self, program: CompiledProgram, task: Task, inputs: Sequence[bytes], dependencies: Libraries, world: GuestWorld
+    ) -> Iterator[RunEnd]:
+        for stdin in inputs:
+            yield self.run(program, replace(task, stdin=stdin), dependencies, world)
+
+    def _from_image(self, source: str, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> int:
+        exports: Any = instance.exports(store)
+        memory = self._engine.memory
+        lacking_bytes = self._image_bytes - exports["memory"].data_len(store)
+        if memory.held_bytes + lacking_bytes > memory.limit_bytes:
+            raise GuestStopped(RunStatus.MEMORY_LIMIT, f"the runtime alone takes {self._image_bytes >> 20} MiB")
+        exports["memory"].grow(store, lacking_bytes // WASM_PAGE_BYTES)
+        if not memory.cover(self._image):
+            raise HostFault("the image cannot be mapped")
+        self._offer_fonts(session)
+        return self._turn(store, exports, source)
+
+    def _make_image(self, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> int:
+        exports: Any = instance.exports(store)
+        self._offer_fonts(session)
+        open_before = len(session.descriptors)
+        if exit_code := self._turn(store, exports, f"exec({self._runtime.prelude!a}, {{}})"):
+            return exit_code
+        if len(session.descriptors) != open_before or session.streams.output:
+            raise GuestStopped(RunStatus.NONZERO_EXIT, "the prelude has printed, or left a file open", 1)
+        session.streams.output += zlib.compress(session.read(0, exports["memory"].data_len(store)), 1)
+        return 0
+
+    def _offer_fonts(self, session: WasiSession) -> None:
+        """matplotlib opens its data as plain files beside its code, which lies in an archive."""
+        session.preopen(FONTS_FOLDER, f"{self._library}/matplotlib/mpl-data")
+
+    def _turn(self, store: wasmtime.Store, exports: Any, source: str) -> int:
+        data = source.encode()
+        pointer = exports["host_alloc"](store, len(data)) & 0xFFFFFFFF
+        if not pointer or not self._engine.memory.write(pointer, data):
+            raise GuestStopped(RunStatus.MEMORY_LIMIT, "the arguments do not fit into the memory")
+        return int(exports["turn"](store, pointer, len(data)) != 0)
+
+
+def _mapped(descriptor: int) -> memoryview:
+    return memoryview(mmap.mmap(descriptor, 0, mmap.MAP_PRIVATE, mmap.PROT_READ))[:-MAC_BYTES]
+
+
+def _fonts(descriptor: int) -> Iterator[tuple[str, HeldContent]]:
+    """The files of an archive without compression, where they lie. All workers share the descriptor and its position,
+    so the archive is opened anew."""
+    data = _mapped(descriptor)
+    with zipfile.ZipFile(f"/proc/self/fd/{descriptor}") as archive:
+        for member in archive.infolist():
+            start = member.header_offset + _ZIP_HEADER.size + sum(_ZIP_HEADER.unpack_from(data, member.header_offset))
+            yield f"{FONTS_FOLDER}/{member.filename}", HeldContent(data[start : start + member.file_size])

@@ -1,0 +1,80 @@
+"""The folder of installed runtimes. All providers of a user share it, so each runtime is compiled once.
+
+Each runtime has a store of sealed artefacts: machine code, library, fonts, image, and last a mark that its self-test
+passed. An artefact is named after all that it depends on, so two versions of Quorate can share the folder.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.errors import WorldError
+from quorate.execute.child import PreparedFiles
+from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PublishedRuntime, published, runtime_of
+from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore
+from quorate.execute.wasm.machine_code import CODE
+from quorate.execute.wasm.settings import artefact_kind
+from quorate.model.runtime import Runtime
+from quorate.model.units import Digest
+
+VARIABLE = "QUORATE_RUNTIMES"
+KEY_FILE = "artefact.key"
+
+
+class ArtefactName(NamedTuple):
+    digest: Digest
+    kind: str
+
+
+def parts_of(runtime: Runtime) -> dict[str, ArtefactName]:
+    """The artefacts that a worker needs."""
+    parts = {CODE: ArtefactName(runtime.module, f"{artefact_kind()} mapped")}
+    for name, digest in ((LIBRARY, runtime.library), (FONTS, runtime.library), (IMAGE, runtime.image)):
+        if digest is not None:
+            parts[name] = ArtefactName(digest, f"{artefact_kind()} {name}")
+    return parts
+
+
+def mark_of(runtime: Runtime) -> ArtefactName:
+    return ArtefactName(runtime.image or runtime.module, f"{artefact_kind()} tested")
+
+
+def opened(store: ArtefactStore, parts: dict[str, ArtefactName]) -> PreparedFiles | None:
+    """Checks and opens all `parts`. A damaged one is removed, so that its runtime no longer counts as installed."""
+    found = {name: store.open(*part) for name, part in parts.items()}
+    files = PreparedFiles({name: descriptor for name, descriptor in found.items() if descriptor is not None})
+    return None if None in found.values() else files
+
+
+class RuntimeShelf:
+    """Without `folder`, it is the one that QUORATE_RUNTIMES names, or else one in the user's cache."""
+
+    def __init__(self, folder: Path | None = None) -> None:
+        cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
+        self.folder = folder or Path(os.environ.get(VARIABLE) or f"{cache}/quorate/runtimes").absolute()
+
+    def store(self, name: str) -> ArtefactStore | None:
+        """The artefacts of a runtime. None if nobody has begun to install it, or if others could change them."""
+        try:
+            key = (self.folder / name / KEY_FILE).read_bytes()
+            return ArtefactStore(self.folder / name / "artefacts", key) if len(key) == KEY_BYTES else None
+        except (OSError, WorldError):
+            return None
+
+    def has(self, known: PublishedRuntime) -> bool:
+        """Whether the runtime is complete and has passed its self-test. It looks only at the names of files."""
+        store, runtime = self.store(known.name), known.runtime
+        return store is not None and all(store.has(*part) for part in (mark_of(runtime), *parts_of(runtime).values()))
+
+    def capabilities(self, memory_bytes: int) -> tuple[str, ...]:
+        """The words for an offer of a provider whose guests may have this much memory."""
+        fitting = (known for known in published() if known.runtime.memory_bytes_min <= memory_bytes)
+        return tuple(known.capability for known in fitting if self.has(known))
+
+    def files(self, digest: Digest) -> PreparedFiles | None:
+        """What a pool asks for: the verified files of the runtime with this digest."""
+        known = runtime_of(digest)
+        store = self.store(known.name) if known is not None and self.has(known) else None
+        return opened(store, parts_of(known.runtime)) if known and store else None

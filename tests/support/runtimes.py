@@ -1,0 +1,47 @@
+"""The runtimes that are installed on this machine. `tests/conftest.py` hides them from tests that do not ask."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+
+import pytest
+
+from quorate.execute.isolate import WorkerPool
+from quorate.execute.placement import PoolSettings
+from quorate.execute.runtimes.published import PublishedRuntime, runtime_named
+from quorate.execute.runtimes.shelf import VARIABLE, RuntimeShelf
+
+SHELF = RuntimeShelf(Path(os.environ.get("QUORATE_TEST_RUNTIMES") or RuntimeShelf().folder))
+
+
+def needs_runtime(name: str) -> PublishedRuntime:
+    """Skips the test unless the runtime is installed."""
+    known = runtime_named(name)
+    if not SHELF.has(known):
+        pytest.skip(f"the runtime {name} is not installed: quorate runtime add {name}")
+    return known
+
+
+@contextlib.contextmanager
+def runtimes_visible(*needed: str) -> Iterator[None]:
+    """Inside the block, this process and those that it starts see all installed runtimes. Skips the test if one of
+    `needed` is missing."""
+    for name in needed:
+        needs_runtime(name)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv(VARIABLE, str(SHELF.folder))
+        yield
+
+
+@contextlib.asynccontextmanager
+async def runtime_pool(settings: PoolSettings | None = None) -> AsyncIterator[WorkerPool]:
+    """Jailed workers for the installed runtimes."""
+    pool = WorkerPool(settings or PoolSettings(slots=1), installed=SHELF.files)
+    await pool.start()
+    try:
+        yield pool
+    finally:
+        await pool.close()
