@@ -1,8 +1,8 @@
 """One worker process, as the pool handles it: it starts with almost nothing, talks in frames, and can always be
 killed.
 
-The worker inherits its socket, its window, the files of the program that it is prepared for, an empty environment and a
-working folder that is already removed. The pool notices its end through its process descriptor (pidfd) and reaps it.
+The worker inherits its socket, its porthole, the files of the program that it is prepared for, an empty environment and
+a working folder that is already removed. The pool notices its end through its process descriptor (pidfd) and reaps it.
 Only then does it report the worker as gone.
 """
 
@@ -23,7 +23,7 @@ from quorate.errors import MalformedBytes, QuorateError, WorldError
 from quorate.execute import frames
 from quorate.execute.engine import Execution, Glimpse, Task
 from quorate.execute.halts import ticks_of
-from quorate.execute.window import Window, new_window
+from quorate.execute.porthole import Porthole, new_porthole
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
@@ -111,22 +111,22 @@ class Child:
         self.head_since = self._loop.time()
         self._inbox = frames.FrameReader(frames.FromWorker)
         self._unsent = bytearray()
-        with new_window() as window:
-            self._window = Window(window)
-            self._socket, self._process = _start(settings, window)
+        with new_porthole() as porthole:
+            self._porthole = Porthole(porthole)
+            self._socket, self._process = _start(settings, porthole)
         self._pidfd = os.pidfd_open(self._process.pid)
         self._loop.add_reader(self._socket.fileno(), self._readable)
         self._loop.add_reader(self._pidfd, self._ended)
         inherited = {digest: files.descriptors for digest, files in settings.prepared.items()}
         self.send(
             frames.Setup(
-                os.getpid(), settings.data_bytes, settings.niceness, settings.contract_engine, inherited, window
+                os.getpid(), settings.data_bytes, settings.niceness, settings.contract_engine, inherited, porthole
             )
         )
 
     def glimpse(self) -> Glimpse:
         """What the guest of the present step has done so far."""
-        return self._window.glimpse(self.steps[0].number, 1000 * ticks_of(self.pid) // os.sysconf("SC_CLK_TCK"))
+        return self._porthole.glimpse(self.steps[0].number, 1000 * ticks_of(self.pid) // os.sysconf("SC_CLK_TCK"))
 
     def can_run(self, ticket: Ticket) -> bool:
         return self.verdict is None and self.prepared.issuperset(ticket.prepared)
@@ -216,7 +216,7 @@ class Child:
         self._loop.remove_reader(self._socket.fileno())
         self._loop.remove_writer(self._socket.fileno())
         self._socket.close()
-        del self._window
+        del self._porthole
         self.ready = False
         if self.timer is not None:
             self.timer.cancel()
@@ -224,7 +224,7 @@ class Child:
         self._on_gone(self)
 
 
-def _start(settings: ChildSettings, window: int) -> tuple[socket.socket, subprocess.Popen[bytes]]:
+def _start(settings: ChildSettings, porthole: int) -> tuple[socket.socket, subprocess.Popen[bytes]]:
     prepared = [number for files in settings.prepared.values() for number in files.descriptors.values()]
     ours, theirs = socket.socketpair()
     try:
@@ -240,7 +240,7 @@ def _start(settings: ChildSettings, window: int) -> tuple[socket.socket, subproc
                 env=dict(settings.environment),
                 cwd=folder,
                 close_fds=True,
-                pass_fds=[window, *prepared],
+                pass_fds=[porthole, *prepared],
             )
         finally:
             os.rmdir(folder)

@@ -2,7 +2,7 @@
 another.
 
 The pool starts it as `python -I -m quorate.execute.worker`. It has its end of a socket pair as standard input, and its
-window. A prepared worker also inherits the files of a large program, for reading. It ends when the pool closes the
+porthole. A prepared worker also inherits the files of a large program, for reading. It ends when the pool closes the
 other end, when it is killed, or when the machine fails during a run. The pool watches the deadlines. The worker also
 sets an alarm of the kernel, in case the pool itself is stopped.
 
@@ -27,11 +27,11 @@ from quorate.errors import BadContract, InvalidField, QuorateError, UserError
 from quorate.execute import frames, jail
 from quorate.execute.contracts.runner import CallRunner, LoadedContract, is_contract
 from quorate.execute.engine import CONTRACT, TURN_BYTES, TURN_MS, Limits, RunEnd, Task
+from quorate.execute.porthole import Porthole
 from quorate.execute.wasm.linking import import_name
 from quorate.execute.wasm.machine_code import CODE
 from quorate.execute.wasm.settings import ensure_stack
 from quorate.execute.wasm.wasmtime_engine import CompiledProgram, GuestWorld, HostFault, WasmtimeEngine, wat_to_wasm
-from quorate.execute.window import Window
 from quorate.model.trap import FAILURES
 from quorate.model.units import Digest
 from quorate.model.workspace import files_bytes
@@ -90,7 +90,7 @@ class Worker:
     invalid module it keeps the error."""
 
     calls: CallRunner
-    window: Window
+    porthole: Porthole
     """Both are set before the first frame is handled, as the pool asks."""
 
     def __init__(self, engine: WasmtimeEngine, meter: PeakMeter) -> None:
@@ -155,9 +155,9 @@ class Worker:
 
     def _handle(self, frame: frames.Frame) -> None:
         if isinstance(frame, frames.RunTask):
-            self.window.begin(frame.number)
+            self.porthole.begin(frame.number)
             self._run(frame)
-            self.window.end()
+            self.porthole.end()
         elif isinstance(frame, frames.LoadModule):
             self._load(frame)
         elif isinstance(frame, frames.Forget):
@@ -223,7 +223,7 @@ class Worker:
                 return send(linked)
             if isinstance(order, frames.RunBatch):
                 return send(self._turn(order, linked, task))
-            run, world = self._runner(task).run, GuestWorld(listener=self.window)
+            run, world = self._runner(task).run, GuestWorld(listener=self.porthole)
             return send(self._measured(order.number, lambda: run(linked[0], task, linked[1], world), task))
         except UserError as fault:
             return send(frames.refusal_of(order.number, fault, fault.field))
@@ -256,7 +256,7 @@ class Worker:
     def _measured(self, number: int, run: Callable[[], RunEnd], task: Task) -> frames.DoneTask:
         wall, cpu = self._begin(task.limits.run_ms)
         ended = run()
-        self.window.end()  # so that nothing of a job is left once its result is out
+        self.porthole.end()  # so that nothing of a job is left once its result is out
         cpu, wall = time.process_time_ns() - cpu, time.monotonic_ns() - wall
         signal.setitimer(signal.ITIMER_REAL, 0)
         return frames.DoneTask(
@@ -311,8 +311,8 @@ def main() -> None:
         worker = Worker(engine, PeakMeter())
         setup = worker.receive_setup()
         worker.calls = CallRunner(setup.contract_engine)
-        worker.window = Window(setup.window)
-        os.close(setup.window)
+        worker.porthole = Porthole(setup.porthole)
+        os.close(setup.porthole)
         warm_up(engine)
         for digest, files in setup.prepared.items():
             worker.adopt(digest, files)

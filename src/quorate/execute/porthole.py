@@ -1,4 +1,4 @@
-"""A window is a little shared memory through which the pool sees what the guest of one worker does.
+"""A porthole is a little shared memory through which the pool sees what the guest of one worker does.
 
 The worker copies the guest's output into two rings, and sends no message for it. The pool looks when it wants to. So a
 guest that prints without end costs the provider nothing more, a short run is never looked at, and the last line before
@@ -23,29 +23,29 @@ _STEP, _CPU_MS, _PROGRESS, _BEGUN, _DONE, _WORDS = 0, 1, 2, 3, 5, 7
 """The words at the start. `_BEGUN` and `_DONE` have one for each stream: its length after the write that is under way,
 and after the last whole write."""
 _HEAD_BYTES = 8 * _WORDS
-WINDOW_BYTES = _HEAD_BYTES + len(STREAMS) * TAIL_BYTES
+PORTHOLE_BYTES = _HEAD_BYTES + len(STREAMS) * TAIL_BYTES
 _NO_STEP, _NO_PROGRESS = 0, PROGRESS_MAX + 1
 
 
 @contextmanager
-def new_window() -> Iterator[int]:
-    """The descriptor of new memory for a window. Nobody can change its size, so that reading it never faults."""
+def new_porthole() -> Iterator[int]:
+    """The descriptor of new memory for a porthole. Nobody can change its size, so that reading it never faults."""
     try:
-        with open(os.memfd_create("window", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING), "wb", buffering=0) as memory:
-            memory.truncate(WINDOW_BYTES)
+        with open(os.memfd_create("porthole", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING), "wb", buffering=0) as memory:
+            memory.truncate(PORTHOLE_BYTES)
             fcntl.fcntl(memory, fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW | fcntl.F_SEAL_SEAL)
             yield memory.fileno()
     except OSError as fault:
         raise WorldError(f"a worker process cannot be started: {fault}", field="worker") from None
 
 
-class Window:
-    """One side of a window. The caller may close the descriptor afterwards."""
+class Porthole:
+    """One side of a porthole. The caller may close the descriptor afterwards."""
 
     def __init__(self, descriptor: int) -> None:
-        memory = memoryview(mmap.mmap(descriptor, WINDOW_BYTES))
+        memory = memoryview(mmap.mmap(descriptor, PORTHOLE_BYTES))
         self._words = memory[:_HEAD_BYTES].cast("Q")
-        self._rings = [memory[at : at + TAIL_BYTES] for at in range(_HEAD_BYTES, WINDOW_BYTES, TAIL_BYTES)]
+        self._rings = [memory[at : at + TAIL_BYTES] for at in range(_HEAD_BYTES, PORTHOLE_BYTES, TAIL_BYTES)]
 
     # The worker's side
 

@@ -1,4 +1,4 @@
-"""The window shows the newest bytes of the present guest, nothing of another one, and survives a lying worker."""
+"""The porthole shows the newest bytes of the present guest, nothing of another one, and survives a lying worker."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from random import Random
 import pytest
 
 from quorate.execute.engine import Glimpse, Tail
-from quorate.execute.window import WINDOW_BYTES, Window, new_window
+from quorate.execute.porthole import PORTHOLE_BYTES, Porthole, new_porthole
 from quorate.model.live import TAIL_BYTES
 from quorate.model.units import AMOUNT_MAX
 
 
 @pytest.fixture
 def descriptor() -> Iterator[int]:
-    with new_window() as made:
+    with new_porthole() as made:
         yield made
 
 
 def test_it_has_the_newest_bytes_of_any_writes(descriptor: int) -> None:
-    worker, pool, dice, written = Window(descriptor), Window(descriptor), Random(1), b""
+    worker, pool, dice, written = Porthole(descriptor), Porthole(descriptor), Random(1), b""
     worker.begin(7)
     for size in (0, 1, TAIL_BYTES - 1, 5, TAIL_BYTES - 2, TAIL_BYTES, 3 * TAIL_BYTES + 9, 0, 70_000, 70_000):
         data = dice.randbytes(size)
@@ -31,7 +31,7 @@ def test_it_has_the_newest_bytes_of_any_writes(descriptor: int) -> None:
 
 
 def test_it_shows_nothing_of_another_guest(descriptor: int) -> None:
-    worker, pool = Window(descriptor), Window(descriptor)
+    worker, pool = Porthole(descriptor), Porthole(descriptor)
     worker.begin(7)
     worker.wrote(1, b"secret")
     worker.progressed(5)
@@ -39,15 +39,15 @@ def test_it_shows_nothing_of_another_guest(descriptor: int) -> None:
     worker.end()
     worker.begin(8)
     assert pool.glimpse(8, 0) == Glimpse()
-    assert b"secret" not in os.pread(descriptor, WINDOW_BYTES, 0)
+    assert b"secret" not in os.pread(descriptor, PORTHOLE_BYTES, 0)
 
 
 def test_a_worker_cannot_harm_the_pool_through_it(descriptor: int) -> None:
     with pytest.raises(PermissionError):
         os.ftruncate(descriptor, 0)
-    os.pwrite(descriptor, b"\xff" * WINDOW_BYTES, 0)
+    os.pwrite(descriptor, b"\xff" * PORTHOLE_BYTES, 0)
     most = Tail(AMOUNT_MAX, b"\xff" * TAIL_BYTES)
-    assert Window(descriptor).glimpse(2**64 - 1, 0) == Glimpse(0, None, most, most)
+    assert Porthole(descriptor).glimpse(2**64 - 1, 0) == Glimpse(0, None, most, most)
 
 
 @pytest.mark.parametrize(("start", "end", "found"), [(7, 9, b"bc"), (0, 8, b"ab"), (0, 5, b""), (7, 11, b"")])
