@@ -25,6 +25,7 @@
     │   ├── UnknownJob            no job of that id here
     │   ├── UnknownContract       no contract of that id on this ledger
     │   ├── UnknownBlob           no bytes of that digest here
+    │   ├── UnknownData           no such data set here, or not all of it
     │   ├── ResultGone            the result was removed because of its age
     │   ├── WrongKey              the key does not open the result
     │   ├── MissingKey            no key for this job in the caller's files
@@ -173,6 +174,10 @@ class UnknownContract(UserError):
 
 
 class UnknownBlob(UserError):
+    pass
+
+
+class UnknownData(UserError):
     pass
 
 

@@ -142,3 +142,27 @@ class Downloads(Protocol):
     async def finish(self, digest: Digest) -> bool: ...
 
     async def discard(self, digest: Digest) -> None: ...
+
+
+class Chunks(Protocol):
+    """The sealed chunks of data sets, by the digest of the set and their number. The caller checks their content.
+
+    The methods block, so call those that change something in a thread, one at a time. After `put` returns, the chunk
+    survives a power cut; if it raises DiskFull or WorldError, nothing of the chunk stays. `read` returns None for a
+    chunk that is missing or unreadable. The caller keeps all chunks within `bytes_max`, and new ones within
+    `free_bytes`, which is negative if others need room.
+    """
+
+    bytes_max: int
+
+    def free_bytes(self) -> int: ...
+
+    def numbers(self, data: Digest) -> set[int]: ...
+
+    def read(self, data: Digest, number: int, offset: int, size: int) -> bytes | None: ...
+
+    def put(self, data: Digest, number: int, chunk: bytes) -> None: ...
+
+    def discard(self, data: Digest, number: int) -> None: ...
+
+    def remove(self, data: Digest) -> None: ...

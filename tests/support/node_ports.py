@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from random import Random
 
+from tests.world.disks import MemoryChunks
 from tests.world.wire import Wire
 
 from quorate.adapters.blobs import MemoryBlobs
@@ -21,4 +22,6 @@ def node_ports(genesis: Genesis, node: NodeId, store: MemoryStore | None = None,
     """Nodes with the same `wire` hear each other."""
     end = (wire or Wire(Random(1))).end(node)
     chain, members = SequencerChain(genesis, end), genesis_members(genesis)
-    return Ports(SystemClock(), SystemEntropy(), end, chain, members, store or MemoryStore(), MemoryBlobs())
+    return Ports(
+        SystemClock(), SystemEntropy(), end, chain, members, store or MemoryStore(), MemoryBlobs(), MemoryChunks()
+    )

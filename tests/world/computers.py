@@ -63,7 +63,9 @@ class Computer:
         end = self._wire.end(self.node_id)
         chain, members = SequencerChain(self._genesis, end), genesis_members(self._genesis)
         disk = self.disk
-        self.node = self._make(Ports(self.clock, self.entropy, end, chain, members, disk.store, disk.blobs))
+        self.node = self._make(
+            Ports(self.clock, self.entropy, end, chain, members, disk.store, disk.blobs, disk.chunks)
+        )
         self.role = self.node.roles[0]
         self.desk = JobDesk(self.role) if isinstance(self.role, Requester) else None
         await self.node.start()

@@ -141,6 +141,34 @@ class SyncedBlobs(MemoryBlobs):
         return survivor
 
 
+class MemoryChunks:
+    """The `Chunks` port. `disk_bytes` is the room that others leave on the disk."""
+
+    def __init__(self) -> None:
+        self.bytes_max = self.disk_bytes = 1 << 30
+        self.files: dict[tuple[Digest, int], bytes] = {}
+
+    def free_bytes(self) -> int:
+        return self.disk_bytes - sum(map(len, self.files.values()))
+
+    def numbers(self, data: Digest) -> set[int]:
+        return {number for of, number in self.files if of == data}
+
+    def read(self, data: Digest, number: int, offset: int, size: int) -> bytes | None:
+        chunk = self.files.get((data, number))
+        return None if chunk is None else chunk[offset : offset + size]
+
+    def put(self, data: Digest, number: int, chunk: bytes) -> None:
+        self.files[data, number] = chunk
+
+    def discard(self, data: Digest, number: int) -> None:
+        self.files.pop((data, number), None)
+
+    def remove(self, data: Digest) -> None:
+        for number in self.numbers(data):
+            self.discard(data, number)
+
+
 class Disk:
     """What a machine keeps across its lives: `store` and `blobs` for the node that runs now."""
 
@@ -148,6 +176,7 @@ class Disk:
         self._dice = dice
         self.store = SyncedStore(weather, dice, seen)
         self.blobs = SyncedBlobs(self.store)
+        self.chunks = MemoryChunks()
 
     def crash(self) -> None:
         self.store = self.store.crash()

@@ -22,32 +22,32 @@ _OTHERS = stat.S_IRWXG | stat.S_IRWXO
 _READ = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
 
 
-def write_secret(path: Path, secret: bytes) -> None:
+def write_secret(path: Path, secret: bytes, bytes_max: int = SECRET_BYTES_MAX) -> None:
     """Writes `secret` to a new file of mode 0600. Raises PolicyRefused if the file exists, DiskFull or WorldError."""
-    write_secrets(path.parent, {path.name: secret})
+    write_secrets(path.parent, {path.name: secret}, bytes_max)
 
 
-def write_secrets(folder: Path, secrets: Mapping[str, bytes]) -> None:
+def write_secrets(folder: Path, secrets: Mapping[str, bytes], bytes_max: int = SECRET_BYTES_MAX) -> None:
     """Like `write_secret`, for several files of one folder, with one sync of the folder. After an error, some of them
     may exist."""
     names = list(secrets)
     try:
         make_private_folder(folder)
         for at in range(0, len(names), _OPEN_AT_ONCE):
-            _place({name: secrets[name] for name in names[at : at + _OPEN_AT_ONCE]}, folder)
+            _place({name: secrets[name] for name in names[at : at + _OPEN_AT_ONCE]}, folder, bytes_max)
         sync_folder(folder)
     except OSError as fault:
         raise world_error(fault, folder, "writing") from None
 
 
-def _place(secrets: Mapping[str, bytes], folder: Path) -> None:
+def _place(secrets: Mapping[str, bytes], folder: Path, bytes_max: int) -> None:
     """Writes all files before it syncs the first, so that the file system can do most of its work for all of them
     together."""
     written: list[tuple[Path, Path, int]] = []
     try:
         for name, secret in secrets.items():
-            if not 0 < len(secret) <= SECRET_BYTES_MAX:
-                raise InvalidField(f"{len(secret)} bytes", field="secret", limit=f"1 to {SECRET_BYTES_MAX} bytes")
+            if not 0 < len(secret) <= bytes_max:
+                raise InvalidField(f"{len(secret)} bytes", field="secret", limit=f"1 to {bytes_max} bytes")
             beside = folder / f".{name}.{os.urandom(8).hex()}"
             written.append((folder / name, beside, create_private_file(beside)))
             write_all(written[-1][2], secret)
@@ -72,7 +72,7 @@ def _name(beside: Path, path: Path) -> None:
         ) from None
 
 
-def read_secret(path: Path) -> bytes:
+def read_secret(path: Path, bytes_max: int = SECRET_BYTES_MAX) -> bytes:
     """The content of a secret file. Raises MissingKey, or UnreadableFile if others can read the file."""
     try:
         descriptor = os.open(path, _READ)
@@ -83,11 +83,11 @@ def read_secret(path: Path) -> bytes:
     try:
         _refuse_exposed(path, os.fstat(descriptor))
         with os.fdopen(descriptor, "rb", closefd=False) as file:
-            secret = file.read(SECRET_BYTES_MAX + 1)
+            secret = file.read(bytes_max + 1)
     finally:
         os.close(descriptor)
-    if len(secret) > SECRET_BYTES_MAX:
-        raise TooLarge(f"{path} is too long for a key", field="key", limit=f"{SECRET_BYTES_MAX} bytes")
+    if len(secret) > bytes_max:
+        raise TooLarge(f"{path} is too long for a key", field="key", limit=f"{bytes_max} bytes")
     return secret
 
 

@@ -10,13 +10,16 @@ from types import TracebackType
 from typing import Any, TypeVar
 
 from quorate.client.client import COLLUDERS_PER_MILLE, USER, Home, aconnect
+from quorate.client.datasets import AddedData, DataProgress, DataView
 from quorate.client.defaults import Fitted
 from quorate.client.draft import Draft
+from quorate.client.files import Named
 from quorate.client.live import Live
 from quorate.client.results import Result
 from quorate.client.sealing import Parties
 from quorate.language.state import EMPTY_STATE
 from quorate.model.contract import Contract
+from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
@@ -126,6 +129,20 @@ class Quorate:
 
     def receipt(self, job: str) -> Receipt:
         return self._run(self._client.receipt(job))
+
+    def add_data(
+        self, path: Named, name: str = "", *, fresh: bool = False, progress: DataProgress | None = None
+    ) -> AddedData:
+        return self._run(self._client.add_data(path, name, fresh=fresh, progress=progress))
+
+    def data(self, name: str) -> DataSet:
+        return self._run(self._client.data(name))
+
+    def list_data(self) -> tuple[DataView, ...]:
+        return self._run(self._client.list_data())
+
+    def remove_data(self, name: str) -> None:
+        self._run(self._client.remove_data(name))
 
     def contract(self, contract: str, *accounts: bytes) -> ContractHead:
         return self._run(self._client.contract(contract, *accounts))

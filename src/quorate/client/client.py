@@ -19,10 +19,12 @@ from types import TracebackType
 
 from quorate.client.calls import check_born_with
 from quorate.client.courier import Courier
+from quorate.client.datasets import AddedData, DataProgress, DataSets, DataView
 from quorate.client.defaults import TRUST, Fitted, best_offered, least_demanding, within_caps, within_offers
 from quorate.client.deploying import call_before_deployment, deployment_of, usual_proof
 from quorate.client.draft import Draft
 from quorate.client.draws import Notary
+from quorate.client.files import Named
 from quorate.client.keyring import Keyring
 from quorate.client.live import Live, LiveReader
 from quorate.client.programs import outline_of
@@ -41,6 +43,7 @@ from quorate.language.state import EMPTY_STATE, ContractState
 from quorate.market.pricing import storage_price
 from quorate.model.codec import decode, encode
 from quorate.model.contract import Contract
+from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
 from quorate.model.network import Genesis
 from quorate.model.outcome import Outcome, Receipt
@@ -94,6 +97,7 @@ class Client:
         self._courier = courier
         self._notary = notary
         self._draw = secrets.token_bytes
+        self._data = DataSets(notary.identity, keyring, courier, secrets.token_bytes)
         self._submitter = Submitter(parties, notary, keyring, courier, self._draw)
 
     async def __aenter__(self) -> Client:
@@ -261,6 +265,24 @@ class Client:
 
     async def receipt(self, job: str) -> Receipt:
         return await self._courier.ask(verbs.receipt, _named(job))
+
+    async def add_data(
+        self, path: Named, name: str = "", *, fresh: bool = False, progress: DataProgress | None = None
+    ) -> AddedData:
+        """Seals a file or a folder as a data set, and sends what the node lacks of it. It replaces an earlier set of
+        this name (default: the file's name without its suffix). With `fresh`, unchanged content gets a new key too."""
+        return await self._data.add(path, name, fresh, progress)
+
+    async def data(self, name: str) -> DataSet:
+        """The data set of this name, for the workspace of a job. It holds the key. Raises UnknownData."""
+        return self._keyring.data(name).data
+
+    async def list_data(self) -> tuple[DataView, ...]:
+        return await self._data.listing()
+
+    async def remove_data(self, name: str) -> None:
+        """Removes a data set from the node, and its key from this machine. Running jobs keep it until they end."""
+        await self._data.remove(name)
 
     async def contract(self, contract: str, *accounts: bytes) -> ContractHead:
         """The head of a contract, which a call needs. `accounts` are ids of 16 bytes whose balances the call may read.

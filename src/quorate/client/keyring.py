@@ -5,24 +5,56 @@ this folder.
     client/jobs/<job>.key          the secrets of one private job: content key, salt, result key, ownership secret;
                                    and the job as it was signed
     client/names/<job>             the name of the job's program, which the node must not learn
+    client/data/<name>.key         the key of one data set, the names of its files and the digests of its chunks
     client/submitted/<digest>.ref  the job that was submitted under a client key of the user
 
-All secrets of a job are on disk before anything about the job is sent. No file is ever overwritten.
+All secrets of a job are on disk before anything about the job is sent. No file is ever overwritten, but the key of a
+data set goes when its name gets other content.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from pathlib import Path
+
+import msgspec
 
 from quorate.adapters.files import ProcessLock, make_private_folder
 from quorate.adapters.keys import read_secret, write_secret, write_secrets
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity
-from quorate.errors import IdempotencyConflict, MalformedBytes, MissingKey, PolicyRefused, WrongKey
+from quorate.errors import (
+    IdempotencyConflict,
+    InvalidField,
+    MalformedBytes,
+    MissingKey,
+    PolicyRefused,
+    UnknownData,
+    WrongKey,
+)
 from quorate.model.codec import Value, decode, encode
-from quorate.model.units import Digest, Hash, Job32, JobId
+from quorate.model.dataset import DataSet
+from quorate.model.units import MIB, Digest, Hash, Job32, JobId
 from quorate.privacy.tier import JobKeys
+
+DATA_KEYS_BYTES_MAX = 32 * MIB
+_DATA_NAME = re.compile(r"\w[\w.-]{0,47}")
+
+
+class DataKeys(msgspec.Struct, frozen=True):
+    """A data set as its owner knows it. `fingerprint` stands for the only content that its key may seal. `source` is
+    where it was read."""
+
+    data: DataSet
+    fingerprint: Hash
+    source: str
+
+
+def require_data_name(name: str) -> None:
+    if not _DATA_NAME.fullmatch(name):
+        limit, fix = "1 to 48 letters, digits, `.`, `_` or `-`", "quorate data add PATH --name NAME"
+        raise InvalidField(f"{name[:80]!r} cannot name a data set", field="data", limit=limit, fix=fix)
 
 
 class Submitted(Value, frozen=True, tag="submitted"):
@@ -110,6 +142,37 @@ class Keyring:
     def forget(self, key: str) -> None:
         """Frees a key whose job never reached a node. It may be used again."""
         self._reference(key).unlink(missing_ok=True)
+
+    def data_names(self) -> list[str]:
+        return sorted(path.stem for path in (self._folder / "data").glob("*.key") if _DATA_NAME.fullmatch(path.stem))
+
+    def data(self, name: str) -> DataKeys:
+        """The data set of this name. Raises UnknownData, or WrongKey if its file is damaged."""
+        path = self._data_path(name)
+        try:
+            return msgspec.msgpack.decode(read_secret(path, DATA_KEYS_BYTES_MAX), type=DataKeys)
+        except MissingKey:
+            raise self._no_data(name) from None
+        except (msgspec.MsgspecError, UnicodeDecodeError, InvalidField):
+            raise WrongKey(f"{path} is damaged", field="data", fix=f"quorate data add PATH --name {name}") from None
+
+    def save_data(self, name: str, keys: DataKeys) -> None:
+        self._data_path(name).unlink(missing_ok=True)
+        write_secret(self._data_path(name), msgspec.msgpack.encode(keys), DATA_KEYS_BYTES_MAX)
+
+    def drop_data(self, name: str) -> None:
+        try:
+            self._data_path(name).unlink()
+        except FileNotFoundError:
+            raise self._no_data(name) from None
+
+    def _no_data(self, name: str) -> UnknownData:
+        known = ", ".join(self.data_names()[:8]) or "none"
+        return UnknownData(f"no data set is called {name}; you have {known}", field="data", fix="quorate data add PATH")
+
+    def _data_path(self, name: str) -> Path:
+        require_data_name(name)
+        return self._folder / "data" / f"{name}.key"
 
     def _job_path(self, job: JobId) -> Path:
         return self._folder / "jobs" / f"{job.hex()}.key"

@@ -65,6 +65,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.UnaffordableJob: ErrorCodes(36, 402),
     errors.PolicyRefused: ErrorCodes(37, 403),
     errors.UnknownBlob: ErrorCodes(38, 404),
+    errors.UnknownData: ErrorCodes(93, 404),
     errors.MissingDependency: ErrorCodes(39, 422),
     errors.UnusedDependency: ErrorCodes(40, 422),
     errors.DependencyCycle: ErrorCodes(41, 422),

@@ -25,6 +25,7 @@ from quorate.doors.forms import BODY, EVENTS, JobChanges, Parameters, form_of
 from quorate.doors.verbs import VERBS, Caller, Verb
 from quorate.errors import InvalidField, QuorateError, TooLarge, UserError, WorldError
 from quorate.model.codec import Value
+from quorate.model.dataset import SEALED_CHUNK_BYTES
 from quorate.model.units import AMOUNT_MAX, MIB
 from quorate.model.views import JobView
 from quorate.node.roles.requester.desk import JobDesk
@@ -138,7 +139,7 @@ class BodyLimit:
 
     def _limit(self, scope: Scope) -> int:
         if scope["method"] == "PUT":
-            return self._blob_bytes_max
+            return SEALED_CHUNK_BYTES if scope["path"].startswith("/v1/data/") else self._blob_bytes_max
         return BODY_MAX.get(scope["path"], SMALL_BODY_MAX)
 
 

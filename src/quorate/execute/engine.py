@@ -5,7 +5,8 @@ Limits are set before a run and enforced during it. Section 4.3 of the design ha
 
 from __future__ import annotations
 
-from typing import NamedTuple, Protocol
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple, Protocol, TypeAlias
 
 import msgspec
 
@@ -63,6 +64,11 @@ LIGHT, FULL = (
 )
 
 
+BlockSource: TypeAlias = Callable[[int, int], Awaitable[bytes]]
+"""Gets the place of a data set in the workspace and the number of a block, and returns the plaintext of this block. If
+it raises an error, the guest is ended and `Engine.run` raises the same error."""
+
+
 class Module(NamedTuple):
     """A module's bytes under their BLAKE3-256."""
 
@@ -93,6 +99,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     dependencies: tuple[Module, ...] = ()
     workspace: Workspace = NO_WORKSPACE
     started_ms: int = 0
+    blocks: BlockSource | None = None
 
     @property
     def modules(self) -> tuple[Module, ...]:

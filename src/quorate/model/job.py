@@ -14,7 +14,7 @@ import msgspec
 from quorate.errors import InvalidField
 from quorate.model.call import ContractCall
 from quorate.model.codec import Part, Value
-from quorate.model.dataset import JOB_SETS_MAX, DataUse
+from quorate.model.dataset import JOB_SETS_MAX, DataUse, stored_bytes
 from quorate.model.demands import Demands, Level, Proof, Timeouts
 from quorate.model.media import Media, require_media
 from quorate.model.program import Program
@@ -175,8 +175,9 @@ class JobCore(Value, frozen=True, tag="job_core"):
         return self.elements > 1
 
     @property
-    def data_bytes(self) -> int:
-        return sum(use.size_bytes for use in self.data)
+    def data_stored_bytes(self) -> int:
+        """What the data sets take on the disk of a member."""
+        return sum(stored_bytes(use.size_bytes) for use in self.data)
 
     @property
     def fuel_most(self) -> Fuel:

@@ -251,6 +251,20 @@ class DeploymentQuote(msgspec.Struct, frozen=True):
     storage_micro: int
 
 
+class HeldData(msgspec.Struct, frozen=True):
+    """A data set that a node keeps for a user."""
+
+    digest: str
+    size_bytes: int
+    missing_chunks: int
+
+
+class ChunkCheck(msgspec.Struct, frozen=True):
+    """Whether the node has a chunk with the right digest."""
+
+    is_sound: bool
+
+
 class NetworkView(msgspec.Struct, frozen=True):
     """The network as one node sees it. `lacks` says why the node takes no new work, or is empty. `clocks_off_ms` has
     the peers whose clocks differ too much from the node's."""

@@ -33,7 +33,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     `providers_here` is how many providers share the memory of this machine. A provider offers each guest its share, and
     at most `guest_memory_bytes_max`. If less than `free_bytes_min` bytes are free on its disk, the node takes no new
     work, because running work needs the rest. The node keeps everything for at least `keep_days`, also what it would
-    remove earlier."""
+    remove earlier. All data sets together take at most `data_bytes_max`."""
 
     roles: tuple[str, ...]
     """Names from `ROLES` in `node/wiring.py`."""
@@ -52,6 +52,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     per_mega_fuel_micro: int = 10
     attempt_micro: int = 20
     free_bytes_min: Count = 64 * MIB
+    data_bytes_max: Count = 128 * 1024 * MIB
     keep_days: Count = 0
     wire_log: bool = False
 

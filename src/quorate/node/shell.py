@@ -30,6 +30,7 @@ from quorate.model.network import Genesis
 from quorate.model.transaction import Answer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis, NodeId
 from quorate.node.complaints import Complaints, ends_node
+from quorate.node.data_shelf import DataShelf
 from quorate.node.disk import Disk
 from quorate.node.fetching import Fetcher, Shelf
 from quorate.node.inbox import Inbox, Message, Work
@@ -42,7 +43,7 @@ from quorate.node.rows import SideRows
 from quorate.node.timers import Alarm, SteadyClock, TimerKey, Timers
 from quorate.node.transactions import Transactions, signed_first
 from quorate.node.turn import Turn
-from quorate.ports import Chain, Clock, Entropy, Membership, Store, Transport
+from quorate.ports import Chain, Chunks, Clock, Entropy, Membership, Store, Transport
 
 log = logging.getLogger("quorate.node")
 OneRole = TypeVar("OneRole", bound=Role)
@@ -73,6 +74,7 @@ class Ports(NamedTuple):
     members: Membership
     store: Store
     blobs: Shelf
+    chunks: Chunks
     lacking: Callable[[], str] = lambda: ""
 
 
@@ -92,6 +94,7 @@ class Shell:
         self.roles: list[Role] = []
         self.steady = SteadyClock(ports.clock)
         self.disk = Disk(ports.store, ports.blobs, ports.lacking, lambda: self.put(self._room_changed))
+        self.data = DataShelf(ports.chunks, ports.store, ports.clock, keep_days)
         self.timers = Timers()
         self.fetcher = Fetcher(self.ports.blobs, ports.transport, genesis.caps.blob_bytes)
         self.heard: dict[NodeId, Millis] = {}
@@ -155,6 +158,7 @@ class Shell:
         self._next_sweep.set(Millis(self.now() + SWEEP_EVERY_MS))
 
     def _room_changed(self, turn: Turn) -> None:
+        self.spawn(self.data.sweep())
         for role in self.roles:
             role.room_changed(turn)
 
@@ -166,6 +170,7 @@ class Shell:
     def _begin_sweep(self, key: bytes, turn: Turn) -> None:
         self._next_sweep.set(Millis(self.now() + SWEEP_EVERY_MS))
         self.sweeper.begin()
+        self.spawn(self.data.sweep())
 
     def _save_dates_soon(self) -> None:
         if not self._dates.is_set:
@@ -468,4 +473,5 @@ class Shell:
     # Blobs
 
     async def _blob_range(self, digest: Digest, offset: int, size: int) -> bytes | None:
-        return await self.ports.blobs.read_range(digest, offset, size)
+        found = await self.ports.blobs.read_range(digest, offset, size)
+        return self.data.read_range(digest, offset, size) if found is None else found

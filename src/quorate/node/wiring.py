@@ -11,6 +11,7 @@ import msgspec
 
 from quorate.adapters.blobs import FileBlobs
 from quorate.adapters.chain.sequencer import SequencerChain
+from quorate.adapters.chunk_folder import ChunkFolder
 from quorate.adapters.clock import SystemClock
 from quorate.adapters.entropy import SystemEntropy
 from quorate.adapters.files import lack_of_room
@@ -69,10 +70,12 @@ def _ports(config: NodeConfig, genesis: Genesis, node: NodeId) -> Ports:
         wire_log_path=folder / "wire.log" if config.wire_log else None,
     )
     blobs = FileBlobs(folder / "blobs", rows=store)
+    # Data sets leave twice the reserve, so that they never make the node refuse other work.
+    chunks = ChunkFolder(folder / "data", config.data_bytes_max, 2 * config.free_bytes_min)
     lacking = partial(lack_of_room, folder, config.free_bytes_min)
     transport = ZenohTransport(settings)
     chain = SequencerChain(genesis, transport)
-    return Ports(SystemClock(), SystemEntropy(), transport, chain, members, store, blobs, lacking)
+    return Ports(SystemClock(), SystemEntropy(), transport, chain, members, store, blobs, chunks, lacking)
 
 
 def _provider(config: NodeConfig, node: Shell) -> Provider:

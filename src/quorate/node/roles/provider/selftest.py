@@ -102,7 +102,7 @@ async def measured_offer(
         memory_bytes_max=shown.memory_bytes,
         fuel_max=Fuel(FUEL_OFFERED),
         cpu_cores=len(os.sched_getaffinity(0)),
-        storage_bytes=storage_offered(config.folder),
+        storage_bytes=min(storage_offered(config.folder), config.data_bytes_max),
         stated_bandwidth_bytes_per_s=config.stated_bandwidth_bytes_per_s,
         gpu_units=0,
         slots=config.slots,

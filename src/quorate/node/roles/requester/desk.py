@@ -26,6 +26,7 @@ from quorate.node.fetching import Shelf
 from quorate.node.retention.calendar import YEAR_DAYS
 from quorate.node.roles.requester import views
 from quorate.node.roles.requester.ageing import RESULT_DAYS
+from quorate.node.roles.requester.data import DataDesk
 from quorate.node.roles.requester.role import Requester
 from quorate.node.turn import Turn
 from quorate.verify.methods import method_of
@@ -47,6 +48,7 @@ class JobDesk:
         self._requester = requester
         self._jobs = requester.jobs
         self._unsaved_keys: dict[bytes, bytes] = {}
+        self.data = DataDesk(self._node.data)
         self.genesis = self._node.genesis
         self.node_id = self._node.node_id
 
@@ -68,6 +70,7 @@ class JobDesk:
         for bundle in submission.bundles:
             self._node.postbox.directory.add(bundle)
         jobs = await self._all_admitted(submission)
+        self.data.require_whole(use for job in jobs for use in job.core.data)
         if submission.blobs:
             await self.blobs.put_many(submission.blobs)
         await self._require_blobs(jobs, {blob_digest(data) for data in submission.blobs})

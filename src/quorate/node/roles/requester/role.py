@@ -79,6 +79,7 @@ class Requester(Role):
         self.history = JobHistory(self.jobs, node.ports.store)
         self.by_agreement: dict[bytes, JobId] = {}
         self._agreements: dict[bytes, Signed] = {}
+        node.data.needs.append(lambda: (use for state in self.jobs.live.values() for use in state.value.core.data))
 
     def machine(self) -> MachineKind[JobState, JobEvent, Effect]:
         return MachineKind(

@@ -1,0 +1,83 @@
+"""Keeps the sealed chunks of data sets in files: `<digest of the set>/<number of the chunk>`.
+
+Chunks are apart from blobs, and each set has its own folder. So removing a set can never take anything from another
+set or from a job, whatever digests its sender has named.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+from quorate.adapters.files import (
+    create_private_file,
+    make_private_folder,
+    sync_descriptor,
+    sync_folder,
+    world_error,
+    write_all,
+)
+from quorate.model.units import Digest
+
+_UNFINISHED = "unfinished"
+
+
+class ChunkFolder:
+    """Implements `Chunks`. `free_bytes_min` of the disk are left to others."""
+
+    def __init__(self, folder: Path, bytes_max: int, free_bytes_min: int) -> None:
+        self.bytes_max = bytes_max
+        self._folder = folder
+        self._free_bytes_min = free_bytes_min
+
+    def free_bytes(self) -> int:
+        with self._typed("measuring"):
+            found = os.statvfs(self._folder if self._folder.exists() else self._folder.parent)
+        return found.f_bavail * found.f_frsize - self._free_bytes_min
+
+    def numbers(self, data: Digest) -> set[int]:
+        with self._typed("reading"), contextlib.suppress(FileNotFoundError):
+            return {int(name) for name in os.listdir(self._folder / data.hex()) if name.isdecimal()}
+        return set()
+
+    def read(self, data: Digest, number: int, offset: int, size: int) -> bytes | None:
+        try:
+            with open(f"{self._folder}/{data.hex()}/{number}", "rb", buffering=0) as file:
+                return os.pread(file.fileno(), size, offset)
+        except OSError:
+            return None
+
+    def put(self, data: Digest, number: int, chunk: bytes) -> None:
+        folder = self._folder / data.hex()
+        beside = folder / _UNFINISHED
+        with self._typed("writing"):
+            make_private_folder(folder)
+            beside.unlink(missing_ok=True)
+            descriptor = create_private_file(beside)
+            try:
+                write_all(descriptor, chunk)
+                sync_descriptor(descriptor)
+                beside.rename(folder / str(number))
+            finally:
+                os.close(descriptor)
+                beside.unlink(missing_ok=True)
+            sync_folder(folder)
+
+    def discard(self, data: Digest, number: int) -> None:
+        with self._typed("removing"):
+            (self._folder / data.hex() / str(number)).unlink(missing_ok=True)
+
+    def remove(self, data: Digest) -> None:
+        with self._typed("removing"), contextlib.suppress(FileNotFoundError):
+            shutil.rmtree(self._folder / data.hex())
+            sync_folder(self._folder)
+
+    @contextlib.contextmanager
+    def _typed(self, doing: str) -> Iterator[None]:
+        try:
+            yield
+        except OSError as fault:
+            raise world_error(fault, self._folder, f"{doing} under") from None

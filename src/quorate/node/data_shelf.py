@@ -1,0 +1,178 @@
+"""The data sets on the disk of one node, and when each of them goes.
+
+A set that a user of this node has added is *held*: it stays until the user removes it. A set that a provider has
+fetched stays for a week after its last job, or until another set needs the room. No set goes while a job needs it.
+
+The shelf saves its rows itself and not in a turn. So a full disk is an error for the one who asked, and the node goes
+on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable
+
+import msgspec
+
+from quorate.crypto.data_sealing import public_digest, use_of
+from quorate.crypto.digests import blob_digest
+from quorate.errors import DiskFull, WorldError
+from quorate.model.dataset import SEALED_CHUNK_BYTES, ChunkList, DataUse, chunk_count, sealed_chunk_bytes, stored_bytes
+from quorate.model.units import DAY_MS, DIGEST_BYTES, Digest
+from quorate.node.rows import pack, unpack
+from quorate.ports import Chunks, Clock, Row, Store
+
+log = logging.getLogger("quorate.node")
+
+FETCHED_DAYS = 7
+SETS_MAX = 1_024
+_SET, _DIGESTS, _HOLDER = "data_set", "data_chunks", "data_holder"
+_FIX = "remove a data set with `quorate data remove NAME`, free some space, or raise data_bytes_max of the node"
+
+
+class ShelvedSet(msgspec.Struct, frozen=True):
+    """`until_ms` is how long the set stays if nobody holds it."""
+
+    size_bytes: int
+    until_ms: int
+
+
+class DataShelf:
+    """Sets are named by their public digests. `held` has the set of each holder. Each function in `needs` names the
+    sets that jobs need right now."""
+
+    def __init__(self, chunks: Chunks, store: Store, clock: Clock, keep_days: int) -> None:
+        self.chunks = chunks
+        self.needs: list[Callable[[], Iterable[DataUse]]] = []
+        self.sets = {Digest(key): unpack(row, ShelvedSet) for key, row in store.scan(_SET)}
+        self.held = {holder: Digest(row) for holder, row in store.scan(_HOLDER)}
+        self._here = {data: chunks.numbers(data) for data in self.sets}
+        self._store = store
+        self._clock = clock
+        self._fetched_ms = max(FETCHED_DAYS, keep_days) * DAY_MS
+        self._changing = asyncio.Lock()
+
+    # What is here
+
+    def missing(self, use: DataUse) -> list[int]:
+        """The numbers of the chunks that are not on the disk."""
+        here = self.chunks.numbers(use.digest)
+        return [number for number in range(chunk_count(use.size_bytes)) if number not in here]
+
+    def chunk_digest(self, data: Digest, number: int) -> Digest:
+        """The digest of a chunk of a held set. Empty if there is no such chunk."""
+        row = self._store.load(_DIGESTS, data) or b""
+        return Digest(row[number * DIGEST_BYTES : (number + 1) * DIGEST_BYTES])
+
+    async def is_sound(self, data: Digest, number: int, digest: Digest) -> bool:
+        """Whether the chunk is here and has this digest. Removes it if it is damaged."""
+        async with self._changing:
+            chunk = await asyncio.to_thread(self.chunks.read, data, number, 0, SEALED_CHUNK_BYTES + 1)
+            if chunk is not None and await asyncio.to_thread(blob_digest, chunk) == digest:
+                return True
+            await asyncio.to_thread(self.chunks.discard, data, number)
+            self._here.get(data, set()).discard(number)
+            return False
+
+    def read_range(self, address: Digest, offset: int, size: int) -> bytes | None:
+        """Answers a peer, for which the chunks of a set are one long blob. It has to know the address, which only
+        members learn. A range ends with its chunk."""
+        data = public_digest(address)
+        return self.chunks.read(data, *divmod(offset, SEALED_CHUNK_BYTES), size) if data in self.sets else None
+
+    # What comes
+
+    async def hold(self, holder: bytes, chunks: ChunkList) -> None:
+        """Keeps a set for `holder`, in the place of its earlier one. Raises DiskFull, and then the earlier one
+        stays."""
+        use = use_of(chunks)
+        async with self._changing:
+            if holder not in self.held and len(self.held) >= SETS_MAX:
+                raise _too_many()
+            rows = (Row(_HOLDER, holder, use.digest), Row(_DIGESTS, use.digest, b"".join(chunks.chunks)))
+            await self._admit(use, 0, rows)
+            self.held[holder] = use.digest
+        await self.sweep()
+
+    async def expect(self, use: DataUse) -> None:
+        """Takes a set that a job needs, before its chunks are fetched. Raises DiskFull."""
+        async with self._changing:
+            await self._admit(use, self._clock.now_ms() + self._fetched_ms, ())
+
+    async def _admit(self, use: DataUse, until_ms: int, rows: tuple[Row, ...]) -> None:
+        """Removes no set for the sake of bytes that are only announced, because these may never come."""
+        data, idle = use.digest, self._idle(use.digest)
+        if data in self.sets:
+            self._here[data] = self.chunks.numbers(data)
+        wanted = stored_bytes(use.size_bytes) - (self._bytes_of(data) if data in self.sets else 0)
+        room = max(0, self._room() + sum(map(self._bytes_of, idle)))
+        if wanted > room:
+            raise DiskFull(f"the data set needs {wanted:,} bytes", field="data", limit=f"{room:,} are left", fix=_FIX)
+        if data not in self.sets and len(self.sets) >= SETS_MAX:
+            if not idle:
+                raise _too_many()
+            await self._remove(min(idle, key=self._bytes_of))
+        shelved = ShelvedSet(use.size_bytes, until_ms)
+        await self._store.save([Row(_SET, data, pack(shelved)), *rows])
+        self.sets[data] = shelved
+        self._here.setdefault(data, set())
+
+    async def put(self, data: Digest, number: int, chunk: bytes) -> None:
+        """Stores a chunk that the caller has checked, and removes idle sets if it needs their room. Raises DiskFull or
+        WorldError."""
+        async with self._changing:
+            if data not in self.sets:
+                raise WorldError("the data set was removed meanwhile", field="data", fix="add it again")
+            while number not in self._here[data] and self._room() < len(chunk):
+                if not (idle := self._idle(data)):
+                    raise DiskFull(f"there is no room for chunk {number} of the data set", field="data", fix=_FIX)
+                await self._remove(idle[0])
+            await asyncio.to_thread(self.chunks.put, data, number, chunk)
+            self._here[data].add(number)
+
+    def _room(self) -> int:
+        return min(self.chunks.free_bytes(), self.chunks.bytes_max - sum(map(self._bytes_of, self.sets)))
+
+    def _bytes_of(self, data: Digest) -> int:
+        here, size = self._here[data], self.sets[data].size_bytes
+        last = chunk_count(size) - 1
+        shorter = SEALED_CHUNK_BYTES - sealed_chunk_bytes(size, last) if last in here else 0
+        return len(here) * SEALED_CHUNK_BYTES - shorter
+
+    # What goes
+
+    async def release(self, holder: bytes) -> None:
+        """Ends the hold. The chunks go first, because a full disk has no room even to delete a row."""
+        async with self._changing:
+            data = self.held.pop(holder, None)
+            if data is not None and data in self._idle():
+                await self._remove(data, Row(_HOLDER, holder, None))
+            else:
+                await self._store.save([Row(_HOLDER, holder, None)])
+
+    async def sweep(self) -> None:
+        """Removes the idle sets that are old, and further ones while the disk is nearly full."""
+        async with self._changing:
+            try:
+                while (idle := self._idle()) and self._is_due(idle[0]):
+                    await self._remove(idle[0])
+            except WorldError as fault:
+                log.warning("a data set stays until the next sweep: %s", fault)
+
+    def _is_due(self, data: Digest) -> bool:
+        return self.sets[data].until_ms <= self._clock.now_ms() or self._room() < 0
+
+    def _idle(self, *spared: Digest) -> list[Digest]:
+        """The sets that may go, the one with the oldest use first."""
+        needed = {*spared, *self.held.values(), *(use.digest for needs in self.needs for use in needs())}
+        return sorted(self.sets.keys() - needed, key=lambda data: (self.sets[data].until_ms, data))
+
+    async def _remove(self, data: Digest, *rows: Row) -> None:
+        await asyncio.to_thread(self.chunks.remove, data)
+        del self.sets[data], self._here[data]
+        await self._store.save([Row(_SET, data, None), Row(_DIGESTS, data, None), *rows])
+
+
+def _too_many() -> DiskFull:
+    return DiskFull("one data set too many", field="data", limit=f"{SETS_MAX:,} sets", fix="quorate data remove NAME")
