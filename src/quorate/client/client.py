@@ -25,7 +25,7 @@ from quorate.client.deploying import call_before_deployment, deployment_of, usua
 from quorate.client.draft import Draft
 from quorate.client.draws import Notary
 from quorate.client.files import Named
-from quorate.client.keyring import Keyring
+from quorate.client.keyring import USER, Keyring
 from quorate.client.live import Live, LiveReader
 from quorate.client.programs import outline_of
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
@@ -57,8 +57,6 @@ from quorate.verify.methods import method_of
 
 WAIT_MS = 10_000
 COLLUDERS_PER_MILLE = 200
-USER = "client"
-"""The folder whose keys are used by default."""
 Home = str | PathLike[str] | None
 
 

@@ -11,6 +11,7 @@ from quorate.errors import (
     ContradictoryOptions,
     InvalidField,
 )
+from quorate.execute.kinds import kind_of
 from quorate.model import job as model
 from quorate.model.call import ContractCall
 from quorate.model.dataset import DataUse
@@ -88,6 +89,8 @@ class Draft:
     def __post_init__(self) -> None:
         self.require_protections()
         _ = self.tier  # refuses a tier that is not built
+        if self.data:
+            kind_of(self.program).require_data_use(self.program, private=self.private)
 
     @property
     def tier(self) -> Tier:
@@ -108,10 +111,6 @@ class Draft:
                 "missing from a private job",
                 field=missing[0],
                 fix="a private job carries all three: .private_input(...).with_ownership_proof()",
-            )
-        if self.data and not self.private:
-            raise ContradictoryOptions(
-                "a public job would publish the key of the data set", field="data", fix="leave out --public"
             )
         if not self.private and self.protections:
             raise ContradictoryOptions(

@@ -38,6 +38,8 @@ from quorate.model.dataset import DataSet
 from quorate.model.units import MIB, Digest, Hash, Job32, JobId
 from quorate.privacy.tier import JobKeys
 
+USER = "client"
+"""The folder whose keys are used by default."""
 DATA_KEYS_BYTES_MAX = 32 * MIB
 _DATA_NAME = re.compile(r"\w[\w.-]{0,47}")
 

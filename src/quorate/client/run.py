@@ -16,22 +16,27 @@ from typing import NamedTuple
 from quorate.client.builder import Builder
 from quorate.client.defaults import AskedLimits
 from quorate.client.files import Named, gathered, listed
+from quorate.client.keyring import USER, Keyring
 from quorate.client.programs import is_command
 from quorate.client.python.script import Script, packed_script, script_at
 from quorate.client.sources import module_of
 from quorate.errors import InvalidField
+from quorate.model.dataset import DataSet
 from quorate.model.workspace import RunFile, Workspace
+from quorate.node.config import home_folder
 
 
 @dataclass(frozen=True, kw_only=True)
 class RunRequest:
     """What a user wants to run. `inputs` has the standard input of each run; several make an array. `note` gets
-    warnings and news of slow steps, one line each."""
+    warnings and news of slow steps, one line each. `data` has names of the data sets under QUORATE_HOME, or sets from
+    `Client.data`."""
 
     program: str | os.PathLike[str]
     arguments: Sequence[str] = ()
     files: Sequence[Named] = ()
     folders: Sequence[Named] = ()
+    data: Sequence[str | DataSet] = ()
     environment: Mapping[str, str] = field(default_factory=dict, repr=False)
     inputs: Sequence[bytes] = field(default=(b"",), repr=False)
     runtime: str = ""
@@ -58,7 +63,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         raise InvalidField("only a Python script has a runtime", field="runtime", fix="leave it out")
     runnable = runnable or BY_SUFFIX.get(Path(request.program).suffix, _module)(request)
     builder, workspace = runnable.builder, _workspace(request, runnable)
-    if not runnable.pure or workspace.files or workspace.environment:
+    if not runnable.pure or workspace.files or workspace.environment or workspace.data:
         builder.workspace(workspace)
     if request.public:
         builder.array(request.inputs)
@@ -75,7 +80,12 @@ def _workspace(request: RunRequest, runnable: Runnable) -> Workspace:
             raise InvalidField(f"{file.path} would cover a file of the program", field="file", fix=fix)
     environment = tuple(f"{name}={value}" for name, value in sorted(request.environment.items()))
     ordered = tuple(files[path] for path in sorted(files))
-    return Workspace(name=runnable.name, environment=environment, files=ordered, data=())
+    return Workspace(name=runnable.name, environment=environment, files=ordered, data=_data_sets(request.data))
+
+
+def _data_sets(given: Sequence[str | DataSet]) -> tuple[DataSet, ...]:
+    keyring = Keyring(home_folder() / USER)
+    return tuple(dict.fromkeys(keyring.data(one).data if isinstance(one, str) else one for one in given))
 
 
 def _module(request: RunRequest) -> Runnable:

@@ -24,6 +24,7 @@ from quorate.execute import frames
 from quorate.execute.engine import Execution, Glimpse, Task
 from quorate.execute.halts import ticks_of
 from quorate.execute.porthole import Porthole, new_porthole
+from quorate.model.dataset import block_count
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
@@ -54,13 +55,15 @@ class ChildSettings(NamedTuple):
 class Ticket:
     """One task in the pool. `outcome` gets its Execution, or the UserError if the task is refused."""
 
-    __slots__ = ("has_another_try", "outcome", "prepared", "preparing", "serial", "task")
+    __slots__ = ("data_blocks", "fault", "has_another_try", "outcome", "prepared", "preparing", "serial", "task")
 
     def __init__(self, task: Task, serial: int, outcome: asyncio.Future[Execution]) -> None:
         self.has_another_try = True  # used if its worker is halted
         self.task = task
         self.serial = serial
         self.outcome = outcome
+        self.data_blocks = [block_count(data.size_bytes) for data in task.workspace.data]
+        self.fault: Exception | None = None  # why a block of a data set did not come
         self.preparing: asyncio.Task[None] | None = None
         self.prepared: dict[bytes, PreparedFiles] = {}  # what its worker must have inherited
 
@@ -101,6 +104,7 @@ class Child:
         self.ever_ready = False
         self.fault: QuorateError | None = None
         self.verdict: RunStatus | None = None
+        self.feeding: asyncio.Task[None] | None = None
         self.halted = False
         self.runs_sent = 0
         self.timer: asyncio.TimerHandle | None = None
@@ -138,6 +142,10 @@ class Child:
     @property
     def idle(self) -> bool:
         return self.ready and not self.steps and self.verdict is None
+
+    @property
+    def unsent_bytes(self) -> int:
+        return len(self._unsent)
 
     @property
     def exit_status(self) -> int:

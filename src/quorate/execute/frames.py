@@ -100,6 +100,20 @@ class Forget(Frame, frozen=True):
     digest: bytes
 
 
+class DataBlock(Frame, frozen=True):
+    """The answer to `AskBlock`."""
+
+    plaintext: bytes
+
+
+class AskBlock(Frame, frozen=True):
+    """The running guest waits for a block of the data set at `place` in its workspace."""
+
+    number: int
+    place: int
+    block: int
+
+
 class WorkerReady(Frame, frozen=True):
     """The first message from a worker: it is in its jail, and these layers are active."""
 
@@ -160,8 +174,8 @@ class DoneBatch(Frame, frozen=True):
     wall_us: int
 
 
-ToWorker = Setup | LoadModule | RunTask | RunBatch | Withdraw | Forget
-FromWorker = WorkerReady | Unfit | Loaded | Withdrawn | RefusedTask | DoneTask | DoneBatch
+ToWorker = Setup | LoadModule | RunTask | RunBatch | Withdraw | Forget | DataBlock
+FromWorker = WorkerReady | Unfit | Loaded | Withdrawn | RefusedTask | DoneTask | DoneBatch | AskBlock
 
 T = TypeVar("T")
 _encoder = msgspec.msgpack.Encoder()

@@ -26,6 +26,7 @@ from quorate.execute import answers, frames, jail
 from quorate.execute.child import Child, ChildSettings, Ticket, WorkerStep
 from quorate.execute.compiler import CompileFailed
 from quorate.execute.engine import Execution, Glimpse, Module, Task
+from quorate.execute.feeding import feed
 from quorate.execute.loading import ModuleLoading
 from quorate.execute.placement import (
     PoolSettings,
@@ -329,6 +330,8 @@ class WorkerPool:
         elif isinstance(frame, frames.Unfit) and not child.ever_ready:
             child.fault = UnsupportedMachine(frame.message, field="worker")
             child.kill(RunStatus.WORKER_DEATH)
+        elif isinstance(frame, frames.AskBlock):
+            feed(child, frame)
         elif isinstance(frame, frames.Withdrawn):
             self._drop_void(child, frame.number)
         elif isinstance(frame, (*answers.ENDS, frames.Loaded)) and child.steps:
@@ -434,6 +437,9 @@ class WorkerPool:
 
     def _fail(self, ticket: Ticket, status: RunStatus, child: Child | None = None) -> None:
         if ticket.outcome.done():
+            return
+        if ticket.fault is not None and status is RunStatus.WORKER_DEATH:
+            ticket.outcome.set_exception(ticket.fault)
             return
         ran_s = asyncio.get_running_loop().time() - child.head_since if child is not None else 0.0
         ticket.outcome.set_result(

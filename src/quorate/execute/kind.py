@@ -14,10 +14,11 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.errors import ContradictoryOptions, MalformedBytes
-from quorate.execute.engine import Batch, Execution, Limits, Module, Task
+from quorate.execute.engine import Batch, BlockSource, Execution, Limits, Module, Task
 from quorate.model.codec import decode
 from quorate.model.job import JobCore
 from quorate.model.output import ArrayInput
+from quorate.model.program import Program
 from quorate.model.resources import Resources
 from quorate.model.units import MIB, Digest
 from quorate.model.workspace import NO_WORKSPACE, RUN_INPUT, RunInput, Workspace
@@ -43,6 +44,7 @@ class Guest(NamedTuple):
     blobs: dict[str, bytes]
     workspace: Workspace = NO_WORKSPACE
     arguments: tuple[str, ...] = ()
+    blocks: BlockSource | None = None
 
 
 def guest_of(core: JobCore, plaintext: bytes, modules: tuple[Module, ...], blobs: dict[str, bytes]) -> Guest:
@@ -68,6 +70,8 @@ class ProgramKind(ABC):
     """How the names of its files end."""
     is_module = False
     """Whether providers compile it as a WebAssembly module, so that a client can validate it first."""
+    reads_data = False
+    """Whether its guests can read data sets."""
     reaches_gpu = False
     any_engine = False
     """Whether result and fuel are the same on every engine."""
@@ -100,6 +104,16 @@ class ProgramKind(ABC):
                 fix="ask for more storage or lower output_bytes",
             )
 
+    def require_data_use(self, program: Program, *, private: bool) -> None:
+        """Raises ContradictoryOptions unless a job of this program can have data sets."""
+        for holds, what, fix in (
+            (private, "a public job would publish the key of the data set", "leave out --public"),
+            (self.reads_data, f"a {self.word} program cannot read data sets", "send the files with --file or --dir"),
+            ("files" in program.given, "the program is given no files", "leave out --data or --without files"),
+        ):
+            if not holds:
+                raise ContradictoryOptions(what, field="data", fix=fix)
+
     def blobs(self, core: JobCore) -> dict[str, Digest]:
         """The blobs that a run needs beside modules and input, by the names that errors use for them."""
         return {}
@@ -124,6 +138,7 @@ class ProgramKind(ABC):
             ),
             dependencies=tuple(dependencies),
             workspace=guest.workspace,
+            blocks=guest.blocks,
             started_ms=core.started_ms,
             given=core.program.given,
         )

@@ -100,6 +100,7 @@ class Worker:
         self._runtimes: dict[bytes, MappedRuntime] = {}
         self._inbox = frames.FrameReader(frames.ToWorker)
         self._waiting: deque[frames.Frame] = deque()
+        self._blocks: list[bytes] = []
         self._poll = select.poll()
         self._poll.register(CHANNEL, select.POLLIN)
 
@@ -116,10 +117,7 @@ class Worker:
 
     def receive_setup(self) -> frames.Setup:
         while not self._waiting:
-            data = os.read(CHANNEL, frames.READ_BYTES)
-            if not data:
-                os._exit(0)
-            self._accept(data)
+            self._receive()
         setup = self._waiting.popleft()
         assert isinstance(setup, frames.Setup)
         return setup
@@ -139,10 +137,19 @@ class Worker:
     def _runner(self, task: Task) -> WasmtimeEngine | MappedRuntime:
         return self._runtimes.get(task.digest, self._engine)
 
+    def _receive(self) -> None:
+        """Waits for more bytes. The process ends if the pool is gone."""
+        data = os.read(CHANNEL, frames.READ_BYTES)
+        if not data:
+            os._exit(0)
+        self._accept(data)
+
     def _accept(self, data: bytes) -> None:
         for frame in self._inbox.feed(data):
             if isinstance(frame, frames.Withdraw):
                 self._withdraw(frame.number)
+            elif isinstance(frame, frames.DataBlock):
+                self._blocks.append(frame.plaintext)
             else:
                 self._waiting.append(frame)
 
@@ -227,6 +234,13 @@ class Worker:
             return send(self._measured(order.number, lambda: run(linked[0], task, linked[1], world), task))
         except UserError as fault:
             return send(frames.refusal_of(order.number, fault, fault.field))
+
+    def _block(self, number: int, place: int, block: int) -> bytes:
+        """Asks the pool for a block of a data set, and waits for it. Other frames wait for the end of the run."""
+        send(frames.AskBlock(number, place, block))
+        while not self._blocks:
+            self._receive()
+        return self._blocks.pop()
 
     def _found(self, order: frames.RunTask) -> Linked | frames.RefusedTask:
         """The program and its dependencies, or the refusal if one of them is not a valid module."""

@@ -92,6 +92,8 @@ def _options(job: Job, genesis: Genesis, now_ms: Millis) -> None:
             )
     kind = kind_of(core.program)
     kind.admit(core)
+    if core.data:
+        kind.require_data_use(core.program, private=job.private)
     kind.require_use(core.resources, job.stored_bytes_most)
     _demands(job, genesis)
 

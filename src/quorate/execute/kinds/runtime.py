@@ -17,6 +17,7 @@ from quorate.model.workspace import RUN_INPUT
 class RuntimeKind(ProgramKind):
     word = RUNTIME
     suffix = ".py"
+    reads_data = True
     profiles = (COMMAND,)
 
     def self_tests(self) -> tuple[KnownProgram, ...]:

@@ -30,6 +30,7 @@ class WasmKind(ProgramKind):
     word = "wasm"
     suffix = ".wasm"
     is_module = True
+    reads_data = True
     profiles = (PURE, COMMAND)
 
     def self_tests(self) -> tuple[KnownProgram, ...]:

@@ -17,9 +17,12 @@ NAME_FUEL = 1_000
 ENTRY_FUEL = 5_000
 ENTRY_BYTES = 768
 """What a new name in a folder costs, beside its letters."""
+BLOCK_FUEL = 2_000_000
+BLOCKS_KEPT = 64
+"""A block of a data set costs this fuel, unless it is one of the last so many that the run has read."""
 FUEL_PER_NS = 5
 """About the speed of a real processor, so a program that computes for a second sees about a second pass."""
-PRICES = (CALL_FUEL, VECTOR_FUEL, NAME_FUEL, ENTRY_FUEL, ENTRY_BYTES, FUEL_PER_NS)
+PRICES = (CALL_FUEL, VECTOR_FUEL, NAME_FUEL, ENTRY_FUEL, ENTRY_BYTES, BLOCK_FUEL, BLOCKS_KEPT, FUEL_PER_NS)
 FUEL_RESERVE = 1
 """The engine gets this much more fuel than the budget. So fuel 0 means that the budget was exceeded, and not only used
 up.

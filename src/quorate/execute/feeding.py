@@ -1,0 +1,40 @@
+"""Gives a worker the blocks of data sets that its guest reads. The worker has no key and can open no file.
+
+A worker may ask only for a block of the task that it is running, and only for one at a time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+
+from quorate.execute import frames
+from quorate.execute.child import Child, Ticket
+from quorate.model.trap import RunStatus
+
+
+def feed(child: Child, ask: frames.AskBlock) -> None:
+    """Begins to answer, or kills a worker that may not ask this. That also ends a run that was withdrawn too late."""
+    step = child.steps[0] if child.steps else None
+    ticket = step.ticket if step is not None and step.number == ask.number and not step.loads else None
+    is_flooding = child.feeding is not None or child.unsent_bytes > frames.FRAME_BYTES_MAX
+    if ticket is None or ticket.task.blocks is None or is_flooding or not _exists(ticket, ask):
+        child.kill(RunStatus.WORKER_DEATH)
+    else:
+        child.feeding = asyncio.create_task(_answer(child, ticket, ticket.task.blocks(ask.place, ask.block)))
+
+
+def _exists(ticket: Ticket, ask: frames.AskBlock) -> bool:
+    return 0 <= ask.place < len(ticket.data_blocks) and 0 <= ask.block < ticket.data_blocks[ask.place]
+
+
+async def _answer(child: Child, ticket: Ticket, reading: Awaitable[bytes]) -> None:
+    try:
+        plaintext = await reading
+    except Exception as fault:
+        ticket.fault = fault
+        child.kill(RunStatus.WORKER_DEATH)
+    else:
+        child.feeding = None
+        if child.ready:
+            child.send(frames.DataBlock(plaintext))
