@@ -69,6 +69,7 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
         arguments=[_text("arguments", word) for word in (*arguments, *options.arg)],
         files=options.file,
         folders=options.dir,
+        data=options.data,
         environment=dict(map(_variable, options.env)),
         runtime=options.runtime,
         public=options.public,

@@ -60,6 +60,8 @@ class JobOptions:
     """A file for the program's working folder. NAME=PATH gives it another name there. Repeat it for each file."""
     dir: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
     """A folder with all its files, like --file."""
+    data: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
+    """The name of a data set from `quorate data add`. Its files are in the working folder, read-only. Repeat it."""
     env: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
     """A variable of the program's environment: NAME=value, or NAME for the value that it has here. Repeat it."""
     runtime: Annotated[str, Parameter(group=WHAT)] = ""

@@ -51,7 +51,7 @@ def sent_line(draft: Draft) -> str:
     replicas, places = draft.proof.replicas, method_of(draft.proof).places
     count = f"{replicas} or {places}" if places > replicas else str(replicas)
     providers = "the provider that runs it" if places == 1 else f"the {count} providers that run it"
-    line = f"{_contents(draft)}; {draft.tier.words.note.format(providers=providers)}"
+    line = f"{_contents(draft)}{_data_sets(draft)}; {draft.tier.words.note.format(providers=providers)}"
     if "proof" in draft.left_open and replicas < QUORUM.replicas:
         return f"{line}; only {replicas} providers fit, so all {replicas} must agree"
     return line
@@ -73,6 +73,11 @@ def _contents(draft: Draft) -> str:
     names = _some([*script, *others, *(["input"] if size else [])])
     total = render.file_size(size + sum(len(file.content) for file in files))
     return f"{names} ({total})" + (" and result" if len(files) == 1 and not size else "")
+
+
+def _data_sets(draft: Draft) -> str:
+    size = render.file_size(sum(use.size_bytes for use in draft.data))
+    return f", with {render.plural(len(draft.data), 'data set')} ({size}, sent before)" if draft.data else ""
 
 
 def _input_and_result(size: int) -> str:

@@ -96,6 +96,7 @@ app.command("quorate.cli.demo:app", name="demo", help="Watch a private job run, 
 app.command("quorate.cli.localnet:app", name="localnet", help="Start, show and stop a network on this machine.")
 app.command("quorate.cli.compute:app", name="compute", help="The verbs of jobs once more: compute run is run.")
 app.command("quorate.cli.runtime:app", name="runtime", help="Install Python for the providers of this machine.")
+app.command("quorate.cli.data:app", name="data", help="Send large files once, for many jobs.")
 app.command("quorate.cli.contract:app", name="contract", help="Build, run, deploy and call contracts.")
 app.command("quorate.cli.verify:app", name="verify", help="Verify a receipt offline.")
 app.command("quorate.cli.doctor:app", name="doctor", help="What is real, simulated or absent on this machine.")

@@ -7,12 +7,15 @@ Each run begins without blocks, so its fuel follows from its reads alone.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from functools import lru_cache, partial
-from typing import NamedTuple
+from functools import partial
+from typing import NamedTuple, TypeAlias
 
-from quorate.execute.wasm.wasi.content import Content, Mount
+from quorate.execute.wasm.wasi.content import Content
 from quorate.execute.wasm.wasi.meter import BLOCK_FUEL, BLOCKS_KEPT, Meter
 from quorate.model.dataset import BLOCK_BYTES, DataSet
+
+BlockAsker: TypeAlias = Callable[[int, int], bytes]
+"""Gets the place of a set in the workspace and the number of a block, and waits for its plaintext."""
 
 
 class DataContent(NamedTuple):
@@ -28,19 +31,30 @@ class DataContent(NamedTuple):
         return b"".join([self.block(edge // BLOCK_BYTES)[max(0, begin - edge) : end - edge] for edge in edges])
 
 
-def data_mount(data: Sequence[DataSet], ask: Callable[[int, int], bytes]) -> Mount:
-    """`ask` gets the place of a set in `data` and the number of a block, and waits for its plaintext."""
+class RecentBlocks:
+    """The blocks in the memory of one worker."""
 
-    def mount(meter: Meter) -> Iterator[tuple[str, Content]]:
-        @lru_cache(maxsize=BLOCKS_KEPT)
-        def block(place: int, number: int) -> bytes:
-            meter.pay(BLOCK_FUEL)
-            return ask(place, number)
+    def __init__(self) -> None:
+        self._kept: dict[tuple[int, int], bytes] = {}
 
+    def mount(self, data: Sequence[DataSet], ask: BlockAsker, meter: Meter) -> Iterator[tuple[str, Content]]:
+        """With `data` and `ask` given, this is a `Mount`."""
+        self.forget()
         for place, one in enumerate(data):
-            start, blocks = 0, partial(block, place)
+            start, block = 0, partial(self._block, ask, meter, place)
             for file in one.files:
-                yield f"/{file.path}", DataContent(blocks, start, file.size_bytes)
+                yield f"/{file.path}", DataContent(block, start, file.size_bytes)
                 start += file.size_bytes
 
-    return mount
+    def forget(self) -> None:
+        self._kept.clear()
+
+    def _block(self, ask: BlockAsker, meter: Meter, place: int, number: int) -> bytes:
+        block = self._kept.pop((place, number), None)
+        if block is None:
+            meter.pay(BLOCK_FUEL)
+            block = ask(place, number)
+        self._kept[place, number] = block
+        if len(self._kept) > BLOCKS_KEPT:
+            del self._kept[next(iter(self._kept))]
+        return block

@@ -1,0 +1,138 @@
+"""`quorate data`: adds, lists and removes data sets."""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.client.datasets import AddedData, DataView
+
+EXAMPLE = "quorate data add trips.csv\nquorate run month.py 3 --data trips"
+CLEAR_LINE = "\r\x1b[K"
+
+app = App(
+    name="data",
+    help="Send large files once, for many jobs.",
+    help_epilogue=epilogue(f"{EXAMPLE}\nquorate data list\nquorate data remove trips", errors.UnknownData, *WORLD),
+)
+
+
+@app.command(
+    help_epilogue=epilogue(
+        f"{EXAMPLE}\nquorate data add photos --name holiday",
+        errors.UnreadableFile,
+        errors.TooLarge,
+        errors.InvalidField,
+        errors.DiskFull,
+        *WORLD,
+    )
+)
+def add(path: str, /, *, name: str = "", fresh: bool = False, output: OutputOptions = PLAIN) -> int:
+    """Seal a file or a folder, and send it to your node.
+
+    The same command again sends only what is missing. If the files have changed, it replaces the data set.
+
+    Parameters
+    ----------
+    path
+        The file or folder. A program finds it under the same path as with --file or --dir.
+    name
+        The name for --data (default: that of the file, without its suffix).
+    fresh
+        Seal unchanged files with a new key, so that earlier jobs do not name the same set.
+    """
+    moving = render.wants_motion(sys.stderr) and not output.json
+
+    def progress(step: str, done: int, size: int) -> None:
+        if step == "sending" and fresh:
+            foreground.on_interruption("interrupted; the same command without --fresh goes on where it stopped")
+        if moving:
+            _in_place(f"{step:<{render.NOTE_NAMES}} {render.file_size(done)} of {render.file_size(size)}")
+
+    async def work(client: Client) -> int:
+        foreground.on_interruption("interrupted; the same command goes on where it stopped")
+        try:
+            added = await client.add_data(path, name, fresh=fresh, progress=progress)
+        finally:
+            if moving:
+                _in_place("")
+        if output.json:
+            render.say_json(added)
+        else:
+            _say_added(added)
+        return 0
+
+    return foreground.with_client(work)
+
+
+@app.command(name="list", help_epilogue=epilogue("quorate data list", *WORLD))
+def listing(*, output: OutputOptions = PLAIN) -> int:
+    """Show your data sets."""
+
+    async def work(client: Client) -> int:
+        views = await client.list_data()
+        if output.json:
+            render.say_json({"data": views})
+        elif views:
+            render.say_table(("name", "size", "files", "digest", "state"), map(_row, views))
+        else:
+            render.say("no data sets; quorate data add PATH makes one")
+        return 0
+
+    return foreground.with_client(work)
+
+
+@app.command(help_epilogue=epilogue("quorate data remove trips", errors.UnknownData, *WORLD))
+def remove(name: str, /, *, output: OutputOptions = PLAIN) -> int:
+    """Remove a data set from your node, and its key from this machine. Your own files stay.
+
+    Parameters
+    ----------
+    name
+        The name that `quorate data list` shows.
+    """
+
+    async def work(client: Client) -> int:
+        foreground.on_interruption("interrupted; quorate data list shows whether the data set is still there")
+        await client.remove_data(name)
+        if output.json:
+            render.say_json({"removed": name})
+        else:
+            render.say(f"{name}: removed; providers usually keep their sealed copies for a week after the last job")
+        return 0
+
+    return foreground.with_client(work)
+
+
+def _in_place(line: str) -> None:
+    print(CLEAR_LINE + line, end="", file=sys.stderr, flush=True)
+
+
+def _say_added(added: AddedData) -> None:
+    if added.sent_bytes >= added.size_bytes:
+        what = "sealed and sent" + ("; it replaces the earlier set of this name" if added.replaced else "")
+    else:
+        what = f"sent the missing {render.file_size(added.sent_bytes)}" if added.sent_bytes else "unchanged, nothing sent"
+    render.say(f"{added.name}: {_files(added)} ({render.file_size(added.size_bytes)}), {what}")
+    render.note_field("use", f"quorate run PROGRAM --data {added.name}")
+    render.note_field("private", "the providers that run such a job can read it; others see which jobs share it")
+
+
+def _row(view: DataView) -> tuple[str, ...]:
+    lacks = f"lacks {view.missing_chunks} of {view.chunks} chunks: add {render.printable(view.source)} again"
+    state = lacks if view.missing_chunks else "ready"
+    return view.name, render.file_size(view.size_bytes), _files(view), render.short(view.digest), state
+
+
+def _files(view: DataView) -> str:
+    first, *others = view.paths
+    return render.printable(first) + (f" and {len(others):,} more" if others else "")
