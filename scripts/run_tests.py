@@ -33,6 +33,7 @@ PROCESSES = (  # begun in this order, so that no long file is left for the end
     "tests/contract/test_transport_zenoh.py",
     "tests/unit/execute/test_linked_pool.py",
     "tests/unit/execute/test_arrays.py",
+    "tests/unit/execute/test_feeding.py",
     "tests/unit/execute/test_determinism.py",
     "tests/unit/execute/contracts/test_runner.py",
     "tests/unit/node/test_selftest.py",

@@ -147,6 +147,7 @@ class MemoryChunks:
     def __init__(self) -> None:
         self.bytes_max = self.disk_bytes = 1 << 30
         self.files: dict[tuple[Digest, int], bytes] = {}
+        self.on_read: Callable[[int, bytes], None] = lambda number, part: None
 
     def free_bytes(self) -> int:
         return self.disk_bytes - sum(map(len, self.files.values()))
@@ -155,8 +156,11 @@ class MemoryChunks:
         return {number for of, number in self.files if of == data}
 
     def read(self, data: Digest, number: int, offset: int, size: int) -> bytes | None:
-        chunk = self.files.get((data, number))
-        return None if chunk is None else chunk[offset : offset + size]
+        if (data, number) not in self.files:
+            return None
+        part = self.files[data, number][offset : offset + size]
+        self.on_read(number, part)
+        return part
 
     def put(self, data: Digest, number: int, chunk: bytes) -> None:
         self.files[data, number] = chunk

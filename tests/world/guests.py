@@ -1,7 +1,7 @@
 """Guests by a pretended engine behind the `Engine` port: they take virtual time, and end as the first word of their
 input says.
 
-What a guest writes is its input backwards, which is what `examples/guests/reverse.wasm` does.
+What a guest writes is its input backwards, which is what `examples/guests/reverse.wasm` does. A guest with data sets writes their digest.
 """
 
 from __future__ import annotations
@@ -11,6 +11,8 @@ from pathlib import Path
 from random import Random
 
 import msgspec
+from blake3 import blake3
+from quorate.model.dataset import block_count
 from tests.world.callees import called
 from tests.world.weather import Weather
 
@@ -57,6 +59,15 @@ def _exit_code(status: RunStatus) -> int:
 
 def _written(status: RunStatus, given: bytes) -> bytes:
     return output(given) if status == RunStatus.SUCCESS else b""
+
+
+async def _data_digest(task: Task) -> bytes:
+    assert task.blocks is not None
+    hasher = blake3()
+    for place, data in enumerate(task.workspace.data):
+        for block in range(block_count(data.size_bytes)):
+            hasher.update(await task.blocks(place, block))
+    return hasher.digest()
 
 
 class Guests:
@@ -126,6 +137,8 @@ class Guests:
         if self._dice.randrange(1000) < self._weather.worker_deaths_per_mille:
             return self.ended(RunStatus.WORKER_DEATH)
         said = self._batch(task) if isinstance(task, Batch) else self._single(task)
+        if task.workspace.data:
+            said = msgspec.structs.replace(said, output=await _data_digest(task))
         return msgspec.structs.replace(said, wall_ms=took_ms, cpu_ms=took_ms)
 
     def _takes_ms(self, task: Task) -> int:

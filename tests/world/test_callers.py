@@ -8,6 +8,10 @@ from unittest.mock import patch
 
 import msgspec
 import pytest
+from itertools import product
+from tests.support.values import made
+from quorate.model.dataset import ChunkList
+from quorate.errors import UnknownData
 from tests.world.customers import InnerDoor, customer
 from tests.world.world import World, play
 
@@ -29,9 +33,12 @@ BY_NAME = (verbs.status, verbs.events, verbs.live, verbs.explain, verbs.cancel, 
 REFUSALS = {
     **dict.fromkeys((*BY_NAME, verbs.draws, verbs.wrap, verbs.wait), UnknownJob),
     **dict.fromkeys((verbs.submit, verbs.deploy, verbs.has_blob), PolicyRefused),
+    **dict.fromkeys((verbs.check_chunk, verbs.put_chunk, verbs.get_block), UnknownData),
     verbs.get_blob: UnknownBlob,
 }
-FILTERED = (verbs.listing, verbs.missing_blobs)
+FILTERED = (verbs.held_data, verbs.listing, verbs.missing_blobs)
+CHANGING = (verbs.hold_data, verbs.release_data)
+"""Ann asks these last, because they take her data set away."""
 Answers = dict[tuple[str, Verb[Any, Any]], HttpAnswer]
 
 
@@ -53,6 +60,7 @@ async def questions_of(ann: Client, world: World) -> dict[Verb[Any, Any], Any]:
         await ann.logs(job)
         assert (await ann.result(job)).decrypt() == b"terces"
         await ann.contract(await ann.deploy(CONTRACT))
+        await ann.add_data(__file__)
         await ann.list()
     asked = {call.args[1]: call.args[2] for call in heard.call_args_list}
     blob: BlobName = asked[verbs.get_blob]
@@ -60,6 +68,11 @@ async def questions_of(ann: Client, world: World) -> dict[Verb[Any, Any], Any]:
         **dict.fromkeys(BY_NAME, JobName(job)),
         **dict.fromkeys((verbs.network, verbs.genesis, verbs.problems)),
         verbs.draws: JobIds(jobs=(JobId(bytes.fromhex(job)),), wait_ms=0),
+        verbs.held_data: None,
+        verbs.get_block: asked[verbs.check_chunk],
+        # Ann's label: Ben asks first, and neither replaces nor removes her set.
+        verbs.hold_data: msgspec.structs.replace(asked[verbs.hold_data], chunks=made(ChunkList)),
+        verbs.release_data: verbs.DataLabel(asked[verbs.hold_data].label.hex()),
         verbs.has_blob: blob,
         verbs.missing_blobs: Ids((blob.digest,)),
         verbs.put_blob: NamedBlob(blob.digest, await InnerDoor(world.nodes[0]).ask(verbs.get_blob, blob)),
@@ -76,8 +89,11 @@ def answers(tmp_path_factory: pytest.TempPathFactory) -> Answers:
         callers = {"ben": Caller(ben.parties.requester), "ann": Caller(ann.parties.requester), "owner": OWNER}
         for name, caller in callers.items():
             door = InnerDoor(world.nodes[0], caller)
-            for verb in VERBS:
+            for verb in (verb for verb in VERBS if name == "ben" or verb not in CHANGING):
                 found[name, verb] = await door._answer(verb.method, *request_of(verb, asked[verb]), 30)
+        for name, verb in product(("ann", "owner"), CHANGING):
+            door = InnerDoor(world.nodes[0], callers[name])
+            found[name, verb] = await door._answer(verb.method, *request_of(verb, asked[verb]), 30)
 
     play(story, providers=4, nodes=2)
     return found
@@ -104,6 +120,8 @@ def test_lists_say_nothing_about_another_account(answers: Answers) -> None:
 
     assert [count(name, verbs.listing, "jobs") for name in ("owner", "ann", "ben")] == [1, 1, 0]
     assert [count(name, verbs.missing_blobs, "digests") for name in ("owner", "ben")] == [0, 1]
+    (hers,) = msgspec.json.decode(answers["ann", verbs.held_data].body)
+    assert hers["size_bytes"] and hers not in msgspec.json.decode(answers["ben", verbs.held_data].body)
 
 
 def test_every_verb_that_is_not_for_anybody_has_its_refusal() -> None:
