@@ -1,7 +1,8 @@
 """Guests by a pretended engine behind the `Engine` port: they take virtual time, and end as the first word of their
 input says.
 
-What a guest writes is its input backwards, which is what `examples/guests/reverse.wasm` does. A guest with data sets writes their digest.
+What a guest writes is its input backwards, which is what `examples/guests/reverse.wasm` does. A guest with data sets
+writes their digest.
 """
 
 from __future__ import annotations
@@ -12,13 +13,13 @@ from random import Random
 
 import msgspec
 from blake3 import blake3
-from quorate.model.dataset import block_count
 from tests.world.callees import called
 from tests.world.weather import Weather
 
 from quorate.crypto.sealing import public_result_tag
 from quorate.execute.engine import CONTRACT, Batch, Execution, Glimpse, RunEnd, Tail, Task
 from quorate.model.codec import encode
+from quorate.model.dataset import block_count
 from quorate.model.output import Output
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest

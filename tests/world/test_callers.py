@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
+from itertools import product
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
 import msgspec
 import pytest
-from itertools import product
 from tests.support.values import made
-from quorate.model.dataset import ChunkList
-from quorate.errors import UnknownData
 from tests.world.customers import InnerDoor, customer
 from tests.world.world import World, play
 
@@ -22,8 +20,9 @@ from quorate.doors import verbs
 from quorate.doors.openapi import document
 from quorate.doors.problems import error_of
 from quorate.doors.verbs import OWNER, VERBS, BlobName, Caller, JobName, NamedBlob, Verb, Who
-from quorate.errors import PolicyRefused, UnknownBlob, UnknownJob
+from quorate.errors import PolicyRefused, UnknownBlob, UnknownData, UnknownJob
 from quorate.language.assembler import assemble
+from quorate.model.dataset import ChunkList
 from quorate.model.submission import JobIds
 from quorate.model.units import JobId
 from quorate.model.views import Ids
@@ -121,7 +120,8 @@ def test_lists_say_nothing_about_another_account(answers: Answers) -> None:
     assert [count(name, verbs.listing, "jobs") for name in ("owner", "ann", "ben")] == [1, 1, 0]
     assert [count(name, verbs.missing_blobs, "digests") for name in ("owner", "ben")] == [0, 1]
     (hers,) = msgspec.json.decode(answers["ann", verbs.held_data].body)
-    assert hers["size_bytes"] and hers not in msgspec.json.decode(answers["ben", verbs.held_data].body)
+    assert hers["size_bytes"]
+    assert hers not in msgspec.json.decode(answers["ben", verbs.held_data].body)
 
 
 def test_every_verb_that_is_not_for_anybody_has_its_refusal() -> None:

@@ -128,7 +128,9 @@ def test_a_member_fetches_again_what_its_disk_lost_altered_or_swapped(file: Path
     play(story, providers=3)
 
 
-@pytest.mark.parametrize(("damage", "word", "chunks"), [(lose, "missing", 1), (alter, "damaged", 1), (swap, "damaged", 2)])
+@pytest.mark.parametrize(
+    ("damage", "word", "chunks"), [(lose, "missing", 1), (alter, "damaged", 1), (swap, "damaged", 2)]
+)
 def test_a_bad_chunk_at_the_node_is_no_vote_and_adding_again_mends_it(
     file: Path, damage: Any, word: str, chunks: int
 ) -> None:
@@ -231,7 +233,7 @@ def test_adding_goes_on_where_it_stopped(file: Path) -> None:
         with pytest.raises(DiskFull, match="no room for chunk 1"):
             await client.add_data(file, progress=after_first_chunk("sending", lambda: setattr(chunks, "disk_bytes", 0)))
         assert [(view.name, view.missing_chunks) for view in await client.list_data()] == [("trips", 2)]
-        with pytest.raises(UnknownData, match="chunk 1 .* is missing"):
+        with pytest.raises(UnknownData, match=r"chunk 1 .* is missing"):
             await client.submit(reading(await client.data("trips")))
         chunks.disk_bytes = STORED
         assert (await client.add_data(file)).sent_bytes == STORED - stored_bytes(CHUNK_BYTES)

@@ -121,7 +121,9 @@ def _say_added(added: AddedData) -> None:
     if added.sent_bytes >= added.size_bytes:
         what = "sealed and sent" + ("; it replaces the earlier set of this name" if added.replaced else "")
     else:
-        what = f"sent the missing {render.file_size(added.sent_bytes)}" if added.sent_bytes else "unchanged, nothing sent"
+        what = (
+            f"sent the missing {render.file_size(added.sent_bytes)}" if added.sent_bytes else "unchanged, nothing sent"
+        )
     render.say(f"{added.name}: {_files(added)} ({render.file_size(added.size_bytes)}), {what}")
     render.note_field("use", f"quorate run PROGRAM --data {added.name}")
     render.note_field("private", "the providers that run such a job can read it; others see which jobs share it")

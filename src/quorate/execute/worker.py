@@ -20,6 +20,7 @@ import sys
 import time
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
 from quorate.crypto.digests import blob_digest
@@ -31,6 +32,8 @@ from quorate.execute.porthole import Porthole
 from quorate.execute.wasm.linking import import_name
 from quorate.execute.wasm.machine_code import CODE
 from quorate.execute.wasm.settings import ensure_stack
+from quorate.execute.wasm.wasi.content import Mount
+from quorate.execute.wasm.wasi.data import RecentBlocks
 from quorate.execute.wasm.wasmtime_engine import CompiledProgram, GuestWorld, HostFault, WasmtimeEngine, wat_to_wasm
 from quorate.model.trap import FAILURES
 from quorate.model.units import Digest
@@ -101,6 +104,7 @@ class Worker:
         self._inbox = frames.FrameReader(frames.ToWorker)
         self._waiting: deque[frames.Frame] = deque()
         self._blocks: list[bytes] = []
+        self._recent = RecentBlocks()
         self._poll = select.poll()
         self._poll.register(CHANNEL, select.POLLIN)
 
@@ -164,6 +168,7 @@ class Worker:
         if isinstance(frame, frames.RunTask):
             self.porthole.begin(frame.number)
             self._run(frame)
+            self._recent.forget()
             self.porthole.end()
         elif isinstance(frame, frames.LoadModule):
             self._load(frame)
@@ -230,10 +235,13 @@ class Worker:
                 return send(linked)
             if isinstance(order, frames.RunBatch):
                 return send(self._turn(order, linked, task))
-            run, world = self._runner(task).run, GuestWorld(listener=self.porthole)
+            run, world = self._runner(task).run, GuestWorld(mounts=self._data(order), listener=self.porthole)
             return send(self._measured(order.number, lambda: run(linked[0], task, linked[1], world), task))
         except UserError as fault:
             return send(frames.refusal_of(order.number, fault, fault.field))
+
+    def _data(self, order: frames.RunTask) -> tuple[Mount, ...]:
+        return (partial(self._recent.mount, order.workspace.data, partial(self._block, order.number)),)
 
     def _block(self, number: int, place: int, block: int) -> bytes:
         """Asks the pool for a block of a data set, and waits for it. Other frames wait for the end of the run."""
@@ -283,7 +291,8 @@ class Worker:
         program, dependencies = linked
         wall, cpu = self._begin(task.limits.run_ms + TURN_MS)
         ends, kept, until = [], 0, wall + TURN_MS * 1_000_000
-        for ended in self._runner(task).run_each(program, task, order.inputs, dependencies, GuestWorld()):
+        world = GuestWorld(mounts=self._data(order))
+        for ended in self._runner(task).run_each(program, task, order.inputs, dependencies, world):
             ends.append(ended)
             kept += len(ended.output) + files_bytes(ended.files) + len(ended.log)
             if ended.status in FAILURES or kept >= TURN_BYTES or time.monotonic_ns() >= until:

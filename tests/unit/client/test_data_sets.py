@@ -47,7 +47,7 @@ def test_files_that_grow_are_missing_empty_or_too_large_are_refused() -> None:
     source = DataSource("trips.csv")
     source.note_next()
     os.truncate("trips.csv", DATA_BYTES_MAX + 1)
-    with pytest.raises(UnreadableFile, match="trips.csv changed"):
+    with pytest.raises(UnreadableFile, match=r"trips\.csv changed"):
         source.fingerprint()
     with pytest.raises(TooLarge, match="68,719,476,737 bytes"):
         DataSource("trips.csv")

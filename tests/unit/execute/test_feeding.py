@@ -50,7 +50,13 @@ async def pool() -> AsyncIterator[WorkerPool]:
 
 
 async def test_a_guest_reads_any_range_and_pays_for_each_block_that_is_not_recent(pool: WorkerPool) -> None:
-    ranges = [("a/first", 2, 99), ("a/empty", 0, 9), ("other", 0, 5), ("large", len(LARGE) - 9, 99), ("large", 1 << 40, 9)]
+    ranges = [
+        ("a/first", 2, 99),
+        ("a/empty", 0, 9),
+        ("other", 0, 5),
+        ("large", len(LARGE) - 9, 99),
+        ("large", 1 << 40, 9),
+    ]
     ranges.append(("large", BLOCK_BYTES - 6, 2 * BLOCK_BYTES + 2))
     ran = await pool.run(task(b"".join(peek(*one) for one in ranges)))
     assert ran.output == b"".join((FILES[0] | FILES[1])[path][at : at + size] for path, at, size in ranges)

@@ -26,11 +26,16 @@ class Pulses:
     """`leases` are those under way, the oldest first. `glimpse` looks at the guest of one."""
 
     def __init__(
-        self, node: Shell, leases: Mapping[bytes, LeaseState], glimpse: Callable[[bytes], Glimpse | None]
+        self,
+        node: Shell,
+        leases: Mapping[bytes, LeaseState],
+        glimpse: Callable[[bytes], Glimpse | None],
+        awaits_data: Callable[[bytes], bool],
     ) -> None:
         self._node = node
         self._leases = leases
         self._glimpse = glimpse
+        self._awaits_data = awaits_data
         self._alarm = node.alarm("pulses", self._beat)
         self._may_ask: set[tuple[bytes, StreamName]] = set()
 
@@ -49,7 +54,8 @@ class Pulses:
 
     def _pulse(self, state: LeaseState) -> Pulse:
         seen = self._glimpse(state.agreement_id)
-        stage: WorkStage = "running" if seen else "fetching" if state.stage in ("new", "fetching") else "preparing"
+        fetches = state.stage in ("new", "fetching") or self._awaits_data(state.agreement_id)
+        stage: WorkStage = "running" if seen else "fetching" if fetches else "preparing"
         seen = seen or Glimpse()
         return Pulse(
             agreement=state.agreement_id,

@@ -35,6 +35,7 @@ from quorate.model.claim import (
     RoundClose,
 )
 from quorate.model.codec import Value, decode, noun
+from quorate.model.dataset import DataUse
 from quorate.model.effects import Check, Effect, Fetch, Post, Run, Send, Stop
 from quorate.model.evidence import Proven, Signed
 from quorate.model.ledger_events import WindowsOpened
@@ -99,7 +100,10 @@ class Provider(Role):
         self.held = HeldBlobs(node)
         self.leases = Machines(node, LEASE, self._carry_out)
         self.briefs = Briefs()
-        self.pulses = Pulses(node, self.leases.live, lambda key: self.runs.arrays.glimpse(key))
+        self.pulses = Pulses(
+            node, self.leases.live, lambda key: self.runs.arrays.glimpse(key), lambda key: key in self.runs.fetching
+        )
+        node.data.needs.append(self._data_in_use)
         self._forget_briefs = node.alarm("briefs", self._forget_old_briefs)
 
     async def open(self) -> None:
@@ -140,6 +144,9 @@ class Provider(Role):
 
     def awaiting(self) -> frozenset[NodeId]:
         return frozenset(state.node for state in self.leases.live.values() if lease.is_at_work(state))
+
+    def _data_in_use(self) -> list[DataUse]:
+        return [use for state in self.leases.live.values() if lease.is_at_work(state) for use in state.job.core.data]
 
     # Letters
 

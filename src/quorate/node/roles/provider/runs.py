@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
+from functools import partial
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
@@ -13,12 +14,13 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import BadCommitment, BadSeal, MalformedBytes, TooLarge, UserError
 from quorate.execute.arrays import Arrays
 from quorate.execute.engine import Module
-from quorate.execute.kind import ProgramKind, guest_of
+from quorate.execute.kind import Guest, ProgramKind, guest_of
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.guard import DEFAULT as GUARD
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseState
 from quorate.model.program import Program
+from quorate.node.roles.provider.data import DataUnavailable, MemberData, wanted_set
 from quorate.node.roles.provider.held import HeldBlobs
 from quorate.node.shell import Shell
 from quorate.privacy.tier import Place
@@ -47,7 +49,8 @@ class ProgramInUse:
 
 
 class Runs:
-    """The runs of one provider. `tell` passes an event to a lease while its guest runs."""
+    """The runs of one provider. `tell` passes an event to a lease while its guest runs. `fetching` has the leases that
+    wait for data sets."""
 
     def __init__(
         self,
@@ -58,6 +61,8 @@ class Runs:
         tell: Callable[[bytes, lease.LeaseEvent], None],
     ) -> None:
         self.arrays = arrays
+        self.fetching: set[bytes] = set()
+        self._data = MemberData(node)
         self._node = node
         self._held = held
         self._seal_key = seal_key
@@ -83,6 +88,10 @@ class Runs:
         try:
             opened = tier.open(job, place, state.order.wrap, blob)
             guest = guest_of(job.core, opened.plaintext, modules, further)
+            if job.core.data or guest.workspace.data:
+                guest = await self._with_data(key, state, guest, is_wanted)
+        except DataUnavailable as fault:
+            return Ended(lease.Unopenable(str(fault)))
         except (BadSeal, BadCommitment, MalformedBytes) as fault:
             log.info("input of %s is not as committed: %s", key.hex()[:8], type(fault).__name__)
             return Ended(
@@ -98,6 +107,8 @@ class Runs:
             after = kind.left_behind(guest, execution)
         except (UserError, MalformedBytes) as fault:
             return Ended(lease.Unopenable(named(fault)))
+        except DataUnavailable as fault:
+            return Ended(lease.Unopenable(str(fault)))
         finally:
             self._tellings.pop(key).cancel()
         if execution.status == "cancelled":
@@ -107,6 +118,20 @@ class Runs:
         self._held.hold(sealed.body.result_digest, sealed.result)
         self._held.hold(sealed.body.log_digest, sealed.log)
         return Ended(lease.Ran(sealed.body, draw(32)), (sealed.result, sealed.log, after))
+
+    async def _with_data(self, key: bytes, state: LeaseState, guest: Guest, is_wanted: Callable[[], bool]) -> Guest:
+        """Fetches the guest's data sets. This comes so late because only the opened input has their addresses."""
+        sets = tuple(wanted_set(data, state.node, is_wanted) for data in guest.workspace.data)
+        if tuple(wanted.use for wanted in sets) != state.job.core.data:
+            raise DataUnavailable("the input has other data sets than the job names")
+        self._tell(key, lease.Lingering())
+        self.fetching.add(key)
+        try:
+            for wanted in sets:
+                await self._data.bring(wanted)
+        finally:
+            self.fetching.discard(key)
+        return guest._replace(blocks=partial(self._data.block, sets))
 
     def _tell_started(self, key: bytes) -> None:
         """Tells the requester's side that the guest runs. This starts the run clock, so it is sent only when the guest
