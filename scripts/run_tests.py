@@ -32,6 +32,7 @@ PROCESSES = (  # begun in this order, so that no long file is left for the end
     "tests/contract/test_transport.py",
     "tests/contract/test_transport_zenoh.py",
     "tests/unit/execute/test_linked_pool.py",
+    "tests/unit/execute/test_prepare.py",
     "tests/unit/execute/test_arrays.py",
     "tests/unit/execute/test_feeding.py",
     "tests/unit/execute/test_determinism.py",

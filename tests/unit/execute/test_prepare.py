@@ -1,0 +1,143 @@
+"""A large program is compiled once, in a jailed process of its own, and runs on workers that map its code."""
+
+import asyncio
+import logging
+import os
+import signal
+from pathlib import Path
+
+import msgspec
+import pytest
+from tests.support.large_modules import answering, padded, slow_to_compile
+from tests.support.network import children
+from tests.support.pools import worker_pools
+
+from quorate.crypto.digests import blob_digest
+from quorate.errors import MalformedBytes, MalformedModule
+from quorate.execute import jail
+from quorate.execute.compiler import compile_module
+from quorate.execute.engine import Module, Task
+from quorate.execute.folder_lock import FolderLock
+from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.execute.wasm.linking import import_name
+from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
+from quorate.model.trap import RunStatus
+
+pytestmark = pytest.mark.skipif(
+    bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+)
+SMALL = answering(9, 100)
+
+
+def task(module, **fields):
+    return Task(id=os.urandom(8), module=module, digest=blob_digest(module), **fields)
+
+
+async def answer(pool, module, **fields):
+    return int.from_bytes((await pool.run(task(module, **fields))).output, "little")
+
+
+@pytest.fixture
+async def pool_of():
+    async with worker_pools(slots=1) as make:
+        yield make
+
+
+@pytest.fixture
+def store(tmp_path):
+    return ArtefactStore(tmp_path / "code", bytes(32))
+
+
+@pytest.fixture
+def compilations(caplog):
+    caplog.set_level(logging.INFO, "quorate.node")
+    return lambda: sum(message.startswith("compiling") for message in caplog.messages)
+
+
+def jailed_compilers():
+    found = [pid for pid in children(os.getpid()) if b"compiler_process" in Path(f"/proc/{pid}/cmdline").read_bytes()]
+    return [pid for pid in found if "Max open files 16 " in " ".join(Path(f"/proc/{pid}/limits").read_text().split())]
+
+
+async def the_compiler():
+    while not (found := jailed_compilers()):
+        await asyncio.sleep(0.02)
+    (pid,) = found
+    return pid
+
+
+async def test_tasks_and_pools_share_one_compilation_and_changed_code_is_never_run(pool_of, store, compilations):
+    one, other = await pool_of(store), await pool_of(store)
+    assert await asyncio.gather(*(answer(pool, answering(7)) for pool in (one, other, one, other))) == [7] * 4
+    assert compilations() == 1
+    await asyncio.gather(one.close(), other.close())
+    (file,) = store.folder.iterdir()
+    changed = bytearray(file.read_bytes())
+    changed[len(changed) // 2] ^= 1
+    file.write_bytes(changed)
+    assert await answer(await pool_of(store), answering(7)) == 7
+    assert compilations() == 2
+
+
+async def test_programs_take_turns_on_one_slot_and_a_prepared_worker_stays(pool_of, compilations):
+    pool, library = await pool_of(), answering(2)
+    both = asyncio.gather(answer(pool, answering(1)), answer(pool, library))
+    while not both.done():
+        assert len(pool.pids) <= 1
+        await asyncio.sleep(0.01)
+    assert await both == [1, 2]
+    assert await answer(pool, library) == 2
+    pids, name = pool.pids, import_name(blob_digest(library))
+    importer = wat_to_wasm(f'(module (import "{name}" "run" (func (result i32))) (export "run" (func 0)))')
+    assert await answer(pool, SMALL) == 9
+    assert await answer(pool, importer, dependencies=(Module(blob_digest(library), library),)) == 2
+    assert (pool.pids, compilations()) == (pids, 2)
+
+
+async def test_failures_are_remembered_over_a_restart(pool_of, store, compilations):
+    for _ in range(2):
+        pool = await pool_of(store, compile_s=0.2)
+        with pytest.raises(MalformedModule, match="type mismatch"):
+            await pool.run(task(padded('(module (func (export "run") (result i32) i64.const 1))')))
+        assert (await pool.run(task(slow_to_compile()))).status is RunStatus.COMPILE_CLOCK
+        with pytest.raises(MalformedBytes, match="digest"):
+            await pool.run(msgspec.structs.replace(task(answering(1)), module=answering(2)))
+    assert compilations() == 2
+
+
+async def test_compiling_holds_no_slot_and_ends_with_the_last_task_that_waits(pool_of, store):
+    pool = await pool_of(store)
+    first, second = task(slow_to_compile()), task(slow_to_compile())
+    runs = asyncio.gather(pool.run(first), pool.run(second))
+    pid = await the_compiler()
+    assert (pool.is_preparing(first.id), pool.is_running(first.id)) == (True, False)
+    assert await answer(pool, SMALL) == 9
+    assert await pool.cancel(first.id)
+    assert jailed_compilers() == [pid]
+    await pool.close()
+    assert pid not in children(os.getpid())
+    assert [ended.status for ended in await runs] == [RunStatus.CANCELLED] * 2
+    assert not list(store.folder.glob("*.draft"))
+
+
+async def test_faults_of_the_machine_are_not_held_against_a_program(pool_of, store):
+    pool = await pool_of(store)
+    run = asyncio.ensure_future(pool.run(task(slow_to_compile())))
+    os.kill(await the_compiler(), signal.SIGKILL)
+    assert (await run).status is RunStatus.WORKER_DEATH
+    store.write(blob_digest(answering(1)), pool._preparations._kind, b"code for another processor")
+    assert (await pool.run(task(answering(1)))).status is RunStatus.WORKER_DEATH
+    assert not list(store.folder.iterdir())
+    assert await answer(pool, SMALL) == 9
+
+
+def test_a_full_disk_ends_the_compilation():
+    with open("/dev/full", "r+b", buffering=0) as full, pytest.raises(OSError, match="No space"):
+        asyncio.run(compile_module(answering(1), full))
+
+
+async def test_a_lock_is_passed_over_only_if_its_holder_is_silent(tmp_path):
+    with FolderLock(tmp_path, silence_s=3_600) as patient:
+        with FolderLock(tmp_path) as holder, FolderLock(tmp_path, silence_s=0) as hasty:
+            assert [holder.take(), patient.take(), hasty.take()] == [True, False, True]
+        assert patient.take()
