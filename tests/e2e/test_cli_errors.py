@@ -19,6 +19,7 @@ from tests.support import guests, shifted_process
 from tests.support.commands import is_refused, quorate
 from tests.support.network import Network, running, until
 
+from quorate import Quorate
 from quorate.node import localnet
 from quorate.node.config import load_config
 
@@ -44,7 +45,7 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 CASES = [
-    ("UnreadableFile", ("--wasm", "{files}/none.wasm"), ("wasm: ", "No such file", "fix: ")),
+    ("UnreadableFile", ("--wasm", "{files}/none.wasm"), ("program: ", "No such file", "fix: ")),
     ("UnreadableFile", (*ANSWER, "--input", "{files}"), ("input: ", "directory")),
     ("NotWasm", ("--wasm", "{files}/plain.txt"), ("fix: ",)),
     ("MalformedModule", ("--wasm", "{files}/broken.wasm"), ()),
@@ -55,16 +56,16 @@ CASES = [
     ("UnusedDependency", (*ANSWER, "--dependency", str(guests.REVERSE)), ("dependencies: ", "fix: ")),
     ("NotWasm", (*ANSWER, "--dependency", "{files}/plain.txt"), ("dependency: ",)),
     ("TooLarge", ("--wasm", str(guests.REVERSE), "--input", "{files}/large.bin", "--private"), ("input: ", "limit: ")),
-    ("AboveCap", (*ANSWER, "--memory-mib", "5000"), ("memory", "limit: 4294967296", "fix: ")),
+    ("AboveCap", (*ANSWER, "--memory-mib", "5000"), ("memory-mib: ", " MiB, the cap", "fix: ")),
     ("AboveCap", (*ANSWER, "--fuel", str(10**16)), ("fuel", "limit: ")),
-    ("AboveCap", (*ANSWER, "--run-seconds", "100000"), ("run_ms", "limit: ")),
+    ("AboveCap", (*ANSWER, "--run-seconds", "100000"), ("run-seconds", "limit: ")),
     ("ContradictoryOptions", (*ANSWER, "--proof", "trust", "--replication", "3"), ("replication: ", "fix: ")),
     ("ContradictoryOptions", (*ANSWER, "--tier", "light", "--memory-mib", "64"), ("memory", "limit: ")),
     ("ContradictoryOptions", (*ANSWER, "--arg", "word"), ("arguments: ",)),
     ("InvalidField", (*ANSWER, "--cpu-cores", "0"), ("cpu-cores: ", "limit: ", "fix: ")),
     ("InvalidField", (*ANSWER, "--bandwidth-kib", "-1"), ("bandwidth-kib: ", "limit: ")),
     ("ContradictoryOptions", (*ANSWER, "--gpu-units", "1"), ("gpu_units: ", "fix: ")),
-    ("ContradictoryOptions", (*ANSWER, "--storage-mib", "1"), ("storage_bytes: ", "limit: ", "--output-kib")),
+    ("ContradictoryOptions", (*ANSWER, "--storage-mib", "1"), ("storage-mib: ", "limit: ", "--output-kib")),
     ("InvalidField", (*ANSWER, "--run-seconds", "0"), ("run-seconds: ", "limit: ")),
     ("InvalidField", (*ANSWER, "--allow", "enclave"), ("allow: ", "sim-")),
     ("CohortTooLarge", (*ANSWER, "--replication", "5"), ("5 ",)),
@@ -190,22 +191,22 @@ def test_a_program_that_runs_into_a_limit_has_failed_and_its_option_is_named(net
     (tmp_path / "forever.wat").write_text(guests.FOREVER)
     options = ("--wasm", str(tmp_path / "forever.wat"), "--proof", "trust")
     done = quorate(network.home, "compute", "run", *options, "--fuel", str(10**6))
-    is_refused(done, "JobFailed", "used up its instruction limit of 1,000,000", "fix: --fuel 10000000")
-    job = next(line for line in done.stderr.splitlines() if line.startswith("job ")).split()[1]
+    is_refused(done, "JobFailed", "used up its instruction limit of 1,000,000", "fix: --fuel 1e7")
+    job = network.client().list(1)[0].job
     assert "state: failed (out of fuel)" in quorate(network.home, "compute", "status", job).stdout
     assert quorate(network.home, "compute", "status", job, "--watch").returncode == done.returncode
     assert "failed (out of fuel)" in quorate(network.home, "compute", "list").stdout
     late = quorate(network.home, "compute", "run", *options, "--run-seconds", "0.5")
-    is_refused(late, "RunTimeout", "the program ran longer than its 0.5 s", "fix: --run-seconds 5 --fuel 10000000000")
+    is_refused(late, "RunTimeout", "the program ran longer than its 0.5 s", "fix: --run-seconds 5")
 
 
-def test_an_interrupted_run_says_that_its_job_goes_on(network: Network, tmp_path: Path) -> None:
+def test_an_interrupted_run_says_that_its_job_goes_on(network: Network, client: Quorate, tmp_path: Path) -> None:
     (tmp_path / "forever.wat").write_text(guests.FOREVER)
     options = (
         "--wasm",
         str(tmp_path / "forever.wat"),
         "--fuel",
-        str(10**10),
+        str(10**12),
         "--run-seconds",
         "60",
         "--proof",
@@ -214,9 +215,7 @@ def test_an_interrupted_run_says_that_its_job_goes_on(network: Network, tmp_path
     command = [sys.executable, "-m", "quorate", "compute", "run", *options]
     env = {**os.environ, "QUORATE_HOME": str(network.home)}
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=env) as process:
-        assert process.stderr is not None
-        line = next(line for line in process.stderr if line.startswith("job "))
-        job = line.split()[1]
+        job = until(lambda: [view.job for view in client.list(1) if view.doing == "executing"], 60)[0]
         time.sleep(0.5)
         process.send_signal(signal.SIGINT)
         out, err = process.communicate(timeout=30)

@@ -34,7 +34,7 @@ from quorate.node.processes import is_alive, record_warm, start_time, warm_proce
 
 NODES = 1
 QUORATE = (sys.executable, "-m", "quorate")
-REVERSE = ("compute", "run", "--wasm", str(guests.REVERSE), "--proof", "trust")
+REVERSE = ("run", "--wasm", str(guests.REVERSE), "--proof", "trust")
 NO_PROGRAM = ("compute", "run")
 """Ends with wrong usage, before it needs a node."""
 WAIT_S = 60
@@ -273,7 +273,7 @@ def test_other_code_has_its_own_which_ends_when_the_code_changes_or_the_home_goe
     env = {"PYTHONPATH": str(tmp_path)}
     ours, other = warmed(home), warmed(home, env=env)
     assert ours != other
-    main = copy / "cli" / "main.py"
+    main = copy / "cli" / "drafting.py"
     main.write_text(main.read_text().replace(": missing", ": not given"))
     assert "not given" in ended(started(home, *QUORATE, *NO_PROGRAM, env=env)).stderr
     until(lambda: not start_time(other), WAIT_S)
@@ -309,7 +309,7 @@ def test_the_front_loads_almost_nothing(network: Network, warm: int) -> None:
     found = loaded(network.home, "from quorate.cli import start\nassert start.hand_over(['compute', 'list']) == 0")
     ours = {name for name in found if name.startswith("quorate")}
     assert found - ours <= {"__future__", "_socket", "errno", "gc", "zlib"}
-    assert len(ours) <= 10
+    assert len(ours) <= 11
 
 
 def test_a_fork_loads_nothing(network: Network) -> None:

@@ -13,9 +13,9 @@ JOB_VERBS = {
     "A job without a result has a live log instead: both streams, as one provider reports them. Only you can read the "
     "log of a sealed job.",
     "result": "Print the output of a job and save its files.\n\n"
-    "The output is exactly the bytes that the program wrote; an array has a line for each run. A sealed result is opened "
-    "on this machine, with the key in your own files.",
+    "The output is exactly the bytes that the program wrote; an array has a line for each run. A sealed result is "
+    "opened on this machine, with the key in your own files.",
     "explain": "Show why a job went as it did, and what you still trust.",
     "receipt": "Write the receipt of a job to a file. Anyone can verify it.",
-    "cancel": "Stop a job.\n\nIt returns when no process of the job runs any more. A job that has ended stays as it is.",
+    "cancel": "Stop a job.\n\nIt returns when no process of the job runs any more. An ended job stays as it is.",
 }

@@ -48,8 +48,9 @@ def named(path: tuple[str, ...]) -> str:
 def test_the_commands_are_those_of_the_design() -> None:
     compute = {"submit", "status", "result", "run", "list", "cancel", "logs", "explain", "quote", "receipt"}
     assert {path[1] for path in VERBS if path[0] == "compute" and len(path) > 1} == compute
+    assert all(COMMANDS[verb,] is COMMANDS["compute", verb] for verb in compute)
     assert {path[1] for path in VERBS if path[0] == "localnet" and len(path) > 1} == {"up", "status", "down"}
-    assert {path[0] for path in VERBS} == {
+    assert {path[0] for path in VERBS} - compute == {
         "completion", "compute", "contract", "demo", "doctor", "errors", "localnet", "verify",
     }  # fmt: skip
 
@@ -122,14 +123,16 @@ def test_version_is_one_word(run: Cli) -> None:
     [
         (("nope",), "nope"),
         (("localnet", "upp"), 'Did you mean "up"?'),
-        (("compute", "statsu"), "quote, result, ...; fix: "),
+        (("compute", "statsu"), ", ...; fix: "),
         (("localnet", "up", "--nodes", "three"), "--nodes"),
         (("localnet", "up", "--nodes"), "--nodes: missing"),
-        (("compute", "submit"), "--wasm: missing"),
+        (("compute", "submit"), "PROGRAM: missing"),
         (("compute", "submit", "--wasm", "a.wasm", "--repl", "3"), "Did you mean --replication?"),
         (("compute", "submit", "--wasm", "a.wasm", "--proof", "stark"), "--proof"),
-        (("compute", "submit", "--wasm", "a.wasm", "extra"), "extra"),
-        (("compute", "status"), "error: JOB: missing"),
+        (("run", "a.py", "--epochs", "3"), "options of your program go behind --"),
+        (("run", "a.py", "--fuel", "1.5"), "a whole number, such as"),
+        (("run", "a.py", "--fuel", "1e999999999"), "a whole number, such as"),
+        (("status", "abcd", "extra"), "extra"),
         (("verify",), "error: RECEIPT: missing"),
         (("completion", "tcsh"), "tcsh"),
     ],
@@ -329,7 +332,7 @@ def test_the_advice_on_a_job_names_options(run: Cli, monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(
         "quorate.node.localnet.status", broken(AboveCap("300", field="memory_bytes", fix="lower memory_bytes"))
     )
-    assert run("localnet", "status").err == "quorate: error: memory_bytes: 300; fix: lower --memory-mib\n"
+    assert run("localnet", "status").err == "quorate: error: memory-mib: 300; fix: lower --memory-mib\n"
 
 
 def test_ctrl_c_ends_a_loop_of_the_shell() -> None:

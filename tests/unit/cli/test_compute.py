@@ -16,13 +16,12 @@ from tests.support.desks import ECHO, NOW, BoxedDesk, open_door
 from tests.support.terminal import Done, beside, cli_for
 
 from quorate.cli import foreground
-from quorate.cli.ends import program_error
+from quorate.cli.ends import AT_THE_CAP, program_error
 from quorate.client import courier
 from quorate.model.units import JobId
 from quorate.node.roles.requester.views import view_of
 
 Asked = Callable[..., Awaitable[Done]]
-ID = re.compile(r"[0-9a-f]{64}")
 
 
 @pytest.fixture
@@ -66,14 +65,14 @@ def only_job(desk: BoxedDesk) -> str:
 async def test_submit_prints_the_job_id_as_its_last_word(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
     done = await ask("submit", *private)
     assert (done.code, done.out.split()[-1]) == (0, only_job(desk))
-    assert "only the providers drawn" in done.err
+    assert "the 3 providers that run it can read them" in done.err
     assert "private words" not in done.out + done.err
 
 
 async def test_submit_says_that_a_public_job_is_public(ask: Asked, module: str) -> None:
-    done = await ask("submit", "--wasm", module, "--proof", "trust")
+    done = await ask("submit", "--wasm", module, "--proof", "trust", "--public")
     assert done.code == 0
-    assert "provider sees input and output" in done.err
+    assert done.err.startswith("public   input and result; everyone on the network may read them\n")
 
 
 async def test_submit_as_json(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
@@ -122,7 +121,7 @@ async def test_watch_tells_each_change_until_the_end(ask: Asked, desk: BoxedDesk
         "state: executing (2/3 validators replied)",
         "state: timed out",
     ]
-    fix = "--run-seconds 300 --fuel 100000000000"
+    fix = "--run-seconds 300"
     assert (done.code, done.err) == (56, f"quorate: error: job: no member finished in 30 s; fix: {fix}\n")
 
 
@@ -180,17 +179,15 @@ async def test_a_payment_that_is_not_settled_is_null(ask: Asked, desk: BoxedDesk
     assert json.loads((await ask("result", job.hex(), "--decrypt", "--json")).out)["paid_micro"] is None
 
 
-async def test_without_decrypt_nothing_is_opened(
-    ask: Asked, desk: BoxedDesk, private: tuple[str, ...], home: Path
-) -> None:
+async def test_with_sealed_nothing_is_opened(ask: Asked, desk: BoxedDesk, private: tuple[str, ...], home: Path) -> None:
     await ask("submit", *private)
     for key in (home / "client" / "jobs").iterdir():
         key.unlink()
-    done = await ask("result", only_job(desk))
+    done = await ask("result", only_job(desk), "--sealed")
     assert done.code == 0
     assert done.out.startswith("sealed result, 3 copies")
-    assert "--decrypt" in done.err
-    copies = json.loads((await ask("result", only_job(desk), "--json")).out)["copies"]
+    assert "to open it: quorate result" in done.err
+    copies = json.loads((await ask("result", "--sealed", "--json")).out)["copies"]
     kept = {copy.result_digest.hex() for copy in next(iter(desk.results.values())).delivered}
     assert {copy["blob"] for copy in copies} == kept
 
@@ -247,8 +244,7 @@ async def test_a_file_that_cannot_be_written_is_named(
 async def test_run_submits_watches_and_prints(ask: Asked, private: tuple[str, ...]) -> None:
     done = await ask("run", *private)
     assert (done.code, done.out) == (0, "PRIVATE WORDS")
-    assert ID.search(done.err)
-    assert "state: completed  elapsed: " in done.err
+    assert done.err.splitlines()[-1].startswith("done     in ")
 
 
 async def test_run_ends_with_the_error_of_its_job(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
@@ -274,11 +270,11 @@ async def test_list_is_a_table_newest_first(ask: Asked, desk: BoxedDesk, private
     empty = await ask("list")
     assert (empty.code, empty.out) == (0, "")
     await ask("submit", *private)
-    await ask("submit", "--wasm", module, "--proof", "trust")
+    await ask("submit", "--wasm", module, "--proof", "trust", "--public")
     done = await ask("list")
     titles, newest, oldest = done.out.splitlines()
-    assert titles.split()[:2] == ["job", "state"]
-    assert ("quorum of 3" in oldest, "trust" in newest) == (True, True)
+    assert titles.split()[:4] == ["job", "name", "age", "state"]
+    assert ("(public)" in oldest, "my_program.wat (public)" in newest) == (False, True)
     told = json.loads((await ask("list", "--limit", "1", "--json")).out)["jobs"]
     assert [view["job"][:12] for view in told] == [newest.split()[0]]
     assert (await ask("list", "--limit", "0")).code == 29
@@ -382,19 +378,26 @@ async def test_a_program_that_needs_more_fuel_is_told_how_much_time_that_takes(
     await ask("submit", *private)
     (state,) = desk.jobs.values()
     view = view_of(state, NOW)
-    assert program_error(view, "out_of_fuel").fix == "--fuel 100000000000 --run-seconds 300"
+    caps = msgspec.structs.replace(desk.genesis.caps.limits, fuel=10**15, run_ms=10**7)
+    assert program_error(view, caps, "out_of_fuel").fix == "--fuel 1e11 --run-seconds 34"
     patient = msgspec.structs.replace(view, run_ms_max=600_000)
-    assert program_error(patient, "out_of_fuel").fix == "--fuel 100000000000 --run-seconds 600"
+    assert program_error(patient, caps, "out_of_fuel").fix == "--fuel 1e11"
+    for cap, fix in ((2 * 10**10, "--fuel 2e10, the most that this network allows"), (10**10, AT_THE_CAP)):
+        assert program_error(view, msgspec.structs.replace(caps, fuel=cap), "out_of_fuel").fix == fix
 
 
-async def test_a_sealed_result_goes_to_a_file_only_with_decrypt(
-    ask: Asked, desk: BoxedDesk, private: tuple[str, ...], tmp_path: Path
-) -> None:
+async def test_sealed_copies_are_not_written_anywhere(ask: Asked, tmp_path: Path) -> None:
+    done = await ask("result", "--sealed", "--out", str(tmp_path / "result"))
+    assert done.err.startswith("quorate: error: sealed: given with --out")
+
+
+async def test_without_a_job_there_is_no_newest_one(ask: Asked, private: tuple[str, ...], desk: BoxedDesk) -> None:
+    assert "you have no jobs yet" in (await ask("status")).err
+    desk.hold = True
     await ask("submit", *private)
-    done = await ask("result", only_job(desk), "--out", str(tmp_path / "result"))
-    assert (done.code, done.out) == (29, "")
-    assert "add --decrypt" in done.err
+    assert (await ask("cancel", "")).code == 29, "an unset variable of the shell is not the newest job"
+    assert not desk.cancelled
 
 
 async def test_a_short_quote_ends_each_sentence(ask: Asked, module: str) -> None:
-    assert "may read it. Program" in " ".join((await ask("quote", "--wasm", module)).out.split())
+    assert "may read it. Program" in " ".join((await ask("quote", "--wasm", module, "--public")).out.split())

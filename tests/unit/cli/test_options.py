@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import io
-import os
-import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +11,8 @@ import pytest
 from tests.support.desks import ECHO
 from tests.support.linked_guests import SUM_OF_SQUARES
 
-from quorate.cli.options import JobOptions, draft_of, has_unread_data, per_mille
+from quorate.cli.drafting import draft_of
+from quorate.cli.options import JobOptions, per_mille
 from quorate.cli.tree import app
 from quorate.errors import (
     AboveCap,
@@ -30,8 +28,10 @@ from quorate.errors import (
     UnusedDependency,
     UserError,
 )
+from quorate.model.codec import decode
 from quorate.model.resources import PLAIN
 from quorate.model.units import KIB, MIB
+from quorate.model.workspace import RunInput
 
 COMMAND = """(module (import "wasi_snapshot_preview1" "proc_exit" (func (param i32)))
   (memory (export "memory") 1) (func (export "_start")))"""
@@ -70,10 +70,30 @@ def test_the_command_of_the_readme(module: Path, data: Path) -> None:
     assert draft.protections == {"commitment", "encryption", "ownership_proof"}
 
 
-def test_nothing_but_a_module_is_a_public_job_with_the_default_proof(module: Path) -> None:
-    draft = draft_of(JobOptions(wasm=module))
-    assert (draft.private, draft.input) == (False, b"")
-    assert (draft.proof.method, draft.proof.replicas, draft.proof.one_in) == ("rerun", 1, 10)
+def test_nothing_but_a_module_is_a_sealed_job_on_which_three_of_four_must_agree(module: Path) -> None:
+    draft = draft_of(JobOptions(), [str(module)])
+    assert (draft.private, draft.input, draft.name) == (True, b"", "echo.wat")
+    assert (draft.proof.method, draft.proof.replicas, draft.proof.threshold) == ("quorum", 4, 3)
+    assert draft == draft_of(JobOptions(wasm=module, private=True, proof="quorum"))
+    assert not draft_of(JobOptions(wasm=module, public=True)).private
+
+
+def test_one_option_of_the_proof_implies_the_others(module: Path) -> None:
+    assert draft_of(JobOptions(wasm=module, replication=1)).proof.method == "rerun"
+    assert draft_of(JobOptions(wasm=module, one_in=2)).proof.method == "rerun"
+    assert draft_of(JobOptions(wasm=module, threshold=4)).proof.replicas == 4
+
+
+@pytest.mark.parametrize(("text", "fuel"), [("1e11", 10**11), ("2.5E9", 25 * 10**8), ("1_000", 1000)])
+def test_fuel_may_have_an_exponent(text: str, fuel: int) -> None:
+    _, bound, _ = app.parse_args(["run", "x", "--fuel", text], exit_on_error=False, print_error=False)
+    assert bound.kwargs["options"].fuel == fuel
+
+
+def test_hours_bring_their_fuel(module: Path) -> None:
+    limits = draft_of(JobOptions(wasm=module, hours=6)).limits
+    assert limits.run_ms == 6 * 3_600_000
+    assert limits.fuel >= 10**14
 
 
 def test_private_without_input_still_seals_the_result(module: Path) -> None:
@@ -122,7 +142,7 @@ def test_a_profile_may_be_named(tmp_path: Path) -> None:
 
 def test_arguments_and_entry_are_handed_on(tmp_path: Path, module: Path) -> None:
     draft = draft_of(JobOptions(wasm=text_module(tmp_path, COMMAND), arg=("-x", "two words")))
-    assert draft.arguments == ("-x", "two words")
+    assert (draft.arguments, decode(draft.input, RunInput).arguments) == ((), ("-x", "two words"))
     assert draft_of(JobOptions(wasm=module, entry="run")).program.entry == "run"
 
 
@@ -154,9 +174,19 @@ def test_simulated_parts_are_allowed_by_name_only(module: Path) -> None:
 REFUSED: list[tuple[dict[str, Any], type[UserError], str]] = [
     ({"proof": "trust", "replication": 3}, ContradictoryOptions, "replication"),
     ({"proof": "trust", "threshold": 1}, ContradictoryOptions, "threshold"),
-    ({"threshold": 1}, ContradictoryOptions, "threshold"),
+    ({"threshold": 1, "replication": 1}, ContradictoryOptions, "threshold"),
     ({"proof": "quorum", "replication": 3, "one_in": 5}, ContradictoryOptions, "one-in"),
-    ({"proof": "quorum"}, ContradictoryOptions, "proof"),
+    ({"public": True, "private": True}, ContradictoryOptions, "public"),
+    ({"hours": 1, "run_seconds": 1}, ContradictoryOptions, "hours"),
+    ({"hours": 25}, InvalidField, "hours"),
+    ({"hours": float("nan")}, InvalidField, "hours"),
+    ({"env": ("NOT_SET_ANYWHERE",)}, InvalidField, "env"),
+    ({"env": ("=x",)}, InvalidField, "env"),
+    ({"env": ("A=\udcff",)}, InvalidField, "env"),
+    ({"arg": ("\udcff",)}, InvalidField, "arguments"),
+    ({"without": ("luck",)}, InvalidField, "without"),
+    ({"runtime": "python"}, UserError, "runtime"),
+    ({"file": ("absent.csv",)}, UnreadableFile, "file"),
     ({"proof": "quorum", "replication": 1}, ContradictoryOptions, "proof"),
     ({"tier": "light", "memory_mib": 64}, ContradictoryOptions, "memory"),
     ({"arg": ("x",)}, ContradictoryOptions, "arguments"),
@@ -243,7 +273,7 @@ def test_a_forbidden_import_is_named(tmp_path: Path) -> None:
 def test_a_file_that_is_missing_or_no_file_is_refused_by_its_option(module: Path, tmp_path: Path) -> None:
     with pytest.raises(UnreadableFile, match="No such file") as caught:
         draft_of(JobOptions(wasm=tmp_path / "none.wasm"))
-    assert caught.value.field == "wasm"
+    assert caught.value.field == "program"
     with pytest.raises(UnreadableFile, match="directory") as caught:
         draft_of(JobOptions(wasm=module, input=tmp_path))
     assert caught.value.field == "input"
@@ -280,31 +310,6 @@ def test_the_input_may_come_from_standard_input(module: Path, monkeypatch: pytes
     options = bound.kwargs["options"]
     assert options.arg == ("-x",)
     assert draft_of(dataclasses.replace(options, arg=())).input == b"piped"
-
-
-def test_data_on_standard_input_is_noticed_and_left_there(tmp_path: Path) -> None:
-    reader, writer = os.pipe()
-    assert not has_unread_data(reader), "an open pipe without data"
-    os.write(writer, b"hello")
-    assert has_unread_data(reader)
-    assert os.read(reader, 9) == b"hello"
-    os.close(writer)
-    assert not has_unread_data(reader), "a closed pipe"
-    os.close(reader)
-    assert not has_unread_data(reader), "no descriptor at all"
-    (tmp_path / "full").write_bytes(b"x")
-    (tmp_path / "empty").touch()
-    for path, has_data in ((tmp_path / "full", True), (tmp_path / "empty", False), (Path("/dev/null"), False)):
-        with path.open("rb") as file:
-            assert has_unread_data(file.fileno()) is has_data
-
-
-def test_a_job_without_input_says_that_piped_data_is_not_sent(module: Path, tmp_path: Path) -> None:
-    command = [sys.executable, "-m", "quorate", "--home", str(tmp_path), "compute", "submit", "--wasm", str(module)]
-    done = subprocess.run(command, input="hello", capture_output=True, text=True, timeout=60)
-    assert done.stderr.splitlines()[0] == "the data on standard input is not sent; to send it: --input -"
-    done = subprocess.run([*command, "--input", "-"], input="hello", capture_output=True, text=True, timeout=60)
-    assert "standard input" not in done.stderr
 
 
 def test_standard_input_over_size_is_refused(module: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,7 +16,8 @@ from tests.support.terminal import Done, beside, cli_for
 from tests.support.values import made
 
 from quorate import Job
-from quorate.cli.options import JobOptions, draft_of
+from quorate.cli.drafting import draft_of
+from quorate.cli.options import JobOptions
 from quorate.client.client import Client
 from quorate.client.draft import Draft, ResourceLimits
 from quorate.client.elements import Element, lines_of, packed
