@@ -23,8 +23,8 @@ def usage_line(error: CycloptsError) -> str:
         argument = error.argument
         positional = argument.field_info.kind is argument.field_info.POSITIONAL_OR_KEYWORD
         text = f"{argument.name.removeprefix('--').upper() if positional else argument.name}: missing"
-    if isinstance(error, UnknownOptionError) and error.token.keyword:
-        begun = error.token.keyword
+    if isinstance(error, UnknownOptionError):
+        begun = error.token.keyword or error.token.value
         names = [name for argument in error.argument_collection for name in argument.names if name.startswith(begun)]
         text = f"Unknown option: {begun}. Did you mean {names[0]}?" if names else text
     if isinstance(error, UnknownOptionError) and TAKE_PROGRAMS.intersection(error.command_chain or ()):

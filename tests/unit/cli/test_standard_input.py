@@ -1,0 +1,41 @@
+"""Which standard input is meant for the program."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from quorate.cli import standard_input
+from quorate.cli.standard_input import is_redirected
+
+
+@pytest.fixture(autouse=True)
+def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(standard_input, "PATIENCE_S", 0.01)
+
+
+def test_a_file_is_read_and_a_device_is_not() -> None:
+    for path, read in ((__file__, True), (os.devnull, False)):
+        with Path(path).open("rb") as file:
+            assert is_redirected(file.fileno()) is read
+
+
+def test_a_slow_command_is_waited_for(capfd: pytest.CaptureFixture[str]) -> None:
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as slow:
+        assert slow.stdout is not None
+        assert is_redirected(slow.stdout.fileno())
+    assert capfd.readouterr().err.startswith("waiting  for standard input")
+
+
+def test_an_inherited_pipe_is_taken_only_if_it_has_data(capfd: pytest.CaptureFixture[str]) -> None:
+    reader, writer = os.pipe()
+    assert not is_redirected(reader)
+    assert "is not sent; --input - waits for it" in capfd.readouterr().err
+    os.write(writer, b"hello")
+    assert is_redirected(reader)
+    assert (os.read(reader, 9), capfd.readouterr().err) == (b"hello", "")
+    os.close(reader)
+    os.close(writer)

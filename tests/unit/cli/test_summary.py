@@ -1,0 +1,50 @@
+"""The lines around a program's output."""
+
+from __future__ import annotations
+
+import dataclasses
+import sys
+from pathlib import Path
+
+import pytest
+from tests.support import guests
+
+from quorate.cli import render
+from quorate.cli.drafting import draft_of
+from quorate.cli.options import JobOptions
+from quorate.cli.summary import FewNotes, files_parts, sent_line
+from quorate.client.defaults import SMALL_QUORUM
+from quorate.client.result_files import SavedFile
+
+
+def test_the_first_line_says_if_only_three_providers_fit() -> None:
+    draft = draft_of(JobOptions(wasm=guests.ANSWER))
+    assert sent_line(draft) == "input and result; the 4 providers that run it can read them"
+    assert sent_line(dataclasses.replace(draft, proof=SMALL_QUORUM)).endswith("providers fit, so all 3 must agree")
+    assert "fit" not in sent_line(draft_of(JobOptions(wasm=guests.ANSWER, replication=3)))
+    assert "the 1 or 2 providers" in sent_line(draft_of(JobOptions(wasm=guests.ANSWER, proof="rerun")))
+
+
+def test_many_files_take_few_words(tmp_path: Path) -> None:
+    for number in range(34):
+        (tmp_path / str(number)).write_bytes(bytes(10_000))
+    draft = draft_of(JobOptions(wasm=guests.AGGREGATION, dir=(f"notes={tmp_path}",)))
+    assert sent_line(draft).startswith("notes/ (340 kB); ")
+    saved = [SavedFile(str(number), Path(str(number)), "new") for number in range(500)]
+    assert files_parts(saved) == ["new files 0, 1 and 498 more"]
+
+
+def test_many_warnings_take_few_lines_and_steer_no_terminal(capsys: pytest.CaptureFixture[str]) -> None:
+    note = FewNotes()
+    for _ in range(50):
+        note("a\n\x1b[2J")
+    assert capsys.readouterr().err.splitlines() == ["note     a??[2J"] * 4 + ["note     further notes are left out"]
+
+
+def test_a_terminal_breaks_no_word(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    render.note_field("done", "micro-credits " * 9)
+    shown = capsys.readouterr().err
+    assert max(map(len, shown.splitlines())) <= 80
+    assert shown.split() == ["done", *["micro-credits"] * 9]
