@@ -7,7 +7,7 @@ PYTHON_IN_VENV = .venv/bin/python
 
 help:
 	@echo 'make setup    make .venv with the quorate command in it'
-	@echo 'make demo     a private job on a local network, from submission to a verified receipt'
+	@echo 'make demo     a Python script over a CSV file as a private job, up to its verified receipt'
 	@echo 'make test     all tests'
 	@echo 'make check    style, types and import directions'
 	@echo 'make sim      whole networks on virtual time, with faults'

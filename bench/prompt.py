@@ -40,6 +40,8 @@ class Prompt(NamedTuple):
     python: str
     home: Path
     warm_s: str = ""
+    public: tuple[str, ...] = ()
+    """How this commit asks for a public job."""
 
     def quorate(self, *words: str) -> bytes:
         env = {**os.environ, "QUORATE_HOME": str(self.home), "QUORATE_WARM_SECONDS": self.warm_s}
@@ -50,6 +52,7 @@ class Prompt(NamedTuple):
         return done.stdout
 
     def took_ms(self, job: tuple[str, ...], count: int = 1) -> float:
+        job = job if "--private" in job else (*job, *self.public)
         began = time.perf_counter()
         with ThreadPoolExecutor(SHELLS) as shells:
             assert set(shells.map(lambda _: self.quorate(*job), range(count))) == {ANSWER}
@@ -67,6 +70,8 @@ class Prompt(NamedTuple):
 def standing(source: Path, home: Path) -> Iterator[Prompt]:
     compileall.compile_dir(source, quiet=2)
     prompt = Prompt(interpreter(source, home.with_suffix(".venv")), home)
+    if b"--public" in prompt.quorate(*RUN, "--help"):
+        prompt = prompt._replace(public=("--public",))
     try:
         prompt.quorate("localnet", "up", "--nodes", "3")
         for job in JOBS.values():

@@ -15,19 +15,21 @@ from pathlib import Path
 
 import pytest
 from tests.support.network import until
+from tests.support.runtimes import runtimes_visible
 
 from quorate.node.processes import recorded
 
 DEMO = [sys.executable, "-m", "quorate", "demo"]
-SUM = 752_200
+NORTH = "north       5   5148.65"
 
 
 @pytest.fixture
 def folder() -> Iterator[Path]:
     """Where this test's demo makes its home; a short name, for the socket's sake."""
-    folder = Path(tempfile.mkdtemp(prefix="d-", dir="/tmp"))
-    yield folder
-    shutil.rmtree(folder)
+    with runtimes_visible("python-small"):
+        folder = Path(tempfile.mkdtemp(prefix="d-", dir="/tmp"))
+        yield folder
+        shutil.rmtree(folder)
 
 
 def environment(folder: Path) -> dict[str, str]:
@@ -61,12 +63,13 @@ def test_the_demo_shows_the_whole_path_in_a_minute(folder: Path) -> None:
     assert (done.returncode, done.stderr) == (0, "")
     for words in (
         "4 providers, a ledger sequencer, your node",
-        "state: completed",
-        f'"sum":{SUM}',
+        "sealed   sales.py, sales.csv",
+        NORTH,
+        " of 4 agree",
         "valid: ",
         "15 checks passed; they need only the file and the network id",
         "none was found",
-        "Nothing is running, nothing was kept.",
+        "Nothing is running",
     ):
         assert words in done.stdout
     assert len(done.stdout.splitlines()) <= 30
@@ -77,15 +80,15 @@ def test_the_demo_for_programs_is_one_document(folder: Path) -> None:
     command = [*DEMO, "--json"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, env=environment(folder), check=True)
     told = json.loads(done.stdout)
-    assert json.loads(told["output"])["sum"] == SUM
+    assert NORTH in told["output"]
     assert told["receipt"]["outcome"] == "valid"
     assert [party["found"] for party in told["parties"]] == [0] * 7
-    assert sum(party["was_given_key"] for party in told["parties"]) == 3
+    assert sum(party["was_given_key"] for party in told["parties"]) == 4
     assert all(party["searched"] for party in told["parties"])
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=["ctrl-c", "terminate"])
-@pytest.mark.parametrize("words", ["starting", "input ", "job ", "opened on"])
+@pytest.mark.parametrize("words", ["starting", "quorate run", "price ", "done "])
 def test_an_interrupted_demo_leaves_nothing(folder: Path, words: str, number: signal.Signals) -> None:
     with subprocess.Popen(
         DEMO, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment(folder)

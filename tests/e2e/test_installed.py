@@ -68,7 +68,7 @@ def test_the_demo_runs(installed: Installed) -> None:
     done = installed.run("quorate", "demo")
     assert done.returncode == 0, done.stdout + done.stderr
     assert "valid: " in done.stdout
-    assert "Nothing is running, nothing was kept." in done.stdout
+    assert "north       5   5148.65" in done.stdout
 
 
 @pytest.mark.timeout(900)

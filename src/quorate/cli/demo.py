@@ -1,7 +1,7 @@
 """`quorate demo`: runs a private job on a local network, in a temporary folder.
 
-It starts six processes with their own keys and stores, and runs the aggregation example over twelve salaries on three
-providers. It stops every process and removes the folder at the end, also after Ctrl-C or an error.
+It starts six processes with their own keys and stores, and runs a Python script over a CSV file on four providers.
+It stops every process and removes the folder at the end, also after Ctrl-C or an error.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from cyclopts import App
 from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.examples import example
 from quorate.cli.help_pages import epilogue
 
 if TYPE_CHECKING:
@@ -33,15 +34,14 @@ if TYPE_CHECKING:
     from quorate.receipt.verify import ReceiptCheck
 
 PROVIDERS = 4
-REPLICAS = 3
-FOLDER = "aggregation"
+RUNTIME = "python-small"
+FOLDER, SCRIPT, TABLE = "sales", "sales.py", "sales.csv"
 FOLDER_BYTES_MAX = 60
 """A socket's path has at most 107 bytes. This leaves room for the demo's own folder and the socket in it."""
 ENDINGS = (signal.SIGTERM, signal.SIGHUP)
 
 app = App(
     name="demo",
-    help="Watch a private job run, from submission to a verified receipt.",
     help_epilogue=epilogue(
         "quorate demo",
         errors.WorldError,
@@ -63,16 +63,14 @@ class Shown:
 
     job: str
     result: bytes
+    plaintexts: tuple[bytes, ...]
     elapsed_ms: int
     receipt: Receipt
 
 
 @app.default
 def demo(*, output: OutputOptions = PLAIN) -> int:
-    """Start a local network, run a private job on three of its four providers, open the result, verify the receipt.
-
-    The demo takes about ten seconds, needs no internet, and leaves nothing behind.
-    """
+    """Run a Python script over a CSV file on a local network, sealed, and verify the receipt."""
     from quorate.cli.verify import CODES
     from quorate.node import localnet
 
@@ -80,12 +78,11 @@ def demo(*, output: OutputOptions = PLAIN) -> int:
     foreground.on_interruption("interrupted; the network is stopped and its folder is removed")
     tell = _Telling(quiet=output.json)
     with temporary_home() as home:
+        _add_runtime(tell)
         tell.step(f"A local network: {PROVIDERS} providers, a ledger sequencer, your node")
         net = localnet.up(home, PROVIDERS, progress=tell.line)
         draft = _draft(tell)
         shown = foreground.run(lambda: _run(home, draft, tell))
-        tell.step(f"Result: {shown.result.decode(errors='replace').rstrip()}")
-        tell.line("opened on this machine, with a key that never left it")
         path = _keep_receipt(home, shown)
         stopped = localnet.down(home)
         tell.step(f"The receipt, verified offline: all {len(stopped)} processes are stopped")
@@ -94,8 +91,8 @@ def demo(*, output: OutputOptions = PLAIN) -> int:
     took_ms = round(1000 * (time.monotonic() - began))
     if output.json:
         render.say_json(_plain(shown, net, report, parties) | {"took_ms": took_ms})
-    tell.step(f"Done in {render.duration(took_ms)}. Nothing is running, nothing was kept.")
-    tell.line("to run your own job: quorate localnet up, then quorate run --help")
+    tell.step(f"Done in {render.duration(took_ms)}. Nothing is running, and the network's files are removed.")
+    tell.line("your own script: quorate localnet up, then quorate run script.py --file data.csv")
     if any(party.found for party in parties):
         raise errors.QuorateError("plaintext was found where it must not be", field="demo")
     return CODES[report.outcome]
@@ -116,45 +113,49 @@ class _Telling:
             render.say(f"   {text}")
 
 
-def _draft(tell: _Telling) -> Draft:
-    from quorate.cli.examples import example
-    from quorate.client.builder import Builder
+def _add_runtime(tell: _Telling) -> None:
+    from quorate.execute.runtimes.install import Installer
+    from quorate.execute.runtimes.published import runtime_named
+    from quorate.execute.runtimes.shelf import RuntimeShelf
+    from quorate.node.roles.provider.memory import memory_available
 
-    draft = (
-        Builder()
-        .wasm(example(FOLDER, "aggregation.wasm"))
-        .private_input(example(FOLDER, "input.json"))
-        .with_ownership_proof()
-        .replication(REPLICAS)
-        .build()
-    )
-    tell.step(f"A private job: {FOLDER} of salaries, run by {REPLICAS} providers that vote on the result")
-    tell.line(f"input {draft.input.decode(errors='replace').strip()}")
-    return draft
+    known, shelf = runtime_named(RUNTIME), RuntimeShelf()
+    if not shelf.has(known):
+        tell.step(f"$ quorate runtime add {RUNTIME}")
+        foreground.run(lambda: Installer(shelf, known, tell.line).add(None, memory_available()))
+        tell.line(f"it stays in {shelf.folder}")
+
+
+def _draft(tell: _Telling) -> Draft:
+    from quorate.client.run import RunRequest, builder_of
+
+    tell.step(f"$ quorate run {SCRIPT} --file {TABLE}")
+    with contextlib.chdir(example(FOLDER, SCRIPT).parent):
+        return builder_of(RunRequest(program=SCRIPT, files=[TABLE], runtime=RUNTIME)).build()
 
 
 async def _run(home: Path, draft: Draft, tell: _Telling) -> Shown:
-    from quorate.cli.watching import LineTeller, ending, follow
+    from quorate.cli import summary
+    from quorate.cli.ends import failed
+    from quorate.cli.run import fitted_soon
+    from quorate.cli.watching import ending, follow, passing_teller
     from quorate.client.client import aconnect
 
     async with await aconnect(home) as client:
+        draft, quote = await fitted_soon(client, draft)
+        tell.line(f"sealed   {summary.sent_line(draft)}")
+        tell.line(f"price    {summary.price_line(quote)}")
         job = await client.submit(draft)
-        tell.line(f"job {job}")
-        shown = LineTeller(lambda line: None) if tell.quiet else _shown_on(tell)
-        view = await follow(client, job, shown, settled=True)
-        if error := ending(view):
+        view = await follow(client, job, passing_teller(sys.stderr), settled=True)
+        if error := ending(view) or failed(view, client.genesis.caps.limits):
             raise error
         result = await client.result(job)
-        if not result.ok:
-            raise errors.JobFailed(f"the program ended with {result.status}", field="job")
-        tell.line(f"paid {render.money(view.paid_micro)} in {render.elapsed(view.elapsed_ms)}")
-        return Shown(job, result.decrypt(), view.elapsed_ms, await client.receipt(job))
-
-
-def _shown_on(tell: _Telling) -> Any:
-    from quorate.cli.watching import LineTeller, teller
-
-    return teller(sys.stdout) if render.wants_motion(sys.stdout) else LineTeller(tell.line)
+        output, files = result.decrypt(), result.files()
+        for line in output.decode().splitlines():
+            tell.line(line)
+        tell.line(f"done     {summary.end_line(view, ())}; new file {', '.join(files)}")
+        plaintexts = (example(FOLDER, TABLE).read_bytes(), output, *files.values())
+        return Shown(job, output, plaintexts, view.elapsed_ms, await client.receipt(job))
 
 
 def _keep_receipt(home: Path, shown: Shown) -> Path:
@@ -179,14 +180,15 @@ def _verified(path: Path, net: LocalNet, tell: _Telling) -> ReceiptCheck:
 def _parties(home: Path, draft: Draft, shown: Shown, tell: _Telling) -> list[Onlooker]:
     from quorate.cli.onlookers import onlookers, windows
 
-    pieces = windows([draft.input, shown.result], [draft.module])
+    rows = [table.partition(b"\n")[2] for table in shown.plaintexts]  # titles are common words
+    pieces = windows(rows, [draft.module])
     parties = onlookers(home, shown.receipt, pieces)
     files, keepers = sum(party.searched for party in parties), [party.party for party in parties if party.found]
     tell.step("Who kept your plaintext")
     found = f"FOUND at {', '.join(keepers)}" if keepers else "none was found"
-    tell.line(f"searched {files} files of all {len(parties)} parties for pieces of input and result: {found}")
+    tell.line(f"searched {files} files of all {len(parties)} parties for pieces of the tables: {found}")
     given = [party.party for party in parties if party.was_given_key]
-    tell.line(f"{', '.join(given)} read it in memory while they ran the program; nobody else got the key")
+    tell.line(f"{len(given)} providers read it in memory while they ran the script; nobody else got the key")
     return parties
 
 

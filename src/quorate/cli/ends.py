@@ -81,6 +81,11 @@ def _more_fuel(view: JobView, caps: JobLimits) -> str:
     return f"--fuel {_brief(fuel)}{time}" + (", the most that this network allows" if fuel == caps.fuel else "")
 
 
+def out_of_stack() -> errors.JobFailed:
+    fix = "end its recursion, or use a loop: no option gives it more"
+    return errors.JobFailed("the program ran out of stack", field="job", fix=fix)
+
+
 def more_time(view: JobView) -> str:
     """The option for a program that ran longer than it may."""
     return _time_option(min(MORE * view.run_ms_max, DAY_MS)) if view.run_ms_max < DAY_MS else AT_THE_CAP

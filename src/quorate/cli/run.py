@@ -116,7 +116,7 @@ async def submitted(client: Client, draft: Draft, key: str, output: OutputOption
 
     known = bool(key) and await client.knows(key, draft)  # then it does not matter who could run it now
     if not known:
-        draft, quoted = await _fitted_soon(client, draft)
+        draft, quoted = await fitted_soon(client, draft)
         if not output.json:
             announce(draft, quoted)
     foreground.on_interruption("interrupted while submitting; quorate list shows whether the job was taken")
@@ -127,7 +127,7 @@ async def submitted(client: Client, draft: Draft, key: str, output: OutputOption
     return job, draft
 
 
-async def _fitted_soon(client: Client, draft: Draft) -> Fitted:
+async def fitted_soon(client: Client, draft: Draft) -> Fitted:
     """Tries for a moment, because providers may be just starting."""
     import asyncio
 

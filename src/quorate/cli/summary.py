@@ -44,7 +44,11 @@ class FewNotes:
 def announce(draft: Draft, quote: Quote) -> None:
     """Says what is sent, who can read it, and what it may cost."""
     render.note_field("sealed" if draft.private else "public", sent_line(draft))
-    render.note_field("price", f"at most {render.money(quote.most_micro + quote.attempts_micro)}")
+    render.note_field("price", price_line(quote))
+
+
+def price_line(quote: Quote) -> str:
+    return f"at most {render.money(quote.most_micro + quote.attempts_micro)}"
 
 
 def sent_line(draft: Draft) -> str:

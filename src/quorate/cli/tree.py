@@ -92,7 +92,12 @@ app["--help"].group = EVERYWHERE
 app["--version"].group = EVERYWHERE
 for place, (verb, purpose) in enumerate(JOB_VERBS.items()):
     app.command(f"quorate.cli.compute:verb_{verb}", name=verb, help=purpose, group=JOBS, sort_key=place)
-app.command("quorate.cli.demo:app", name="demo", help="Watch a private job run, from submission to a verified receipt.")
+app.command(
+    "quorate.cli.demo:app",
+    name="demo",
+    help="Watch a Python script run as a private job, and verify its receipt.\n\n"
+    "The first time, it downloads and compiles the runtime python-small. Nothing else stays behind.",
+)
 app.command("quorate.cli.localnet:app", name="localnet", help="Start, show and stop a network on this machine.")
 app.command("quorate.cli.compute:app", name="compute", help="The verbs of jobs once more: compute run is run.")
 app.command("quorate.cli.runtime:app", name="runtime", help="Install Python for the providers of this machine.")

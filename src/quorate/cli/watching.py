@@ -9,9 +9,10 @@ from types import TracebackType
 from typing import IO, TYPE_CHECKING, Any, Protocol
 
 from quorate.cli import render
-from quorate.cli.ends import more_time
+from quorate.cli.ends import more_time, out_of_stack
 from quorate.cli.live_log import LiveLog, work_line
 from quorate.errors import NoNetwork, QuorateError
+from quorate.model.trap import RunStatus
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -109,6 +110,8 @@ def ending(view: JobView) -> QuorateError | None:
     from quorate.doors.problems import error_named
     from quorate.jobs.requester.clocks import ADVICE
 
+    if view.detail.endswith(RunStatus.NATIVE_STACK_OVERFLOW):
+        return out_of_stack()
     name = view.error or "JobFailed"
     fix = more_time(view) if name == "RunTimeout" and view.elements == 1 else ADVICE.get(name, "")
     return error_named(name, view.detail or f"the job is {view.state}", field="job", fix=fix)

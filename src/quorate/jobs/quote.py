@@ -18,6 +18,7 @@ from quorate.model.job import JobCore
 from quorate.model.offer import Offer
 from quorate.model.units import NodeId
 from quorate.model.views import OfferLine, Quote, Risk, Setting
+from quorate.model.workspace import RUN_INPUT
 from quorate.privacy import tiers
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.trust import OPERATORS, TLS, machine
@@ -26,6 +27,7 @@ from quorate.verify.methods import method_of
 from quorate.verify.odds import panel_odds
 
 PROGRAM_SEEN = "Program and arguments are not sealed: the requester's node and everyone who is asked may read them."
+SCRIPT_IS_INPUT = "Script, arguments and files are part of the input. A compiled program or an image is never sealed."
 
 
 def quoted(
@@ -137,7 +139,7 @@ def _risk(proof: Proof, pool: int, colluders_per_mille: int, rounds: int, call: 
 
 def _who_sees(core: JobCore) -> tuple[str, ...]:
     words = tier_of(core).words
-    return words.who_sees, *words.others_see, PROGRAM_SEEN
+    return words.who_sees, *words.others_see, SCRIPT_IS_INPUT if core.input_media == RUN_INPUT else PROGRAM_SEEN
 
 
 def _sentences(core: JobCore) -> tuple[str, ...]:
