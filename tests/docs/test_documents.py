@@ -11,7 +11,7 @@ import re
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 
 import pytest
@@ -27,6 +27,7 @@ from tests.support.documents import (
     run_python,
 )
 from tests.support.repository import ROOT, name_of, repository_files
+from tests.support.runtimes import runtimes_visible
 
 from quorate.errors import NoNetwork
 from quorate.node import localnet
@@ -74,7 +75,9 @@ def test_document(path: Path, checkout: Path, environment: dict[str, str], monke
     shown = [
         command.text for block in blocks(path.read_text()) if block.kind == "console" for command in commands(block)
     ]
-    ran = run_document(path, checkout, environment, RUN_BY_CI)
+    added = re.findall(r"^quorate runtime add (\S+)", "\n".join(shown), re.MULTILINE)
+    with runtimes_visible(*added) if added else nullcontext():
+        ran = run_document(path, checkout, environment | os.environ, RUN_BY_CI)
     assert [text for text in shown if text not in RUN_BY_CI] == ran
 
 

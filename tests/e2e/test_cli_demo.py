@@ -114,3 +114,11 @@ def test_a_demo_that_fails_says_why_and_leaves_nothing(folder: Path) -> None:
     assert err.startswith("quorate: error: ")
     assert err.count("\n") == 1
     assert is_clean(folder)
+
+
+def test_a_missing_runtime_is_added_first_and_a_failed_download_is_one_line(folder: Path, tmp_path: Path) -> None:
+    offline = {"QUORATE_RUNTIMES": str(tmp_path), "PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(tmp_path)}
+    done = subprocess.run(DEMO, capture_output=True, text=True, timeout=120, env=environment(folder) | offline)
+    assert "$ quorate runtime add python-small" in done.stdout
+    assert (bool(done.returncode), done.stderr.count("\n"), "--from" in done.stderr) == (True, 1, True)
+    assert is_clean(folder)

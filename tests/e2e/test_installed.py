@@ -15,6 +15,7 @@ import pytest
 from tests.support import documents
 from tests.support.environments import environment, variables
 from tests.support.repository import ROOT
+from tests.support.runtimes import SHELF, needs_runtime
 
 from quorate.errors import NoNetwork
 from quorate.node import localnet
@@ -51,7 +52,7 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Installed]:
     (wheel,) = folder.glob("*.whl")
     python = environment(folder / "environment", wheel=wheel)
     (folder / "work").mkdir()
-    home = {"QUORATE_HOME": str(folder / "q"), "COLUMNS": "120"}
+    home = {"QUORATE_HOME": str(folder / "q"), "COLUMNS": "120", "QUORATE_RUNTIMES": str(SHELF.folder)}
     yield Installed(python, variables(python, folder / "home") | home, folder / "work")
     with suppress(NoNetwork):
         localnet.down(folder / "q", purge=True)
@@ -65,6 +66,7 @@ def test_nothing_of_the_checkout_is_found(installed: Installed) -> None:
 
 
 def test_the_demo_runs(installed: Installed) -> None:
+    needs_runtime("python-small")
     done = installed.run("quorate", "demo")
     assert done.returncode == 0, done.stdout + done.stderr
     assert "valid: " in done.stdout
@@ -73,6 +75,7 @@ def test_the_demo_runs(installed: Installed) -> None:
 
 @pytest.mark.timeout(900)
 def test_every_example_of_the_readme_runs(installed: Installed) -> None:
+    needs_runtime("python-small")
     shutil.copy(ROOT / "README.md", installed.folder)
     shutil.copy(documents.__file__, installed.folder / "documents.py")
     shutil.copytree(ROOT / "examples", installed.folder / "examples")

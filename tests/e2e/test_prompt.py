@@ -9,6 +9,7 @@ import re
 import shutil
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import msgspec
@@ -16,6 +17,7 @@ import pytest
 from tests.support import guests
 from tests.support.network import Network
 from tests.support.repository import ROOT
+from tests.support.runtimes import needs_runtime, runtimes_visible
 from tests.support.terminal import Cli, cli_for
 
 from quorate import Quorate
@@ -25,6 +27,17 @@ ONE = ("--proof", "trust")
 SUMS = (str(guests.AGGREGATION), "--input", str(guests.AGGREGATION_INPUT))
 SALES = ("run", "sales.py", "--file", "sales.csv")
 SMALL = ("--runtime", "python-small")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _runtimes() -> Iterator[None]:
+    with runtimes_visible():
+        yield
+
+
+@pytest.fixture
+def _python() -> None:
+    needs_runtime("python-small")
 
 
 @pytest.fixture
@@ -106,7 +119,7 @@ def test_the_live_line_says_what_its_clock_counts_to(
     assert "of at most 6 h" in screen.getvalue()
 
 
-@pytest.mark.skip
+@pytest.mark.usefixtures("_python")
 def test_a_script_gives_what_python_gives_between_three_lines_of_ours(run: Cli) -> None:
     done = run(*SALES, *SMALL)
     table = Path("by_region.csv").read_bytes()
@@ -118,7 +131,7 @@ def test_a_script_gives_what_python_gives_between_three_lines_of_ours(run: Cli) 
     assert re.fullmatch(r"done     in .*s; [34] of 4 agree.*; new file by_region.csv", end)
 
 
-@pytest.mark.skip
+@pytest.mark.usefixtures("_python")
 def test_a_file_of_the_user_is_replaced_only_with_out(run: Cli) -> None:
     mine = Path("by_region.csv")
     mine.write_text("mine")
@@ -129,7 +142,7 @@ def test_a_file_of_the_user_is_replaced_only_with_out(run: Cli) -> None:
     assert mine.read_text() == Path("a/b/by_region.csv").read_text() == Path("by_region.1.csv").read_text()
 
 
-@pytest.mark.skip
+@pytest.mark.usefixtures("_python")
 def test_arguments_and_environment_reach_the_script(run: Cli, network: Network) -> None:
     Path("show.py").write_text(
         "import os, sys\nprint(sys.argv, [os.getenv(name) for name in ('A', 'COLUMNS', 'QUORATE_HOME')])\n"
@@ -141,7 +154,7 @@ def test_arguments_and_environment_reach_the_script(run: Cli, network: Network) 
     assert done.err.count("logged\n") == 1
 
 
-@pytest.mark.skip
+@pytest.mark.usefixtures("_python")
 @pytest.mark.parametrize(
     ("script", "limit", "fix"),
     [
@@ -157,7 +170,7 @@ def test_the_advised_option_mends_the_failure(run: Cli, script: str, limit: tupl
     assert run("run", "much.py", *ONE, *SMALL, *fix.split()).code == 0
 
 
-@pytest.mark.skip
+@pytest.mark.usefixtures("_python")
 def test_a_script_that_fails_shows_its_traceback_its_reason_and_the_fix(run: Cli) -> None:
     done = run("run", "sales.py", *ONE, *SMALL)
     assert (done.code, done.err.count("Traceback")) == (51, 1)
