@@ -15,6 +15,7 @@ from tests.support.network import WINDOWS, Network, running
 
 from quorate import Quorate
 from quorate.node import localnet
+from quorate.node.local_configs import Switches
 
 HERE = Path(__file__).parent
 LOG_LINES = 30
@@ -45,7 +46,7 @@ def network(request: pytest.FixtureRequest) -> Iterator[Network]:
     users = getattr(request.module, "USERS", 1)
     epoch_ms = getattr(request.module, "EPOCH_MS", localnet.EPOCH_MS)
     windows = getattr(request.module, "WINDOWS", WINDOWS)
-    with running(nodes, wire_log=wire_log, epoch_ms=epoch_ms, users=users, windows=windows) as started:
+    with running(nodes, switches=Switches(wire_log), epoch_ms=epoch_ms, users=users, windows=windows) as started:
         _networks.append(started)
         yield started
         _networks.remove(started)

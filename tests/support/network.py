@@ -33,6 +33,7 @@ from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.views import JobView
 from quorate.node import localnet
 from quorate.node.config import load_genesis
+from quorate.node.local_configs import AS_BEFORE, Switches
 from quorate.node.processes import ENTRY, Process, is_alive, record, recorded, spawn, start_time
 
 T = TypeVar("T")
@@ -191,7 +192,7 @@ def _is_plain_file(path: Path) -> bool:
 def running(
     nodes: int = 4,
     *,
-    wire_log: bool = False,
+    switches: Switches = AS_BEFORE,
     epoch_ms: int = localnet.EPOCH_MS,
     users: int = 1,
     supervised: bool = False,
@@ -202,7 +203,7 @@ def running(
     home = Path(tempfile.mkdtemp(prefix="q-", dir="/tmp"))
     network = None
     try:
-        localnet.up(home, nodes, wire_log=wire_log, founding=localnet.Founding(windows, epoch_ms, users))
+        localnet.up(home, nodes, switches=switches, founding=localnet.Founding(windows, epoch_ms, users))
         if not supervised:
             localnet.end_supervisor(home)
         network = Network(home)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import platform
 import sys
@@ -30,6 +31,7 @@ LAYER_WORDS = {
     "landlock": "no file system",
     "seccomp": "few system calls",
 }
+NO_GPU = {"state": "absent", "detail": "not built: none is offered, and a job that asks for one is refused"}
 ABSENT_LAYER = {"state": "absent", "detail": ""}
 
 app = App(
@@ -95,6 +97,8 @@ def examine() -> dict[str, Any]:
         "ended": endings(processes),
         "socket": socket_facts(home),
         "slots": slots_default(),
+        "containers": container_facts(home),
+        "gpu": NO_GPU,
         **tested,
         "features": [
             {"id": row.id, "state": row.state, "kind": row.kind, "feature": row.feature, "note": row.note}
@@ -118,6 +122,20 @@ def platform_notes() -> list[str]:
     return notes
 
 
+def container_facts(home: Path) -> dict[str, str]:
+    """Whether a container has just run here, and whether the providers under `home` may run them."""
+    from quorate.cli import foreground
+    from quorate.execute.containers.engine import lack_of_containers
+    from quorate.node.config import load_config
+
+    if lack := foreground.run(lack_of_containers):
+        return {"state": "absent", "detail": lack}
+    with contextlib.suppress(errors.InvalidField):
+        if any(load_config(path).containers for path in home.glob("provider-*/config.json")):
+            return {"state": "real", "detail": "turned on"}
+    return {"state": "real", "detail": "turned off; quorate localnet up --containers turns them on"}
+
+
 def socket_facts(home: Path) -> dict[str, Any]:
     """Whether the door's Unix socket fits under this home (`sun_path` of the kernel holds 107 bytes)."""
     from quorate.node.config import SOCKET_PATH_BYTES_MAX
@@ -138,6 +156,8 @@ def _print_machine(found: dict[str, Any]) -> None:
         ),
         ("Python", "real", f"{found['python']}, {'tested' if found['python_tested'] else 'untested'}"),
         ("WebAssembly engine", engine["state"], f"wasmtime {engine['detail']}"),
+        ("containers", found["containers"]["state"], found["containers"]["detail"]),
+        ("GPU", found["gpu"]["state"], found["gpu"]["detail"]),
         ("cores", "real", f"{found['cores']}; a provider runs {render.plural(found['slots'], 'guest')} at once"),
         ("network", _state(found["network"]), f"{found['home']} ({found['home_from']}); {_running(found)}"),
         (

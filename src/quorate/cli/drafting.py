@@ -72,6 +72,8 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
         data=options.data,
         environment=dict(map(_variable, options.env)),
         runtime=options.runtime,
+        container=bool(options.container),
+        repeatable=options.repeatable,
         public=options.public,
         without=options.without,
         limits=_limits(options),
@@ -80,7 +82,9 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
     )
 
 
-def _command(options: JobOptions, words: Sequence[str]) -> tuple[Path, Sequence[str]]:
+def _command(options: JobOptions, words: Sequence[str]) -> tuple[Path | str, Sequence[str]]:
+    if options.container:
+        return options.container, words
     if options.wasm is not None:
         return options.wasm, words
     if not words:
@@ -91,6 +95,8 @@ def _command(options: JobOptions, words: Sequence[str]) -> tuple[Path, Sequence[
 def _refuse_contradictions(options: JobOptions) -> None:
     for name, other, both in (
         ("array", "input", options.array is not None and options.input is not None),
+        ("wasm", "container", options.wasm is not None and bool(options.container)),
+        ("profile", "container", options.profile is not None and bool(options.container)),
         ("public", "private", options.public and options.private),
         ("hours", "run-seconds", options.hours is not None and options.run_seconds is not None),
     ):
@@ -205,9 +211,19 @@ def _give_proof(builder: Builder, options: JobOptions) -> None:
     if options.threshold is not None and options.threshold < 1:
         fix = "leave it out for the threshold of the network"
         raise InvalidField(str(options.threshold), field="threshold", limit="1 to the number of replicas", fix=fix)
+    if options.container and (options.replication, options.proof, options.one_in, options.threshold) == (
+        1,
+        None,
+        None,
+        None,
+    ):
+        builder.replication(1)  # the builder knows whether a second provider could check it
+        return
     replicas = None if options.replication == 1 else options.replication
     if options.proof in (None, QUORUM.method) and options.replication is None and options.one_in is None:
         if options.threshold is None:
+            if options.proof:
+                builder.proof(options.proof)
             return  # `Client.fit` chooses
         replicas = QUORUM.replicas
     try:

@@ -104,6 +104,9 @@ def refusal(found: Quote) -> QuorateError | None:
     field = {"CohortTooLarge": "replication", "UnaffordableJob": "budget"}.get(found.error, "roster")
     if found.detail.startswith("no provider is in region"):
         return error_named(found.error, found.detail, field="region", fix="name one of them, or leave --region out")
+    reason, _, advice = found.detail.partition("; fix: ")
+    if advice:
+        return error_named(found.error, reason, field="program", fix=advice)
     fix = f"--budget {found.needed_micro}" if found.needed_micro else ""
     return error_named(found.error, found.detail, field=field, fix=fix)
 

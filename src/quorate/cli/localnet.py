@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
-from cyclopts import App
+from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
@@ -35,6 +36,22 @@ PROVIDERS_MAX = 64
 REPUTATION_MAX = 10_000
 
 
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class KeptOptions:
+    """The options of `up` that later starts remember."""
+
+    keep: int | None = None
+    """Keep everything for at least so many days; later starts remember it. Otherwise inputs and results go 2 days
+    after the settlement at providers and 30 at your node, and jobs with their receipts after a year."""
+    containers: Annotated[bool | None, Parameter(negative="--no-containers")] = None
+    """Let the providers run containers; later starts remember it. Only the kernel stands between a container and this
+    machine. Needs bubblewrap."""
+
+
+NONE_GIVEN = KeptOptions()
+
+
 @app.command(
     help_epilogue=epilogue(
         "quorate localnet up --nodes 4\nquorate --home ~/second localnet up   # a second network beside it",
@@ -54,7 +71,7 @@ def up(
     threshold: str | None = None,
     reputation_gate: int | None = None,
     draw_blocks: int | None = None,
-    keep: int | None = None,
+    kept: KeptOptions = NONE_GIVEN,
     output: OutputOptions = PLAIN,
 ) -> int:
     """Start a network: providers, a ledger sequencer and your own node, each a process with its own keys and store.
@@ -74,20 +91,20 @@ def up(
     draw_blocks
         For a new network: the block of the ledger that draws the providers of a job. 0 is the block that takes the
         money, 1 the next one, so that nobody who makes blocks can choose a draw (default: 0).
-    keep
-        Keep everything for at least so many days; later starts remember it. Otherwise inputs and results go 2 days
-        after the settlement at providers and 30 at your node, and jobs with their receipts after a year.
     """
     from quorate.node import localnet
     from quorate.node.config import home_folder
+    from quorate.node.local_configs import Switches
 
     if nodes is not None and not 1 <= nodes <= PROVIDERS_MAX:
         raise InvalidField(str(nodes), field="nodes", limit=f"1 to {PROVIDERS_MAX}", fix="choose a number in between")
     founding = _founding(threshold, reputation_gate, draw_blocks)
-    home = home_folder()
+    if kept.containers:
+        _require_containers()
+    home, switches = home_folder(), Switches(keep_days=kept.keep, containers=kept.containers)
     foreground.on_interruption("interrupted; the processes that were started are stopped again")
     began = time.monotonic()
-    net = localnet.up(home, nodes, progress=render.note, founding=founding, keep_days=keep)
+    net = localnet.up(home, nodes, progress=render.note, founding=founding, switches=switches)
     took_ms = 1000 * (time.monotonic() - began)
     if output.json:
         processes = [plain_process(item) for item in localnet.status(home)]
@@ -96,6 +113,13 @@ def up(
         return 0
     _say_up(net, home, took_ms, nodes, founding)
     return 0
+
+
+def _require_containers() -> None:
+    from quorate.execute.containers.engine import lack_of_containers
+
+    if lack := foreground.run(lack_of_containers):
+        raise errors.UnsupportedMachine(lack, field="containers")
 
 
 def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, founding: Founding) -> None:
@@ -115,6 +139,8 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
         render.note(f"the network exists already and keeps its {render.plural(providers, 'provider')}")
     if days := load_config(home / "node" / "config.json").keep_days:
         render.note(f"everything is kept for at least {render.plural(days, 'day')}")
+    if load_config(home / "provider-1" / "config.json").containers:
+        render.note("containers are turned on: only the kernel stands between them and this machine")
     render.note(f"home {home}")
     unchecked = "" if providers > 2 else " --proof trust"
     render.note(f"next: quorate run script.py --file data.csv{unchecked}")

@@ -66,6 +66,8 @@ class JobOptions:
     """A variable of the program's environment: NAME=value, or NAME for the value that it has here. Repeat it."""
     runtime: Annotated[str, Parameter(group=WHAT)] = ""
     """The runtime of a script: python or python-small (default: one that has what the script imports)."""
+    container: Annotated[str, Parameter(group=WHAT)] = ""
+    """A saved image (docker save, or an OCI archive). PROGRAM is then a command in it (default: the image's own)."""
     without: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
     """Withhold clock, environment, files or random from the program. Repeat it for each."""
     input: Annotated[Path | None, Parameter(group=WHAT, allow_leading_hyphen=True)] = None
@@ -79,6 +81,8 @@ class JobOptions:
 
     public: Annotated[bool, Parameter(group=CHECKED)] = False
     """Seal nothing: everyone on the network may read script, files, input and result."""
+    repeatable: Annotated[bool, Parameter(group=CHECKED)] = False
+    """Every run of the container writes the same bytes, so providers can vote. Otherwise one provider runs it."""
     replication: Annotated[int | None, Parameter(group=CHECKED)] = None
     """How many providers run the job (default: 4, of which 3 must agree; 3 of 3 if only three fit)."""
     proof: Annotated[ProofMethod | None, Parameter(group=CHECKED, help=PROOF_HELP)] = None
@@ -112,7 +116,7 @@ class JobOptions:
     bandwidth_kib: Annotated[int | None, Parameter(group=NEEDS)] = None
     """Bandwidth that the machine's operator must state, in KiB per second. Nobody measures it."""
     gpu_units: Annotated[int | None, Parameter(group=NEEDS)] = None
-    """GPUs that the machine must have. Refused for WebAssembly, which cannot reach one."""
+    """GPUs that the machine must have. Always refused: no program can reach one yet."""
     region: Annotated[tuple[str, ...], Parameter(group=NEEDS)] = ()
     """A region where the job may run. Repeat it for each region. Without it the job may run anywhere."""
 

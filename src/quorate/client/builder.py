@@ -14,7 +14,7 @@ from typing import Any, Literal
 import msgspec
 
 from quorate.client.calls import Called, called
-from quorate.client.defaults import BUDGET_DEFAULT_MICRO, QUORUM, AskedLimits
+from quorate.client.defaults import BUDGET_DEFAULT_MICRO, QUORUM, TRUST, AskedLimits
 from quorate.client.draft import Draft, ResourceLimits
 from quorate.client.elements import Given, packed, with_workspace
 from quorate.client.programs import check_use, linked, outline_of, program_of
@@ -310,7 +310,11 @@ class Builder:
         timeouts, left_open = self._clocks(limits, given.elements), self._left_open()
         if self._asked is not None:
             rest.setdefault("budget_micro", self._asked.budget_micro(limits.fuel * given.elements))
-        proof = QUORUM if "proof" in left_open else chosen(self._method, self._replicas, self._threshold, self._one_in)
+        proof = (
+            QUORUM
+            if "proof" in left_open
+            else chosen(self._named_method(), self._replicas, self._threshold, self._one_in)
+        )
         return Draft(
             program=program,
             module=self._module,
@@ -328,12 +332,17 @@ class Builder:
             **{**_defaults(timeouts), **rest},
         )
 
+    def _named_method(self) -> ProofMethod | None:
+        """By default, a single provider runs a program on which providers cannot vote."""
+        differs = self._program is not None and not kind_of(self._program).is_repeatable(self._program)
+        return self._method or (TRUST.method if differs and self._replicas in (None, 1) else None)
+
     def _left_open(self) -> frozenset[str]:
         if self._asked is None:
             return frozenset()
         limits = set(AskedLimits.__struct_fields__) - set(self._asked.named)
         by_hand = self._limits is not None or self._tier != "none"
-        usual = self._method in (None, QUORUM.method) and self._replicas is None and not self._threshold
+        usual = self._named_method() in (None, QUORUM.method) and self._replicas is None and not self._threshold
         return frozenset((*(() if by_hand else limits), *(("proof",) if usual else ())))
 
     def _wasm_program(self, module: bytes, given: Given, arguments: tuple[str, ...]) -> Program:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -40,6 +40,10 @@ class RunRequest:
     environment: Mapping[str, str] = field(default_factory=dict, repr=False)
     inputs: Sequence[bytes] = field(default=(b"",), repr=False)
     runtime: str = ""
+    container: bool = False
+    """Whether `program` is a saved image. `arguments` are then the whole command, or empty for the image's own."""
+    repeatable: bool = False
+    """Says that every run of the container writes the same bytes, so that providers can vote."""
     public: bool = False
     without: Sequence[str] = ()
     limits: AskedLimits = field(default_factory=AskedLimits)
@@ -61,6 +65,12 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     the name of the program says what it is. Raises a UserError."""
     if request.runtime and Path(request.program).suffix != ".py":
         raise InvalidField("only a Python script has a runtime", field="runtime", fix="leave it out")
+    if request.container:
+        request, runnable = _container(request)
+    elif request.repeatable:
+        raise InvalidField(
+            "only a container needs it", field="repeatable", fix="leave it out: other programs always are"
+        )
     runnable = runnable or BY_SUFFIX.get(Path(request.program).suffix, _module)(request)
     builder, workspace = runnable.builder, _workspace(request, runnable)
     if not runnable.pure or workspace.files or workspace.environment or workspace.data:
@@ -86,6 +96,16 @@ def _workspace(request: RunRequest, runnable: Runnable) -> Workspace:
 def _data_sets(given: Sequence[str | DataSet]) -> tuple[DataSet, ...]:
     keyring = Keyring(home_folder() / USER)
     return tuple(dict.fromkeys(keyring.data(one).data if isinstance(one, str) else one for one in given))
+
+
+def _container(request: RunRequest) -> tuple[RunRequest, Runnable]:
+    """Also returns the request, with the arguments and the environment that the image adds."""
+    from quorate.client.containers import container_start  # other jobs should not wait for tarfile and gzip
+
+    start = container_start(request.program, request.arguments, request.environment, repeatable=request.repeatable)
+    request.note("the image is not sealed; it runs on the provider's kernel, and the kernel is the wall")
+    runnable = Runnable(Builder().program(start.program, start.archive), start.command[0])
+    return replace(request, arguments=start.command[1:], environment=start.environment), runnable
 
 
 def _module(request: RunRequest) -> Runnable:

@@ -144,6 +144,8 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
     output: bytes = b""
     log: bytes = b""
     fuel_used: int = 0
+    counts_fuel: bool = True
+    """If not, the run is billed by `cpu_ms`."""
     guest_memory_bytes: int = 0
     memory_peak_bytes: int = 0
     cpu_ms: int = 0

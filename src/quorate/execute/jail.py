@@ -123,10 +123,10 @@ def apply(policy: JailPolicy) -> tuple[str, ...]:
     # The order matters: a change of user resets the death signal, and the filter forbids the system calls that the
     # other layers need.
     for name, put_on in (
-        ("unprivileged", _drop_privileges),
+        ("unprivileged", drop_privileges),
         ("no_new_privs", _forbid_new_privileges),
-        ("not_dumpable", _forbid_dumps),
-        ("parent_death", lambda: _die_with(policy.parent)),
+        ("not_dumpable", forbid_dumps),
+        ("parent_death", lambda: die_with(policy.parent)),
         ("rlimits", lambda: _limit_resources(policy)),
         ("landlock", _restrict_files),
         ("seccomp", _filter_calls),
@@ -136,7 +136,7 @@ def apply(policy: JailPolicy) -> tuple[str, ...]:
     return tuple(held)
 
 
-def _drop_privileges() -> bool:
+def drop_privileges() -> bool:
     if os.geteuid() == 0:
         try:
             os.setgroups([])
@@ -157,12 +157,12 @@ def _forbid_new_privileges() -> bool:
     return _prctl(_PR_GET_NO_NEW_PRIVS) == 1
 
 
-def _forbid_dumps() -> bool:
+def forbid_dumps() -> bool:
     _prctl(_PR_SET_DUMPABLE, 0)
     return _prctl(_PR_GET_DUMPABLE) == 0
 
 
-def _die_with(parent: int) -> bool:
+def die_with(parent: int) -> bool:
     _prctl(_PR_SET_PDEATHSIG, _SIGKILL)
     if parent and os.getppid() != parent:
         os._exit(1)  # The parent ended before the signal was asked for.
@@ -180,6 +180,11 @@ def _limit_resources(policy: JailPolicy) -> bool:
     for name in ("RLIMIT_MEMLOCK", "RLIMIT_MSGQUEUE"):
         if hasattr(resource, name):
             wanted[getattr(resource, name)] = 0
+    return lower_limits(wanted)
+
+
+def lower_limits(wanted: dict[int, int]) -> bool:
+    """Sets resource limits for good. One that is lower already stays."""
     for kind, value in wanted.items():
         _, hard = resource.getrlimit(kind)
         bounded = value if hard == resource.RLIM_INFINITY else min(value, hard)

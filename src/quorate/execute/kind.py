@@ -8,7 +8,7 @@ differs. Admission, matching, members, ledger and receipt ask this object. They 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import NamedTuple
 
 import msgspec
@@ -75,6 +75,12 @@ class ProgramKind(ABC):
     reaches_gpu = False
     any_engine = False
     """Whether result and fuel are the same on every engine."""
+    other_engines = (
+        "Members may have run different engines. Bytecode has the same result on each, unless one has a fault."
+    )
+    """What a receipt says if `any_engine` holds."""
+    caveats: tuple[str, ...] = ()
+    """What a requester has to know before paying. Quote and receipt say it."""
     trusted: tuple[str, ...] = ()
     """What the reader of a receipt has to trust because of this kind."""
 
@@ -86,6 +92,18 @@ class ProgramKind(ABC):
     def admit(self, core: JobCore) -> None:
         """Raises a UserError if a program of this kind cannot do what the job asks for."""
 
+    def require_options(self, core: JobCore) -> None:
+        """Raises a UserError for an option that this kind cannot honour, whatever the limits are."""
+        return
+
+    def is_repeatable(self, program: Program) -> bool:
+        """Whether honest members get the same result, so that they can vote."""
+        return True
+
+    def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
+        """What to do if no provider offers `program`. `offered` has the capabilities of all providers."""
+        return ""
+
     def require_use(self, resources: Resources, stored_bytes: int) -> None:
         """Raises ContradictoryOptions if the program cannot use the GPUs, or if the storage is less than
         `stored_bytes`, which program, input and outputs can take."""
@@ -94,7 +112,7 @@ class ProgramKind(ABC):
                 f"{resources.gpu_units} for a program of kind {self.word}",
                 field="gpu_units",
                 limit="0",
-                fix="leave it out: such a program cannot reach a GPU",
+                fix="leave it out: no program can reach a GPU here, not even a container",
             )
         if 0 < resources.storage_bytes < stored_bytes:
             raise ContradictoryOptions(

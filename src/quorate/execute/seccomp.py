@@ -51,7 +51,7 @@ MACHINES = {"x86_64": CallingConvention(0xC000003E, _X86_64), "aarch64": Calling
 
 # struct seccomp_data: int nr; u32 arch; u64 instruction_pointer; u64 args[6]. Both machines are little-endian.
 _NUMBER_AT, _AUDIT_AT, _ARGS_AT = 0, 4, 16
-_LOAD, _JUMP_EQUAL, _JUMP_ANY_BIT, _RETURN = 0x20, 0x15, 0x45, 0x06
+LOAD, JUMP_EQUAL, JUMP_ANY_BIT, RETURN = 0x20, 0x15, 0x45, 0x06
 
 
 class BpfInstruction(NamedTuple):
@@ -73,18 +73,23 @@ def program(machine: CallingConvention, own_pid: int) -> list[BpfInstruction]:
         # abort() signals its own process; nobody else may be signalled.
         "tgkill": _if_equal(0, own_pid),
     }
-    steps = [
-        BpfInstruction(_LOAD, 0, 0, _AUDIT_AT),
-        BpfInstruction(_JUMP_EQUAL, 1, 0, machine.audit),
-        BpfInstruction(_RETURN, 0, 0, KILL_PROCESS),
-    ]
-    steps.append(BpfInstruction(_LOAD, 0, 0, _NUMBER_AT))
+    steps = number_loaded(machine)
     for name, number in sorted(machine.calls.items(), key=lambda item: item[1]):
-        answer = checked.get(name, [BpfInstruction(_RETURN, 0, 0, ALLOW)])
-        steps.append(BpfInstruction(_JUMP_EQUAL, 0, len(answer), number))
+        answer = checked.get(name, [BpfInstruction(RETURN, 0, 0, ALLOW)])
+        steps.append(BpfInstruction(JUMP_EQUAL, 0, len(answer), number))
         steps.extend(answer)
-    steps.append(BpfInstruction(_RETURN, 0, 0, EPERM))
+    steps.append(BpfInstruction(RETURN, 0, 0, EPERM))
     return steps
+
+
+def number_loaded(machine: CallingConvention) -> list[BpfInstruction]:
+    """How every filter begins: it checks the calling convention, and loads the number of the call."""
+    return [
+        BpfInstruction(LOAD, 0, 0, _AUDIT_AT),
+        BpfInstruction(JUMP_EQUAL, 1, 0, machine.audit),
+        BpfInstruction(RETURN, 0, 0, KILL_PROCESS),
+        BpfInstruction(LOAD, 0, 0, _NUMBER_AT),
+    ]
 
 
 def packed(steps: list[BpfInstruction]) -> bytes:
@@ -92,31 +97,31 @@ def packed(steps: list[BpfInstruction]) -> bytes:
     return b"".join(struct.pack("=HBBI", *step) for step in steps)
 
 
-def _low_word(argument: int) -> BpfInstruction:
-    return BpfInstruction(_LOAD, 0, 0, _ARGS_AT + 8 * argument)
+def low_word(argument: int) -> BpfInstruction:
+    return BpfInstruction(LOAD, 0, 0, _ARGS_AT + 8 * argument)
 
 
 def _high_word(argument: int) -> BpfInstruction:
-    return BpfInstruction(_LOAD, 0, 0, _ARGS_AT + 8 * argument + 4)
+    return BpfInstruction(LOAD, 0, 0, _ARGS_AT + 8 * argument + 4)
 
 
 def _unless_bit(argument: int, bit: int) -> list[BpfInstruction]:
     return [
-        _low_word(argument),
-        BpfInstruction(_JUMP_ANY_BIT, 1, 0, bit),
-        BpfInstruction(_RETURN, 0, 0, ALLOW),
-        BpfInstruction(_RETURN, 0, 0, EPERM),
+        low_word(argument),
+        BpfInstruction(JUMP_ANY_BIT, 1, 0, bit),
+        BpfInstruction(RETURN, 0, 0, ALLOW),
+        BpfInstruction(RETURN, 0, 0, EPERM),
     ]
 
 
 def _if_equal(argument: int, value: int) -> list[BpfInstruction]:
     return [
         _high_word(argument),
-        BpfInstruction(_JUMP_EQUAL, 0, 3, value >> 32),
-        _low_word(argument),
-        BpfInstruction(_JUMP_EQUAL, 0, 1, value & 0xFFFFFFFF),
-        BpfInstruction(_RETURN, 0, 0, ALLOW),
-        BpfInstruction(_RETURN, 0, 0, EPERM),
+        BpfInstruction(JUMP_EQUAL, 0, 3, value >> 32),
+        low_word(argument),
+        BpfInstruction(JUMP_EQUAL, 0, 1, value & 0xFFFFFFFF),
+        BpfInstruction(RETURN, 0, 0, ALLOW),
+        BpfInstruction(RETURN, 0, 0, EPERM),
     ]
 
 

@@ -22,7 +22,7 @@ from quorate.ledger.escrow import TERM_MS_MAX
 from quorate.market.matching import term_ms
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.identity import POST_QUANTUM
-from quorate.model.job import NO_PRIORITY, Job
+from quorate.model.job import NO_PRIORITY, Job, JobCore
 from quorate.model.network import Genesis, check_caps
 from quorate.model.program import TIER_LIMITS
 from quorate.model.units import ROUNDS_MAX, Digest, Millis
@@ -92,10 +92,24 @@ def _options(job: Job, genesis: Genesis, now_ms: Millis) -> None:
             )
     kind = kind_of(core.program)
     kind.admit(core)
+    require_honoured(core)
     if core.data:
         kind.require_data_use(core.program, private=job.private)
     kind.require_use(core.resources, job.stored_bytes_most)
     _demands(job, genesis)
+
+
+def require_honoured(core: JobCore) -> None:
+    """Refuses the options that the kind of program cannot honour. A quote does so too."""
+    kind = kind_of(core.program)
+    kind.require_options(core)
+    if method_of(core.proof).places > 1 and not kind.is_repeatable(core.program):
+        raise ContradictoryOptions(
+            f"a {kind.word} sees the real clock and real random numbers, so honest providers may disagree",
+            field="proof",
+            limit="one provider",
+            fix="say --repeatable if every run writes the same bytes",
+        )
 
 
 def _demands(job: Job, genesis: Genesis) -> None:

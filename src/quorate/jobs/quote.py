@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from quorate.cohort.selection import operators
+from quorate.execute.kinds import kind_of
 from quorate.market.matching import Match, MatchRequest, NoMatch
 from quorate.market.pricing import escrow_micro, price, price_at_most, spend_at_most
 from quorate.model.agreement import RosterEntry
@@ -145,7 +146,15 @@ def _who_sees(core: JobCore) -> tuple[str, ...]:
 def _sentences(core: JobCore) -> tuple[str, ...]:
     tier = tier_of(core)
     readers = method_of(core.proof).further_readers if tier.wraps_keys else ""
-    return tier.words.dispute, readers, machine(core), OPERATORS, TLS, *tier.words.caveats
+    return (
+        tier.words.dispute,
+        readers,
+        machine(core),
+        OPERATORS,
+        TLS,
+        *tier.words.caveats,
+        *kind_of(core.program).caveats,
+    )
 
 
 def privacy_dial(core: JobCore) -> tuple[Setting, ...]:

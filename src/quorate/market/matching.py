@@ -21,7 +21,7 @@ import msgspec
 
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import digest, remembered_digest
-from quorate.execute.kinds import agreed_engine
+from quorate.execute.kinds import agreed_engine, kind_of
 from quorate.market.book import Listing
 from quorate.market.fitting import misfit
 from quorate.market.majority import DEAR_FACTOR, common_engine, dear_above, no_common_engine
@@ -320,6 +320,13 @@ def _too_few(request: MatchRequest, found: int, listings: Sequence[Listing]) -> 
     wanted, regions = request.job.core.regions, sorted({listing.offer.region for listing in listings})
     if wanted and regions and not set(wanted) & set(regions):
         return f"no provider is in region {' or '.join(wanted)}; there are: {', '.join(regions)}"
+    program, offered = request.job.core.program, {word for one in listings for word in one.offer.capabilities}
+    if (
+        offered
+        and program.capabilities[0] not in offered
+        and (advice := kind_of(program).how_to_offer(program, offered))
+    ):
+        return advice
     proof, width = request.job.core.proof, method_of(request.job.core.proof).places
     what = f"{width} replicas need {width}" if width == proof.replicas else f"proof {proof.method} needs {width}"
     return f"{what} independent operators, {found} offer this"

@@ -9,7 +9,10 @@ The escrow holds enough for the worst case, so that everybody can be paid.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from quorate.model.agreement import Agreement
+from quorate.model.claim import BY_PROCESSOR_TIME, FUEL_PER_CPU_MS, ClaimBody
 from quorate.model.contract import Contract
 from quorate.model.demands import Timeouts
 from quorate.model.network import Genesis, Windows
@@ -28,6 +31,15 @@ def price(prices: Prices, fuel_bucket: int) -> MicroCredits:
 def price_at_most(prices: Prices, fuel_limit: int) -> MicroCredits:
     """The most that a run with this fuel limit can cost."""
     return price(prices, Fuel(fuel_limit))
+
+
+def billed_fuel(agreed: Sequence[ClaimBody]) -> int:
+    """The fuel that each of the agreeing members is paid for. Honest members measure different processor times, so
+    these are no part of the vote. The middle one counts, which a minority cannot move past the honest ones."""
+    if agreed[0].vote.fuel_bucket != BY_PROCESSOR_TIME:
+        return agreed[0].vote.fuel_bucket
+    times_ms = sorted(body.cpu_bucket_ms for body in agreed)
+    return FUEL_PER_CPU_MS * times_ms[(len(times_ms) - 1) // 2]
 
 
 def member_pay(prices: Prices, fuel_bucket: int, price_max_micro: int) -> MicroCredits:

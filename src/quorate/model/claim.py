@@ -9,15 +9,31 @@ import msgspec
 
 from quorate.errors import InvalidField
 from quorate.model.codec import Part, Value
-from quorate.model.units import COHORT_MAX, DIGEST_BYTES, MIB, Bytes32, Count, FuelAmount, Hash, Members, Node, Word
+from quorate.model.units import (
+    COHORT_MAX,
+    DIGEST_BYTES,
+    MIB,
+    Bytes32,
+    Count,
+    Fuel,
+    FuelAmount,
+    Hash,
+    Members,
+    Node,
+    Word,
+)
 
 INLINE_BYTES_MAX = 64 << 10
 """A result up to this size is part of the delivery. A larger one is fetched by its digest."""
+BY_PROCESSOR_TIME = Fuel(1)
+"""The `fuel_bucket` of a run that counts no fuel. No amount of fuel is rounded to it."""
+FUEL_PER_CPU_MS = 5 * 10**6
+"""About what WebAssembly uses, so that a processor second has one price."""
 
 
 class Vote(Part, frozen=True):
     """Two claims agree if their votes are equal. `tag` stands for the output; it is keyed for a private job (R1).
-    `fuel_bucket` is the fuel, rounded up (R15)."""
+    `fuel_bucket` is the fuel, rounded up (R15). It is 1 for a run that is billed by processor time."""
 
     status: Word
     tag: Bytes32

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal, get_args
+from typing import Annotated, Final, Literal, get_args
 
 import msgspec
 
@@ -18,6 +18,8 @@ GivenWord = Literal["clock", "environment", "files", "random"]
 GIVEN: tuple[GivenWord, ...] = get_args(GivenWord)
 RUNTIME = "runtime"
 """The kind of programs that providers install beforehand. An offer names each by the beginning of its digest."""
+CONTAINER = "container"
+REPEATABLE: Final = "repeatable"
 LINKED = "wasm:linked"
 """An offer has this capability if its machine has run a program of several modules in the self-test."""
 
@@ -26,12 +28,14 @@ class Program(Value, frozen=True, tag="program"):
     """`kind` is a word of the registry in `execute/kinds/`, or of a newer one. `profile` is the set of imports that a
     WASM module may have; contracts have the profile `contract`. `wasm_tier` is the class of limits that the program
     declares. `dependencies` has the digests of all other modules that the program needs, directly or indirectly,
-    sorted. `given` is what the program may use beside its arguments and its three streams."""
+    sorted. `given` is what the program may use beside its arguments and its three streams. The `entry` of a
+    container is its processor. Its profile is `repeatable` if the requester says that every run gives the same
+    bytes."""
 
     kind: Word
     digest: Hash
     size_bytes: Count
-    profile: Literal["pure", "command", "contract"]
+    profile: Literal["pure", "command", "repeatable", "contract"]
     entry: Word
     wasm_tier: Literal["none", "light", "full"]
     dependencies: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=DEPENDENCIES_MAX)]
@@ -55,5 +59,5 @@ class Program(Value, frozen=True, tag="program"):
     def capabilities(self) -> tuple[str, ...]:
         """The capabilities that an offer needs to run this program."""
         tier = () if self.wasm_tier == "none" else (f"tier:{self.wasm_tier}",)
-        which = self.digest.hex()[:16] if self.kind == RUNTIME else self.profile
+        which = {RUNTIME: self.digest.hex()[:16], CONTAINER: self.entry}.get(self.kind, self.profile)
         return (f"{self.kind}:{which}", *tier, *((LINKED,) if self.dependencies else ()))

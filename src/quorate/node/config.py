@@ -54,6 +54,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     free_bytes_min: Count = 64 * MIB
     data_bytes_max: Count = 128 * 1024 * MIB
     keep_days: Count = 0
+    containers: bool = False
+    """Whether a provider runs containers. Only its kernel stands between them and the machine."""
     wire_log: bool = False
 
     @property

@@ -30,10 +30,8 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import (
     DISK_FULL_CODES,
     DiskFull,
-    InvalidField,
     NetworkRunning,
     PolicyRefused,
-    PortTaken,
     WorldError,
 )
 from quorate.model.codec import encode
@@ -41,14 +39,13 @@ from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.job import INPUT_BYTES_MAX, JobLimits
 from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Windows
 from quorate.model.units import DAY_MS, MIB, Digest, Fuel, MicroCredits, Millis
-from quorate.node.config import NodeConfig, check_socket_path, load_config, load_genesis
+from quorate.node.config import check_socket_path, load_genesis
 from quorate.node.home import WARM
+from quorate.node.local_configs import AS_BEFORE, Switches, checked_switches, configure, process_names
 from quorate.node.processes import RECORD, Process, ProcessEnd, is_alive, record, recorded, start_time, warm_processes
-from quorate.node.roles.provider.memory import slots_for_each
 
 VALID_MS = 10 * 365 * DAY_MS
 NODES = 4
-KEEP_DAYS_MAX = 36_500
 START_TIMEOUT_S = 50.0
 STOP_TIMEOUT_S = 6.0
 CREDITS_MICRO = 10**12
@@ -108,20 +105,20 @@ def up(
     nodes: int | None = None,
     *,
     progress: Callable[[str], None] = lambda line: None,
-    wire_log: bool = False,
     founding: Founding = FOUNDING,
-    keep_days: int | None = None,
+    switches: Switches = AS_BEFORE,
 ) -> LocalNet:
     """Starts the network under `home`, and creates its keys and genesis if there are none. Returns when the ledger has
     the offer of every provider. Does nothing to a running network; `nodes` must then be None or the number of its
-    providers. Each process keeps everything for at least `keep_days`; None leaves that as it was."""
+    providers."""
     check_socket_path(home / "node" / "door.sock")
     was_up = any(is_alive(process) for process in (*recorded(home), _supervisor(home)))
-    keep_days = _keep_days(home, keep_days, was_up=was_up)
+    with _disk_errors(home):
+        switches = checked_switches(home, switches, was_up=was_up)
     if was_up:
         _require_shape(home, nodes)
     else:
-        _prepare(home, nodes or NODES, progress, wire_log=wire_log, founding=founding, keep_days=keep_days)
+        _prepare(home, nodes or NODES, progress, founding, switches)
     try:
         with _uninterrupted():
             if not is_supervised(home):
@@ -135,7 +132,7 @@ def up(
 
 
 def _require_shape(home: Path, nodes: int | None) -> None:
-    providers = len(_existing(home)) - 2
+    providers = len(process_names(home)) - 2
     if nodes not in (None, providers):
         raise NetworkRunning(
             f"the network under {home} is up with {providers} providers, not {nodes}",
@@ -144,28 +141,7 @@ def _require_shape(home: Path, nodes: int | None) -> None:
         )
 
 
-def _keep_days(home: Path, asked: int | None, *, was_up: bool) -> int:
-    """The days that were asked for, or else those of the last start: a forgotten option must not remove anything."""
-    if asked is not None and not 0 <= asked <= KEEP_DAYS_MAX:
-        limit = f"0 to {KEEP_DAYS_MAX} days"
-        raise InvalidField(str(asked), field="keep", limit=limit, fix="choose a number in this range")
-    if asked is not None and not was_up:
-        return asked
-    path = home / "node" / "config.json"
-    with _disk_errors(home):
-        before = load_config(path).keep_days if path.exists() else 0
-    if asked not in (None, before):
-        raise NetworkRunning(
-            f"the network under {home} is up with --keep {before}, not {asked}",
-            field="keep",
-            fix=f"quorate localnet down, then quorate localnet up --keep {asked}",
-        )
-    return before
-
-
-def _prepare(
-    home: Path, nodes: int, progress: Callable[[str], None], *, wire_log: bool, founding: Founding, keep_days: int
-) -> None:
+def _prepare(home: Path, nodes: int, progress: Callable[[str], None], founding: Founding, switches: Switches) -> None:
     """Prepares everything that the supervisor needs: keys, genesis, and a configuration and a record for each
     process."""
     names = ["sequencer", "node", *(f"provider-{number}" for number in range(1, nodes + 1))]
@@ -175,7 +151,7 @@ def _prepare(
         progress("making keys and the genesis")
         _create_whole(home, names, founding)
     with _disk_errors(home):
-        configs = _configure(home, _existing(home), wire_log=wire_log, keep_days=keep_days)
+        configs = configure(home, switches)
         record(home, [Process(one.name, "+".join(one.roles), int(one.listen.rsplit(":", 1)[1])) for one in configs])
     progress(f"starting {len(configs)} processes")
 
@@ -283,58 +259,6 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
     )
 
 
-def _existing(home: Path) -> list[str]:
-    providers = sorted((path.name for path in home.glob("provider-*")), key=lambda name: int(name.split("-")[1]))
-    return ["sequencer", "node", *providers]
-
-
-def _configure(home: Path, names: list[str], *, wire_log: bool, keep_days: int) -> list[NodeConfig]:
-    """Gives each process new ports. Its roles, prices and other settings stay as its operator left them."""
-    ports = _free_ports(len(names))
-    endpoints = tuple(f"127.0.0.1:{port}" for port in ports)
-    configs, slots = [], slots_for_each(len(names) - 2)
-    for name, endpoint in zip(names, endpoints, strict=True):
-        path = home / name / "config.json"
-        config = msgspec.structs.replace(
-            load_config(path) if path.exists() else _first_config(name, slots),
-            name=name,
-            home=str(home),
-            listen=endpoint,
-            connect=tuple(other for other in endpoints if other != endpoint),
-            providers_here=len(names) - 2,
-            keep_days=keep_days,
-            wire_log=wire_log,
-        )
-        fresh = home / name / "config.json.new"  # the next start reads it, so never leave half a file
-        fresh.write_bytes(msgspec.json.encode(config))
-        fresh.replace(path)
-        configs.append(config)
-    return configs
-
-
-def _first_config(name: str, slots: int) -> NodeConfig:
-    role = "sequencer" if name == "sequencer" else "requester" if name == "node" else "provider"
-    return NodeConfig(roles=(role,), name=name, home="", listen="", connect=(), slots=slots)
-
-
-def _free_ports(count: int) -> list[int]:
-    """Different free ports on 127.0.0.1. All are kept open until the last one is found."""
-    held = []
-    try:
-        for _ in range(count):
-            probe = socket.socket()
-            probe.bind(("127.0.0.1", 0))
-            held.append(probe)
-        return [probe.getsockname()[1] for probe in held]
-    except OSError as fault:
-        raise PortTaken(
-            f"no free port on 127.0.0.1: {fault.strerror}", field="port", fix="close some programs"
-        ) from None
-    finally:
-        for probe in held:
-            probe.close()
-
-
 def _supervise(home: Path) -> None:
     """Starts the supervisor, which starts all recorded processes. It keeps running after this command and its terminal
     have ended."""
@@ -373,7 +297,7 @@ def _await_ready(home: Path, *, patient: bool) -> None:
     """Waits until the ledger has the offer of every provider. If a process ends at the first start of a network, this
     gives up. With `patient`, it lets the supervisor start the process again."""
     door = home / "node" / "door.sock"
-    providers = len(_existing(home)) - 2
+    providers = len(process_names(home)) - 2
     deadline = time.monotonic() + START_TIMEOUT_S
     while time.monotonic() < deadline:
         for process in recorded(home):
@@ -470,7 +394,7 @@ def _signal(process: Process, number: signal.Signals) -> None:
 def _purge(home: Path) -> None:
     """Removes only files that a network has made. A folder with other files stays."""
     others = (path.name for path in home.glob("client-*"))
-    for name in ("client", "artefacts", *others, *_existing(home)):
+    for name in ("client", "artefacts", *others, *process_names(home)):
         shutil.rmtree(home / name, ignore_errors=True)
     for name in ("network.cbor", "authority.pem", "authority.key", "artefact.key", RECORD, SUPERVISOR, SUPERVISOR_LOG):
         (home / name).unlink(missing_ok=True)

@@ -23,6 +23,7 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import InvalidField
+from quorate.execute.containers.engine import Containers, WithContainers
 from quorate.execute.engine import FULL, Engine
 from quorate.execute.isolate import WorkerPool
 from quorate.execute.placement import PoolSettings
@@ -82,17 +83,21 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
     seal_key = SealKey.from_bytes(read_secret(config.folder / "seal.key"))
     artefacts = ArtefactStore(Path(config.home) / "artefacts", read_secret(Path(config.home) / "artefact.key"))
     # The jail of a worker is sized by the present share, so the self-test must not offer more.
-    share = min(config.guest_memory_bytes_max, memory_for_a_guest(config.slots, config.providers_here))
+    guests = config.slots * (2 if config.containers else 1)  # containers have slots of their own
+    share = min(config.guest_memory_bytes_max, memory_for_a_guest(guests, config.providers_here))
     config = msgspec.structs.replace(config, guest_memory_bytes_max=share)
     settings = PoolSettings(
         slots=config.slots, contract_engine=config.contract_engine, memory_bytes_max=max(share, FULL.memory_bytes)
     )
     runtimes = RuntimeShelf()
-    engine = WorkerPool(settings, artefacts, runtimes.files)
+    pool = WorkerPool(settings, artefacts, runtimes.files)
+    containers = Containers(config.folder / "containers", config.slots)
+    engine = WithContainers(pool, containers) if config.containers else pool
 
     async def measure(started: Engine) -> Offer:
         now_ms = node.ports.clock.now_ms()
-        return await measured_offer(config, node.network, node.node_id, started, seal_key.public, now_ms)
+        offer = await measured_offer(config, node.network, node.node_id, started, seal_key.public, now_ms)
+        return msgspec.structs.replace(offer, capabilities=offer.capabilities + containers.capabilities)
 
     return Provider(node, Duty(engine, seal_key, measure, runtimes))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.crypto.digests import blob_digest
 from quorate.execute.engine import Execution
-from quorate.model.claim import ClaimBody, Vote
+from quorate.model.claim import BY_PROCESSOR_TIME, ClaimBody, Vote
 from quorate.model.codec import encode
 from quorate.model.output import ArrayLog, ArrayOutcome, ElementOutcome, Log, Output
 from quorate.model.units import Digest, Fuel
@@ -39,7 +39,7 @@ def claim(execution: Execution, tags: tuple[Digest, Digest], blobs: tuple[bytes,
         status=str(execution.status),
         tag=tags[0],
         log_tag=tags[1],
-        fuel_bucket=Fuel(bucket(execution.fuel_used, FUEL_BUCKET_MIN)),
+        fuel_bucket=Fuel(bucket(execution.fuel_used, FUEL_BUCKET_MIN)) if execution.counts_fuel else BY_PROCESSOR_TIME,
     )
     return ClaimBody(
         vote=vote,

@@ -94,6 +94,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         _suites(exam),
         TLS,
         *words.caveats,
+        *kind_of(core.program).caveats,
         *kind_of(core.program).trusted,
         KEEPER,
     ]
@@ -109,7 +110,7 @@ def simulated_list(receipt: Receipt) -> tuple[str, ...]:
 
 def _engine(exam: Exam) -> str:
     if not exam.agreement.engine:
-        return "Members may have run different engines. Bytecode has the same result on each, unless one has a fault."
+        return kind_of(exam.job.core.program).other_engines
     return f"All members say that they ran {exam.agreement.engine}. If this engine has a fault, all of them have it."
 
 

@@ -6,9 +6,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.market.pricing import attempt_pay, member_pay, price, price_at_most
+from quorate.execute.engine import Execution
+from quorate.market.pricing import attempt_pay, billed_fuel, member_pay, price, price_at_most
+from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.demands import Proof
 from quorate.model.offer import Prices
+from quorate.model.trap import RunStatus
+from quorate.privacy.claims import claim
 from quorate.verify.methods import method_of
 
 PRICES = Prices(base_micro=7, per_mega_fuel_micro=3, attempt_micro=2)  # type: ignore[arg-type]
@@ -35,3 +39,16 @@ def test_a_rerun_has_two_places() -> None:
     assert method_of(Proof(method="rerun", replicas=1, threshold=0, one_in=10)).places == 2
     assert method_of(Proof(method="trust", replicas=1, threshold=0, one_in=1)).places == 1
     assert method_of(Proof(method="quorum", replicas=5, threshold=0, one_in=1)).places == 5
+
+
+def test_processor_time_is_billed_by_the_middle_report_and_splits_no_vote() -> None:
+    def billed(*times_ms: int) -> int:
+        runs = [Execution(status=RunStatus.SUCCESS, counts_fuel=False, cpu_ms=ms) for ms in times_ms]
+        bodies = [claim(run, (bytes(32), bytes(32)), (b"", b"")) for run in runs]
+        assert len({body.vote for body in bodies}) == 1
+        return billed_fuel(bodies) // FUEL_PER_CPU_MS
+
+    assert billed(100) == 128
+    assert billed(10**9, 120, 130) == 256
+    assert billed(0, 120, 130) == 128
+    assert billed(10**9, 100) == 128

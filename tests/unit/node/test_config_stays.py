@@ -10,10 +10,11 @@ import pytest
 from quorate.errors import InvalidField
 from quorate.node import localnet
 from quorate.node.config import load_config
+from quorate.node.local_configs import Switches
 
 
 def prepare(home: Path) -> Path:
-    localnet._prepare(home, 1, print, wire_log=False, founding=localnet.FOUNDING, keep_days=0)
+    localnet._prepare(home, 1, print, localnet.FOUNDING, Switches())
     return home / "provider-1" / "config.json"
 
 

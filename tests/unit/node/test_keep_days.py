@@ -7,13 +7,14 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import InvalidField, NetworkRunning
-from quorate.node import localnet, wiring
+from quorate.node import local_configs, localnet, wiring
 from quorate.node.config import load_config
+from quorate.node.local_configs import Switches
 from quorate.node.roles.sequencer.pace import DAY_MS
 
 
 async def test_a_later_start_remembers_the_days_and_a_running_network_refuses_others(tmp_path: Path) -> None:
-    localnet._prepare(tmp_path, 1, print, wire_log=False, founding=localnet.FOUNDING, keep_days=90)
+    localnet._prepare(tmp_path, 1, print, localnet.FOUNDING, Switches(keep_days=90))
     assert [load_config(path).keep_days for path in tmp_path.glob("*/config.json")] == [90] * 3
     node = wiring.build(load_config(tmp_path / "node" / "config.json"))
     await node.close()
@@ -21,15 +22,15 @@ async def test_a_later_start_remembers_the_days_and_a_running_network_refuses_ot
     ledger = wiring.build(load_config(tmp_path / "sequencer" / "config.json"))
     await ledger.close()
     assert ledger.roles[0]._pace.keep_ms == 90 * DAY_MS
-    assert localnet._keep_days(tmp_path, None, was_up=False) == 90
-    assert localnet._keep_days(tmp_path, 0, was_up=False) == 0
+    assert local_configs._keep_days(tmp_path, None, was_up=False) == 90
+    assert local_configs._keep_days(tmp_path, 0, was_up=False) == 0
     with pytest.raises(NetworkRunning, match=r"--keep 90, not 7.*localnet down"):
-        localnet._keep_days(tmp_path, 7, was_up=True)
+        local_configs._keep_days(tmp_path, 7, was_up=True)
 
 
 @pytest.mark.parametrize("days", [-1, 36_501])
 def test_days_out_of_range_start_nothing(tmp_path_factory: pytest.TempPathFactory, days: int) -> None:
     home = tmp_path_factory.mktemp("h")
     with pytest.raises(InvalidField, match=r"keep.*0 to 36500 days"):
-        localnet.up(home, keep_days=days)
+        localnet.up(home, switches=Switches(keep_days=days))
     assert not list(home.iterdir())

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from quorate.errors import InvalidField
 from quorate.execute.kind import ProgramKind
+from quorate.execute.kinds.container import ContainerKind
 from quorate.execute.kinds.contract import BytecodeContractKind, WasmContractKind
 from quorate.execute.kinds.runtime import RuntimeKind
 from quorate.execute.kinds.wasm import WasmKind
@@ -14,7 +15,13 @@ from quorate.model.job import Job
 from quorate.model.program import Program
 from quorate.model.units import Digest
 
-KINDS: tuple[ProgramKind, ...] = (WasmKind(), BytecodeContractKind(), WasmContractKind(), RuntimeKind())
+KINDS: tuple[ProgramKind, ...] = (
+    WasmKind(),
+    BytecodeContractKind(),
+    WasmContractKind(),
+    RuntimeKind(),
+    ContainerKind(),
+)
 _ON_ANY_ENGINE = frozenset(kind.word for kind in KINDS if kind.any_engine)
 
 

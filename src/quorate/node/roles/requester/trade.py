@@ -9,6 +9,7 @@ from types import MappingProxyType
 
 from quorate.crypto.digests import digest
 from quorate.errors import NoNetwork
+from quorate.jobs.admission import require_honoured
 from quorate.jobs.explain import removal_note
 from quorate.jobs.quote import quoted
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
@@ -127,6 +128,7 @@ class Trade:
         exceeds a cap of the network."""
         job = _as_if(request)
         check_caps(job, self._genesis)
+        require_honoured(job.core)
         asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
         listings = self._live(now_ms)
         found = match(asked, listings, self._weights(jobs, now_ms))

@@ -1,0 +1,72 @@
+"""Gives a warden its own users, mounts and process numbers (namespaces(7)), before it reads its order.
+
+Bubblewrap makes a second set inside them. With the outer set, the warden sees exactly the processes of its container,
+keeps the container's files after its end, and takes every process with it when it dies.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import select
+import signal
+from pathlib import Path
+
+from quorate.errors import UnsupportedMachine
+from quorate.execute import jail
+
+_NEW_MOUNTS, _NEW_USERS, _NEW_PROCESSES = 0x00020000, 0x10000000, 0x20000000
+_NO_SETUID_OR_DEVICES, _NO_EXEC, _BIND = 0x6, 0x8, 0x1000
+_PR_SET_DUMPABLE = 4
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def enter(line: int) -> None:
+    """Returns in a new process, the first of its namespace. It is killed when the other end of the socket `line` is
+    closed: that is how a provider cancels, and what happens when it dies."""
+    jail.drop_privileges()
+    user, group = os.geteuid(), os.getegid()
+    if user == 0:
+        raise UnsupportedMachine(f"containers never run as root, and root cannot become user {jail.NOBODY} here")
+    _libc.prctl(_PR_SET_DUMPABLE, 1, 0, 0, 0)  # after a change of user, the files below would belong to root
+    _require(_libc.unshare(_NEW_USERS | _NEW_MOUNTS | _NEW_PROCESSES), "user namespaces")
+    for name, text in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):
+        try:
+            Path("/proc/self", name).write_text(text)
+        except PermissionError:
+            raise UnsupportedMachine("a security policy refuses user namespaces to this user") from None
+    Path("/proc/self/oom_score_adj").write_text("1000")  # if the machine runs out of memory, the container goes first
+    jail.forbid_dumps()
+    if first := os.fork():
+        _outlive(first, line)
+    jail.die_with(0)
+    _mount("proc", Path("/proc"), "proc", _NO_SETUID_OR_DEVICES | _NO_EXEC)
+
+
+def mount_memory(target: Path, size_bytes: int, entries: int) -> None:
+    _mount("tmpfs", target, "tmpfs", _NO_SETUID_OR_DEVICES, f"size={size_bytes},nr_inodes={entries},mode=700")
+
+
+def mount_working_folder(target: Path) -> None:
+    """Gives the working folder a path that this user can follow. The provider's own folder may be closed to it."""
+    _mount(".", target, "", _BIND)
+
+
+def _outlive(first: int, line: int) -> None:
+    events = select.poll()
+    events.register(line, select.POLLRDHUP)
+    events.register(os.pidfd_open(first), select.POLLIN)
+    events.poll()
+    os.kill(first, signal.SIGKILL)
+    os.waitpid(first, 0)  # returns only when the kernel has ended all processes of the namespace
+    os._exit(0)
+
+
+def _mount(source: str, target: Path, system: str, flags: int, options: str = "") -> None:
+    answer = _libc.mount(source.encode(), bytes(target), system.encode(), ctypes.c_ulong(flags), options.encode())
+    _require(answer, f"a mount at {target}")
+
+
+def _require(answer: int, what: str) -> None:
+    if answer != 0:
+        raise UnsupportedMachine(f"the kernel refuses {what} to this user ({os.strerror(ctypes.get_errno())})")

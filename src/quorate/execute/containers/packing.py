@@ -1,0 +1,70 @@
+"""Makes an OCI archive from programs of this machine and their libraries. The self-test runs such an image."""
+
+from __future__ import annotations
+
+import gzip
+import hashlib
+import io
+import json
+import re
+import shutil
+import subprocess
+import tarfile
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from quorate.errors import UnreadableFile
+from quorate.execute.containers.archive import PROCESSORS
+from quorate.execute.jail import machine_name
+
+MEDIA = "application/vnd.oci.image."
+
+
+def image_of_programs(*names: str) -> bytes:
+    """An image with these programs in /bin. Name only programs that you trust, because `ldd` may run them."""
+    return oci_archive([layer_of_programs(*names)], {})
+
+
+def layer_of_programs(*names: str) -> bytes:
+    files = {}
+    for name in names:
+        program = shutil.which(name)
+        if program is None:
+            raise UnreadableFile(f"{name} is not installed", field="program", fix="install it, or give its path")
+        listed = subprocess.run(["ldd", program], capture_output=True, text=True, check=False).stdout
+        files |= {path[1:]: Path(path) for path in re.findall(r"(/\S+) \(0x", listed)}
+        files[f"bin/{Path(name).name}"] = Path(program)
+    return tar_of({path: source.read_bytes() for path, source in files.items()})
+
+
+def oci_archive(layers: Sequence[bytes], settings: Mapping[str, object]) -> bytes:
+    """An image of these layers, for this machine. `settings` adds to its configuration, or replaces parts of it."""
+    files = {"oci-layout": b'{"imageLayoutVersion": "1.0.0"}'}
+
+    def stored(media: str, content: bytes) -> dict[str, object]:
+        files["blobs/" + _digest(content).replace(":", "/")] = content
+        return {"mediaType": MEDIA + media, "digest": _digest(content), "size": len(content)}
+
+    rootfs = {"type": "layers", "diff_ids": [_digest(layer) for layer in layers]}
+    config = {"architecture": PROCESSORS.get(machine_name()), "os": "linux", "rootfs": rootfs, **settings}
+    manifest = {
+        "schemaVersion": 2,
+        "config": stored("config.v1+json", json.dumps(config).encode()),
+        "layers": [stored("layer.v1.tar+gzip", gzip.compress(layer, 1, mtime=0)) for layer in layers],
+    }
+    index = {"schemaVersion": 2, "manifests": [stored("manifest.v1+json", json.dumps(manifest).encode())]}
+    return tar_of(files | {"index.json": json.dumps(index).encode()})
+
+
+def tar_of(files: Mapping[str, bytes]) -> bytes:
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as tar:
+        for path, content in sorted(files.items()):
+            header = tarfile.TarInfo(path)
+            header.size, header.mode = len(content), 0o755
+            tar.addfile(header, io.BytesIO(content))
+    return packed.getvalue()
+
+
+def _digest(content: bytes) -> str:
+    return "sha256:" + hashlib.sha256(content).hexdigest()

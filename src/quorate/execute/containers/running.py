@@ -1,0 +1,149 @@
+"""One run of a container, inside its warden: starts it, holds it to its limits, and collects what it made."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import select
+import signal
+import time
+from collections.abc import Callable
+
+import msgspec
+
+from quorate.errors import UnsupportedMachine
+from quorate.execute.containers import bubblewrap, scratch
+from quorate.execute.containers.messages import ContainerNews, RunContainer
+from quorate.execute.containers.usage import ContainerUsage, processes
+from quorate.execute.engine import Execution, Glimpse, Tail
+from quorate.execute.frames import READ_BYTES
+from quorate.model.claim import FUEL_PER_CPU_MS
+from quorate.model.live import TAIL_BYTES
+from quorate.model.trap import RunStatus
+
+LOOK_S = 0.05
+NEWS_S = 0.5
+NOT_STARTED_CODE = 127
+"""As in a shell."""
+LEFT_OUT = b"left out of the result: %d links, pipes, or names that a result cannot have\n"
+
+
+def run(order: RunContainer, tell: Callable[[ContainerNews], None]) -> Execution:
+    """The wall clock is the provider's business, because it must also hold if the warden hangs."""
+    task = order.task
+    try:
+        scratch.fill(task.workspace.files, task.limits.memory_bytes, task.started_ms)
+    except OSError as fault:
+        if fault.errno != errno.ENOSPC:
+            raise
+        return Execution(status=RunStatus.MEMORY_LIMIT)
+    container = _Container(order)
+    container.watch(tell)
+    container.end()
+    usage = container.usage
+    return msgspec.structs.replace(container.outcome(), cpu_ms=usage.cpu_ms, memory_peak_bytes=usage.memory_bytes)
+
+
+class _Written:
+    """A stream. If it is longer than `size_max`, its beginning and its end are kept."""
+
+    def __init__(self, size_max: int) -> None:
+        self.size = 0
+        self.kept = bytearray()
+        self._first, self._last = size_max // 2, size_max - size_max // 2
+
+    def add(self, data: bytes) -> None:
+        self.size += len(data)
+        self.kept += data
+        del self.kept[self._first : max(0, len(self.kept) - self._last)]
+
+    def tail(self) -> Tail:
+        return Tail(self.size, bytes(self.kept[-min(TAIL_BYTES, self._last) :]))
+
+
+class _Container:
+    def __init__(self, order: RunContainer) -> None:
+        self._task, self._limits = order.task, order.task.limits
+        self.usage = ContainerUsage(self._limits.memory_bytes)
+        status, theirs = os.pipe()
+        self._process = bubblewrap.start(order.bubblewrap, order.task, theirs)
+        os.close(theirs)
+        assert self._process.stdout is not None
+        assert self._process.stderr is not None
+        self._output, self._log = _Written(self._limits.output_bytes), _Written(self._limits.log_bytes)
+        self._status = _Written(READ_BYTES)
+        self._streams = {
+            self._process.stdout.fileno(): self._output,
+            self._process.stderr.fileno(): self._log,
+            status: self._status,
+        }
+
+    def watch(self, tell: Callable[[ContainerNews], None]) -> None:
+        """Returns when the command has ended, or is above a limit."""
+        ended = os.pidfd_open(self._process.pid)
+        look_at = news_at = time.monotonic() + LOOK_S
+        while self._process.poll() is None and self._exceeded() is None:
+            ready, _, _ = select.select([ended, *self._streams], [], [], max(0, look_at - time.monotonic()))
+            for stream in self._streams.keys() & ready:
+                self._read(stream)
+            if time.monotonic() >= look_at:
+                self.usage.look()
+                look_at = time.monotonic() + LOOK_S
+            if time.monotonic() >= news_at:
+                tell(ContainerNews(Glimpse(self.usage.cpu_ms, None, self._output.tail(), self._log.tail())))
+                news_at = time.monotonic() + NEWS_S
+
+    def end(self) -> None:
+        """Ends what is still running. The first process of the container takes any new ones with it."""
+        for pid in processes():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        self._process.wait()
+        with contextlib.suppress(ChildProcessError):
+            while True:
+                os.wait()
+        while ready := select.select(list(self._streams), [], [], 0)[0]:
+            self._read(ready[0])
+        self.usage.look()
+
+    def outcome(self) -> Execution:
+        """A run above a limit leaves nothing. Each provider stops it at another moment, and they still have to
+        agree."""
+        if limit := self._exceeded():
+            return Execution(status=limit)
+        code = self._exit_code()
+        left = scratch.collected(self._task.workspace.files, self._limits.output_bytes - self._output.size)
+        if left is None:
+            return Execution(status=RunStatus.OUTPUT_LIMIT)
+        if left.left_out:
+            self._log.add(LEFT_OUT % left.left_out)
+        return Execution(
+            status=RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS,
+            exit_code=code,
+            output=bytes(self._output.kept),
+            log=bytes(self._log.kept),
+            files=left.files,
+        )
+
+    def _exit_code(self) -> int:
+        if b'"exit-code"' in self._status.kept:
+            return self._process.returncode
+        if self._log.kept.startswith(bubblewrap.NOT_STARTED):
+            return NOT_STARTED_CODE
+        # If bubblewrap was killed, the log may be the guest's.
+        said = self._log.kept[:200].decode(errors="replace") if self._process.returncode == 1 else "it was killed"
+        raise UnsupportedMachine(f"bubblewrap failed: {said}")
+
+    def _exceeded(self) -> RunStatus | None:
+        if self.usage.memory_bytes > self._limits.memory_bytes:
+            return RunStatus.MEMORY_LIMIT
+        if self._output.size > self._limits.output_bytes:
+            return RunStatus.OUTPUT_LIMIT
+        return RunStatus.OUT_OF_FUEL if self.usage.cpu_ms * FUEL_PER_CPU_MS > self._limits.fuel else None
+
+    def _read(self, stream: int) -> None:
+        if data := os.read(stream, READ_BYTES):
+            self._streams[stream].add(data)
+        else:
+            del self._streams[stream]

@@ -1,0 +1,48 @@
+"""Writes the root file system of an image into an empty folder."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import tarfile
+from pathlib import Path
+
+from quorate.errors import DiskFull
+from quorate.execute.containers.archive import FIELD, PIECE_BYTES, SavedImage, damage_named, entries
+from quorate.execute.containers.tree import LayerFile, RootTree
+
+DATE_S_MAX = 2**32
+
+
+def unpack(image: SavedImage, folder: Path, room_bytes: int) -> int:
+    """Returns how much of the disk the image takes. Writes nothing if it is refused or needs more than `room_bytes`."""
+    tree = RootTree(image)
+    size = tree.disk_bytes()
+    if size > room_bytes:
+        raise DiskFull(f"the image needs {size:,} bytes", field=FIELD, limit=f"{room_bytes:,} bytes are left")
+    files: dict[tuple[int, int], list[Path]] = {}
+    for path, entry in tree.walk():
+        if isinstance(entry, LayerFile):
+            files.setdefault((entry.layer, entry.place), []).append(folder / path)
+        elif isinstance(entry, str):
+            os.symlink(entry, folder / path)
+        else:
+            (folder / path).mkdir()
+    for number, layer in enumerate(image.layers):
+        for place, (header, tar) in enumerate(entries(layer)):
+            if (number, place) in files:
+                _write(header, tar, *files[number, place])
+    return size
+
+
+@damage_named()
+def _write(header: tarfile.TarInfo, tar: tarfile.TarFile, path: Path, *links: Path) -> None:
+    content = tar.extractfile(header)
+    assert content is not None
+    with path.open("xb") as file:
+        shutil.copyfileobj(content, file, PIECE_BYTES)
+    path.chmod(0o755 if header.mode & 0o111 else 0o644)
+    date_s = min(max(int(header.mtime), 0), DATE_S_MAX)  # caches in the image, such as Python's, depend on it
+    os.utime(path, (date_s, date_s))
+    for link in links:
+        link.hardlink_to(path)

@@ -1,0 +1,95 @@
+"""Adds up what the processes of a container use, from the warden's own /proc (proc(5)).
+
+A user without privileges seldom has a control group to give away. So the warden looks often, and ends a container that
+is above a limit.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import resource
+from pathlib import Path
+
+from quorate.execute.containers import scratch
+from quorate.model.units import KIB
+
+PROC = Path("/proc")
+TICKS_PER_S = os.sysconf("SC_CLK_TCK")
+SOCKET_BYTES = 512 * KIB
+"""What may wait in the buffer of one socket."""
+BUBBLEWRAP_PID = 2
+"""The warden is 1. This process stays outside the container's network."""
+_HELD = re.compile(rb"^(?:RssAnon|VmSwap):\s+(\d+)", re.MULTILINE)
+_SHARE = re.compile(rb"^(?:Pss_Anon|SwapPss):\s+(\d+)", re.MULTILINE)
+_TABLES = re.compile(rb"^VmPTE:\s+(\d+)", re.MULTILINE)
+_SOCKETS = re.compile(rb"^sockets: used (\d+)")
+
+
+def processes() -> list[int]:
+    """All but the warden, oldest first."""
+    assert os.readlink(PROC / "self") == "1", "only a warden has a /proc with nothing but its container"
+    return sorted(int(name) for name in os.listdir(PROC) if name.isdigit())[1:]
+
+
+class ContainerUsage:
+    """The highest values that were seen."""
+
+    def __init__(self, memory_bytes_max: int) -> None:
+        self.cpu_ms = 0
+        self.memory_bytes = 0
+        self._memory_bytes_max = memory_bytes_max
+        self._ticks: dict[int, int] = {}
+        self._ticks_seen = 0
+
+    def look(self) -> None:
+        found = processes()
+        self.cpu_ms = max(self.cpu_ms, self._time_ms(found))
+        self.memory_bytes = max(self.memory_bytes, self._memory([pid for pid in found if pid != BUBBLEWRAP_PID]))
+
+    def _time_ms(self, pids: list[int]) -> int:
+        """The kernel adds the time of an ended process to its parent's, unless the parent declines. So this also sums
+        what it has seen of each process, and takes the larger amount."""
+        ticks, with_children = {}, 0
+        for pid in pids:
+            times = [int(field) for field in _read(PROC / f"{pid}/stat").rpartition(b")")[2].split()[11:15]]
+            ticks[pid] = sum(times[:2])
+            with_children += sum(times)
+            self._ticks_seen += max(0, ticks[pid] - self._ticks.get(pid, 0))
+        self._ticks = ticks
+        ended = resource.getrusage(resource.RUSAGE_CHILDREN)
+        counted_s = ended.ru_utime + ended.ru_stime + with_children / TICKS_PER_S
+        return int(1000 * max(counted_s, self._ticks_seen / TICKS_PER_S))
+
+    def _memory(self, pids: list[int]) -> int:
+        threads = dict(filter(None, map(_living_thread, pids)))
+        sockets = next((_sum(_SOCKETS, _read(thread / "net/sockstat")) for thread in threads), 0)
+        statuses = b"".join(threads.values())
+        beside = scratch.used_bytes() + sockets * SOCKET_BYTES + KIB * _sum(_TABLES, statuses)
+        roughly = beside + KIB * _sum(_HELD, statuses)
+        if roughly <= self._memory_bytes_max:
+            return roughly
+        # Forked processes share pages. To count each page once is slow, so it is done only when it matters.
+        return beside + KIB * sum(_sum(_SHARE, _read(thread / "smaps_rollup")) for thread in threads)
+
+
+def _living_thread(pid: int) -> tuple[Path, bytes] | None:
+    """A thread and its status. A process whose first thread has ended shows its memory only through another."""
+    with contextlib.suppress(OSError):
+        for thread in (PROC / f"{pid}/task").iterdir():
+            if _HELD.search(status := _read(thread / "status")):
+                return thread, status
+    return None
+
+
+def _sum(pattern: re.Pattern[bytes], text: bytes) -> int:
+    return sum(map(int, pattern.findall(text)))
+
+
+def _read(path: Path) -> bytes:
+    """Nothing, if the process has just ended."""
+    try:
+        return path.read_bytes()
+    except OSError:
+        return b""

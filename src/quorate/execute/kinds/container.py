@@ -1,0 +1,69 @@
+"""Containers: the program is a saved image, and its command is part of the input. `execute/containers/` runs them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+import msgspec
+
+from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.execute.containers.task import LAYERS, ContainerTask
+from quorate.execute.engine import COMMAND, Task
+from quorate.execute.kind import Guest, KnownProgram, ProgramKind
+from quorate.model.job import JobCore
+from quorate.model.program import CONTAINER, GIVEN, REPEATABLE, Program
+from quorate.model.workspace import RUN_INPUT
+
+KERNEL = (
+    "The program is a container. It runs on the provider's own kernel, and the kernel is the wall: a fault in it could "
+    "let one job reach another. Its clock and its random numbers are real."
+)
+TIME = "A container is billed by the processor time that its providers report: the middle report of those that agree."
+
+
+class ContainerKind(ProgramKind):
+    word = CONTAINER
+    suffix = ".tar"
+    profiles = (COMMAND, REPEATABLE)
+    any_engine = True
+    other_engines = "Members may have run different kernels."
+    caveats = (KERNEL, TIME)
+
+    def self_tests(self) -> tuple[KnownProgram, ...]:
+        """None for the pool. Where containers are turned on, their engine tests itself."""
+        return ()
+
+    def admit(self, core: JobCore) -> None:
+        if core.input_media != RUN_INPUT:
+            raise InvalidField("the job has no command", field="workspace", fix="give the command as its name")
+
+    def require_options(self, core: JobCore) -> None:
+        withheld = [word for word in GIVEN if word not in core.program.given]
+        walls = [layer for layer in core.demands.jail_layers_min if layer not in LAYERS]
+        for field, asked, why, fix in (
+            ("without", withheld, f"cannot be denied {', '.join(withheld)}", "leave the option out"),
+            ("data", core.data, "cannot read data sets", "send the files with --file or --dir"),
+            ("array", core.is_array, "runs once in a job", "submit one job for each input"),
+            ("dependencies", core.program.dependencies, "links no modules", "leave them out"),
+            ("tier", core.program.wasm_tier != "none", "has no tier", "leave it out"),
+            ("jail_layers_min", walls, f"runs without {', '.join(walls)}", "leave that demand out"),
+        ):
+            if asked:
+                raise ContradictoryOptions(f"a container {why}", field=field, fix=fix)
+
+    def is_repeatable(self, program: Program) -> bool:
+        return program.profile == REPEATABLE
+
+    def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
+        prefix = f"{CONTAINER}:"
+        others = sorted(word.removeprefix(prefix)[:16] for word in offered if word.startswith(prefix))
+        if not others:
+            return "no provider runs containers; fix: quorate localnet down, then quorate localnet up --containers"
+        return (
+            f"the image is for the processor {program.entry[:16]}, the providers have {others[0]}; "
+            f"fix: docker build --platform linux/{others[0]}"
+        )
+
+    def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
+        self.require_options(core)  # the requester's node may have left this out
+        return ContainerTask(**msgspec.structs.asdict(super().task(key, core, guest)))

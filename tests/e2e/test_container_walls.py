@@ -1,0 +1,152 @@
+"""Real containers under bubblewrap, without a network of nodes: what they can do, and where they are stopped."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import shutil
+import subprocess
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+import pytest
+from tests.support.images import busybox_image, entry, layer, processes_with, require_containers
+from tests.support.repository import ROOT
+
+from quorate.crypto.digests import blob_digest
+from quorate.errors import InvalidField
+from quorate.execute.containers.engine import Containers, lack_of_containers
+from quorate.execute.containers.packing import oci_archive
+from quorate.execute.containers.roots import ImageRoots
+from quorate.execute.containers.task import PROCESSES_MAX, ContainerTask
+from quorate.execute.engine import Execution, Limits
+from quorate.model.units import MIB
+from quorate.model.workspace import NO_WORKSPACE, RunFile
+
+SENT = (RunFile("in/a.txt", b"b\na\n"), RunFile("notes", b"old"))
+
+
+class Machine(NamedTuple):
+    runner: asyncio.Runner
+    containers: Containers
+    image: bytes
+
+    def task(self, script: str, name: str = "sh", **limits: int) -> ContainerTask:
+        return ContainerTask(
+            id=b"job",
+            module=self.image,
+            digest=blob_digest(self.image),
+            args=("-c", script),
+            stdin=b"typed",
+            limits=Limits(**{"fuel": 10**12, "memory_bytes": 32 * MIB, "output_bytes": 10_000, **limits}),
+            workspace=msgspec.structs.replace(NO_WORKSPACE, name=name, environment=("A=b=c",), files=SENT),
+        )
+
+    def run(self, script: str, name: str = "sh", **limits: int) -> Execution:
+        return self.runner.run(self.containers.run(self.task(script, name, **limits)))
+
+
+@pytest.fixture(scope="module")
+def machine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
+    require_containers()
+    if shutil.which("gcc") is None:
+        pytest.skip("not installed: gcc")
+    folder = tmp_path_factory.mktemp("containers")
+    subprocess.run(["gcc", "-pthread", ROOT / "tests/hostile/container_probe.c", "-o", folder / "probe"], check=True)
+    with asyncio.Runner() as runner:
+        containers = Containers(folder / "roots", 1)
+        runner.run(containers.start())
+        yield Machine(runner, containers, busybox_image(str(folder / "probe")))
+        runner.run(containers.close())
+
+
+def test_new_and_changed_files_come_back_and_the_next_guest_finds_none(machine: Machine) -> None:
+    done = machine.run("cat; echo $A > /dev/stderr; sort in/a.txt > in/b; echo > notes; : >/tmp/x >/dev/shm/x; exit 3")
+    assert (done.status, done.exit_code, done.output, done.log) == ("nonzero_exit", 3, b"typed", b"b=c\n")
+    assert done.files == (RunFile("in/b", b"a\nb\n"), RunFile("notes", b"\n"))
+    assert machine.run("ls /tmp; ls /dev/shm; ls in; cat notes").output == b"a.txt\nold"
+
+
+def test_no_link_or_pipe_is_followed_to_a_result(machine: Machine) -> None:
+    done = machine.run("ln -s /etc/passwd a; ln -s /etc b; mkfifo c; : > $'\\xff'; mkdir d; echo > d/e; chmod 0 d/e d")
+    assert done.files == (RunFile("d/e", b"\n"),)
+    assert b"left out of the result: 4 links" in done.log
+
+
+def test_every_way_out_is_closed(machine: Machine) -> None:
+    done = machine.run("probe; probe forks", memory_bytes=256 * MIB)
+    allowed, forks = done.output.splitlines()
+    assert allowed == b"socket(AF_UNIX, SOCK_STREAM, 0)"
+    assert PROCESSES_MAX - 10 < int(forks) < PROCESSES_MAX
+
+
+@pytest.mark.parametrize(
+    ("script", "limits", "status"),
+    [
+        ("probe spreads", {}, "memory_limit"),
+        ("probe hides", {}, "memory_limit"),
+        ("probe sockets", {}, "memory_limit"),
+        ("cat /dev/zero > /tmp/x", {}, "memory_limit"),
+        ("yes", {}, "output_limit"),
+        ("truncate -s 4000000000 hole", {}, "output_limit"),
+        ("while :; do (echo >&2); done", {"fuel": 5 * 10**8}, "out_of_fuel"),
+        ("sleep 100", {"run_ms": 300}, "wall_clock"),
+    ],
+)
+def test_each_limit_holds(machine: Machine, script: str, limits: dict[str, int], status: str) -> None:
+    done = machine.run(script, **limits)
+    assert (done.status, done.output, done.log, done.files) == (status, b"", b"", ())
+
+
+def test_a_long_log_keeps_its_beginning_and_its_end(machine: Machine) -> None:
+    assert machine.run("(echo first; yes | head -c 200000; echo error) >&2", log_bytes=12).log == b"first\nerror\n"
+
+
+def test_a_command_that_cannot_start_is_the_job_s_fault(machine: Machine) -> None:
+    assert machine.run("", name="--version").exit_code == 127
+
+
+def test_a_running_container_is_not_root_shows_its_log_and_is_cancelled(machine: Machine) -> None:
+    word, containers = uuid.uuid4().hex, machine.containers
+
+    async def story() -> None:
+        script = f"trap '' TERM; (sleep 99; : {word}) & echo here >&2; wait"
+        running = asyncio.create_task(containers.run(machine.task(script)))
+        while not ((seen := containers.glimpses.get(b"job")) and seen.stderr.data == b"here\n"):
+            assert not running.done()
+            await asyncio.sleep(0.02)
+        users = set(re.findall(r"Uid:\t(\d+)", "".join(processes_with(word).values())))
+        assert users == {str(os.geteuid() or 65_534)}
+        assert await asyncio.wait_for(containers.cancel(b"job"), 2)
+        assert processes_with(word) == {}
+        assert (await running).status == "cancelled"
+
+    machine.runner.run(story())
+
+
+def test_the_provider_checks_an_image_itself(machine: Machine) -> None:
+    with pytest.raises(InvalidField, match="setuid"):
+        machine._replace(image=oci_archive([layer(entry("su", mode=0o4755))], {})).run("")
+
+
+def test_unused_images_make_room_and_used_ones_stay(machine: Machine, tmp_path: Path) -> None:
+    roots = ImageRoots(tmp_path / "roots", MIB)
+    first, second, third = (oci_archive([layer(entry(name))], {}) for name in "abc")
+
+    async def story() -> None:
+        async with roots.root_of(blob_digest(first), first):
+            for image in (second, third):
+                async with roots.root_of(blob_digest(image), image):
+                    pass
+
+    machine.runner.run(story())
+    assert set(os.listdir(tmp_path / "roots")) == {blob_digest(first).hex(), blob_digest(third).hex()}
+
+
+def test_the_self_test_says_what_is_missing(machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert "apt install bubblewrap" in machine.runner.run(lack_of_containers())

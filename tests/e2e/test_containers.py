@@ -1,0 +1,88 @@
+"""Containers from the prompt to the receipt, on a network whose operators have turned them on."""
+
+from __future__ import annotations
+
+import os
+import signal
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from tests.support.commands import is_refused, quorate
+from tests.support.images import busybox_image, processes_with, require_containers
+from tests.support.network import Network, running, until
+
+from quorate.client.run import RunRequest, builder_of
+from quorate.errors import NetworkRunning
+from quorate.execute.jail import machine_name
+from quorate.node import localnet
+from quorate.node.local_configs import Switches
+from quorate.receipt.verify import check
+
+
+@pytest.fixture(scope="module")
+def net() -> Iterator[Network]:
+    require_containers()
+    with running(3, switches=Switches(containers=True)) as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def image(net: Network, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    path = tmp_path_factory.mktemp("image") / "tool.tar"
+    path.write_bytes(busybox_image())
+    return path
+
+
+def test_a_tool_runs_sealed_with_its_files(net: Network, image: Path, tmp_path: Path) -> None:
+    name, content, value = words = [uuid.uuid4().hex for _ in range(3)]
+    (tmp_path / "in").write_text(content)
+    options = ("--file", f"{name}={tmp_path / 'in'}", "--env", f"WORD={value}", "--out", str(tmp_path / "out"))
+    done = quorate(
+        net.home, "run", "--container", str(image), *options, "--", "sh", "-c", f"cat {name} > c; echo $WORD"
+    )
+    assert (done.returncode, done.stdout) == (0, f"{value}\n"), done.stderr
+    assert (tmp_path / "out" / "c").read_text() == content
+    assert "1 provider, unchecked" in done.stderr
+    for path in net.files_but_of_client():
+        stored = bytes(path) + path.read_bytes()
+        assert not any(word.encode() in stored for word in words), path
+
+
+def test_providers_agree_on_a_repeatable_one_and_the_receipt_names_the_wall(net: Network, image: Path) -> None:
+    client = net.client()
+    request = RunRequest(program=image, container=True, repeatable=True, arguments=["sort"], inputs=[b"b\na\n"])
+    draft, quote = client.fit(builder_of(request).build())
+    job = client.submit(draft)
+    assert client.wait(job).decrypt() == b"a\nb\n"
+    client.wait_settled(job)
+    receipt = client.receipt(job)
+    assert check(receipt, network=receipt.verdict.network).outcome == "valid"
+    assert len(receipt.verdict.rounds[0].agreed) == 3
+    assert receipt.verdict.vote.fuel_bucket == 1
+    assert all("the kernel is the wall" in " ".join(lines) for lines in (quote.sentences, receipt.trust))
+    assert "no_network" in " ".join(receipt.trust)
+    assert "landlock" not in " ".join(receipt.trust)
+
+
+def test_an_image_for_another_processor_is_refused(net: Network, tmp_path: Path) -> None:
+    other = "arm64" if machine_name() == "x86_64" else "amd64"
+    (tmp_path / "other.tar").write_bytes(busybox_image(architecture=other))
+    done = quorate(net.home, "run", "--container", str(tmp_path / "other.tar"), "--", "ls")
+    is_refused(done, "CohortTooLarge", f"for the processor {other}", "fix: docker build --platform")
+
+
+def test_a_running_network_is_not_switched_in_silence(net: Network) -> None:
+    with pytest.raises(NetworkRunning, match="--no-containers"):
+        localnet.up(net.home, switches=Switches(containers=False))
+
+
+def test_nothing_is_left_running_when_the_providers_die(net: Network, image: Path) -> None:
+    word, client = uuid.uuid4().hex, net.client()
+    request = RunRequest(program=image, container=True, arguments=["sh", "-c", f"(sleep 300; : {word}) & wait"])
+    client.submit(client.fit(builder_of(request).build()).draft)
+    until(lambda: "Name:\tsh" in "".join(processes_with(word).values()), 60, 0.1)
+    for number in (1, 2, 3):
+        os.kill(net.process(f"provider-{number}").pid, signal.SIGKILL)
+    until(lambda: not processes_with(word), 30, 0.1)

@@ -1,0 +1,83 @@
+"""What the client and its node refuse of a container job, before it costs anything. No container runs here."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.support.images import entry, layer
+from tests.world.world import World, play
+
+from quorate.cli.drafting import draft_of
+from quorate.cli.explaining import refusal
+from quorate.cli.options import JobOptions
+from quorate.client.draft import Draft
+from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, UserError
+from quorate.execute.containers.packing import oci_archive
+from quorate.model.codec import decode
+from quorate.model.workspace import RunInput
+
+START = {"Entrypoint": ["tool"], "Cmd": ["-v"], "Env": ["PATH=/opt", "A=image", "B=image"]}
+
+
+@pytest.fixture(autouse=True)
+def image(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/tool"))], {"config": START}))
+    Path("su.tar").write_bytes(oci_archive([layer(entry("su", mode=0o4755))], {}))
+    Path("lines").write_text("1\n2\n")
+
+
+def drafted(*words: str, **options: Any) -> Draft:
+    return draft_of(JobOptions(**{"container": "tool.tar", "input": Path("lines"), **options}), words)
+
+
+def test_the_image_gives_what_the_user_leaves_out() -> None:
+    own, named = (decode(draft.input, RunInput) for draft in (drafted(env=("A=mine",)), drafted("./run.sh", "x")))
+    assert (own.workspace.name, own.arguments) == ("tool", ("-v",))
+    assert own.workspace.environment == ("A=mine", "B=image", "HOME=/tmp", "PATH=/opt")
+    assert (named.workspace.name, named.arguments) == ("./run.sh", ("x",))
+    assert drafted().proof.method == drafted(replication=1).proof.method == "trust"
+    assert drafted(repeatable=True).proof.replicas == 4
+
+
+@pytest.mark.parametrize(
+    ("options", "error", "words"),
+    [
+        ({"container": "alpine:3.20"}, PolicyRefused, "registry; fix: docker save alpine:3.20"),
+        ({"container": "missing.tar"}, UnreadableFile, "missing.tar"),
+        ({"container": "su.tar"}, InvalidField, "setuid"),
+        ({"env": ("PATH=/bin",)}, InvalidField, "no program 'tool'"),
+        ({"profile": "pure"}, ContradictoryOptions, "^profile"),
+        ({"runtime": "python"}, InvalidField, "^runtime"),
+        ({"container": "", "repeatable": True}, InvalidField, "^repeatable"),
+    ],
+)
+def test_the_client_refuses(options: dict[str, Any], error: type[UserError], words: str) -> None:
+    with pytest.raises(error, match=words):
+        drafted("tool", **options)
+
+
+def test_a_job_that_asks_for_a_gpu_is_refused() -> None:
+    with pytest.raises(ContradictoryOptions, match=r"^gpu_units: .*not even a container"):
+        drafted(gpu_units=1)
+
+
+def test_the_node_refuses_what_a_container_cannot_do_and_says_how_to_turn_them_on() -> None:
+    async def story(world: World) -> None:
+        client = world.customers[0]
+        for words, options in (
+            ("--repeatable", {"replication": 3}),
+            ("--repeatable", {"proof": "quorum"}),
+            ("--repeatable", {"proof": "rerun"}),
+            ("^without: .*clock", {"without": ("clock",)}),
+            ("^array", {"array": Path("lines"), "input": None}),
+        ):
+            with pytest.raises(ContradictoryOptions, match=words):
+                await client.fit(drafted(**options))
+        error = refusal((await client.fit(drafted())).quote)
+        assert error is not None
+        assert error.fix.endswith("quorate localnet up --containers")
+
+    play(story, providers=3)
