@@ -36,8 +36,11 @@ if TYPE_CHECKING:
     from quorate.client.builder import NewJob as Job
     from quorate.client.client import Client, aconnect
     from quorate.client.draft import Draft, ResourceLimits
+    from quorate.client.functions import job
+    from quorate.client.python.returns import FunctionFailed
     from quorate.client.results import Result
     from quorate.errors import JobError, PeerError, QuorateError, UserError, WorldError
+    from quorate.guest import progress
     from quorate.model.demands import Demands
     from quorate.model.outcome import Receipt
     from quorate.model.views import JobView, Quote
@@ -46,6 +49,7 @@ __all__ = [
     "Client",
     "Demands",
     "Draft",
+    "FunctionFailed",
     "Job",
     "JobError",
     "JobView",
@@ -60,11 +64,14 @@ __all__ = [
     "WorldError",
     "aconnect",
     "connect",
+    "job",
+    "progress",
 ]
 
 _PLACES = {
     "Client": "quorate.client.client",
     "Draft": "quorate.client.draft",
+    "FunctionFailed": "quorate.client.python.returns",
     "Job": "quorate.client.builder",
     "JobError": "quorate.errors",
     "JobView": "quorate.model.views",
@@ -80,6 +87,8 @@ _PLACES = {
     "WorldError": "quorate.errors",
     "aconnect": "quorate.client.client",
     "connect": "quorate.client.blocking",
+    "job": "quorate.client.functions",
+    "progress": "quorate.guest",
 }
 _CLASSES = {"Job": "NewJob"}
 """Inside the package, `Job` is the signed value. So the class behind the public `Job` has another name."""

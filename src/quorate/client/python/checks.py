@@ -17,7 +17,7 @@ from quorate.errors import BadScript, MissingPackage, UserError
 _JPEG_NAME = re.compile(r"(?i)(.*\.)?jpe?g")
 
 
-class Problem(NamedTuple):
+class ScriptFault(NamedTuple):
     reach: Reach
     error: UserError
 
@@ -29,14 +29,14 @@ class ImportedModule(NamedTuple):
     place: str
     reach: Reach
 
-    def missing(self, runtime: str) -> Problem:
+    def missing(self, runtime: str) -> ScriptFault:
         obstacle = obstacle_named(self.name)
         fix = f"{obstacle.what}: {obstacle.instead}" if obstacle else where_to_get(self.name)
         what = f"the runtime {runtime} has no module {self.name}"
-        return Problem(self.reach, MissingPackage(what, field=self.place, fix=fix))
+        return ScriptFault(self.reach, MissingPackage(what, field=self.place, fix=fix))
 
 
-def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str]) -> Iterator[Problem]:
+def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str]) -> Iterator[ScriptFault]:
     """`reach` says how surely the file is imported. `sent` has the paths of the job's files."""
     has_jpeg = any(map(_JPEG_NAME.fullmatch, sent))
     has_pillow = any(name.startswith(("PIL", "matplotlib")) for name, _ in file.imports(""))
@@ -51,11 +51,11 @@ def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str]) -> Iterator
                 obstacle, surely = JPEG, min(surely, Reach.PERHAPS)
         if obstacle:
             place = f"{file.path}, line {call.lineno}"
-            yield Problem(surely, BadScript(obstacle.what, field=place, fix=obstacle.instead))
+            yield ScriptFault(surely, BadScript(obstacle.what, field=place, fix=obstacle.instead))
     what = f"this may overflow, and all providers would agree on the wrong number: {NARROW.what}"
     with suppress(RecursionError):  # a generated formula of a thousand terms
         for line in overflowing_lines(file):
-            yield Problem(Reach.PERHAPS, BadScript(what, field=f"{file.path}, line {line}", fix=NARROW.instead))
+            yield ScriptFault(Reach.PERHAPS, BadScript(what, field=f"{file.path}, line {line}", fix=NARROW.instead))
 
 
 def _end_of(node: ast.expr) -> str:

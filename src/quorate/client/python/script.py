@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from quorate import guest
 from quorate.client.files import Named, placed
-from quorate.client.python.checks import ImportedModule, Problem, problems_in
+from quorate.client.python.checks import ImportedModule, ScriptFault, problems_in
 from quorate.client.python.reading import PythonFile, Reach, parsed
 from quorate.client.sources import content_of
 from quorate.errors import BadScript
@@ -75,7 +75,7 @@ def packed_script(script: Script, runtime: str, sent: Sequence[str], note: Calla
     return PackedScript(sources.files | {PACKAGES + path: content for path, content in packages.items()}, best)
 
 
-def _report(problems: list[Problem], note: Callable[[str], None]) -> None:
+def _report(problems: list[ScriptFault], note: Callable[[str], None]) -> None:
     for problem in problems:
         if problem.reach is Reach.SURELY:
             raise problem.error
@@ -94,14 +94,14 @@ class _Sources:
         self._reached = {script.path: Reach.SURELY}
         self.files = {} if script.function else {script.path: script.source}
         self.imported = [ImportedModule(name, script.function, Reach.SURELY) for name in script.needs]
-        self.problems: list[Problem] = []
+        self.problems: list[ScriptFault] = []
         self._read(script.path, script.source, script.package, Reach.SURELY)
 
     def _read(self, path: str, source: bytes, package: str, reach: Reach) -> None:
         try:
             tree = parsed(path, source)
         except BadScript as fault:
-            self.problems.append(Problem(min(reach, Reach.PERHAPS) if self._is_newer else reach, fault))
+            self.problems.append(ScriptFault(min(reach, Reach.PERHAPS) if self._is_newer else reach, fault))
             return
         is_main = path == self._script.path
         file = PythonFile(path, tree, is_main=is_main, called=self._script.function if is_main else "")

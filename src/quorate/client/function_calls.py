@@ -1,0 +1,143 @@
+"""The calls of a function that were started together: waits for them, and runs the failed ones again."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any, Generic, TypeVar
+
+from quorate.client.blocking import connect
+from quorate.client.draft import Draft
+from quorate.client.elements import Element
+from quorate.client.function_options import FunctionOptions
+from quorate.client.here import run_here
+from quorate.client.python.returns import CallEnd, FunctionFailed, end_of_call
+from quorate.client.result_files import save_files
+from quorate.doors.problems import error_named
+from quorate.errors import InvalidField, JobError
+from quorate.model.outcome import Receipt
+from quorate.model.views import JobView
+
+R = TypeVar("R")
+
+
+class FunctionCalls(Generic[R]):
+    """What `submit` and `submit_map` return. `jobs` has the id of the first job, and of each retry."""
+
+    def __init__(
+        self,
+        name: str,
+        inputs: Sequence[bytes],
+        options: FunctionOptions,
+        draft_of: Callable[[Sequence[bytes], FunctionOptions], Draft],
+    ) -> None:
+        self.jobs: list[str] = []
+        self._name, self._inputs, self._options, self._draft_of = name, inputs, options, draft_of
+        self._ends: dict[int, CallEnd] = {}
+        self._awaited: Sequence[int] = ()
+        self._start(range(len(inputs)))
+
+    @property
+    def job(self) -> str:
+        """The id of the newest job, for the client and for commands such as `quorate logs`."""
+        if not self.jobs:
+            raise InvalidField("nothing was sent to a network", field="job", fix="leave `here` out")
+        return self.jobs[-1]
+
+    def status(self) -> JobView:
+        with connect(self._options.home) as compute:
+            return compute.status(self.job)
+
+    def cancel(self) -> JobView:
+        with connect(self._options.home) as compute:
+            return compute.cancel(self.job)
+
+    def receipt(self) -> Receipt:
+        with connect(self._options.home) as compute:
+            compute.wait_settled(self.job)
+            return compute.receipt(self.job)
+
+    def result(self, timeout_s: float | None = None) -> R:
+        """The value of a single call."""
+        if len(self._inputs) != 1:
+            raise InvalidField(f"{len(self._inputs)} calls", field="result", fix="use results()")
+        return self.results(timeout_s)[0]
+
+    def results(self, timeout_s: float | None = None) -> list[R]:
+        """The values in the order of the calls. Raises the error of the first call that failed; its `calls` is this
+        object, so nothing that was paid for is lost."""
+        self._wait(timeout_s)
+        for error in self.failed().values():
+            raise error
+        return list(self.succeeded().values())
+
+    def succeeded(self) -> dict[int, R]:
+        """The values of the calls that succeeded, by their places."""
+        self._wait()
+        return {place: end.value for place, end in sorted(self._ends.items()) if end.error is None}
+
+    def failed(self) -> dict[int, FunctionFailed]:
+        """The errors of the calls that failed, by their places."""
+        self._wait()
+        return {place: end.error for place, end in sorted(self._ends.items()) if end.error is not None}
+
+    def files(self, place: int = 0) -> dict[str, bytes]:
+        """The files that a call made or changed."""
+        self._wait()
+        return self._ends[place].files
+
+    def retry(self, **options: Any) -> FunctionCalls[R]:
+        """Starts one job with only the calls that failed. The same call fails the same way, so change something: a
+        limit among the `options`, or a file."""
+        try:
+            places: Sequence[int] = list(self.failed())
+        except JobError:  # the whole job ended without a result
+            places = self._awaited
+        self._options = self._options.changed(options)
+        self._start(places)
+        return self
+
+    def _start(self, places: Sequence[int]) -> None:
+        if not places:
+            return
+        draft = self._draft_of([self._inputs[place] for place in places], self._options)
+        if self._options.here:
+            ran = run_here(draft)
+            self._keep(places, ran.elements, ran.logs)
+            return
+        with connect(self._options.home) as compute:
+            draft, quote = compute.fit(draft)
+            if quote.error:
+                raise error_named(quote.error, quote.detail)
+            self.jobs.append(compute.submit(draft))
+        self._awaited = places
+
+    def _wait(self, timeout_s: float | None = None) -> None:
+        if not self._awaited:
+            return
+        try:
+            with connect(self._options.home) as compute:
+                elements, logs = compute.wait(self.job, timeout_s).elements(), compute.element_logs(self.job)
+        except KeyboardInterrupt as interrupt:
+            interrupt.add_note(f"The job goes on. To stop it: quorate cancel {self.job[:16]}")
+            raise
+        self._keep(self._awaited, elements, logs)
+
+    def _keep(self, places: Sequence[int], elements: Sequence[Element], logs: Sequence[bytes]) -> None:
+        files: dict[str, bytes] = {}
+        for place, element, log in zip(places, elements, logs, strict=True):
+            name = self._name if len(self._inputs) == 1 else f"{self._name}, call {place}"
+            end = self._ends[place] = end_of_call(name, element, log)
+            sys.stdout.write(end.printed)
+            sys.stderr.write(end.logged)
+            if end.error is None:
+                files |= end.files
+            else:
+                end.error.calls = self
+        self._awaited = ()
+        # Never the current folder unless the user names it: this program imports from there.
+        if self._options.out is not None:
+            save_files(files, Path(self._options.out))
+        elif files:
+            print(f'quorate: {self._name} wrote {min(files)[:80]!r}; out="FOLDER" saves such files', file=sys.stderr)

@@ -1,0 +1,72 @@
+"""The options of `@quorate.job`. They mean what the options of `quorate run` mean."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from typing import Annotated
+
+import msgspec
+
+from quorate.client.builder import Builder
+from quorate.client.defaults import AskedLimits
+from quorate.client.run import RunRequest
+from quorate.errors import InvalidField
+from quorate.model.demands import ProofMethod
+from quorate.model.units import HOUR_MS, MIB
+
+_Positive = Annotated[int, msgspec.Meta(gt=0)]
+
+
+class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """Limits hold for each call. `out` is the folder for the files that calls write. `home` is the folder of the
+    network, by default QUORATE_HOME. `here` runs the calls on this machine."""
+
+    files: list[str] = []
+    dirs: list[str] = []
+    env: dict[str, str] = {}
+    out: str | None = None
+    runtime: str = ""
+    memory_mib: _Positive | None = None
+    fuel: _Positive | None = None
+    hours: Annotated[float, msgspec.Meta(gt=0, le=10**6)] | None = None
+    public: bool = False
+    proof: ProofMethod | None = None
+    replication: _Positive | None = None
+    budget: _Positive | None = None
+    home: str | None = None
+    here: bool = False
+
+    def changed(self, options: Mapping[str, object]) -> FunctionOptions:
+        """Raises InvalidField for an option that does not exist or has another type."""
+        types, checked = {field.name: field.type for field in msgspec.structs.fields(self)}, {}
+        for name, value in options.items():
+            if name not in types:
+                raise InvalidField("no such option", field=name, limit=", ".join(types), fix="use one of them")
+            try:
+                checked[name] = msgspec.convert(msgspec.to_builtins(value, enc_hook=os.fspath), types[name])
+            except (TypeError, msgspec.ValidationError) as fault:
+                fix = 'such as quorate.job(files=["sales.csv"], memory_mib=512)'
+                raise InvalidField(str(fault).replace("`array`", "a list"), field=name, fix=fix) from None
+        return msgspec.structs.replace(self, **checked)
+
+    def request(self, program: str, inputs: Sequence[bytes], note: Callable[[str], None]) -> RunRequest:
+        run_ms = None if self.hours is None else max(1, round(self.hours * HOUR_MS))
+        return RunRequest(
+            program=program,
+            files=self.files,
+            folders=self.dirs,
+            environment=self.env,
+            inputs=inputs,
+            runtime=self.runtime,
+            public=self.public,
+            limits=AskedLimits(memory_bytes=self.memory_mib and self.memory_mib * MIB, fuel=self.fuel, run_ms=run_ms),
+            note=note,
+        )
+
+    def applied(self, builder: Builder) -> Builder:
+        if self.proof is not None:
+            builder.proof(self.proof)
+        if self.replication is not None:
+            builder.replication(self.replication)
+        return builder if self.budget is None else builder.budget(self.budget)

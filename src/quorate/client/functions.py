@@ -1,0 +1,128 @@
+"""`@quorate.job` makes a Python function run as a job.
+
+@quorate.job(files=["sales.csv"])
+def top(region, n=3): ...
+
+top("north")                    # the value on which the providers agree
+top.map(["north", "south"])     # one job, one vote, one receipt
+top.here("north")               # the same runtime on this machine
+"""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import sys
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import islice
+from typing import Any, Generic, ParamSpec, TypeVar, overload
+
+from quorate.client.draft import Draft
+from quorate.client.function_calls import FunctionCalls
+from quorate.client.function_options import FunctionOptions
+from quorate.client.python.excerpt import excerpt_of, origin_of
+from quorate.client.python.script import PACKAGES, Script
+from quorate.client.run import builder_of, python_runnable
+from quorate.errors import InvalidField, WrongArguments
+from quorate.guest.calling import FUNCTION, PLAIN_VALUES
+from quorate.guest.values import NoPlainValue, pack
+from quorate.model.job import ELEMENTS_MAX
+from quorate.model.workspace import RunFile
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+CALLER = RunFile(PACKAGES + "call-function.py", b"from quorate.calling import main\nmain()\n")
+_MARKS = {library: pack("type") + pack((library, ""))[: -len(pack(""))] for library in ("numpy", "pandas")}
+"""How a packed value of each library begins. Only some runtimes can unpack it."""
+
+
+@overload
+def job(function: Callable[P, R], /, **options: Any) -> JobFunction[P, R]: ...
+@overload
+def job(**options: Any) -> Callable[[Callable[P, R]], JobFunction[P, R]]: ...
+def job(function: Any = None, /, **options: Any) -> Any:
+    """Makes each call of the function a job. `FunctionOptions` lists the options."""
+    chosen = FunctionOptions().changed(options)
+    return functools.partial(JobFunction, options=chosen) if function is None else JobFunction(function, chosen)
+
+
+class JobFunction(Generic[P, R]):
+    """A function whose calls are jobs. `__wrapped__` is the plain function."""
+
+    def __init__(self, function: Callable[P, R], options: FunctionOptions) -> None:
+        functools.update_wrapper(self, function)
+        self._function, self._options = function, options
+        self._origin = origin_of(function)
+        self._name = inspect.unwrap(function).__name__
+        self._signature = inspect.signature(function, follow_wrapped=not inspect.isfunction(function))
+        self._noted: set[str] = set()
+
+    def __call__(self, /, *arguments: P.args, **keywords: P.kwargs) -> R:
+        """Runs one job and waits for its value. Raises FunctionFailed if the function fails."""
+        return self.submit(*arguments, **keywords).result()
+
+    def here(self, /, *arguments: P.args, **keywords: P.kwargs) -> R:
+        """Runs the function in the same runtime and jail on this machine. That needs no network and costs nothing."""
+        return self.options(here=True)(*arguments, **keywords)
+
+    def map(self, column: Iterable[Any], /, *columns: Iterable[Any], **shared: Any) -> list[R]:
+        """Like `list(map(function, column, ...))`, as one job. Each call also gets the `shared` keywords."""
+        return self.submit_map(column, *columns, **shared).results()
+
+    def submit(self, /, *arguments: P.args, **keywords: P.kwargs) -> FunctionCalls[R]:
+        """Starts one call and does not wait for it."""
+        return self._start([self._packed(arguments, keywords, self._name)])
+
+    def submit_map(self, column: Iterable[Any], /, *columns: Iterable[Any], **shared: Any) -> FunctionCalls[R]:
+        """Starts a `map` and does not wait for it."""
+        lists = [list(islice(each, ELEMENTS_MAX + 1)) for each in (column, *columns)]
+        if len(lists[0]) > ELEMENTS_MAX:
+            fix = "let each call take a list of items"
+            raise InvalidField(f"more than {ELEMENTS_MAX} calls", field="map", limit=f"{ELEMENTS_MAX}", fix=fix)
+        if len(set(map(len, lists))) > 1:
+            raise WrongArguments(f"the lists have {list(map(len, lists))} items", field="map", fix="give equally many")
+        rows = enumerate(zip(*lists, strict=True))
+        return self._start([self._packed(row, shared, f"{self._name}, call {place}") for place, row in rows])
+
+    def options(self, **options: Any) -> JobFunction[P, R]:
+        """The same function with other options."""
+        other: JobFunction[P, R] = object.__new__(JobFunction)
+        vars(other).update(vars(self), _options=self._options.changed(options))
+        return other
+
+    def _packed(self, arguments: Sequence[object], keywords: Mapping[str, object], field: str) -> bytes:
+        try:
+            named = self._signature.bind(*arguments, **keywords).arguments
+        except TypeError as fault:
+            raise WrongArguments(str(fault), field=field, fix=f"call {self._name}{self._signature}") from None
+        try:
+            try:
+                return pack((arguments, keywords), "list")
+            except NoPlainValue:
+                for name, value in named.items():  # once more, to learn the name
+                    pack(value, name)
+                raise
+        except NoPlainValue as fault:
+            raise WrongArguments(f"the argument {fault}", field=field, fix=PLAIN_VALUES) from None
+
+    def _start(self, inputs: list[bytes]) -> FunctionCalls[R]:
+        origin = self._origin
+        text, values = excerpt_of(self._function, origin, job)
+        package = inspect.unwrap(self._function).__globals__.get("__package__") or ""
+        packed = pack((origin.name, text, self._name, {**values, "__package__": package}))
+        needs = tuple(name for name, mark in _MARKS.items() if any(mark in each for each in (packed, *inputs)))
+        script = Script(origin.name, text.encode(), origin.folder, self._name, package, origin.text.encode(), needs)
+
+        def draft_of(some: Sequence[bytes], options: FunctionOptions) -> Draft:
+            request = options.request(CALLER.path, some, self._note)
+            runnable = python_runnable(request, script)
+            files = (*runnable.files, CALLER, RunFile(FUNCTION, packed))
+            return options.applied(builder_of(request, runnable._replace(name=CALLER.path, files=files))).build()
+
+        return FunctionCalls(self._name, inputs, self._options, draft_of)
+
+    def _note(self, line: str) -> None:
+        if line not in self._noted:
+            self._noted.add(line)
+            print(f"quorate: {line}", file=sys.stderr)

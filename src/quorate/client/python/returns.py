@@ -1,0 +1,90 @@
+"""Reads how one call of a function ended. Providers made these bytes, so they are data and nothing else."""
+
+from __future__ import annotations
+
+import builtins
+import re
+from functools import cache
+from typing import Any, NamedTuple
+
+from quorate.client.elements import Element
+from quorate.client.python.advice import advice_for
+from quorate.errors import JobFailed
+from quorate.guest.calling import RAISED, RETURNED
+from quorate.guest.values import unpack
+
+_MORE_MEMORY = "a higher memory_mib=, or work in parts"
+_LIMITS = {
+    "out_of_fuel": ("ran out of fuel", "a higher fuel= or hours="),
+    "memory_limit": ("needed more memory than its limit", _MORE_MEMORY),
+    "output_limit": ("returned, printed or wrote more than its limit", "return less, or map over fewer items at once"),
+}
+_NOT_MIRRORED = (StopIteration, StopAsyncIteration, SyntaxError, UnicodeError, BaseExceptionGroup)
+"""These would end a loop of the caller in silence, or need more than a message."""
+_CONTROL = re.compile("[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\ud800-\udfff]")
+
+
+class FunctionFailed(JobFailed):
+    """A call raised an error or reached a limit. This is also an instance of the built-in error that it raised. `trace`
+    is the traceback in the job. `calls` is the `FunctionCalls` that the call belongs to."""
+
+    trace = ""
+    calls: Any = None
+
+
+class CallEnd(NamedTuple):
+    """The value or the error of a call, the text of its two streams, and its files."""
+
+    value: Any
+    error: FunctionFailed | None
+    printed: str
+    logged: str
+    files: dict[str, bytes]
+
+
+def end_of_call(name: str, element: Element, log: bytes) -> CallEnd:
+    files, logged = dict(element.files), _harmless(log.decode(errors="replace"))
+    returned, raised = files.pop(RETURNED, None), files.pop(RAISED, None)
+    value, error = None, None
+    try:
+        if element.ok and returned is not None:
+            value = unpack(returned)
+        elif raised:
+            error = _raised(name, unpack(raised))
+            logged = logged.removesuffix(error.trace)
+        else:
+            ended = f"ended without a value ({_harmless(element.status).replace('_', ' ')})"
+            what, fix = _LIMITS.get(element.status, (ended, advice_for(log)))
+            error = FunctionFailed(what, field=name, fix=fix)
+    except ImportError as fault:
+        fix = f"pip install {fault.name}, or return lists and dicts"
+        error = FunctionFailed(f"its result needs {fault.name}, which is not installed here", field=name, fix=fix)
+    except ValueError as fault:
+        error = FunctionFailed(f"its result is no value: {fault}", field=name, fix="the receipt shows who agreed on it")
+    return CallEnd(value, error, _harmless(element.written.decode(errors="replace")), logged, files)
+
+
+def _raised(name: str, told: object) -> FunctionFailed:
+    if type(told) is not list or not all(type(text) is str for text in told):
+        raise ValueError("an error has another form")
+    message, trace, *families = map(_harmless, told)
+    known = (vars(builtins).get(family) for family in families)
+    errors = (kind for kind in known if isinstance(kind, type) and issubclass(kind, Exception))
+    family = next((kind for kind in errors if not issubclass(kind, _NOT_MIRRORED)), Exception)
+    fix = _MORE_MEMORY if family is MemoryError else advice_for(trace.encode())
+    error = _also(family)(message[:1000], field=name, fix=fix)
+    error.trace = trace
+    if trace.count("\n") > 1:
+        error.add_note(f"In the job:\n{trace.rstrip()}")
+    return error
+
+
+@cache
+def _also(family: type[Exception]) -> type[FunctionFailed]:
+    """So `except KeyError` works around a job as it does around the plain function."""
+    return type(FunctionFailed.__name__, (FunctionFailed, family), {"__module__": "quorate"})
+
+
+def _harmless(text: str) -> str:
+    """Without the characters with which text gives orders to a terminal."""
+    return _CONTROL.sub("\ufffd", text)
