@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import contextlib
 import doctest
+import linecache
 import os
 import re
 import secrets
@@ -195,7 +196,9 @@ def run_command(shell: Shell, command: Command, settings: Mapping[str, str]) -> 
 def run_python(block: Block, names: dict[str, Any], name: str) -> None:
     """Run one Python block over the shared names. Raises ExampleError, or what plain code raises."""
     if ">>> " not in block.text:
-        exec(compile("\n" * block.line + block.text, name, "exec"), names)
+        text = "\n" * block.line + block.text
+        linecache.cache[name] = (len(text), None, text.splitlines(keepends=True), name)  # for @quorate.job
+        exec(compile(text, name, "exec"), names)
         return
     words: list[str] = []
     test = doctest.DocTestParser().get_doctest(block.text, names, name, name, block.line)

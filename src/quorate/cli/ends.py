@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from quorate import errors
 from quorate.cli.render import printable, short, size
@@ -20,18 +20,37 @@ REMARK, REASON_MAX = "quorate: ", 240
 AT_THE_CAP = "do the work in parts: this network allows no more"
 
 
+class RunTerms(Protocol):
+    """What a run was allowed, as a `JobView` says it. A run on this machine has an empty `job`."""
+
+    @property
+    def job(self) -> str: ...
+    @property
+    def output_media(self) -> str: ...
+    @property
+    def memory_bytes_max(self) -> int: ...
+    @property
+    def fuel_max(self) -> int: ...
+    @property
+    def run_ms_max(self) -> int: ...
+    @property
+    def output_bytes_max(self) -> int: ...
+
+
 def failed(view: JobView, caps: JobLimits) -> errors.JobFailed | None:
     """The error of a job whose program failed, as its members agreed; None for any other job."""
     return program_error(view, caps, view.outcome) if view.program_failed else None
 
 
 def program_error(
-    view: JobView, caps: JobLimits, outcome: str, exit_code: int = 0, log: bytes = b""
+    view: RunTerms, caps: JobLimits, outcome: str, exit_code: int = 0, log: bytes = b""
 ) -> errors.JobFailed:
     """The error for a program that failed. `outcome` is a word of `quorate.model.trap`."""
     ended = f"exit code {exit_code}" if exit_code else outcome.replace("_", " ")
     said, fix = limit_reached(view, caps, outcome) or _from_log(f"ended with {ended}", log)
-    return errors.JobFailed(f"the program {said}", field="job", fix=fix or f"quorate logs {short(view.job)}")
+    return errors.JobFailed(
+        f"the program {said}", field="job", fix=fix or (view.job and f"quorate logs {short(view.job)}")
+    )
 
 
 def _from_log(ended: str, log: bytes) -> tuple[str, str]:
@@ -49,7 +68,7 @@ def _from_log(ended: str, log: bytes) -> tuple[str, str]:
     return f"{ended}: {reason}" if reason else ended, fix
 
 
-def limit_reached(view: JobView, caps: JobLimits, outcome: str) -> tuple[str, str] | None:
+def limit_reached(view: RunTerms, caps: JobLimits, outcome: str) -> tuple[str, str] | None:
     """What happened and the option that mends it, if `outcome` means a limit. The advice stays within `caps`."""
     memory, output = view.memory_bytes_max, view.output_bytes_max
     return {
@@ -69,7 +88,7 @@ def _more_bytes(option: str, unit: int, before: int, more: int) -> str:
     return f"{option} {math.ceil(more / unit)}" if more > before else AT_THE_CAP
 
 
-def _more_fuel(view: JobView, caps: JobLimits) -> str:
+def _more_fuel(view: RunTerms, caps: JobLimits) -> str:
     """Raises the time too if that would be the next error."""
     from quorate.client.defaults import FUEL_PER_MS_SLOW
 
@@ -86,7 +105,7 @@ def out_of_stack() -> errors.JobFailed:
     return errors.JobFailed("the program ran out of stack", field="job", fix=fix)
 
 
-def more_time(view: JobView) -> str:
+def more_time(view: RunTerms) -> str:
     """The option for a program that ran longer than it may."""
     return _time_option(min(MORE * view.run_ms_max, DAY_MS)) if view.run_ms_max < DAY_MS else AT_THE_CAP
 

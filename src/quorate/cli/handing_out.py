@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from quorate import errors
 from quorate.cli import render, summary
-from quorate.cli.ends import limit_reached, program_error
+from quorate.cli.ends import RunTerms, limit_reached, program_error
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.files_out import require_place, write_whole
-from quorate.client.result_files import save_files
+from quorate.client.result_files import SavedFile, save_files
 from quorate.doors.problems import exit_code
 from quorate.model.media import is_of_media
 
@@ -61,15 +61,14 @@ async def hand_out(
     parts = found.elements()
     plaintext = stdout_of(parts)
     log = await client.logs(view.job) if view.program_failed else b""
-    error = _bad_end(view, client.genesis.caps.limits, parts, log)
+    error = bad_end(view, client.genesis.caps.limits, parts, log)
     # The files come first, because a reader such as `head` may end this command.
     saved = save_files(files_of(parts), where.folder)
     if where.stdout is not None:
         write_whole(where.stdout, plaintext, secret=True)
     if output.json:
         written = None if where.stdout is None else {"out": str(where.stdout), "bytes": len(plaintext)}
-        files = [{"path": file.path, "place": str(file.place), "how": file.how} for file in saved]
-        render.say_json(_opened(found, view, parts, written) | {"files": files})
+        render.say_json(_opened(found, view, parts, written) | {"files": saved_as_data(saved)})
         return 0 if error is None else exit_code(error)
     if where.stdout is not None:
         render.note_field("wrote", f"{where.stdout}, {render.file_size(len(plaintext))}")
@@ -102,7 +101,7 @@ def files_of(parts: tuple[Element, ...]) -> dict[str, bytes]:
     return {f"{part.place}/{path}": content for part in parts for path, content in part.files.items()}
 
 
-def _bad_end(view: JobView, caps: JobLimits, parts: tuple[Element, ...], log: bytes) -> errors.JobFailed | None:
+def bad_end(view: RunTerms, caps: JobLimits, parts: tuple[Element, ...], log: bytes) -> errors.JobFailed | None:
     bad = [part for part in parts if not part.ok]
     if not bad:
         if all(is_of_media(part.written, view.output_media) for part in parts):
@@ -121,11 +120,18 @@ def _opened(found: Result, view: JobView, parts: tuple[Element, ...], written: d
     """The result as data for JSON. `written` describes the file that has the output; without it, the output is here."""
     job = {"job": found.job, "state": view.state, "status": found.status, "media_type": view.output_media}
     spent = {"elapsed_ms": view.elapsed_ms, "paid_micro": found.paid_micro if view.settled else None}
-    ends = [{"exit_code": part.exit_code, **(_output(part) if written is None else {})} for part in parts]
-    if view.elements > 1:
-        elements = [{"status": part.status, **end} for part, end in zip(parts, ends, strict=True)]
-        return {**job, "elements": elements, **(written or {}), **spent}
-    return {**job, **ends[0], **(written or {}), **spent}
+    return {**job, **ends_as_data(parts, written), **spent}
+
+
+def ends_as_data(parts: tuple[Element, ...], written: dict[str, Any] | None) -> dict[str, Any]:
+    ends = [
+        {"status": part.status, "exit_code": part.exit_code, **({} if written else _output(part))} for part in parts
+    ]
+    return {**({"elements": ends} if len(parts) > 1 else ends[0]), **(written or {})}
+
+
+def saved_as_data(saved: list[SavedFile]) -> list[dict[str, str]]:
+    return [{"path": file.path, "place": str(file.place), "how": file.how} for file in saved]
 
 
 def _output(part: Element) -> dict[str, str | None]:

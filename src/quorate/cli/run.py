@@ -31,6 +31,7 @@ SETTLING_S = 2.0
 """How long a result waits for its payment, so that the last line can name the price."""
 
 PROGRAM_HELP = "A .py, .wasm, .wat, .go or .rs file, then its arguments. Those that begin with - go behind --."
+HERE_HELP = "Run it on this machine, in the same runtime and jail. That needs no network and costs nothing."
 KEY_HELP = "Your own name for this submission: the same key again is the same job, never a second one."
 ProgramWords = Annotated[str, Parameter(name="PROGRAM", group=WHAT, help=PROGRAM_HELP)]
 Key = Annotated[str, Parameter(group=CLOCKS, help=KEY_HELP)]
@@ -60,6 +61,7 @@ def run(
     *words: ProgramWords,
     options: JobOptions = NO_OPTIONS,
     out: Annotated[Out, Parameter(group=WHAT)] = None,
+    here: Annotated[bool, Parameter(group=WHAT, help=HERE_HELP)] = False,
     key: Key = "",
     output: OutputOptions = PLAIN,
 ) -> int:
@@ -68,6 +70,10 @@ def run(
     from quorate.cli.handing_out import destination, hand_out
 
     where = destination(out, older=options.wasm is not None)
+    if here:
+        from quorate.cli.here import run_here
+
+        return run_here(words, options, key, where, output)
     draft = draft_of(options, words)
 
     async def work(client: Client) -> int:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -103,11 +104,11 @@ class FunctionCalls(Generic[R]):
             return
         draft = self._draft_of([self._inputs[place] for place in places], self._options)
         if self._options.here:
-            ran = run_here(draft)
+            ran = run_here(draft, self._options.home)
             self._keep(places, ran.elements, ran.logs)
             return
         with connect(self._options.home) as compute:
-            draft, quote = compute.fit(draft)
+            draft, quote = compute.fit(dataclasses.replace(draft, name=f"{self._name}()"))
             if quote.error:
                 raise error_named(quote.error, quote.detail)
             self.jobs.append(compute.submit(draft))
@@ -118,7 +119,8 @@ class FunctionCalls(Generic[R]):
             return
         try:
             with connect(self._options.home) as compute:
-                elements, logs = compute.wait(self.job, timeout_s).elements(), compute.element_logs(self.job)
+                elements = compute.wait(self.job, timeout_s, final=False).elements()
+                logs = compute.element_logs(self.job)
         except KeyboardInterrupt as interrupt:
             interrupt.add_note(f"The job goes on. To stop it: quorate cancel {self.job[:16]}")
             raise

@@ -10,10 +10,12 @@ import msgspec
 
 from quorate.client.builder import Builder
 from quorate.client.defaults import AskedLimits
+from quorate.client.keyring import USER, Keyring
 from quorate.client.run import RunRequest
 from quorate.errors import InvalidField
 from quorate.model.demands import ProofMethod
 from quorate.model.units import HOUR_MS, MIB
+from quorate.node.config import home_folder
 
 _Positive = Annotated[int, msgspec.Meta(gt=0)]
 
@@ -24,6 +26,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     files: list[str] = []
     dirs: list[str] = []
+    data: list[str] = []
     env: dict[str, str] = {}
     out: str | None = None
     runtime: str = ""
@@ -56,6 +59,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
             program=program,
             files=self.files,
             folders=self.dirs,
+            data=[Keyring(home_folder(self.home or "") / USER).data(name).data for name in self.data],
             environment=self.env,
             inputs=inputs,
             runtime=self.runtime,

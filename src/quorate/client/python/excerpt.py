@@ -52,7 +52,7 @@ def origin_of(function: Callable[..., object]) -> Origin:
     path, module = Path(inner.__code__.co_filename), inner.__globals__
     linecache.checkcache(str(path))
     text = "".join(linecache.getlines(inner.__code__.co_filename, module))
-    if not text:
+    if not text or ("_ih" not in module and not _parses(text)):
         raise InvalidField(f"{name} has no source", field="function", fix="put it in a file")
     if "_ih" in module:  # the cells of IPython and Jupyter, in the order in which they ran
         return Origin("notebook.py", "\n".join(filter(_parses, module["_ih"])), Path.cwd())

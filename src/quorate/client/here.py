@@ -1,0 +1,115 @@
+"""Runs a draft on this machine, as a provider would: the same task in the same jail. Nothing is sent, voted on or
+paid."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+from quorate.client.courier import Courier
+from quorate.client.datasets import blocks_at_node
+from quorate.client.draft import Draft
+from quorate.client.elements import Element
+from quorate.client.sealing import Parties, quoted_core
+from quorate.errors import AboveCap, InvalidField, JobFailed, RunTimeout
+from quorate.execute.arrays import Arrays
+from quorate.execute.containers.engine import Containers, WithContainers
+from quorate.execute.containers.task import ContainerTask
+from quorate.execute.engine import Engine, Execution, Module, RunEnd, Task
+from quorate.execute.isolate import WorkerPool
+from quorate.execute.kind import guest_of
+from quorate.execute.kinds import kind_of
+from quorate.execute.placement import PoolSettings, slots_default
+from quorate.execute.runtimes.published import runtime_of
+from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, JobLimits
+from quorate.model.trap import RunStatus, is_votable
+from quorate.model.units import DAY_MS, DIGEST_BYTES, MIB, Digest, Fuel, Millis, NodeId
+from quorate.node.config import home_folder
+
+CAPS = JobLimits(memory_bytes=4096 * MIB, fuel=Fuel(10**15), run_ms=Millis(DAY_MS), output_bytes=ARRAY_OUTPUT_BYTES_MAX)
+_ZEROS = Digest(bytes(DIGEST_BYTES))
+_NOBODY = Parties(_ZEROS, NodeId(_ZEROS), NodeId(_ZEROS))
+
+
+class RanHere(NamedTuple):
+    """How each element ended and what it logged, and the fuel of all."""
+
+    elements: tuple[Element, ...]
+    logs: tuple[bytes, ...]
+    fuel_used: int
+
+
+def run_here(draft: Draft, home: str | None = None) -> RanHere:
+    """`arun_here` without asyncio. It has a thread of its own, because a notebook already runs a loop in this one."""
+    loop = asyncio.new_event_loop()
+    work = loop.create_task(arun_here(draft, home))
+    try:
+        with ThreadPoolExecutor(1) as thread:
+            try:
+                return thread.submit(loop.run_until_complete, work).result()
+            finally:
+                loop.call_soon_threadsafe(work.cancel)  # after Ctrl-C, this ends the guest
+    finally:
+        loop.close()
+
+
+async def arun_here(draft: Draft, home: str | None = None) -> RanHere:
+    """Raises a UserError, or a JobError for an end that would be no vote. Only data sets need a node: the one under
+    `home` keeps their chunks."""
+    draft = _runnable_here(draft)
+    core, kind = quoted_core(draft, _NOBODY, Millis(time.time_ns() // 1_000_000)), kind_of(draft.program)
+    kind.admit(core)
+    guest = guest_of(core, draft.input, tuple(Module(*module) for module in draft.modules.items()), {})
+    slots = min(draft.elements, slots_default())
+    async with AsyncExitStack() as stack:
+        if guest.workspace.data:
+            courier = Courier(home_folder(home or "") / "node" / "door.sock")
+            stack.push_async_callback(courier.close)
+            guest = guest._replace(blocks=blocks_at_node(courier, guest.workspace.data))
+        task = kind.task(b"here", core, guest)
+        engine = _engine(task, slots, stack)
+        stack.push_async_callback(engine.close)
+        await engine.start()
+        return _ran(await Arrays(engine, slots).run(task, core.run_ms_most), core.run_ms_most)
+
+
+def _runnable_here(draft: Draft) -> Draft:
+    if draft.call is not None:
+        raise InvalidField("a call of a contract needs its ledger", field="here", fix="submit it to the network")
+    for name in CAPS.__struct_fields__:
+        if getattr(draft.limits, name) > getattr(CAPS, name):
+            raise AboveCap(str(getattr(draft.limits, name)), field=name, limit=str(getattr(CAPS, name)), fix="lower it")
+    for variant in draft.variants:
+        runtime = runtime_of(variant.program.digest)
+        if runtime is None or RuntimeShelf().has(runtime):
+            return variant
+    assert runtime is not None
+    fix = f"quorate runtime add {runtime.name}"
+    raise InvalidField(f"the runtime {runtime.name} is not installed on this machine", field="here", fix=fix)
+
+
+def _engine(task: Task, slots: int, stack: AsyncExitStack) -> Engine:
+    memory = max(task.limits.memory_bytes, PoolSettings().memory_bytes_max)
+    pool = WorkerPool(PoolSettings(slots=slots, memory_bytes_max=memory, niceness=0), installed=RuntimeShelf().files)
+    if not isinstance(task, ContainerTask):
+        return pool
+    return WithContainers(pool, Containers(Path(stack.enter_context(TemporaryDirectory())) / "roots", slots))
+
+
+def _ran(execution: Execution, run_ms: int) -> RanHere:
+    if execution.status is RunStatus.WALL_CLOCK:
+        raise RunTimeout("the program ran out of time", field="here", limit=f"{run_ms / 1000:g} s", fix="more --hours")
+    if not is_votable(execution.status):
+        raise JobFailed(f"the run ended with {execution.status.replace('_', ' ')}", field="here")
+    ends: tuple[RunEnd | Execution, ...] = execution.ends or (execution,)
+    elements = tuple(
+        Element(place, str(end.status), end.exit_code, end.output, {file.path: file.content for file in end.files})
+        for place, end in enumerate(ends)
+    )
+    return RanHere(elements, tuple(end.log for end in ends), execution.fuel_used)

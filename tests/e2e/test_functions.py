@@ -1,0 +1,157 @@
+"""Python functions and the everyday examples, on a network of four providers."""
+
+from __future__ import annotations
+
+import pickle
+import runpy
+import struct
+import sys
+import zlib
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from tests.support.long_mode import sample
+from tests.support.network import Network, running
+from tests.support.repository import ROOT
+from tests.support.runtimes import needs_runtime, runtimes_visible
+
+import quorate
+
+EVERYDAY = ROOT / "examples" / "everyday"
+POINTS = min(1000, sample(35, in_ci=105))
+WITHOUT_A_GUARD = """
+import quorate, pytest
+print("the module runs")
+
+@quorate.job(files=["sales.csv"])
+def top(region, n=3):
+    import pandas as pd
+    table = pd.read_csv("sales.csv")
+    return table[table.region == region].nlargest(n, "amount")
+
+one = top("north")
+both = top.map(["north", "south"])
+here = top.here("north")
+"""
+
+
+@pytest.fixture(scope="module")
+def network() -> Iterator[Network]:
+    with runtimes_visible("python-small"), running(4) as started:
+        yield started
+
+
+@pytest.fixture(autouse=True)
+def _at_home(network, tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_HOME", str(network.home))
+
+
+def test_a_script_without_a_guard_gets_its_tables(capsys) -> None:
+    needs_runtime("python")
+    pd = pytest.importorskip("pandas", reason="pandas is not installed")
+    Path("sales.csv").write_text("region,amount\n" + "".join(f"north,{n}.5\nsouth,{9 - n}\n" for n in range(9)))
+    Path("mine.py").write_text(WITHOUT_A_GUARD)
+    names = runpy.run_path("mine.py", run_name="__main__")
+    north, south = map(names["top"].__wrapped__, ["north", "south"])
+    for found, expected in zip([names["one"], names["here"], *names["both"]], [north] * 3 + [south], strict=True):
+        pd.testing.assert_frame_equal(found, expected)
+    assert capsys.readouterr() == ("the module runs\n", "")
+
+
+def test_a_map_gives_what_a_loop_gives_as_one_private_job(client, capsys) -> None:
+    offset = 10
+
+    @quorate.job(out="out")
+    def power(base, exponent, *, unit):
+        print("base", base)
+        print("exponent", exponent, file=sys.stderr)
+        quorate.progress(0.5)
+        with open(f"{base}.txt", "w") as file:
+            file.write(unit)
+        return {unit: (base**exponent + offset, b"\xff")}
+
+    calls = power.submit_map([2, 3], [70, 2], unit="m")
+    found, printed = calls.results(), capsys.readouterr()
+    assert found == [power.__wrapped__(2, 70, unit="m"), power.__wrapped__(3, 2, unit="m")]
+    assert printed == capsys.readouterr()
+    assert Path("out/3.txt").read_text() == "m"
+    view = calls.status()
+    assert (view.elements, view.private, view.agreed >= 3) == (2, True, True)
+    assert isinstance(calls.receipt(), quorate.Receipt)
+
+
+def test_only_the_calls_that_failed_run_again(client) -> None:
+    @quorate.job(files=["a"])
+    def content(name):
+        with open(name) as file:
+            return file.read()
+
+    Path("a").write_text("first")
+    with pytest.raises(FileNotFoundError, match="content, call 1: FileNotFoundError") as caught:
+        content.map("ab")
+    line = content.__wrapped__.__code__.co_firstlineno + 2
+    assert f'"test_functions.py", line {line}, in content\n    with open(name)' in caught.value.trace
+    calls = caught.value.calls
+    assert (calls.succeeded(), list(calls.failed())) == ({0: "first"}, [1])
+    Path("a").write_text("second")
+    assert calls.retry(files=["a", "b=a"]).results() == ["first", "second"]
+    assert [client.status(job).elements for job in calls.jobs] == [2, 1]
+
+
+def test_a_result_that_is_no_value_does_nothing_here() -> None:
+    attack = b"cos\nmkdir\n(Vran\ntR."
+
+    @quorate.job(proof="trust")
+    def sly(forges):
+        if forges:
+            sys.modules["quorate.calling"].pack = lambda *_: attack
+        return {"model": [1, object()]}
+
+    errors = sly.submit_map([False, True]).failed()
+    assert "result['model'][1] has the type object" in str(errors[0])
+    assert "its result is no value" in str(errors[1])
+    assert list(Path().iterdir()) == []
+    pickle.loads(attack)
+    assert Path("ran").exists()
+
+
+def test_a_cancelled_call_raises() -> None:
+    @quorate.job(proof="trust")
+    def endless():
+        while True:
+            pass
+
+    call = endless.submit()
+    assert call.cancel().state == "cancelled"
+    with pytest.raises(quorate.JobError):
+        call.result()
+
+
+def example(name: str) -> dict:
+    names = {"__name__": name}
+    exec(compile((EVERYDAY / name).read_text(), EVERYDAY / name, "exec", dont_inherit=True), names)
+    return names
+
+
+def test_a_sweep_goes_on_from_its_table_and_equals_the_serial_run(capsys) -> None:
+    sweep = example("sweep.py")
+    sweep["main"](5)
+    sweep["main"](POINTS)
+    assert capsys.readouterr().out.endswith(f"computed {POINTS - 5} points; sweep.csv has {POINTS}\n")
+    assert Path("sweep.csv").read_text().split()[1:] == list(map(sweep["epidemic"], range(POINTS)))
+
+
+def test_a_film_is_traced_again_where_the_fuel_ran_out(capsys) -> None:
+    film = example("film.py")
+    film["main"](2, 16, 10**6)
+    assert capsys.readouterr().out.startswith("tracing 2 frames again\n")
+    rest, frames = Path("film.png").read_bytes()[8:], []
+    while rest:
+        size, kind = struct.unpack_from(">I4s", rest)
+        if kind in (b"IDAT", b"fdAT"):
+            frames.append(zlib.decompress(rest[8 if kind == b"IDAT" else 12 : 8 + size]))
+        rest = rest[12 + size :]
+    assert frames == [zlib.decompress(film["frame"].__wrapped__(moment, 16)) for moment in (0, 0.5)]
+    assert frames[0] != frames[1]
