@@ -16,9 +16,10 @@
     │   ├── ContradictoryOptions  two options that exclude each other
     │   ├── InvalidField          a field out of its domain, unknown or missing
     │   ├── BadScript             a script has a syntax error, or does what no job can: names file and line
+    │   ├── MissingCompiler       this machine cannot build Go or Rust for WebAssembly
     │   ├── MissingPackage        a script needs a package that the runtime lacks and that cannot travel along
     │   ├── BadContract           a contract's bytes are refused: `fault` names why, `at` the place in its code
-    │   ├── CompileError          a contract's source leaves the subset of Python: names file, line and column
+    │   ├── CompileError          a contract, Go or Rust does not compile: names file, line and column
     │   ├── UnknownFunction       the contract has no callable function of that name
     │   ├── WrongArguments        arguments of another count, kind or size than the function declares
     │   ├── FailedTests           tests of a contract that failed
@@ -137,6 +138,10 @@ class InvalidField(UserError):
 
 
 class BadScript(UserError):
+    pass
+
+
+class MissingCompiler(UserError):
     pass
 
 

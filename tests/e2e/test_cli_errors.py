@@ -26,7 +26,7 @@ from quorate.node.config import load_config
 MODULES = {
     "plain.txt": b"these are words",
     "broken.wasm": b"\0asm\1\0\0\0\x01\x99",
-    "clock.wat": b"""(module (import "wasi_snapshot_preview1" "clock_time_get" (func (param i32 i64 i32) (result i32)))
+    "thread.wat": b"""(module (import "wasi" "thread-spawn" (func (param i32 i64 i32) (result i32)))
         (memory (export "memory") 1) (func (export "_start")))""",
     "empty.wat": b"(module)",
     "needy.wat": f"""(module (import "blake3:{"ab" * 32}" "f" (func)) (func (export "run")))""".encode(),
@@ -49,7 +49,7 @@ CASES = [
     ("UnreadableFile", (*ANSWER, "--input", "{files}"), ("input: ", "directory")),
     ("NotWasm", ("--wasm", "{files}/plain.txt"), ("fix: ",)),
     ("MalformedModule", ("--wasm", "{files}/broken.wasm"), ()),
-    ("ForbiddenImport", ("--wasm", "{files}/clock.wat"), ("clock_time_get", "fix: ")),
+    ("ForbiddenImport", ("--wasm", "{files}/thread.wat"), ("thread-spawn", "fix: ")),
     ("MissingEntry", ("--wasm", "{files}/empty.wat"), ("run",)),
     ("MissingEntry", (*ANSWER, "--entry", "nowhere"), ("entry: ", "nowhere")),
     ("MissingDependency", ("--wasm", "{files}/needy.wat"), ("dependencies: blake3:abab", "fix: ")),

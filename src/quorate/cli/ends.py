@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 MORE, MORE_MEMORY = 10, 2
 """The advice names a limit this many times as high as the one that was too low."""
 REMARK, REASON_MAX = "quorate: ", 240
+SUBJECT = "the program "
 AT_THE_CAP = "do the work in parts: this network allows no more"
 
 
@@ -60,7 +61,7 @@ def _from_log(ended: str, log: bytes) -> tuple[str, str]:
     last = printable(log.decode(errors="replace").rstrip().rpartition("\n")[2])[:REASON_MAX]
     if last.startswith(REMARK):
         reason, _, fix = last.removeprefix(REMARK).partition("; ")
-        return f"was stopped: {reason}", fix
+        return reason.removeprefix(SUBJECT) if reason.startswith(SUBJECT) else f"was stopped: {reason}", fix
     reason, _, fix = advice_for(log).partition(": ")
     if not reason and re.match(r"[\w.]*(Error|Exception)\b", last):
         reason = last

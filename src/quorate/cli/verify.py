@@ -118,6 +118,7 @@ def print_report(report: ReceiptCheck, source: str) -> None:
     if report.network:
         render.say(f"network    {report.network}" + (f" (pinned by {source})" if source else " (not pinned)"))
         render.say(f"job        {report.job}")
+        render.say(f"given      {', '.join(report.given) or 'only its input'}")
         render.say(f"agreement  {report.agreement}")
         render.say(f"ledger     {'settled' if report.settled else 'not settled yet'} at height {report.height}")
     render.title("Steps")

@@ -8,6 +8,7 @@ job = await client.submit(draft)
 from __future__ import annotations
 
 import os
+import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -20,10 +21,13 @@ from quorate.client.keyring import USER, Keyring
 from quorate.client.programs import is_command
 from quorate.client.python.script import Script, packed_script, script_at
 from quorate.client.sources import module_of
+from quorate.client.toolchains import built
 from quorate.errors import InvalidField
 from quorate.model.dataset import DataSet
 from quorate.model.workspace import RunFile, Workspace
 from quorate.node.config import home_folder
+
+SLOW_BUILD_S = 3
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -71,7 +75,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         raise InvalidField(
             "only a container needs it", field="repeatable", fix="leave it out: other programs always are"
         )
-    runnable = runnable or BY_SUFFIX.get(Path(request.program).suffix, _module)(request)
+    runnable = runnable or _runnable(request)
     builder, workspace = runnable.builder, _workspace(request, runnable)
     if not runnable.pure or workspace.files or workspace.environment or workspace.data:
         builder.workspace(workspace)
@@ -108,6 +112,22 @@ def _container(request: RunRequest) -> tuple[RunRequest, Runnable]:
     return replace(request, arguments=start.command[1:], environment=start.environment), runnable
 
 
+def _runnable(request: RunRequest) -> Runnable:
+    path = Path(request.program)
+    return (_from_source if os.path.isdir(path) else BY_SUFFIX.get(path.suffix, _module))(request)
+
+
+def _from_source(request: RunRequest) -> Runnable:
+    path = Path(request.program)
+    slow = threading.Timer(SLOW_BUILD_S, request.note, [f"your compiler is building {path}"])
+    slow.start()
+    try:
+        module = built(path)
+    finally:
+        slow.cancel()
+    return Runnable(Builder().wasm(module), path.resolve().stem)
+
+
 def _module(request: RunRequest) -> Runnable:
     path = Path(request.program)
     module = module_of(path, "program")
@@ -125,5 +145,11 @@ def python_runnable(request: RunRequest, script: Script | None = None) -> Runnab
     return Runnable(builder, script.path, tuple(RunFile(*file) for file in files.items()))
 
 
-BY_SUFFIX: Mapping[str, Callable[[RunRequest], Runnable]] = {".wasm": _module, ".wat": _module, ".py": python_runnable}
+BY_SUFFIX: Mapping[str, Callable[[RunRequest], Runnable]] = {
+    ".wasm": _module,
+    ".wat": _module,
+    ".go": _from_source,
+    ".rs": _from_source,
+    ".py": python_runnable,
+}
 """How a file becomes a program. A file with another suffix is read as a module."""

@@ -80,6 +80,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.ResultGone: ErrorCodes(90, 410),
     errors.BadScript: ErrorCodes(95, 422),
     errors.MissingPackage: ErrorCodes(96, 422),
+    errors.MissingCompiler: ErrorCodes(94, 422),
     errors.JobError: ErrorCodes(50, 410),
     errors.JobFailed: ErrorCodes(51, 410),
     errors.JobRejected: ErrorCodes(52, 410),

@@ -35,7 +35,7 @@ PROFILES = (PURE, COMMAND)
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
-    """What one run may use. Only the first `log_bytes` of the error stream are kept, the same on every machine."""
+    """What one run may use. An error stream of more than `log_bytes` loses its middle."""
 
     memory_bytes: int = 64 * MIB
     fuel: int = 10**9

@@ -68,7 +68,8 @@ class StepResult(msgspec.Struct, frozen=True):
 
 class ReceiptCheck(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a check. `step` is the number of the step that failed, or -1. Show `line` first. `accepted` says
-    whether the job has a result, by this receipt or by the word of the ledger."""
+    whether the job has a result, by this receipt or by the word of the ledger. `given` is what the program
+    could use beside its input."""
 
     outcome: Finding
     step: int
@@ -80,6 +81,7 @@ class ReceiptCheck(msgspec.Struct, frozen=True, kw_only=True):
     accepted: bool = False
     settled: bool = False
     height: int = 0
+    given: tuple[str, ...] = ()
     simulated: tuple[str, ...] = ()
     trust: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
@@ -175,6 +177,7 @@ def _consistent(exam: Exam, pins: Pins, steps: tuple[StepResult, ...], now_ms: M
         accepted=exam.receipt.verdict.accepted or (settlement is not None and settlement.accepted),
         settled=settlement is not None,
         height=decode(proven.checkpoints[0].body, Checkpoint).height,
+        given=exam.job.core.program.given,
         simulated=simulated,
         trust=exam.receipt.trust,
         notes=_notes(exam, now_ms),

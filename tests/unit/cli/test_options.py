@@ -38,7 +38,7 @@ COMMAND = """(module (import "wasi_snapshot_preview1" "proc_exit" (func (param i
 BOTH = (
     """(module (memory (export "memory") 1) (func (export "_start")) (func (export "run") (result i32) i32.const 1))"""
 )
-CLOCK = """(module (import "wasi_snapshot_preview1" "clock_time_get" (func (param i32 i64 i32) (result i32)))
+THREAD = """(module (import "wasi_snapshot_preview1" "thread_spawn" (func (param i32 i64 i32) (result i32)))
   (memory (export "memory") 1) (func (export "_start")))"""
 
 
@@ -242,7 +242,7 @@ def test_what_contradicts_itself_or_has_no_sense_is_refused_by_its_name(
         (b"", NotWasm),
         (b"\0asm\1\0\0\0\xff\xff\xff", MalformedModule),
         (b"(module (func (param i33)))", MalformedModule),
-        (CLOCK.encode(), ForbiddenImport),
+        (THREAD.encode(), ForbiddenImport),
         (b'(module (import "env" "host" (func)))', ForbiddenImport),
         (b"(module)", MissingEntry),
     ],
@@ -263,9 +263,9 @@ def test_a_fault_in_the_text_form_is_told_with_its_place(tmp_path: Path) -> None
 
 
 def test_a_forbidden_import_is_named(tmp_path: Path) -> None:
-    with pytest.raises(ForbiddenImport, match="clock_time_get") as caught:
-        draft_of(JobOptions(wasm=text_module(tmp_path, CLOCK)))
-    assert "no clock, randomness or files yet" in caught.value.fix, "not what no option can do"
+    with pytest.raises(ForbiddenImport, match="thread_spawn") as caught:
+        draft_of(JobOptions(wasm=text_module(tmp_path, THREAD)))
+    assert "without threads" in caught.value.fix
     with pytest.raises(ForbiddenImport, match="proc_exit"):
         draft_of(JobOptions(wasm=text_module(tmp_path, COMMAND), profile="pure"))
 

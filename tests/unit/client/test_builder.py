@@ -202,12 +202,12 @@ REFUSED: dict[str, tuple[type[QuorateError], str, Callable[[Path], object]]] = {
         "module",
         lambda tmp: Job.builder().wasm('(module (import "env" "now" (func)) (func (export "run")))').build(),
     ),
-    "a clock": (
+    "a thread": (
         ForbiddenImport,
         "module",
         lambda tmp: (
             Job.builder()
-            .wasm('(module (import "wasi_snapshot_preview1" "clock_time_get" (func)) (func (export "_start")))')
+            .wasm('(module (import "wasi_snapshot_preview1" "thread_spawn" (func)) (func (export "_start")))')
             .build()
         ),
     ),

@@ -155,7 +155,6 @@ def program(seed: int) -> Task:
     author = Author(seed)
     command = seed % 4 == 0
     module = wat_to_wasm(author.command() if command else author.pure())
-    granted = frozenset({"fixed_clock", "seeded_random"}) if command else frozenset()
     return Task(
         id=b"%d" % seed,
         module=module,
@@ -163,7 +162,7 @@ def program(seed: int) -> Task:
         profile=COMMAND if command else "pure",
         stdin=b"input %d" % seed if command else b"",
         limits=LIMITS,
-        capabilities=granted,
+        given=("clock", "random") if command else (),
     )
 
 

@@ -6,7 +6,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import ForbiddenImport, InvalidField, MalformedModule, MissingEntry
 from quorate.execute.engine import COMMAND, PURE, Task
 from quorate.execute.wasm.guard import inspect
-from quorate.execute.wasm.policy import admit, check_program
+from quorate.execute.wasm.policy import admit, check_program, given_for
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 
 WASI = "wasi_snapshot_preview1"
@@ -35,21 +35,20 @@ def test_pure_refuses_an_imported_memory():
 
 
 @pytest.mark.parametrize(
-    ("name", "signature", "capability"),
+    ("name", "signature", "given"),
     [
-        ("clock_time_get", "(param i32 i64 i32) (result i32)", "fixed_clock"),
-        ("random_get", "(param i32 i32) (result i32)", "seeded_random"),
-        ("path_open", "(param i32 i32 i32 i32 i32 i64 i64 i32 i32) (result i32)", "absent_files"),
-        ("sock_send", "(param i32 i32 i32 i32 i32) (result i32)", "absent_files"),
-        ("poll_oneoff", "(param i32 i32 i32 i32) (result i32)", "absent_files"),
+        ("clock_time_get", "(param i32 i64 i32) (result i32)", ("clock",)),
+        ("random_get", "(param i32 i32) (result i32)", ("random",)),
+        ("path_open", "(param i32 i32 i32 i32 i32 i64 i64 i32 i32) (result i32)", ("files",)),
+        ("sock_send", "(param i32 i32 i32 i32 i32) (result i32)", ()),
+        ("poll_oneoff", "(param i32 i32 i32 i32) (result i32)", ("clock",)),
+        ("environ_get", "(param i32 i32) (result i32)", ("environment",)),
     ],
 )
-def test_command_grants_no_clock_randomness_file_or_socket_by_itself(name, signature, capability):
+def test_a_command_is_given_what_its_imports_can_use(name, signature, given):
     outline = outline_of(command(f'(import "{WASI}" "{name}" (func {signature}))'))
-    with pytest.raises(ForbiddenImport, match=rf"{WASI}\.{name}") as caught:
-        check_program(outline, COMMAND)
-    assert capability in caught.value.fix
-    check_program(outline, COMMAND, capabilities={capability})
+    check_program(outline, COMMAND)
+    assert given_for(outline) == given
 
 
 def test_command_refuses_other_modules_and_unknown_calls():
@@ -116,11 +115,7 @@ def test_command_arguments_are_bounded():
             admit(outline, task_of(COMMAND, args=args))
 
 
-def test_unknown_profile_and_capability():
+def test_unknown_profile():
     outline = outline_of(command())
     with pytest.raises(InvalidField, match="profile"):
         check_program(outline, "contract")
-    with pytest.raises(InvalidField, match="capabilities"):
-        check_program(outline, COMMAND, capabilities={"real_clock"})
-    with pytest.raises(InvalidField, match="capabilities"):
-        check_program(outline_of('(module (func (export "run")))'), PURE, capabilities={"fixed_clock"})

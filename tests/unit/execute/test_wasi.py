@@ -1,18 +1,21 @@
 """Deterministic WASI: what a command sees, and that hostile operands meet error codes and nothing else."""
 
+import struct
 from pathlib import Path
 
 import pytest
 import wasmtime._func
 
 from quorate.crypto.digests import blob_digest
+from quorate.errors import UnreadableFile
 from quorate.execute.engine import COMMAND, LIGHT, Limits, Task
-from quorate.execute.wasm.wasi import CALL_FUEL, CALL_SIGNATURES, FAULT, INVAL, NOTCAPABLE, SPIPE
-from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
-from quorate.model.trap import RunStatus
+from quorate.execute.wasm.wasi.abi import CALL_NEEDS, CALL_SIGNATURES, SOCKETS, Errno
+from quorate.execute.wasm.wasi.meter import CALL_FUEL
+from quorate.execute.wasm.wasmtime_engine import GuestWorld, HostFault, WasmtimeEngine, wat_to_wasm
+from quorate.model.program import GIVEN
+from quorate.model.trap import RunStatus, is_votable
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
-ALL_CAPABILITIES = frozenset({"fixed_clock", "seeded_random", "absent_files"})
 
 
 @pytest.fixture(scope="module")
@@ -22,10 +25,10 @@ def engine():
 
 @pytest.fixture
 def run(engine):
-    def run(source, **fields):
+    def run(source, given=GIVEN, mounts=(), **fields):
         module = wat_to_wasm(source) if isinstance(source, str) else source
-        task = Task(id=b"t", module=module, digest=blob_digest(module), profile=COMMAND, **fields)
-        return engine.run(engine.compile(module), task)
+        task = Task(id=b"t", module=module, digest=blob_digest(module), profile=COMMAND, given=given, **fields)
+        return engine.run(engine.compile(module), task, world=GuestWorld(mounts))
 
     return run
 
@@ -129,10 +132,10 @@ def test_the_environment_is_empty(run):
 
 def test_seeking_and_foreign_descriptors(run):
     seek = "(call $fd_seek (i32.const {}) (i64.const 0) (i32.const 0) (i32.const 64))"
-    assert run(answer(("fd_seek",), seek.format(1))).exit_code == SPIPE
-    assert run(answer(("fd_seek",), seek.format(3))).exit_code == 8
-    assert run(answer(("fd_close",), "(call $fd_close (i32.const 3))")).exit_code == 8
-    assert run(answer(("fd_prestat_get",), "(call $fd_prestat_get (i32.const 3) (i32.const 64))")).exit_code == 8
+    assert run(answer(("fd_seek",), seek.format(1))).exit_code == Errno.SPIPE
+    assert run(answer(("fd_seek",), seek.format(4))).exit_code == 8
+    assert run(answer(("fd_close",), "(call $fd_close (i32.const 4))")).exit_code == 8
+    assert run(answer(("fd_prestat_get",), "(call $fd_prestat_get (i32.const 4) (i32.const 64))")).exit_code == 8
 
 
 def test_exit_codes(run):
@@ -150,11 +153,12 @@ def test_nothing_happens_after_exit(run):
     assert ended.fuel_used < 20_000
 
 
-def test_a_trap_keeps_the_log_and_drops_the_output(run):
+@pytest.mark.parametrize(("end", "status"), [("unreachable", "unreachable"), ("(loop (br 0))", "out_of_fuel")])
+def test_a_trap_keeps_the_log_and_the_output(run, end, status):
     write = "(drop (call $fd_write (i32.const {}) (i32.const 0) (i32.const 1) (i32.const 64)))"
     data = '(data (i32.const 0) "\\20\\00\\00\\00\\05\\00\\00\\00") (data (i32.const 32) "hello")'
-    ended = run(program(("fd_write",), write.format(1) + write.format(2) + "unreachable", data))
-    assert (ended.status, ended.output, ended.log) == (RunStatus.UNREACHABLE, b"", b"hello")
+    ended = run(program(("fd_write",), write.format(1) + write.format(2) + end, data), limits=Limits(fuel=10**6))
+    assert (ended.status, ended.output, ended.log) == (status, b"hello", b"hello")
 
 
 # ---- limits
@@ -166,7 +170,7 @@ def test_output_limit_and_log_cut(run):
     limits = Limits(output_bytes=12, log_bytes=12, fuel=10**6)
     assert run(program(("fd_write",), write.format(1), data), limits=limits).status is RunStatus.OUTPUT_LIMIT
     logged = run(program(("fd_write",), write.format(2), data), limits=limits)
-    assert (logged.status, logged.log) == (RunStatus.OUT_OF_FUEL, b"hellohellohe")
+    assert (logged.status, logged.log) == (RunStatus.OUT_OF_FUEL, b"hellohohello")
 
 
 def test_every_call_costs_fuel(run):
@@ -199,13 +203,13 @@ def test_pointers_outside_the_memory_are_answered_with_a_fault(run, call):
     data = '(data (i32.const 0) "\\20\\00\\00\\00\\05\\00\\00\\00\\f0\\ff\\ff\\ff\\10\\00\\00\\00")'
     names = ("fd_write", "fd_read", "args_sizes_get", "args_get", "fd_fdstat_get")
     ended = run(answer(names, call, data), stdin=b"some input", args=("x",))
-    assert ended.exit_code == FAULT
+    assert ended.exit_code == Errno.FAULT
     assert wasmtime._func.LAST_EXCEPTION is None
 
 
 def test_a_list_of_too_many_vectors_is_refused(run):
     call = "(call $fd_write (i32.const 1) (i32.const 0) (i32.const -1) (i32.const 64))"
-    assert run(answer(("fd_write",), call)).exit_code == INVAL
+    assert run(answer(("fd_write",), call)).exit_code == Errno.INVAL
 
 
 def test_a_vector_longer_than_the_memory_is_a_fault_and_costs_its_size(run):
@@ -213,7 +217,7 @@ def test_a_vector_longer_than_the_memory_is_a_fault_and_costs_its_size(run):
     data = '(data (i32.const 0) "\\20\\00\\00\\00\\ff\\ff\\ff\\ff")'
     assert run(answer(("fd_write",), call, data)).status is RunStatus.OUT_OF_FUEL
     rich = run(answer(("fd_write",), call, data), limits=Limits(fuel=10**10))
-    assert rich.exit_code == FAULT
+    assert rich.exit_code == Errno.FAULT
 
 
 def test_calls_during_the_start_function_work(run):
@@ -224,42 +228,62 @@ def test_calls_during_the_start_function_work(run):
     assert run(wat).output == b"hello"
 
 
-# ---- stand-ins
+# ---- what is given
 
 
-def test_stand_ins_are_deterministic_and_no_sources(run):
-    names = ("clock_time_get", "random_get", "fd_write")
-    code = """(i64.store (i32.const 128) (i64.const 77))
-      (drop (call $clock_time_get (i32.const 0) (i64.const 1) (i32.const 128)))
-      (drop (call $random_get (i32.const 136) (i32.const 16))) (drop (call $random_get (i32.const 152) (i32.const 16)))
-      (drop (call $fd_write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 64)))"""
-    data = '(data (i32.const 0) "\\80\\00\\00\\00\\28\\00\\00\\00")'
-    wat = program(names, code, data)
-    granted = frozenset({"fixed_clock", "seeded_random"})
-    first = run(wat, capabilities=granted)
-    assert first.output[:8] == bytes(8)
-    assert first.output[8:24] != first.output[24:40] != bytes(16)
-    assert run(wat, capabilities=granted) == first
-    other = run(wat, capabilities=granted, stdin=b"another input")
-    assert other.output[8:] != first.output[8:]
+def with_zeros(name: str) -> str:
+    operands = " ".join(f"({kind}.const 0)" for kind in CALL_SIGNATURES[name].params)
+    return program((name,), f"(drop (call ${name} {operands}))")
 
 
-def test_absent_files_answer_not_capable(run):
-    call = """(call $path_open (i32.const 3) (i32.const 0) (i32.const 0) (i32.const 1) (i32.const 0)
-      (i64.const 0) (i64.const 0) (i32.const 0) (i32.const 64))"""
-    assert run(answer(("path_open",), call), capabilities=ALL_CAPABILITIES).exit_code == NOTCAPABLE
+@pytest.mark.parametrize("name", [name for name, need in CALL_NEEDS.items() if need in GIVEN])
+def test_a_call_of_what_was_not_given_ends_the_run_and_is_named(run, name):
+    need = CALL_NEEDS[name]
+    assert run(with_zeros(name), given=(need,)).status is RunStatus.SUCCESS
+    ended = run(with_zeros(name), given=tuple(word for word in GIVEN if word != need))
+    assert ended.status is RunStatus.NOT_GIVEN
+    assert is_votable(ended.status)
+    assert f"called {name}, but was not given `{need}`" in ended.log.decode()
 
 
-def test_a_fault_of_our_own_ends_the_run_as_a_failure_of_the_host(engine, monkeypatch):
-    from quorate.execute.wasm import wasi
-    from quorate.execute.wasm.wasmtime_engine import HostFault
+@pytest.mark.parametrize("name", [name for name, need in CALL_NEEDS.items() if need == SOCKETS])
+def test_sockets_may_be_imported_and_are_refused_by_name(run, name):
+    assert run(program((name,), "")).status is RunStatus.SUCCESS
+    ended = run(with_zeros(name))
+    assert ended.status is RunStatus.NOT_GIVEN
+    assert f"{name}, but no job has sockets" in ended.log.decode()
 
-    def broken(session):
-        raise RuntimeError("a bug")
 
-    monkeypatch.setitem(wasi._CALLS, "sched_yield", broken)
-    module = wat_to_wasm(program(("sched_yield",), "(drop (call $sched_yield))"))
-    task = Task(id=b"t", module=module, digest=blob_digest(module), profile=COMMAND)
-    with pytest.raises(HostFault):
-        engine.run(engine.compile(module), task)
+# Prints the date, 16 random bytes, a word of memory, and the answer to creating a file that must be new. Then it marks
+# that word, and sleeps.
+LOOKS_AROUND = program(
+    ("clock_time_get", "random_get", "path_open", "fd_write", "poll_oneoff"),
+    """(drop (call $clock_time_get (i32.const 0) (i64.const 1) (i32.const 128)))
+    (drop (call $random_get (i32.const 136) (i32.const 16)))
+    (i32.store (i32.const 156) (call $path_open (i32.const 3) (i32.const 0) (i32.const 8) (i32.const 5) (i32.const 5)
+      (i64.const 0) (i64.const 0) (i32.const 0) (i32.const 160)))
+    (drop (call $fd_write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 64)))
+    (i32.store (i32.const 152) (i32.const -1)) (i64.store (i32.const 280) (i64.const 9000000000))
+    (drop (call $poll_oneoff (i32.const 256) (i32.const 512) (i32.const 1) (i32.const 64)))""",
+    '(data (i32.const 0) "\\80\\00\\00\\00\\24\\00\\00\\00tmp/x")',
+)
+
+
+def test_a_guest_finds_nothing_of_the_last_one_or_of_the_host(engine):
+    module = wat_to_wasm(LOOKS_AROUND)
+    task = Task(id=b"t", module=module, digest=blob_digest(module), profile=COMMAND, given=GIVEN, started_ms=77)
+    first, other, again = engine.run_each(engine.compile(module), task, [b"one", b"another", b"one"])
+    assert again == first
+    date_ns, drawn, *rest = struct.unpack("<Q16sIII", again.output)
+    assert (date_ns // 10**6, rest) == (77, [0, Errno.OK, 4])
+    assert drawn not in other.output
+
+
+@pytest.mark.parametrize(("fault", "raised"), [(OSError(), HostFault), (UnreadableFile("gone"), UnreadableFile)])
+def test_a_mount_that_fails_ends_the_run_without_a_vote(run, fault, raised):
+    def broken(meter):
+        raise fault
+
+    with pytest.raises(raised):
+        run(LOOKS_AROUND, mounts=(broken,))
     assert wasmtime._func.LAST_EXCEPTION is None

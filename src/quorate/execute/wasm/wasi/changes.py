@@ -10,14 +10,14 @@ from collections.abc import Iterator
 from quorate.execute.engine import Task
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode
 from quorate.execute.wasm.wasi.meter import GuestStopped
-from quorate.execute.wasm.wasi.streams import GuestStreams
 from quorate.execute.wasm.wasi.tree import FileTree
 from quorate.model.trap import RunStatus
 from quorate.model.workspace import FILES_MAX, PATH_BYTES_MAX, RunFile, path_fault
 
 
-def changed_files(tree: FileTree, task: Task, streams: GuestStreams) -> tuple[RunFile, ...]:
-    """The files, sorted by path. Raises GuestStopped if a result cannot carry them."""
+def changed_files(tree: FileTree, task: Task, printed_bytes: int) -> tuple[tuple[RunFile, ...], str]:
+    """The files, sorted by path, and a remark on what stays behind. Raises GuestStopped if a result cannot carry
+    them."""
     sent = {file.path: file.content for file in task.workspace.files}
     found: dict[str, FileInode] = {}
     link = ""
@@ -28,7 +28,7 @@ def changed_files(tree: FileTree, task: Task, streams: GuestStreams) -> tuple[Ru
             _require_carried(path, len(found))
             found[path] = inode
     # Sizes come before bytes, because a file with many names would be copied for each.
-    size = len(streams.output) + sum(len(path.encode()) + file.size for path, file in found.items())
+    size = printed_bytes + sum(len(path.encode()) + file.size for path, file in found.items())
     if size > task.limits.output_bytes:
         largest = max(found, key=lambda path: found[path].size)
         raise GuestStopped(
@@ -36,9 +36,8 @@ def changed_files(tree: FileTree, task: Task, streams: GuestStreams) -> tuple[Ru
             f"output and new files have {size:,} bytes, and may have {task.limits.output_bytes:,}; "
             f"the largest file is {_shown(largest)}; files under /tmp do not count",
         )
-    if link:
-        streams.remark(f"symbolic links such as {_shown(link)} do not come back; write a copy instead")
-    return tuple(RunFile(path=path, content=found[path].read(0, found[path].size)) for path in sorted(found))
+    remark = link and f"symbolic links such as {_shown(link)} do not come back; write a copy instead"
+    return tuple(RunFile(path=path, content=found[path].read(0, found[path].size)) for path in sorted(found)), remark
 
 
 def _leaves(tree: FileTree) -> Iterator[tuple[str, Inode]]:

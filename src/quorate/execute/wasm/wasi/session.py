@@ -78,14 +78,15 @@ class WasiSession:
         ended = self.ending or ended
         status, exit_code, streams = ended.status, ended.exit_code, self.streams
         files: tuple[RunFile, ...] = ()
+        remark = ""
         if self.tree.changed and status in (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT):
             try:
-                files = changed_files(self.tree, self.task, streams)
+                files, remark = changed_files(self.tree, self.task, len(streams.output))
             except GuestStopped as stop:
                 self.hint = stop.reason
                 status = status if exit_code else stop.status
-        if self.hint and status is not RunStatus.SUCCESS:
-            streams.remark(self.hint)
+        if last_line := remark if status is RunStatus.SUCCESS else self.hint:
+            streams.remark(last_line)
         # The traceback of a trap may keep this session alive for a while.
         self.tree.root.entries.clear()
         self.descriptors.forget()

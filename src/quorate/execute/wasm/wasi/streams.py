@@ -11,6 +11,7 @@ from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.model.trap import RunStatus
 
 NULL, PROGRESS = 3, 4
+LOG_GAP = b"\n[...]\n"
 PERMILLE_MAX = 1_000
 _READS, _WRITES = Right.OF_STREAM & ~Right.WRITE, Right.OF_STREAM & ~Right.READ
 STREAM_RIGHTS = {STDIN: _READS, STDOUT: _WRITES, STDERR: _WRITES, NULL: Right.OF_STREAM, PROGRESS: _WRITES}
@@ -46,18 +47,26 @@ class GuestStreams:
                 raise GuestStopped(RunStatus.OUTPUT_LIMIT)
             self.output += data
         elif stream == STDERR:
-            self.log += data[: self._limits.log_bytes - len(self.log)]
+            self._add_to_log(data)
         if self._listener is not None:
             with suppress(Exception):
                 _tell(self._listener, stream, data)
 
     def remark(self, text: str) -> None:
-        """Ends the log with a line of ours. If the log is full, the line takes the place of its last bytes."""
-        line = f"quorate: {text}\n".encode()[: self._limits.log_bytes]
-        del self.log[max(0, self._limits.log_bytes - len(line) - 1) :]
-        if self.log and not self.log.endswith(b"\n"):
-            self.log += b"\n"
-        self.log += line
+        """Ends the log with a line of ours."""
+        start = "\n" if self.log and not self.log.endswith(b"\n") else ""
+        line = f"{start}quorate: {text}\n".encode()[: self._limits.log_bytes]
+        self._add_to_log(line, len(line))
+
+    def _add_to_log(self, data: bytes, tail_bytes_min: int = 0) -> None:
+        """A full log loses its middle, because its end says why a program failed."""
+        self.log += data
+        room = self._limits.log_bytes
+        if len(self.log) > room:
+            head = min(room // 2, room - tail_bytes_min)
+            del self.log[head : head + len(self.log) - room]
+            if head > len(LOG_GAP):
+                self.log[head - len(LOG_GAP) : head] = LOG_GAP
 
 
 def _tell(listener: GuestListener, stream: int, data: bytes) -> None:

@@ -1,0 +1,121 @@
+"""Builds a program in Go or Rust with the user's own compiler.
+
+Providers get the module, and never the source. The module is not sealed, so the build leaves the user's folders out of
+it. The same source gives the same module, which providers then compile only once.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+from quorate.client.sources import module_of
+from quorate.errors import CompileError, InvalidField, MissingCompiler, UnreadableFile
+
+RUST_TARGETS = ("wasm32-wasip1", "wasm32-wasi")
+"""Before Rust 1.78 the target had the second name."""
+ADD_TARGET = "rustup target add wasm32-wasip1"
+INSTALL = {
+    "go": "install Go 1.21 or newer",
+    "rustc": f"install Rust with rustup, then: {ADD_TARGET}",
+    "cargo": f"install Rust with rustup, then: {ADD_TARGET}",
+}
+COMPLAINT_LETTERS_MAX = 400
+_COMPLAINT = re.compile(r"^\S+:\d+:\d+: (?!warning).*", re.MULTILINE)
+
+
+def built(source: Path) -> bytes:
+    """The module of a `.go` or `.rs` file, of a Go package or of a Cargo project. Raises a UserError."""
+    if not os.path.exists(source):
+        raise UnreadableFile(f"{source}: No such file or directory", field="program", fix="name a file that exists")
+    path = source.resolve()
+    if path.match("src/main.rs") and (path.parents[1] / "Cargo.toml").is_file():
+        return _by_cargo(path.parents[1])
+    if not path.is_dir():
+        return (_by_go if source.suffix == ".go" else _by_rustc)(path.parent, f"./{path.name}")
+    if os.path.isfile(path / "Cargo.toml"):
+        return _by_cargo(path)
+    if any(path.glob("*.go")):
+        return _by_go(path, ".")
+    fix = "name the program's file, and send the folder with --dir"
+    raise UnreadableFile(f"{source} is a folder without Cargo.toml or a .go file", field="program", fix=fix)
+
+
+def rust_target(folder: Path) -> str:
+    """The name of the WASI target of the Rust that is used in `folder`. Raises MissingCompiler."""
+    try:
+        root = Path(_run(("rustc", "--print", "sysroot"), folder).strip())
+    except CompileError as fault:
+        raise MissingCompiler(fault.message, field="program", fix=INSTALL["rustc"]) from None
+    for target in RUST_TARGETS:
+        if any((root / "lib" / "rustlib" / target).glob("lib/libstd-*")):
+            return target
+    fix = f"{ADD_TARGET} (with the Rust of Debian: apt install libstd-rust-dev-wasm32)"
+    raise MissingCompiler("your Rust cannot build for WebAssembly yet", field="program", fix=fix)
+
+
+def _by_go(folder: Path, what: str) -> bytes:
+    with tempfile.TemporaryDirectory() as scratch:
+        module = Path(scratch) / "program.wasm"
+        flags = ("-trimpath", "-buildvcs=false", "-buildmode=exe", "-ldflags=-s -w")
+        _run(("go", "build", *flags, "-o", str(module), what), folder, GOOS="wasip1", GOARCH="wasm", CGO_ENABLED="0")
+        if not module.is_file() or not module.read_bytes().startswith(b"\0asm"):
+            raise CompileError("the source is a library", field="program", fix="name a file or folder of package main")
+        return module_of(module, "program")
+
+
+def _by_rustc(folder: Path, what: str) -> bytes:
+    with tempfile.TemporaryDirectory() as scratch:
+        module = Path(scratch) / "program.wasm"
+        flags = ("--edition=2021", "--crate-name=program", "--error-format=short", "-Copt-level=3", "-Cstrip=symbols")
+        _run(("rustc", *flags, _without_home(), "--target", rust_target(folder), "-o", str(module), what), folder)
+        return module_of(module, "program")
+
+
+def _by_cargo(folder: Path) -> bytes:
+    flags = ("--release", "--quiet", "--message-format=json-render-diagnostics,json-diagnostic-short")
+    rustflags = f"build.rustflags={json.dumps([_without_home(), '-Cstrip=symbols'], ensure_ascii=False)}"
+    printed = _run(("cargo", "build", *flags, "--config", rustflags, "--target", rust_target(folder)), folder)
+    reports = [json.loads(line) for line in printed.splitlines() if line.startswith('{"reason":')]
+    modules = sorted(report["executable"] for report in reports if report.get("executable"))
+    if len(modules) != 1:
+        fix = f"name the one to run, such as {modules[0]}" if modules else "give it a src/main.rs"
+        raise InvalidField(f"the project has {len(modules)} programs", field="program", limit="1", fix=fix)
+    return module_of(Path(modules[0]), "program")
+
+
+def _without_home() -> str:
+    """The message of a panic names its source file, and libraries lie in the user's home."""
+    return f"--remap-path-prefix={Path.home()}=~"
+
+
+def _run(command: Sequence[str], folder: Path, **environment: str) -> str:
+    """What the tool printed. It must not read standard input, which belongs to the job."""
+    tool = command[0]
+    if shutil.which(tool) is None:
+        raise MissingCompiler(f"`{tool}` is not on your PATH", field="program", fix=INSTALL[tool])
+    try:
+        done = subprocess.run(
+            command, cwd=folder, env=os.environ | environment, stdin=subprocess.DEVNULL, capture_output=True,
+            text=True, errors="replace", check=False,
+        )  # fmt: skip
+    except OSError as fault:
+        raise UnreadableFile(f"{fault.filename}: {fault.strerror}", field="program", fix="check its rights") from None
+    if not done.returncode:
+        return done.stdout
+    if "unsupported GOOS/GOARCH" in done.stderr:
+        raise MissingCompiler("your Go cannot build for WASI", field="program", fix=INSTALL[tool])
+    fix = "correct the source; if the program is a project of several files, name its folder"
+    raise CompileError(f"{tool}: {_complaint(done.stderr)}", field="program", fix=fix)
+
+
+def _complaint(printed: str) -> str:
+    """The first error with a place in the source, or else the beginning of all that the tool said."""
+    first = _COMPLAINT.search(printed)
+    return (first[0] if first else printed)[:COMPLAINT_LETTERS_MAX]
