@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import subprocess
+import tempfile
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
@@ -145,6 +146,16 @@ def test_unused_images_make_room_and_used_ones_stay(machine: Machine, tmp_path: 
 
     machine.runner.run(story())
     assert set(os.listdir(tmp_path / "roots")) == {blob_digest(first).hex(), blob_digest(third).hex()}
+
+
+def test_the_self_test_notices_walls_that_do_not_stand(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder:  # a warden does not see /tmp
+        careless = Path(folder, "bwrap")
+        careless.write_text(f'#!/bin/sh\nfirst="$1 $2"; shift 2; exec {shutil.which("bwrap")} $first --share-net "$@"')
+        for path in (careless, careless.parent):
+            path.chmod(0o755)
+        monkeypatch.setenv("PATH", folder, prepend=os.pathsep)
+        assert machine.runner.run(lack_of_containers()).endswith("these walls: no_network")
 
 
 def test_the_self_test_says_what_is_missing(machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -42,6 +42,20 @@ def test_the_image_gives_what_the_user_leaves_out() -> None:
     assert drafted(repeatable=True).proof.replicas == 4
 
 
+def test_only_plain_files_that_a_sealed_command_names_travel_along() -> None:
+    def sent(**options: Any) -> list[str]:
+        words = ("tool", "./lines", "a/b", "link", ".key", "/etc/passwd", "a/../su.tar", "a", "new.png")
+        return [file.path for file in decode(drafted(*words, **options).input, RunInput).workspace.files]
+
+    Path("a").mkdir()
+    Path("link").symlink_to("/etc/passwd")
+    for name in ("tool", ".key", "a/b"):
+        Path(name).touch()
+    assert sent() == ["a/b", "lines"]
+    assert sent(file=("su.tar",)) == ["su.tar"]
+    assert sent(public=True) == []
+
+
 @pytest.mark.parametrize(
     ("options", "error", "words"),
     [

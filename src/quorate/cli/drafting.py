@@ -32,6 +32,7 @@ from quorate.execute.wasm.policy import ENTRY_DEFAULT, check_program
 from quorate.model.demands import OWN_SEQUENCER, SIMULATED, Demands
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, KIB, MIB
+from quorate.model.workspace import path_fault
 from quorate.verify.methods import chosen
 
 STANDARD_INPUT = Path("-")
@@ -67,7 +68,7 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
     return RunRequest(
         program=program,
         arguments=[_text("arguments", word) for word in (*arguments, *options.arg)],
-        files=options.file,
+        files=options.file or _named_by_command(options, arguments),
         folders=options.dir,
         data=options.data,
         environment=dict(map(_variable, options.env)),
@@ -90,6 +91,15 @@ def _command(options: JobOptions, words: Sequence[str]) -> tuple[Path | str, Seq
     if not words:
         raise WrongUsage("PROGRAM: missing", "run")
     return Path(words[0]), words[1:]
+
+
+def _named_by_command(options: JobOptions, command: Sequence[str]) -> list[str]:
+    """The files of this folder that the command of a sealed container names, as in `-- tool in.svg`."""
+    if not options.container or options.dir or options.public:
+        return []
+    paths = {word.removeprefix("./") for place, word in enumerate(command) if place or "/" in word}
+    visible = (path for path in sorted(paths) if not path_fault(path) and "/." not in f"/{path}")
+    return [path for path in visible if os.path.isfile(path) and os.path.realpath(path) == os.path.abspath(path)]
 
 
 def _refuse_contradictions(options: JobOptions) -> None:

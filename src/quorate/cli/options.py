@@ -67,7 +67,8 @@ class JobOptions:
     runtime: Annotated[str, Parameter(group=WHAT)] = ""
     """The runtime of a script: python or python-small (default: one that has what the script imports)."""
     container: Annotated[str, Parameter(group=WHAT)] = ""
-    """A saved image (docker save, or an OCI archive). PROGRAM is then a command in it (default: the image's own)."""
+    """A saved image (docker save, or an OCI archive). PROGRAM is then a command in it (default: the image's own).
+    Without --file and --dir, the files of this folder that the command names are sealed and sent."""
     without: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
     """Withhold clock, environment, files or random from the program. Repeat it for each."""
     input: Annotated[Path | None, Parameter(group=WHAT, allow_leading_hyphen=True)] = None

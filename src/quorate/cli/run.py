@@ -41,7 +41,7 @@ REFUSALS = (*FILES, *ASKED, *PAID, *WORLD)
 RUN_PAGE = epilogue(
     "quorate run sales.py --file sales.csv\nquorate run words.wasm < book.txt > counts.txt\n"
     "quorate run main.go --dir notes --out results\nquorate run train.py --hours 6 -- --epochs 20\n"
-    "quorate run --container tool.tar --file in.svg -- tool in.svg",
+    "quorate run --container tool.tar -- tool in.svg",
     *REFUSALS,
     errors.IdempotencyConflict,
     *ENDED,

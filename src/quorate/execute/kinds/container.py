@@ -42,7 +42,6 @@ class ContainerKind(ProgramKind):
         walls = [layer for layer in core.demands.jail_layers_min if layer not in LAYERS]
         for field, asked, why, fix in (
             ("without", withheld, f"cannot be denied {', '.join(withheld)}", "leave the option out"),
-            ("data", core.data, "cannot read data sets", "send the files with --file or --dir"),
             ("array", core.is_array, "runs once in a job", "submit one job for each input"),
             ("dependencies", core.program.dependencies, "links no modules", "leave them out"),
             ("tier", core.program.wasm_tier != "none", "has no tier", "leave it out"),
