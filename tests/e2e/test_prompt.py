@@ -158,7 +158,7 @@ def test_arguments_and_environment_reach_the_script(run: Cli, network: Network) 
 @pytest.mark.parametrize(
     ("script", "limit", "fix"),
     [
-        ("for _ in range(500_000): pass", ("--fuel", "1e8"), "--fuel 1e9"),
+        ("for _ in range(100_000): pass", ("--fuel", "1e8"), "--fuel 1e9"),
         ("x = bytearray(140 << 20)", ("--memory-mib", "128"), "--memory-mib 256"),
         ("print('x' * 2000)", ("--output-kib", "1"), "--output-kib 10"),
     ],

@@ -324,7 +324,9 @@ OF_NODES = {"zenoh", "fastapi", "uvicorn", "sqlite3", "quorate.node.shell", "quo
 OF_CONTRACTS = {"quorate.language.binary", "quorate.language.translate", "quorate.language.compiler"}
 
 
-@pytest.mark.parametrize(("words", "unused"), [(REVERSE, set()), (("compute", "list", "--json"), {"wasmtime"})])
+@pytest.mark.parametrize(
+    ("words", "unused"), [((*REVERSE, "--public"), set()), (("compute", "list", "--json"), {"wasmtime"})]
+)
 def test_a_cold_command_loads_only_what_it_uses(network: Network, words: tuple[str, ...], unused: set[str]) -> None:
     found = loaded(network.home, f"from quorate.cli.main import main\nassert main({words}) == 0")
     assert "quorate.client.client" in found

@@ -57,11 +57,9 @@ def _run(given: list[str]) -> int:
     from quorate.errors import QuorateError
 
     # `app.meta` only takes --home out, and doubles the time of reading the command line.
-    reader, words, own = app, given, _own(given)
-    if any(word.startswith("--home") for word in own):
-        reader, words = app.meta, given if own == given else [*own, "--", *given[len(own) :]]  # each reading takes a --
+    reader = app.meta if any(word.startswith("--home") for word in _own(given)) else app
     try:
-        answer = reader(words or ["--help"], exit_on_error=False, print_error=False, result_action="return_value")
+        answer = reader(given or ["--help"], exit_on_error=False, print_error=False, result_action="return_value")
         return answer if isinstance(answer, int) else 0
     except CycloptsError as error:
         return _end(USAGE, "Usage", f"error: {usage_line(error)}", given)
