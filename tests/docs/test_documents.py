@@ -26,6 +26,7 @@ from tests.support.documents import (
     run_document,
     run_python,
 )
+from tests.support.images import require_containers
 from tests.support.repository import ROOT, name_of, repository_files
 from tests.support.runtimes import runtimes_visible
 
@@ -71,6 +72,8 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dic
 @pytest.mark.parametrize("path", [path for path in DOCUMENTS if runnable(path)], ids=name_of)
 @pytest.mark.timeout(900)
 def test_document(path: Path, checkout: Path, environment: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
+    if re.search(r"^\$ .*--containers", path.read_text(), re.MULTILINE):
+        require_containers()
     monkeypatch.chdir(checkout)
     shown = [
         command.text for block in blocks(path.read_text()) if block.kind == "console" for command in commands(block)

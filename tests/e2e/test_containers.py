@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import uuid
@@ -45,9 +46,10 @@ def test_a_tool_runs_sealed_with_its_files(net: Network, image: Path, tmp_path: 
     assert (done.returncode, done.stdout) == (0, f"{value}\n"), done.stderr
     assert (tmp_path / "out" / "c").read_text() == content
     assert "1 provider, unchecked" in done.stderr
-    for path in net.files_but_of_client():
-        stored = bytes(path) + path.read_bytes()
-        assert not any(word.encode() in stored for word in words), path
+    for path in filter(Path.is_file, net.home.rglob("*")):
+        with contextlib.suppress(FileNotFoundError):
+            stored = bytes(path) + path.read_bytes()
+            assert not any(word.encode() in stored for word in words), path
 
 
 def test_providers_agree_on_a_repeatable_one_and_the_receipt_names_the_wall(net: Network, image: Path) -> None:

@@ -26,7 +26,7 @@ def image_of_programs(*names: str) -> bytes:
 
 
 def layer_of_programs(*names: str) -> bytes:
-    files = {}
+    files: dict[str, Path] = {}
     for name in names:
         program = shutil.which(name)
         if program is None:
