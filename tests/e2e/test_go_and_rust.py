@@ -35,7 +35,7 @@ def png_of_rows() -> bytes:
 
 def resized(cli, program: str, name: str, photo: bytes) -> bytes:
     """Runs the example with its own photos, and then shrinks `photo` to one pixel."""
-    done = cli("run", program, "--out", "painted")
+    done = cli("run", program, "--out", "painted", "--transfer-seconds", "600")
     assert (done.code, done.out.count("320x240 to 160x120")) == (0, 3), done.err
     assert len(list(Path("painted/small").iterdir())) == 3
     Path("photos", name).write_bytes(photo)

@@ -56,7 +56,7 @@ def rust_target(folder: Path) -> str:
     for target in RUST_TARGETS:
         if any((root / "lib" / "rustlib" / target).glob("lib/libstd-*")):
             return target
-    fix = f"{ADD_TARGET} (with the Rust of Debian: apt install libstd-rust-dev-wasm32)"
+    fix = f"{ADD_TARGET} (with the Rust of Debian: apt install libstd-rust-dev-wasm32 lld)"
     raise MissingCompiler("your Rust cannot build for WebAssembly yet", field="program", fix=fix)
 
 
@@ -109,6 +109,8 @@ def _run(command: Sequence[str], folder: Path, **environment: str) -> str:
         raise UnreadableFile(f"{fault.filename}: {fault.strerror}", field="program", fix="check its rights") from None
     if not done.returncode:
         return done.stdout
+    if "`rust-lld` not found" in done.stderr:
+        raise MissingCompiler("your Rust has no linker for WebAssembly", field="program", fix="apt install lld")
     if "unsupported GOOS/GOARCH" in done.stderr:
         raise MissingCompiler("your Go cannot build for WASI", field="program", fix=INSTALL[tool])
     fix = "correct the source; if the program is a project of several files, name its folder"

@@ -22,6 +22,7 @@ after a parallel compilation; host functions that raise can disturb other thread
 
 from __future__ import annotations
 
+import atexit
 import ctypes
 import struct
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -44,11 +45,11 @@ from quorate.execute.wasm.machine_code import outline_in
 from quorate.execute.wasm.memory_creator import creator_of, engine_with
 from quorate.execute.wasm.sections import NUMBERS_FORMAT, Outline
 from quorate.execute.wasm.wasi import abi
-from quorate.execute.wasm.wasi.calls import answer_call
 from quorate.execute.wasm.wasi.content import Mount
 from quorate.execute.wasm.wasi.meter import FUEL_RESERVE, PRICES, GuestStopped
 from quorate.execute.wasm.wasi.session import WasiSession
 from quorate.execute.wasm.wasi.streams import GuestListener
+from quorate.execute.wasm.wasi_linker import WasiImports
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest
 
@@ -152,8 +153,15 @@ class WasmtimeEngine:
         self._memory = LinearMemories()
         self._creator = creator_of(self._memory)
         self._engine = engine_with(self._creator, settings.CONTRACT_SETTINGS if guard.contract else settings.SETTINGS)
-        self._session: WasiSession | None = None
-        self._linker = self._wasi_linker()
+        self._wasi = WasiImports()
+        self._linker = self._wasi.linker(self._engine)
+        atexit.register(self._close)
+
+    def _close(self) -> None:
+        """Native code calls back into this object, so it lives until the process ends. The package prints an error if
+        it is freed even later, while Python shuts down."""
+        self._linker.close()
+        self._engine.close()
 
     @property
     def native(self) -> wasmtime.Engine:
@@ -203,7 +211,7 @@ class WasmtimeEngine:
 
     def as_runtime(self, program: CompiledProgram) -> CompiledProgram:
         """Links a runtime. Its author gave it a door to tools of the host, which refuses every call here."""
-        linker = self._wasi_linker()
+        linker = self._wasi.linker(self._engine)
         for item in program.module.imports:
             if item.module != abi.MODULE and isinstance(item.type, wasmtime.FuncType):
                 linker.define_func(item.module, item.name or "", item.type, lambda *operands: -1)
@@ -272,7 +280,7 @@ class WasmtimeEngine:
             else:
                 ended = self._pure(store, program, task)
         finally:
-            self._session = None
+            self._wasi.session = None
             store.close()
         if self._memory.host_failed:
             raise HostFault("this machine could not deliver the memory that the limit allows")
@@ -310,7 +318,7 @@ class WasmtimeEngine:
         return output
 
     def _command(self, store: wasmtime.Store, program: CompiledProgram, task: Task, world: GuestWorld) -> RunEnd:
-        session = self._session = WasiSession(task, store, self._memory, world.mounts, world.listener)
+        session = self._wasi.session = WasiSession(task, store, self._memory, world.mounts, world.listener)
         try:
             instance, code = self._instantiate(store, program), 0
             if world.enter is None:
@@ -377,21 +385,6 @@ class WasmtimeEngine:
         # says why.
         correct = linkable and all(item.signature == abi.CALL_SIGNATURES[item.name] for item in outline.imports)
         return CompiledProgram(outline, module, self._linker.instantiate_pre(module) if correct else None)
-
-    def _wasi_linker(self) -> wasmtime.Linker:
-        linker = wasmtime.Linker(self._engine)
-        for name, signature in abi.CALL_SIGNATURES.items():
-            kinds = [[getattr(wasmtime.ValType, kind)() for kind in side] for side in signature]
-            linker.define_func(abi.MODULE, name, wasmtime.FuncType(*kinds), self._wasi_call(name))
-        return linker
-
-    def _wasi_call(self, name: str) -> Any:
-        def call(*operands: int) -> int | None:
-            session = self._session
-            answer = answer_call(session, name, operands) if session is not None else abi.Errno.IO
-            return None if name == "proc_exit" else answer
-
-        return call
 
 
 def _used(store: wasmtime.Store, limits: Limits) -> int:

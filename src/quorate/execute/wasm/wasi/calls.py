@@ -11,7 +11,7 @@ Rules that keep the host safe and the answers equal everywhere:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable
 from operator import and_
 
 from quorate.execute.engine import RunEnd
@@ -33,7 +33,7 @@ _MASKS = {
 }
 
 
-def answer_call(session: WasiSession, name: str, operands: Sequence[int]) -> int:
+def answer_call(session: WasiSession, name: str, operands: Iterable[int]) -> int:
     """Handles the guest's call `name`, and returns its error number."""
     if session.ending is not None:
         return Errno.IO
