@@ -103,7 +103,9 @@ def test_a_second_job_sends_under_one_percent(network: Network, client: Quorate)
     Path("peek.wat").write_text(PEEK)
     added = json.loads(quorate(network.home, "data", "add", "large.bin", "--name", "big", "--json").stdout)
     Path("large.bin").unlink()
-    draft = drafted(client, program="peek.wat", data=[client.data("big")], inputs=[peek("large.bin", CHUNK_BYTES - 3, 9)])
+    draft = drafted(
+        client, program="peek.wat", data=[client.data("big")], inputs=[peek("large.bin", CHUNK_BYTES - 3, 9)]
+    )
     right = content[CHUNK_BYTES - 3 : CHUNK_BYTES + 6]
 
     def sent_so_far() -> int:
