@@ -89,7 +89,8 @@ def test_planted_words_are_neither_in_the_traffic_nor_on_other_disks(network: Ne
             if not is_runtime(path):
                 content = bytes(path) + path.read_bytes()
                 (on_wire if path.resolve().name == "wire.log" else on_disk).update(w for w in sought if w in content)
-    assert on_wire == on_disk == {word.encode() for word in public.values()}
+    assert on_wire == {word.encode() for word in public.values()}
+    assert set() < on_disk <= on_wire, "the pages of a store may cut a public word"
 
 
 def is_runtime(path: Path) -> bool:
