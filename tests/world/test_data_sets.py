@@ -65,12 +65,12 @@ async def run(world: World, draft: Draft) -> bytes:
 
 
 async def refusals(world: World, job: str) -> str:
-    """The history of a job that must end without a result, and without a price."""
+    """Why a job failed. It must end without a result, and without a price."""
     with pytest.raises(JobError):
         await world.result(job)
     view = await world.customers[0].status(job)
     assert (view.paid_micro, view.agreed) == (0, 0)
-    return "\n".join(note.text for note in view.notes)
+    return view.detail
 
 
 def providers(world: World) -> list[Computer]:

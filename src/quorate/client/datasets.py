@@ -134,8 +134,9 @@ def blocks_at_node(courier: Courier, data: tuple[DataSet, ...]) -> BlockSource:
 
     async def block(place: int, number: int) -> bytes:
         public, cipher = sets[place]
+        sealed = await courier.ask(verbs.get_block, DataPiece(public, number))
         try:
-            return cipher.open_block(number, await courier.ask(verbs.get_block, DataPiece(public, number)))
+            return cipher.open_block(number, sealed)
         except BadSeal as fault:
             raise BadSeal(fault.message, field="data", fix="`quorate data add PATH` mends it") from None
 

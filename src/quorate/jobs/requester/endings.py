@@ -10,6 +10,7 @@ while its members had the ledger pay them, it still asks them for the result, as
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 
 import msgspec
@@ -114,9 +115,15 @@ NO_QUORUM = "too few providers returned the same result in time, and no others a
 
 def reject(state: JobState, now: Millis) -> JobStep:
     """Rejects a job when its rounds or members are used up. Every vote is attached (R7)."""
-    reason = NO_PANEL if state.value.core.call else NO_QUORUM
+    reason = NO_PANEL if state.value.core.call else NO_QUORUM + _commonest_refusal(state)
     state = replace(state, ending="rejected", error="JobRejected", detail=reason, verdict=_verdict(state))
     return _conclude(note(state, now, f"rejected: {reason}"), now)
+
+
+def _commonest_refusal(state: JobState) -> str:
+    """It often says what the user can mend, such as a damaged data set. Its text comes from strangers."""
+    gone = Counter(slot.gone for past in state.rounds for slot in past.slots if slot.gone.startswith("refused: "))
+    return "".join(f"; {count} {ascii(why)[1:-1][:140]}" for why, count in gone.most_common(1))
 
 
 def undelivered(state: JobState, now: Millis) -> JobStep:
