@@ -1,7 +1,8 @@
 """Processor time to compile a Go program as a provider does, beside plain wasmtime with its default settings.
 
 Each side is a whole process with one thread, from its start to machine code in a file. Ours also has the jail, the
-guard, fuel, canonical NaNs and the MAC. The sides alternate, and the median ratio is the figure. Needs `go`.
+guard, fuel, canonical NaNs and the MAC. A third side is wasmtime with nothing but fuel, without which no run can be
+billed. The sides alternate, and the median ratio is the figure. Needs `go`.
 """
 
 from __future__ import annotations
@@ -24,15 +25,16 @@ from quorate.execute.compiler import compile_module
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.execute.wasm.settings import artefact_kind, wasmtime_version
 
-PAIRS = 5
+ROUNDS = 5
 GOAL_RATIO = 1.3
 SOURCE = """package main
 import ("fmt"; "io"; "os"; "strings")
 func main() { text, _ := io.ReadAll(os.Stdin); fmt.Println(len(strings.Fields(string(text)))) }
 """
-PLAIN = """import wasmtime
+PLAIN = """import sys, wasmtime
 config = wasmtime.Config()
 config.parallel_compilation = False
+config.consume_fuel = "fuel" in sys.argv
 open("plain.cwasm", "wb").write(wasmtime.Module.from_file(wasmtime.Engine(config), "main.wasm").serialize())
 """
 
@@ -48,6 +50,10 @@ def plain(folder: Path) -> None:
     subprocess.run([sys.executable, "-I", "-c", PLAIN], cwd=folder, check=True)
 
 
+def metered(folder: Path) -> None:
+    subprocess.run([sys.executable, "-I", "-c", PLAIN, "fuel"], cwd=folder, check=True)
+
+
 def cpu_s(side: Callable[[Path], None], folder: Path) -> float:
     """The time of this process and of its children."""
     before = sum(os.times()[:4])
@@ -59,16 +65,18 @@ def measured(folder: Path) -> dict[str, object]:
     (folder / "main.go").write_text(SOURCE)
     target = {**os.environ, "GOOS": "wasip1", "GOARCH": "wasm"}
     subprocess.run(["go", "build", "-o", "main.wasm", "main.go"], cwd=folder, env=target, check=True)
-    pairs = [(cpu_s(ours, folder), cpu_s(plain, folder)) for _ in range(PAIRS)]
-    ratio = statistics.median(our_s / plain_s for our_s, plain_s in pairs)
+    rounds = [{side: cpu_s(side, folder) for side in (ours, plain, metered)} for _ in range(ROUNDS)]
+    ratio, with_fuel = (statistics.median(took[ours] / took[peer] for took in rounds) for peer in (plain, metered))
     return {
         "cpu_ratio_to_wasmtime": round(ratio, 3),
+        "cpu_ratio_to_wasmtime_with_fuel": round(with_fuel, 3),
         "cpu_ratio_goal_max": GOAL_RATIO,
         "goal_met": ratio <= GOAL_RATIO,
-        "provider_cpu_s": round(statistics.median(our_s for our_s, _ in pairs), 2),
-        "plain_cpu_s": round(statistics.median(plain_s for _, plain_s in pairs), 2),
+        "goal_met_with_fuel": with_fuel <= GOAL_RATIO,
+        "provider_cpu_s": round(statistics.median(took[ours] for took in rounds), 2),
+        "plain_cpu_s": round(statistics.median(took[plain] for took in rounds), 2),
         "module_bytes": (folder / "main.wasm").stat().st_size,
-        "pairs": PAIRS,
+        "rounds": ROUNDS,
     }
 
 

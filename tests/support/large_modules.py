@@ -21,6 +21,6 @@ def answering(number: int, size_bytes: int = MIB) -> bytes:
 
 @cache
 def slow_to_compile() -> bytes:
-    """Passes the guard, and keeps a compiler busy for minutes."""
+    """Passes the guard, and keeps a compiler busy for a minute."""
     function = "(func (param i32) " + "local.get 0 if " * 8_000 + "end " * 8_000 + ")"
     return wat_to_wasm(f'(module (func (export "run")) {function * 40})')

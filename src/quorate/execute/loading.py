@@ -9,12 +9,13 @@ import asyncio
 from collections.abc import Callable
 
 from quorate.crypto.digests import blob_digest
-from quorate.errors import MalformedBytes
+from quorate.errors import MalformedBytes, TooLarge
 from quorate.execute import frames
 from quorate.execute.child import Child, Ticket, WorkerStep
 from quorate.execute.engine import CONTRACT, MACHINE, Module, Task
 from quorate.execute.placement import MODULES_PER_WORKER, PoolSettings, to_forget
 from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.execute.wasm.guard import CONTRACTS
 from quorate.language.binary import MAGIC
 
 
@@ -31,7 +32,10 @@ class ModuleLoading:
         self._verified: dict[bytes, bytes] = {}
 
     def verify(self, module: Module, field: str) -> None:
-        """Like `require_digest`, but hashes the same bytes only once."""
+        """Like `require_digest`, but hashes the same bytes only once. Contracts are never prepared, so their size is
+        checked here."""
+        if len(module.code) > CONTRACTS.module_bytes:
+            raise TooLarge(f"{len(module.code)} bytes", field=field, limit=f"{CONTRACTS.module_bytes} bytes")
         if self._verified.get(module.digest) is not module.code:
             require_digest(module, field)
             if len(self._verified) >= MODULES_PER_WORKER:

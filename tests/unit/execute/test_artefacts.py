@@ -3,6 +3,7 @@
 import os
 import tempfile
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -106,3 +107,11 @@ def test_the_store_is_bounded_and_forgets_the_oldest(tmp_path):
     held = [number for number in range(5) if store.read(bytes([number]) * 32, KIND)]
     assert held == [2, 3, 4]
     assert not store.write(DIGEST, KIND, b"x" * 2000)
+
+
+def test_the_store_leaves_room_on_a_small_disk(tmp_path, monkeypatch):
+    store = ArtefactStore(tmp_path / "aot", KEY)
+    monkeypatch.setattr("shutil.disk_usage", lambda _: SimpleNamespace(free=400))
+    for number in range(3):
+        store.write(bytes([number]) * 32, KIND, b"x" * 300)
+    assert len(list(store.folder.iterdir())) == 1

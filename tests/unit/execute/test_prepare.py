@@ -13,7 +13,7 @@ from tests.support.network import children
 from tests.support.pools import worker_pools
 
 from quorate.crypto.digests import blob_digest
-from quorate.errors import MalformedBytes, MalformedModule
+from quorate.errors import MalformedBytes, MalformedModule, TooLarge
 from quorate.execute import jail
 from quorate.execute.compiler import compile_module
 from quorate.execute.engine import Module, Task
@@ -102,6 +102,8 @@ async def test_failures_are_remembered_over_a_restart(pool_of, store, compilatio
         assert (await pool.run(task(slow_to_compile()))).status is RunStatus.COMPILE_CLOCK
         with pytest.raises(MalformedBytes, match="digest"):
             await pool.run(msgspec.structs.replace(task(answering(1)), module=answering(2)))
+        with pytest.raises(TooLarge, match="5242880 bytes"):
+            await pool.run(task(answering(1, 5 << 20), profile="contract"))
     assert compilations() == 2
 
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 import contextlib
 import hmac
 import os
+import shutil
 import stat
 import tempfile
 from collections.abc import Iterator
@@ -137,8 +138,10 @@ class ArtefactStore:
             with contextlib.suppress(FileNotFoundError):  # other providers may use the folder too
                 files.append((path.lstat(), path))
         files.sort(key=lambda pair: pair[0].st_mtime_ns, reverse=True)
+        # The store leaves half of the room to others, because a node with a full disk takes no work.
+        room = shutil.disk_usage(self.folder).free + sum(found.st_size for found, _ in files)
         total = 0
         for place, (found, path) in enumerate(files):
             total += found.st_size
-            if total > self._bytes_max or place >= FILES_MAX:
+            if total > min(self._bytes_max, room // 2) or place >= FILES_MAX:
                 path.unlink(missing_ok=True)
