@@ -12,7 +12,7 @@ from tests.support.pools import MakePool, worker_pools
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, MalformedModule, MissingDependency, NotWasm, UnusedDependency, UserError
-from quorate.execute import isolate, jail, placement
+from quorate.execute import jail, loading, placement
 from quorate.execute.engine import Batch, Module, Task
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.trap import RunStatus
@@ -75,10 +75,10 @@ async def test_each_module_has_its_own_artefact(pool_of: MakePool, tmp_path: Pat
     assert (await first.run(task_of(SUM_OF_SQUARES, stdin=b"x"))).status is RunStatus.SUCCESS
     names = {path.name.split("-")[1].split(".")[0] for path in (tmp_path / "aot").iterdir()}
     assert names == {digest.hex() for digest in (SUM_OF_SQUARES.digest, *SUM_OF_SQUARES.dependencies)}
-    before = {path: path.stat().st_mtime_ns for path in (tmp_path / "aot").iterdir()}
+    before = {path: path.stat().st_ino for path in (tmp_path / "aot").iterdir()}
     second = await pool_of(store)
     assert (await second.run(task_of(SUM_OF_SQUARES, stdin=b"x"))).output == sum_of_squares(b"x")
-    assert {path: path.stat().st_mtime_ns for path in (tmp_path / "aot").iterdir()} == before, "nothing compiled anew"
+    assert {path: path.stat().st_ino for path in (tmp_path / "aot").iterdir()} == before, "nothing compiled anew"
 
 
 async def test_a_spoilt_artefact_of_a_dependency_is_compiled_again(pool_of: MakePool, tmp_path: Path) -> None:
@@ -133,7 +133,7 @@ async def test_a_worker_forgets_modules_but_never_one_that_is_needed(
     pool_of: MakePool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Room for two modules, programs of three that share one."""
-    for part in (placement, isolate):
+    for part in (placement, loading):
         monkeypatch.setattr(part, "MODULES_PER_WORKER", 2)
     pool = await pool_of()
     shared = answering(0)

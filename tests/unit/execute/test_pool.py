@@ -108,7 +108,7 @@ async def test_all_layers_of_this_machine_hold(pool_of):
     [
         (b"\x7fELF" + bytes(60), {}, NotWasm),
         (ANSWER[:-1], {}, MalformedModule),
-        (ANSWER + bytes(5 * MIB), {}, TooLarge),
+        (wat_to_wasm("(module (table 100001 funcref))"), {}, TooLarge),
         (wat_to_wasm('(module (import "env" "f" (func)) (func (export "run")))'), {}, ForbiddenImport),
         (ANSWER, {"entry": "other"}, MissingEntry),
         (ANSWER, {"stdin": b"x"}, InvalidField),

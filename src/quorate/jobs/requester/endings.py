@@ -138,6 +138,8 @@ def fail_all(state: JobState, status: str, now: Millis) -> JobStep:
     late = status == RunStatus.WALL_CLOCK
     limit_s = state.value.core.run_ms_most / 1000
     detail = f"the program ran longer than its {limit_s:g} s" if late else f"every member reports {status}"
+    if status == RunStatus.COMPILE_CLOCK:
+        detail = "preparing the program took longer than providers allow for its size"
     state = replace(
         state,
         ending="timed_out" if late else "failed",
