@@ -57,6 +57,6 @@ def run_here(words: Sequence[str], options: JobOptions, key: str, where: Destina
         if saved:
             render.note_field("saved", "; ".join(summary.files_parts(saved)))
         raise error
-    spent_here = f"in {render.duration(elapsed_ms)} on this machine; {fuel:,} fuel"
+    spent_here = f"in {render.duration(elapsed_ms)} on this machine" + (f"; {fuel:,} fuel" if fuel else "")
     render.note_field("done", "; ".join((spent_here, *summary.files_parts(saved))))
     return 0

@@ -100,13 +100,13 @@ def test_arguments_for_a_program_that_has_none() -> None:
     admit(WORLD.job(arguments=("x",), **program(profile="command")), WORLD.genesis, NOW)
 
 
-@pytest.mark.parametrize("word", ["container", "elf", ""])
+@pytest.mark.parametrize("word", ["jar", "elf", ""])
 def test_an_unknown_kind_of_program_is_refused_with_the_list_of_those_that_exist(word: str) -> None:
     """The job is read all the same: another node may know the kind."""
     job = WORLD.job(**program(kind=word))
     assert decode(encode(job), Job) == job
     error = refusal(job)
-    assert (type(error), error.field, error.limit) == (InvalidField, "kind", "bytecode, wasm")
+    assert (type(error), error.field, error.limit) == (InvalidField, "kind", "bytecode, container, runtime, wasm")
     assert repr(word) in str(error)
 
 
