@@ -254,7 +254,7 @@ def test_engine_version_names_wasmtime_and_our_settings(monkeypatch):
     monkeypatch.setitem(SETTINGS, "wasm_threads", True)
     assert engine_version() != before
     monkeypatch.undo()
-    monkeypatch.setattr(wasmtime_engine.wasi, "CALL_FUEL", 1)
+    monkeypatch.setattr(wasmtime_engine, "PRICES", ())
     assert engine_version() != before
 
 
@@ -410,3 +410,11 @@ def test_a_command_outside_its_profile_is_refused_before_it_runs(engine):
 
     with pytest.raises(ForbiddenImport, match=r"env\.x"):
         engine.run(program, Task(id=b"t", module=module, digest=blob_digest(module), profile=COMMAND))
+
+
+def test_machine_code_outlives_new_prices_but_not_new_settings(monkeypatch):
+    kind = WasmtimeEngine().artefact_kind
+    monkeypatch.setattr(wasmtime_engine, "PRICES", ())
+    assert WasmtimeEngine().artefact_kind == kind
+    monkeypatch.setitem(SETTINGS, "cranelift_nan_canonicalization", False)
+    assert WasmtimeEngine().artefact_kind != kind
