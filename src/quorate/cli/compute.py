@@ -145,7 +145,8 @@ def list_jobs(*, limit: int = 100, output: OutputOptions = PLAIN) -> int:
 def _listed(view: JobView, name: str) -> tuple[object, ...]:
     name = (render.printable(name) or f"program {view.program[:8]}") + ("" if view.private else " (public)")
     age = render.age(time.time_ns() // 1_000_000 - view.submitted_ms)
-    state = f"{view.line} ({view.detail})" if view.detail and not view.has_result else view.line
+    says_why = view.has_result or view.state == "cancelled" or not view.detail
+    state = view.line if says_why else f"{view.line} ({view.detail})"
     return (render.short(view.job), name, age, state, render.elapsed(view.elapsed_ms), view.paid_micro)
 
 

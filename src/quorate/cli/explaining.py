@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from datetime import datetime
 from typing import TYPE_CHECKING
 
@@ -107,6 +108,10 @@ def refusal(found: Quote) -> QuorateError | None:
     reason, _, advice = found.detail.partition("; fix: ")
     if advice:
         return error_named(found.error, reason, field="program", fix=advice)
+    if offered := re.findall(r"offers (\d+) bytes of memory", " ".join(() if found.needed_micro else found.removed)):
+        most = min(map(int, offered)) >> 20
+        said = f"{found.detail}; {render.plural(len(offered), 'provider')} without enough memory"
+        return error_named(found.error, said, field="memory-mib", fix=f"--memory-mib {most}, which each of them offers")
     fix = f"--budget {found.needed_micro}" if found.needed_micro else ""
     return error_named(found.error, found.detail, field=field, fix=fix)
 

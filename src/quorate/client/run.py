@@ -22,7 +22,7 @@ from quorate.client.programs import is_command
 from quorate.client.python.script import Script, packed_script, script_at
 from quorate.client.sources import module_of
 from quorate.client.toolchains import built
-from quorate.errors import InvalidField
+from quorate.errors import InvalidField, NotWasm
 from quorate.model.dataset import DataSet
 from quorate.model.workspace import RunFile, Workspace
 from quorate.node.config import home_folder
@@ -131,6 +131,9 @@ def _from_source(request: RunRequest) -> Runnable:
 def _module(request: RunRequest) -> Runnable:
     path = Path(request.program)
     module = module_of(path, "program")
+    if path.suffix not in BY_SUFFIX and not module.startswith(b"\0asm"):
+        fix = "name the program first; its data goes behind --file, and other programs need --container"
+        raise NotWasm(f"{path} is of no known kind", field="program", limit=", ".join(sorted(BY_SUFFIX)), fix=fix)
     return Runnable(Builder().wasm(module), path.name, pure=not is_command(module))
 
 

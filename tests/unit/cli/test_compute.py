@@ -401,3 +401,14 @@ async def test_without_a_job_there_is_no_newest_one(ask: Asked, private: tuple[s
 
 async def test_a_short_quote_ends_each_sentence(ask: Asked, module: str) -> None:
     assert "may read it. Program" in " ".join((await ask("quote", "--wasm", module, "--public")).out.split())
+
+
+async def test_more_memory_than_is_offered_names_what_is_offered(ask: Asked, desk: BoxedDesk, module: str) -> None:
+    desk.offers = [(party, msgspec.structs.replace(offer, memory_bytes_max=8 << 20)) for party, offer in desk.offers]
+    done = await ask("quote", module, "--memory-mib", "16")
+    assert done.err.startswith("quorate: error: memory-mib: ")
+    assert "; fix: --memory-mib 8, " in done.err
+
+
+async def test_data_in_place_of_the_program_is_told_what_can_run(ask: Asked, data: str) -> None:
+    assert "input.json is of no known kind; limit: .go, .py, " in (await ask("run", data)).err
