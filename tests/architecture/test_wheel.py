@@ -31,7 +31,7 @@ def test_the_whole_package_is_in(names: set[str]) -> None:
 
 
 def test_the_example_of_the_demo_is_in(names: set[str]) -> None:
-    assert {f"quorate/examples/aggregation/{name}" for name in ("aggregation.wasm", "input.json")} <= names
+    assert {f"quorate/examples/sales/{name}" for name in ("sales.py", "sales.csv")} <= names
 
 
 def test_licence_and_command_are_in(names: set[str]) -> None:
