@@ -13,7 +13,7 @@ from quorate.client.draft import Draft
 from quorate.client.elements import Element
 from quorate.client.function_options import FunctionOptions
 from quorate.client.here import run_here
-from quorate.client.python.returns import CallEnd, FunctionFailed, end_of_call
+from quorate.client.python.returns import FunctionEnd, FunctionFailed, end_of_call
 from quorate.client.result_files import save_files
 from quorate.doors.problems import error_named
 from quorate.errors import InvalidField, JobError
@@ -35,7 +35,7 @@ class FunctionCalls(Generic[R]):
     ) -> None:
         self.jobs: list[str] = []
         self._name, self._inputs, self._options, self._draft_of = name, inputs, options, draft_of
-        self._ends: dict[int, CallEnd] = {}
+        self._ends: dict[int, FunctionEnd] = {}
         self._awaited: Sequence[int] = ()
         self._start(range(len(inputs)))
 

@@ -108,7 +108,11 @@ class JobFunction(Generic[P, R]):
 
     def _start(self, inputs: list[bytes]) -> FunctionCalls[R]:
         origin = self._origin
-        text, values = excerpt_of(self._function, origin, job)
+        text, values, settings = excerpt_of(self._function, origin, job)
+        for line in settings:
+            self._note(
+                f"{origin.name}, line {line}: this setting does not reach the job; fix: move it into {self._name}"
+            )
         package = inspect.unwrap(self._function).__globals__.get("__package__") or ""
         packed = pack((origin.name, text, self._name, {**values, "__package__": package}))
         needs = tuple(name for name, mark in _MARKS.items() if any(mark in each for each in (packed, *inputs)))

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 DEPTH_MAX = 64
 EQUAL_HASHES_MAX = 256
-_GROUPS = {list: b"l", tuple: b"t", set: b"e", frozenset: b"z"}
+_GROUPS: dict[type, bytes] = {list: b"l", tuple: b"t", set: b"e", frozenset: b"z"}
 _GROUP_OF = {letter: kind for kind, letter in _GROUPS.items()}
 _CONSTANTS = (None, False, True)
 

@@ -35,10 +35,12 @@ class Origin(NamedTuple):
 
 
 class Excerpt(NamedTuple):
-    """Source that defines a function, and the plain values that it expects among its globals."""
+    """Source that defines a function, and the plain values that it expects among its globals. `settings` are the lines
+    that change a module or a class that it uses. They stay at home."""
 
     text: str
     values: dict[str, object]
+    settings: list[int]
 
 
 def origin_of(function: Callable[..., object]) -> Origin:
@@ -98,7 +100,20 @@ class _Cutter:
         self._take(node, self._function)
         self._refuse_shared_objects()
         future = [each for each in self._module if isinstance(each, ast.ImportFrom) and each.module == "__future__"]
-        return Excerpt(_laid_out([*future, *sorted(self._taken, key=_place)], self._origin.text), self._values)
+        text = _laid_out([*future, *sorted(self._taken, key=_place)], self._origin.text)
+        return Excerpt(text, self._values, list(self._settings()))
+
+    def _settings(self) -> Iterator[int]:
+        for node in self._tree.body:
+            match node:
+                case ast.Assign([ast.Attribute() | ast.Subscript() as target]):
+                    changed = ast.unparse(target)
+                case ast.Expr(ast.Call(ast.Attribute(owner, verb))) if verb.startswith(("seed", "set")):
+                    changed = ast.unparse(owner)
+                case _:
+                    continue
+            if re.split(r"\W", changed)[0] in self._seen.keys() - self._values:
+                yield node.lineno
 
     def _meaning(self, node: ast.expr) -> object:
         if isinstance(node, ast.Call):

@@ -32,7 +32,7 @@ class FunctionFailed(JobFailed):
     calls: Any = None
 
 
-class CallEnd(NamedTuple):
+class FunctionEnd(NamedTuple):
     """The value or the error of a call, the text of its two streams, and its files."""
 
     value: Any
@@ -42,7 +42,7 @@ class CallEnd(NamedTuple):
     files: dict[str, bytes]
 
 
-def end_of_call(name: str, element: Element, log: bytes) -> CallEnd:
+def end_of_call(name: str, element: Element, log: bytes) -> FunctionEnd:
     files, logged = dict(element.files), _harmless(log.decode(errors="replace"))
     returned, raised = files.pop(RETURNED, None), files.pop(RAISED, None)
     value, error = None, None
@@ -61,7 +61,7 @@ def end_of_call(name: str, element: Element, log: bytes) -> CallEnd:
         error = FunctionFailed(f"its result needs {fault.name}, which is not installed here", field=name, fix=fix)
     except ValueError as fault:
         error = FunctionFailed(f"its result is no value: {fault}", field=name, fix="the receipt shows who agreed on it")
-    return CallEnd(value, error, _harmless(element.written.decode(errors="replace")), logged, files)
+    return FunctionEnd(value, error, _harmless(element.written.decode(errors="replace")), logged, files)
 
 
 def _raised(name: str, told: object) -> FunctionFailed:
