@@ -14,7 +14,7 @@ help:
 	@echo 'make bench    measure, and write bench/RESULTS.md'
 	@echo 'make vectors  write all vectors, transcripts and generated tables anew, after a value has changed'
 	@echo 'make docs     write the generated pages, run every command of the documentation'
-	@echo 'make guests   rebuild the example guests (fetches a compiler of about 100 MB)'
+	@echo 'make guests   rebuild the example guests (fetches a compiler and libraries, about 180 MB)'
 	@echo 'make lock     resolve the dependencies again'
 	@echo 'make clean    remove caches and build output; .venv stays'
 
@@ -41,7 +41,7 @@ sim:
 	@$(PYTHON_IN_VENV) -m pytest tests/world $(ARGS)
 
 bench:
-	@sh scripts/setup dev
+	@sh scripts/setup guests
 	@$(PYTHON_IN_VENV) scripts/bench.py $(ARGS)
 
 vectors:
