@@ -81,8 +81,6 @@ class ProgramKind(ABC):
     """What a receipt says if `any_engine` holds."""
     caveats: tuple[str, ...] = ()
     """What a requester has to know before paying. Quote and receipt say it."""
-    trusted: tuple[str, ...] = ()
-    """What the reader of a receipt has to trust because of this kind."""
 
     @abstractmethod
     def self_tests(self) -> tuple[KnownProgram, ...]:
@@ -99,6 +97,10 @@ class ProgramKind(ABC):
     def is_repeatable(self, program: Program) -> bool:
         """Whether honest members get the same result, so that they can vote."""
         return True
+
+    def trusted(self, program: Program) -> tuple[str, ...]:
+        """What the reader of a receipt has to trust because of this kind."""
+        return ()
 
     def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
         """What to do if no provider offers `program`. `offered` has the capabilities of all providers."""

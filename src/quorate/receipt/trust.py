@@ -95,7 +95,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         TLS,
         *words.caveats,
         *kind_of(core.program).caveats,
-        *kind_of(core.program).trusted,
+        *kind_of(core.program).trusted(core.program),
         KEEPER,
     ]
     return tuple(line for line in lines if line)

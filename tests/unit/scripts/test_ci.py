@@ -26,8 +26,10 @@ LATE = "FAILED tests/e2e/test_held.py::test_it - assert 3.1 < 2.0"
 
 def ci(folder: Path, *runs: tuple[int, str]) -> subprocess.CompletedProcess[str]:
     """`.ci/run` where each `make test` in turn prints one of `runs` and ends with its status."""
-    for name in ("bin", ".ci", "scripts"):
+    for name in ("bin", ".ci", "scripts", ".venv", ".venv/bin"):
         (folder / name).mkdir()
+    (folder / ".venv" / "bin" / "quorate").write_text("#!/bin/sh\n")
+    (folder / ".venv" / "bin" / "quorate").chmod(0o755)
     shutil.copy(ROOT / ".ci" / "run", folder / ".ci")
     (folder / ".ci" / "packages").write_text("dpkg\n")  # which is there wherever packages are looked up
     (folder / "scripts" / "setup").write_text("")

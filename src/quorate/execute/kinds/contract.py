@@ -18,6 +18,7 @@ from quorate.model.call import CallOutcome, ContractCall
 from quorate.model.codec import decode, encode
 from quorate.model.contract import ID_BYTES
 from quorate.model.job import JobCore
+from quorate.model.program import Program
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest, MicroCredits
 
@@ -53,7 +54,10 @@ class ContractKind(ProgramKind):
     """What both forms of contracts share. The function `run` of the contract `known` answers 42."""
 
     profiles = (CONTRACT,)
-    trusted = (LEDGER_SAYS,)
+
+    def trusted(self, program: Program) -> tuple[str, ...]:
+        return (LEDGER_SAYS,)
+
     known: bytes
 
     def self_tests(self) -> tuple[KnownProgram, ...]:

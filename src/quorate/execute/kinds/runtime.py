@@ -3,6 +3,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 import msgspec
 
 from quorate.errors import ContradictoryOptions, InvalidField
@@ -10,7 +12,7 @@ from quorate.execute.engine import COMMAND, Task
 from quorate.execute.kind import Guest, KnownProgram, ProgramKind
 from quorate.execute.runtimes.published import runtime_of
 from quorate.model.job import JobCore
-from quorate.model.program import GIVEN, RUNTIME
+from quorate.model.program import GIVEN, RUNTIME, Program
 from quorate.model.workspace import RUN_INPUT
 
 
@@ -27,6 +29,17 @@ class RuntimeKind(ProgramKind):
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         """The task has no module, so the pool looks among the installed runtimes."""
         return msgspec.structs.replace(super().task(key, core, guest), module=b"", dependencies=())
+
+    def trusted(self, program: Program) -> tuple[str, ...]:
+        known = runtime_of(program.digest)
+        which = known.title if known else "that this version of Quorate does not know"
+        return (
+            f"The runtime {which} ({program.digest.hex()[:16]}) computes as it should. All members ran the same one.",
+        )
+
+    def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
+        known = runtime_of(program.digest)
+        return f"no provider has the runtime {known.name}; fix: quorate runtime add {known.name}" if known else ""
 
     def admit(self, core: JobCore) -> None:
         program = core.program
