@@ -91,6 +91,14 @@ def test_a_function_runs_here_beside_an_event_loop() -> None:
     assert asyncio.run(cell()) == ("wasi", "so")
 
 
+def test_equal_calls_of_a_map_draw_different_numbers() -> None:
+    @quorate.job(runtime="python-small", here=True)
+    def draw(size):
+        return os.urandom(size)
+
+    assert len(set(draw.map([16, 16]))) == 2
+
+
 def test_a_table_chooses_its_runtime_and_comes_back_the_same() -> None:
     needs_runtime("python")
     pd = pytest.importorskip("pandas", reason="pandas is not installed")

@@ -83,7 +83,7 @@ class JobFunction(Generic[P, R]):
         if len(set(map(len, lists))) > 1:
             raise WrongArguments(f"the lists have {list(map(len, lists))} items", field="map", fix="give equally many")
         rows = enumerate(zip(*lists, strict=True))
-        return self._start([self._packed(row, shared, f"{self._name}, call {place}") for place, row in rows])
+        return self._start([self._packed(row, shared, f"{self._name}, call {place}", place) for place, row in rows])
 
     def options(self, **options: Any) -> JobFunction[P, R]:
         """The same function with other options."""
@@ -91,14 +91,15 @@ class JobFunction(Generic[P, R]):
         vars(other).update(vars(self), _options=self._options.changed(options))
         return other
 
-    def _packed(self, arguments: Sequence[object], keywords: Mapping[str, object], field: str) -> bytes:
+    def _packed(self, arguments: Sequence[object], keywords: Mapping[str, object], field: str, place: int = 0) -> bytes:
+        """Random numbers follow from the input. With `place` in it, equal calls of a map draw different ones."""
         try:
             named = self._signature.bind(*arguments, **keywords).arguments
         except TypeError as fault:
             raise WrongArguments(str(fault), field=field, fix=f"call {self._name}{self._signature}") from None
         try:
             try:
-                return pack((arguments, keywords), "list")
+                return pack((arguments, keywords, place), "list")
             except NoPlainValue:
                 for name, value in named.items():  # once more, to learn the name
                     pack(value, name)

@@ -25,7 +25,7 @@ def main() -> None:
     sys.path.append("/.packages")
     try:
         exec(compile(source, path, "exec", dont_inherit=True), vars(module))
-        arguments, keywords = unpack(sys.stdin.buffer.read())
+        arguments, keywords, _ = unpack(sys.stdin.buffer.read())
         result = getattr(module, name)(*arguments, **keywords)
     except BaseException as error:
         _fail(error, _traceback(error, path, source))
@@ -41,7 +41,8 @@ def _traceback(error: BaseException, path: str, source: str) -> str:
 
     linecache.cache[path] = (len(source), None, source.splitlines(keepends=True), path)
     below_main = error.__traceback__.tb_next if error.__traceback__ else None
-    return "".join(traceback.format_exception(type(error), error, below_main))[-4000:]
+    trace = "".join(traceback.format_exception(type(error), error, below_main))
+    return trace if len(trace) <= 4000 else f"{trace[:1000]}\n...\n{trace[-3000:]}"
 
 
 def _fail(error: BaseException, trace: str) -> None:
