@@ -16,7 +16,7 @@ import subprocess
 import sys
 import tempfile
 import tomllib
-from collections.abc import Iterable
+from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple
 
@@ -63,8 +63,10 @@ class Copy:
             shutil.copy2(path, target)
         self._python = new_environment(folder / "environment", self.root / "src")
 
-    def red(self, tests: Iterable[str]) -> set[str]:
+    def red(self, tests: Collection[str]) -> set[str]:
         """Which of these tests fail."""
+        if not tests:
+            return set()  # pytest would run all tests
         command = [
             str(self._python),
             "-m",
@@ -82,7 +84,7 @@ class Copy:
             raise SystemExit(f"pytest could not run:\n{done.stdout}{done.stderr}")
         return set(FAILED.findall(done.stdout))
 
-    def broken(self, mutation: Mutation, tests: Iterable[str]) -> set[str]:
+    def broken(self, mutation: Mutation, tests: Collection[str]) -> set[str]:
         """Which of these tests fail while the promise is broken."""
         path = self.root / mutation.file
         text = path.read_text()

@@ -54,6 +54,12 @@ def room(tmp_path: Path) -> Room:
     return Room(tmp_path)
 
 
+async def test_what_was_fetched_is_not_missing_after_a_restart(room: Room) -> None:
+    await room.fetch("a")
+    room.restart()
+    assert [room.shelf.missing(USES[name]) for name in "ab"] == [[], [0]]
+
+
 async def test_the_set_with_the_oldest_use_makes_room_but_only_for_bytes_that_came(room: Room) -> None:
     await room.fetch("abca")
     room.restart()
