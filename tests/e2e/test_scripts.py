@@ -94,7 +94,7 @@ sys.stdout = open("c.txt", "w"); print("three")"""
     ("source", "status", "word"),
     [
         ("def f(): f()\nf()", "nonzero_exit", b"RecursionError"),
-        ("a = []\nfor _ in range(10**5): a = [a]\nrepr(a)", "nonzero_exit", b"RecursionError"),
+        ("class A:\n def __repr__(self): return repr([A()])\nrepr(A())", "nonzero_exit", b"RecursionError"),
         ("a = bytes(500 << 20)", "memory_limit", b"MemoryError"),
         ("a = []\nwhile True: a.append(bytes(300))", "memory_limit", b"MemoryError"),
         ("while True: pass", "out_of_fuel", b""),

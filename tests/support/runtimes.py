@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shutil
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
@@ -45,3 +46,19 @@ async def runtime_pool(settings: PoolSettings | None = None) -> AsyncIterator[Wo
         yield pool
     finally:
         await pool.close()
+
+
+def copy_runtime(name: str, shelf: RuntimeShelf) -> PublishedRuntime:
+    """Puts an installed runtime on another shelf. The files may be hard links: replace them, and never write to one."""
+    known = needs_runtime(name)
+    shelf.folder.mkdir(exist_ok=True)
+    unseen = shutil.copytree(SHELF.folder / name, shelf.folder / "copy", copy_function=_link_or_copy)
+    unseen.rename(shelf.folder / name)
+    return known
+
+
+def _link_or_copy(source: str, target: str) -> None:
+    try:
+        os.link(source, target)
+    except OSError:
+        shutil.copy(source, target)

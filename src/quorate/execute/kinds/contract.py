@@ -54,11 +54,10 @@ class ContractKind(ProgramKind):
     """What both forms of contracts share. The function `run` of the contract `known` answers 42."""
 
     profiles = (CONTRACT,)
+    known: bytes
 
     def trusted(self, program: Program) -> tuple[str, ...]:
         return (LEDGER_SAYS,)
-
-    known: bytes
 
     def self_tests(self) -> tuple[KnownProgram, ...]:
         word, state = f"{self.word}:{CONTRACT}", ContractState()
