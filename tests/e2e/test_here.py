@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from tests.support.commands import is_refused
 from tests.support.commands import quorate as command
+from tests.support.images import busybox_image, require_containers
 from tests.support.long_mode import sample
 from tests.support.network import children
 from tests.support.repository import ROOT
@@ -65,6 +66,13 @@ def test_a_program_that_fails_and_an_option_for_providers() -> None:
     done = here("loop.wat", "--fuel", "1000", "--json")
     assert (done.returncode, json.loads(done.stdout)["status"]) == (51, "out_of_fuel")
     is_refused(here("loop.wat", "--replication", "3"), "ContradictoryOptions", "replication", "--here")
+
+
+def test_a_container_runs_here() -> None:
+    require_containers()
+    Path("tool.tar").write_bytes(busybox_image())
+    request = RunRequest(program="tool.tar", container=True, arguments=["sort"], inputs=[b"b\na\n"])
+    assert run_here(builder_of(request).build()).elements[0].output == b"a\nb\n"
 
 
 def test_a_missing_runtime_names_its_command(monkeypatch) -> None:
