@@ -29,6 +29,7 @@ PROCESSES = (  # begun in this order, so that no long file is left for the end
     "tests/e2e/test_rounds.py",
     "tests/e2e",
     "tests/docs/test_documents.py",
+    "tests/unit/client/test_here.py",
     "tests/contract/test_transport.py",
     "tests/contract/test_transport_zenoh.py",
     "tests/unit/execute/test_linked_pool.py",

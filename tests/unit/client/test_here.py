@@ -107,6 +107,14 @@ def test_equal_calls_of_a_map_draw_different_numbers() -> None:
     assert len(set(draw.map([16, 16]))) == 2
 
 
+def test_a_retry_keeps_what_has_succeeded() -> None:
+    @quorate.job(runtime="python-small", here=True, env={"A": "first"})
+    def variable(name):
+        return os.environ[name]
+
+    assert variable.submit_map("AB").retry(env={"A": "second", "B": "second"}).results() == ["first", "second"]
+
+
 def test_a_table_chooses_its_runtime_and_comes_back_the_same() -> None:
     needs_runtime("python")
     pd = pytest.importorskip("pandas", reason="pandas is not installed")
