@@ -171,7 +171,7 @@ class Network:
         hold open, named or not (a memory file counts). What jailed workers hold open only root can see."""
         folder = self.home / "client"
         found = [path for path in self.home.rglob("*") if path.is_file() and not path.is_relative_to(folder)]
-        return found + [path for name in self.ids if name != "client" for path in self._open_files(name)]
+        return found + [path for name in self.ids if not name.startswith("client") for path in self._open_files(name)]
 
     def _open_files(self, name: str) -> list[Path]:
         pid = self.process(name).pid

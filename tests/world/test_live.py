@@ -15,8 +15,9 @@ from quorate import Job, ResourceLimits
 from quorate.client.draft import Draft
 from quorate.client.live import Live
 from quorate.execute.engine import Glimpse, Tail
-from quorate.model.live import AskLog
+from quorate.model.live import TAIL_BYTES, AskLog, LogPart
 from quorate.model.units import Digest, NodeId
+from quorate.node.roles.requester.live import JOB_BYTES_MAX
 
 RUN_S = 30
 GIVEN = b"long %d aloud" % RUN_S
@@ -129,6 +130,24 @@ def test_a_member_answers_only_the_node_of_the_job_and_once_a_second() -> None:
             assert any(said_aloud(1) in envelope for _, envelope in sent) is (asker is node)
         answers = [target for target, envelope in sent for _ in range(envelope.count(said_aloud(1)))]
         assert answers == [node.node_id]
+        await world.customers[0].cancel(job)
+
+    play(story, providers=4, nodes=1)
+
+
+def test_a_flood_leaves_gaps_and_the_node_keeps_only_what_it_asked_for() -> None:
+    async def story(world: World) -> None:
+        job, loop, node = await world.submit(draft(private=False)), asyncio.get_running_loop(), world.nodes[0]
+        members = [world.computers[name] for name in world.town.providers]
+        for member in members:
+            member.role.engine.glimpse = lambda task: Glimpse(stdout=Tail(10**9 * int(loop.time()), bytes(TAIL_BYTES)))
+        await asyncio.sleep(15)
+        unasked = LogPart(agreement=Digest(*node.role.by_agreement), stream="stderr", end=3, data=b"boo")
+        members[0].node.put(lambda turn: turn.send(node.node_id, unasked, after_save=False))
+        await asyncio.sleep(1)
+        log = (await world.customers[0].live(job)).log
+        assert JOB_BYTES_MAX // 2 < sum(len(text.data) for text in log) <= JOB_BYTES_MAX
+        assert all(text.skipped and text.stream == "stdout" for text in log)
         await world.customers[0].cancel(job)
 
     play(story, providers=4, nodes=1)
