@@ -128,7 +128,9 @@ def test_a_run_outlives_its_node_and_one_provider(network: Network, client: Quor
     before = len(client.list())
     with contextlib.ExitStack() as commands:
         with crawling(network):
-            run = commands.enter_context(started(network, *talker(tmp_path, b"begun\n", turns), "--hours", "24"))
+            run = commands.enter_context(
+                started(network, *talker(tmp_path, b"begun\n", turns), "--hours", "24", "--fuel", str(10**15))
+            )
             job = until(lambda: len(jobs := client.list()) > before and jobs[0].job, 60, 0.1)
             logs = commands.enter_context(started(network, "logs", "-f", job))
             assert logs.stdout is not None

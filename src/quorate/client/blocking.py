@@ -105,7 +105,8 @@ class Quorate:
             while (view := self._run(_next(views))) is not None:
                 yield view
         finally:
-            self._run(_closed(views))
+            if self._thread.is_alive():
+                self._run(_closed(views))
 
     def wait(self, job: str, timeout_s: float | None = None, *, final: bool = True) -> Result:
         return self._run(self._client.wait(job, timeout_s, final=final))

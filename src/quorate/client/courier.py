@@ -28,7 +28,7 @@ from quorate.node.config import check_socket_path
 ANSWER_S = 60.0
 """How long the node may take to answer, beyond the time that it was asked to wait."""
 CONNECTIONS_MAX = 16
-RETURN_S, RETURN_STEP_S = 10.0, 0.2
+RETURN_S, RETURN_STEP_S = 30.0, 0.2
 """How long to wait for a node that went away, and how often to ask. A supervisor starts it again within seconds."""
 
 Q = TypeVar("Q")

@@ -30,8 +30,9 @@ MEMORY_BYTES = 1024 * MIB
 FUEL = 10**13
 """20 to 40 minutes of computing. So an endless loop runs out of fuel, which is a vote, before its hour is over."""
 FUEL_PER_MS_FAST, FUEL_PER_MS_SLOW = 10**7, 3 * 10**6
-BUDGET_PER_MEGA_FUEL_MICRO = 20
-"""The default budget of a job that asks for more time or fuel grows at this rate."""
+BUDGET_PER_MEGA_FUEL_MICRO = 50
+"""The default budget of a job that asks for more time or fuel grows at this rate: a little more than four providers of
+a local network ask."""
 
 
 class AskedLimits(msgspec.Struct, frozen=True, kw_only=True):
