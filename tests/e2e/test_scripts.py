@@ -94,7 +94,6 @@ sys.stdout = open("c.txt", "w"); print("three")"""
     ("source", "status", "word"),
     [
         ("def f(): f()\nf()", "nonzero_exit", b"RecursionError"),
-        ("class A:\n def __repr__(self): return repr([A()])\nrepr(A())", "nonzero_exit", b"RecursionError"),
         ("a = bytes(500 << 20)", "memory_limit", b"MemoryError"),
         ("a = []\nwhile True: a.append(bytes(300))", "memory_limit", b"MemoryError"),
         ("while True: pass", "out_of_fuel", b""),
@@ -105,6 +104,22 @@ def test_a_script_that_meets_a_limit(run: Run, name: str, source: str, status: s
     ended = run(script(name, source, limits=limits))
     assert ended.status == status
     assert word in ended.log
+
+
+@both
+def test_a_memoised_recursion_may_be_deep(run: Run, name: str) -> None:
+    source = """import functools, sys
+sys.setrecursionlimit(20_000)
+depth = functools.cache(lambda n: n and depth(n - 1) + 1)
+print(depth(5000), depth.cache_info().misses)"""
+    assert printed(run(script(name, source))) == "5000 5001\n"
+
+
+@pytest.mark.parametrize(("name", "status"), [("python-small", "out_of_bounds"), ("python", "nonzero_exit")])
+def test_an_endless_recursion_through_c_is_a_vote(run: Run, name: str, status: str) -> None:
+    ended = run(script(name, "class A:\n def __repr__(self): return repr([A()])\nrepr(A())"))
+    assert ended.status == status
+    assert b"recursion" in ended.log.lower()
 
 
 def test_too_little_memory_for_the_image_is_a_vote(run: Run) -> None:

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     import wasmtime
 
 FONTS_FOLDER = "/usr/share/matplotlib"
+CRASHED = b"quorate: Python crashed, probably in a deep recursion through built-in functions; use a loop\n"
 _ZIP_HEADER = struct.Struct("<26xHH")
 """The header of a file in a zip archive. It ends with the lengths of the two fields that follow it."""
 
@@ -69,6 +70,8 @@ class MappedRuntime:
         ended = self._engine.run_admitted(program, task, world)
         if self._engine.memory.refused and ended.exit_code == 1 and b"MemoryError" in ended.log[-1024:]:
             return replace(ended, status=RunStatus.MEMORY_LIMIT, exit_code=0, files=())
+        if ended.status is RunStatus.OUT_OF_BOUNDS:
+            return replace(ended, log=(ended.log + CRASHED)[: task.limits.log_bytes])
         return ended
 
     def run_each(
