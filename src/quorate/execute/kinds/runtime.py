@@ -41,14 +41,16 @@ class RuntimeKind(ProgramKind):
         known = runtime_of(program.digest)
         return f"no provider has the runtime {known.name}; fix: quorate runtime add {known.name}" if known else ""
 
+    def require_options(self, core: JobCore) -> None:
+        if withheld := [word for word in GIVEN if word not in core.program.given]:
+            raise ContradictoryOptions(f"Python needs {withheld[0]}", field="without", fix="leave the option out")
+
     def admit(self, core: JobCore) -> None:
         program = core.program
         if core.input_media != RUN_INPUT:
             raise InvalidField("the job has no script", field="workspace", fix="name the script among its files")
         if program.dependencies:
             raise ContradictoryOptions("a runtime links no modules", field="dependencies", fix="leave them out")
-        if withheld := [word for word in GIVEN if word not in program.given]:
-            raise ContradictoryOptions(f"Python needs {withheld[0]}", field="without", fix="leave the option out")
         known = runtime_of(program.digest)
         if known is not None and core.limits.memory_bytes < known.runtime.memory_bytes_min:
             raise InvalidField(

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     import wasmtime
 
 FONTS_FOLDER = "/usr/share/matplotlib"
-CRASHED = b"quorate: Python crashed, probably in a deep recursion through built-in functions; use a loop\n"
+CRASHED = b"quorate: Python crashed, probably in a deep recursion; use a loop, or --runtime python\n"
 _ZIP_HEADER = struct.Struct("<26xHH")
 """The header of a file in a zip archive. It ends with the lengths of the two fields that follow it."""
 
