@@ -18,6 +18,8 @@ from quorate.privacy.tiers import tier_of
 
 AGE_MS_MIN = PULSE_MS // 2
 """A job that is done sooner has no pulse."""
+MUTE_AFTER_MS, MUTE_BEATS = 10_000, 5
+"""While a guest has neither output nor progress after this time, only one pulse in so many is sent."""
 PULSES_MAX = 32
 """Only so many of the oldest leases have a pulse. The others wait in the queue behind them."""
 
@@ -37,6 +39,7 @@ class Pulses:
         self._glimpse = glimpse
         self._awaits_data = awaits_data
         self._alarm = node.alarm("pulses", self._beat)
+        self._beats = 0
         self._may_ask: set[tuple[bytes, StreamName]] = set()
 
     def wake(self) -> None:
@@ -46,10 +49,16 @@ class Pulses:
 
     def _beat(self, key: bytes, turn: Turn) -> None:
         self._may_ask.clear()
+        self._beats += 1
         for state in islice(filter(lease.is_at_work, self._leases.values()), PULSES_MAX):
             self.wake()
-            if state.stage != "stopping" and self._node.now() >= state.since_ms + AGE_MS_MIN:
-                turn.send(state.node, self._pulse(state), after_save=False)
+            age_ms = self._node.now() - state.since_ms
+            if state.stage == "stopping" or age_ms < AGE_MS_MIN:
+                continue
+            pulse = self._pulse(state)
+            is_mute = age_ms > MUTE_AFTER_MS and not (pulse.progress or pulse.stdout_bytes or pulse.stderr_bytes)
+            if not is_mute or self._beats % MUTE_BEATS == 0:
+                turn.send(state.node, pulse, after_save=False)
                 self._may_ask.update((state.agreement_id, stream) for stream in STREAMS)
 
     def _pulse(self, state: LeaseState) -> Pulse:
