@@ -24,7 +24,8 @@ SLOW_LINE_S = 3 * SILENCE_MS / 1000
 def draft(given: bytes, replicas: int = 4, run_ms: int = LIMITS.run_ms // 2) -> Draft:
     """May run for half a day. Three of four must agree."""
     limits = ResourceLimits(fuel=10**12, run_ms=run_ms)
-    return Job.builder().wasm(PROGRAM).public_input(given).limits(limits).replication(replicas).budget(10**9).build()
+    job = Job.builder().wasm(PROGRAM).public_input(given).limits(limits).budget(10**9)
+    return (job.replication(replicas) if replicas > 1 else job.proof("trust")).build()
 
 
 def notes(world: World, job: str) -> list[str]:
