@@ -1,9 +1,11 @@
 """Providers offer a runtime while it is installed, and a script then runs privately with a valid receipt."""
 
+import dataclasses
 import json
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 from tests.support.commands import quorate
 from tests.support.network import running, until
 from tests.support.runtimes import copy_runtime, needs_runtime
@@ -40,7 +42,7 @@ def test_a_runtime_is_added_used_and_removed_while_providers_run(
         assert (client.wait(job).decrypt(), client.status(job).agreed) == (b"[3.]\n", 3)
         receipt = client.receipt(job)
         assert check(receipt, network=receipt.verdict.network).outcome == "valid"
-        assert f"runtime python 3.15 ({known.program.digest.hex()[:16]}) computes" in " ".join(receipt.trust)
+        assert f"runtime 'python 3.15' ({known.program.digest.hex()[:16]}) computes" in " ".join(receipt.trust)
 
         for wrong, error, why in (
             ({"without": ["random"]}, ContradictoryOptions, "needs random"),
@@ -48,6 +50,9 @@ def test_a_runtime_is_added_used_and_removed_while_providers_run(
         ):
             with pytest.raises(error, match=why):
                 client.submit(client.fit(builder_of(RunRequest(program="fit.py", **wrong)).build()).draft)
+        misnamed = dataclasses.replace(client.fit(draft).draft, program=replace(known.program, entry="python 4"))
+        with pytest.raises(ContradictoryOptions, match="only as published"):
+            client.submit(misnamed)
 
         assert quorate(network.home, "runtime", "remove", "python").stdout == "python is removed\n"
         until(lambda: not client.quote(least).offers and client.network().standing_offers == 3, 60, 0.1)

@@ -10,7 +10,7 @@ import msgspec
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.engine import COMMAND, Task
 from quorate.execute.kind import Guest, KnownProgram, ProgramKind
-from quorate.execute.runtimes.published import runtime_of
+from quorate.execute.runtimes.published import SCRIPT_ENTRY, runtime_of
 from quorate.model.job import JobCore
 from quorate.model.program import GIVEN, RUNTIME, Program
 from quorate.model.workspace import RUN_INPUT
@@ -28,14 +28,12 @@ class RuntimeKind(ProgramKind):
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         """The task has no module, so the pool looks among the installed runtimes."""
-        return msgspec.structs.replace(super().task(key, core, guest), module=b"", dependencies=())
+        self.require_options(core)  # the requester's node may have left this out
+        return msgspec.structs.replace(super().task(key, core, guest), module=b"", entry=SCRIPT_ENTRY)
 
     def trusted(self, program: Program) -> tuple[str, ...]:
-        known = runtime_of(program.digest)
-        which = known.title if known else "that this version of Quorate does not know"
-        return (
-            f"The runtime {which} ({program.digest.hex()[:16]}) computes as it should. All members ran the same one.",
-        )
+        which = f"{program.entry[:40]!a} ({program.digest.hex()[:16]})"
+        return (f"The runtime {which} computes as it should. All members ran the same one.",)
 
     def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
         known = runtime_of(program.digest)
@@ -44,13 +42,15 @@ class RuntimeKind(ProgramKind):
     def require_options(self, core: JobCore) -> None:
         if withheld := [word for word in GIVEN if word not in core.program.given]:
             raise ContradictoryOptions(f"Python needs {withheld[0]}", field="without", fix="leave the option out")
+        known = runtime_of(core.program.digest)
+        if known is not None and core.program != known.program:
+            fix = "leave out entry, tier and dependencies"
+            raise ContradictoryOptions(f"the runtime {known.name} runs only as published", field="program", fix=fix)
 
     def admit(self, core: JobCore) -> None:
         program = core.program
         if core.input_media != RUN_INPUT:
             raise InvalidField("the job has no script", field="workspace", fix="name the script among its files")
-        if program.dependencies:
-            raise ContradictoryOptions("a runtime links no modules", field="dependencies", fix="leave them out")
         known = runtime_of(program.digest)
         if known is not None and core.limits.memory_bytes < known.runtime.memory_bytes_min:
             raise InvalidField(

@@ -58,7 +58,8 @@ class PublishedRuntime(NamedTuple):
 
     @property
     def title(self) -> str:
-        return f"{self.runtime.name} {self.runtime.version}"
+        """Name and version. The job signs them, so a receipt can name a runtime that its reader does not know."""
+        return self.program.entry
 
     @property
     def capability(self) -> str:
@@ -106,7 +107,7 @@ def _read(name: str, row: dict[str, Any], starter: str) -> PublishedRuntime:
         digest=blob_digest(description),
         size_bytes=len(description),
         profile="command",
-        entry=SCRIPT_ENTRY,
+        entry=f"{name} {runtime.version}",
         wasm_tier="none",
         dependencies=(),
         given=GIVEN,
