@@ -69,7 +69,7 @@ def main() -> None:
         finally:
             cpu_ms(place, "localnet", "down", "--purge")
     figures = {"warm_cpu_ms": round(warm), "cold_cpu_ms": round(cold), "cpu_ms_goal_max": GOAL_MS}
-    print(json.dumps({"figures": figures, "machine": machine}))
+    print(json.dumps({"figures": figures, "machine": machine, "peers": {}}))
 
 
 if __name__ == "__main__":

@@ -119,7 +119,7 @@ def test_the_node_answers_beside_32_hostile_guests(network: Network, client: Quo
     assert patience.asked > 20
     assert patience.longest_s < ANSWER_WITHIN_S
     for kind, view in zip(kinds, ends, strict=True):
-        how = view.error or client.result(view.job).status
+        how = client.result(view.job).status if view.has_result else view.error
         assert how in ENDINGS[kind], f"{kind} ended as {how}"
     assert client.wait(client.submit(guests.private(guests.REVERSE, b"abc")), 30).decrypt() == b"cba"
     assert all(network.alive(name) for name in network.ids if name != "client"), "no process of the network died"

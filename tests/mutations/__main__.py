@@ -37,6 +37,8 @@ class Mutation(NamedTuple):
     file: str
     old: str
     new: str
+    slow: bool = False
+    """Only tests of real processes or whole networks notice it."""
 
 
 MUTATIONS = [Mutation(**row) for row in tomllib.loads(TABLE.read_text())["mutations"]]

@@ -348,11 +348,7 @@ class Builder:
     def _wasm_program(self, module: bytes, given: Given, arguments: tuple[str, ...]) -> Program:
         outline = outline_of(module, "module")
         program = linked(program_of(module, outline, self._entry, self._tier), outline, self._dependencies)
-        check_use(program, outline, given.has_bytes, arguments)
-        if program.profile == "pure" and self._workspace is not None:
-            raise ContradictoryOptions(
-                "a program without imports sees no files", field="files", fix="build the program as a WASI command"
-            )
+        check_use(program, outline, given.has_bytes, arguments, self._workspace is not None)
         return program
 
     def _refuse_unused(self) -> None:

@@ -92,8 +92,12 @@ def _profile(outline: Outline) -> Literal["pure", "command"]:
     return "command" if outline.function_named("_start") is not None else "pure"
 
 
-def check_use(program: Program, outline: Outline, has_input: bool, arguments: tuple[str, ...]) -> None:
-    """Raises a UserError if the program cannot take the input or the arguments."""
+def check_use(program: Program, outline: Outline, has_input: bool, arguments: tuple[str, ...], has_files: bool) -> None:
+    """Raises a UserError if the program cannot take the input, the arguments or the files."""
+    if program.profile == "pure" and has_files:
+        raise ContradictoryOptions(
+            "a program without imports sees no files", field="files", fix="build the program as a WASI command"
+        )
     if program.profile == "pure" and has_input and not takes_buffer(outline, program.entry):
         raise InvalidField(
             f"{program.entry} takes no input", field="input", fix=f"export {program.entry} as {BUFFER_ENTRY}"

@@ -70,7 +70,7 @@ def _raised(name: str, told: object) -> FunctionFailed:
     message, trace, *families = map(_harmless, told)
     known = (vars(builtins).get(family) for family in families)
     errors = (kind for kind in known if isinstance(kind, type) and issubclass(kind, Exception))
-    family = next((kind for kind in errors if not issubclass(kind, _NOT_MIRRORED)), Exception)
+    family: type = next((kind for kind in errors if not issubclass(kind, _NOT_MIRRORED)), Exception)
     fix = _MORE_MEMORY if family is MemoryError else advice_for(trace.encode())
     error = _also(family)(message[:1000], field=name, fix=fix)
     error.trace = trace

@@ -81,7 +81,7 @@ class LiveJobs:
 
     def pulse(self, state: JobState, member: NodeId, pulse: Pulse, now: Millis) -> list[Send]:
         """Notes the pulse of a member that has a place in the round. Returns questions for the log."""
-        job = self._jobs[state.job_id] = self._jobs.pop(state.job_id, None) or LiveJob()
+        job = self._jobs[state.job_id] = self._jobs.pop(state.job_id, LiveJob())
         if len(self._jobs) > JOBS_MAX:
             del self._jobs[next(iter(self._jobs))]
         job.pulses[member] = pulse
