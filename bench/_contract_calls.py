@@ -16,8 +16,8 @@ from quorate.execute.contracts.machine import MachineEngine
 from quorate.execute.contracts.outcomes import arguments_value, balances_of, world_of
 from quorate.execute.contracts.runner import CallRunner
 from quorate.execute.engine import CONTRACT, Limits, Task
-from quorate.execute.isolate import WorkerPool
-from quorate.execute.placement import PoolSettings
+from quorate.execute.pool.isolate import WorkerPool
+from quorate.execute.pool.placement import PoolSettings
 from quorate.language.assembler import assemble
 from quorate.language.host import Call, Context
 from quorate.language.state import ContractState

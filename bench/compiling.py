@@ -21,7 +21,7 @@ from pathlib import Path
 from _machine import facts
 
 from quorate.crypto.digests import blob_digest
-from quorate.execute.compiler import compile_module
+from quorate.execute.pool.compiler import compile_module
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.execute.wasm.settings import artefact_kind, wasmtime_version
 

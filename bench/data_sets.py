@@ -22,8 +22,8 @@ from _machine import facts
 from _network import ROOT, Network, network
 
 import quorate
-from quorate.client.defaults import AskedLimits
-from quorate.client.run import RunRequest, builder_of
+from quorate.client.drafting.defaults import AskedLimits
+from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.execute.runtimes.published import runtime_named
 from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.model.units import MIB

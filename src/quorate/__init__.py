@@ -33,11 +33,11 @@ if TYPE_CHECKING:
     from typing import Any
 
     from quorate.client.blocking import Quorate, connect
-    from quorate.client.builder import NewJob as Job
     from quorate.client.client import Client, aconnect
     from quorate.client.draft import Draft, ResourceLimits
-    from quorate.client.functions import job
-    from quorate.client.python.returns import FunctionFailed
+    from quorate.client.drafting.builder import NewJob as Job
+    from quorate.client.functions.decorator import job
+    from quorate.client.functions.returns import FunctionFailed
     from quorate.client.results import Result
     from quorate.errors import JobError, PeerError, QuorateError, UserError, WorldError
     from quorate.guest import progress
@@ -71,8 +71,8 @@ __all__ = [
 _PLACES = {
     "Client": "quorate.client.client",
     "Draft": "quorate.client.draft",
-    "FunctionFailed": "quorate.client.python.returns",
-    "Job": "quorate.client.builder",
+    "FunctionFailed": "quorate.client.functions.returns",
+    "Job": "quorate.client.drafting.builder",
     "JobError": "quorate.errors",
     "JobView": "quorate.model.views",
     "Quote": "quorate.model.views",
@@ -87,7 +87,7 @@ _PLACES = {
     "WorldError": "quorate.errors",
     "aconnect": "quorate.client.client",
     "connect": "quorate.client.blocking",
-    "job": "quorate.client.functions",
+    "job": "quorate.client.functions.decorator",
     "progress": "quorate.guest",
 }
 _CLASSES = {"Job": "NewJob"}

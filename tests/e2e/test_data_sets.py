@@ -21,9 +21,9 @@ from tests.support.runtimes import SHELF, needs_runtime, runtimes_visible
 
 from quorate import Quorate
 from quorate.client.draft import Draft
+from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.client.here import run_here
 from quorate.client.results import Result
-from quorate.client.run import RunRequest, builder_of
 from quorate.crypto.digests import value_digest
 from quorate.model.dataset import CHUNK_BYTES
 from quorate.node.local_configs import Switches

@@ -17,7 +17,7 @@ from tests.support.network import Network, until
 from tests.support.stored_blobs import asked_for, blob_path, spoil
 
 from quorate import Draft, Job, Quorate
-from quorate.client.builder import Builder
+from quorate.client.drafting.builder import Builder
 from quorate.crypto.digests import blob_digest
 from quorate.doors import problems
 from quorate.errors import InvalidField, MissingDependency

@@ -14,7 +14,7 @@ from tests.support.network import Network, is_gone, running, until
 from tests.support.shipped import compiled
 
 from quorate import Job, JobView, Quorate, ResourceLimits
-from quorate.client.builder import Builder
+from quorate.client.drafting.builder import Builder
 from quorate.crypto.digests import value_digest
 from quorate.errors import JobRejected
 from quorate.receipt.verify import check

@@ -12,7 +12,7 @@ from tests.support import guests
 from tests.support.network import Network, until
 
 from quorate import Job, Quorate, ResourceLimits
-from quorate.client.builder import Builder
+from quorate.client.drafting.builder import Builder
 from quorate.jobs.requester.clocks import SILENCE_MS
 
 LONG_S = 12

@@ -16,7 +16,7 @@ from tests.support.long_mode import sample
 from tests.support.runtimes import needs_runtime, runtime_pool
 
 from quorate.execute.engine import Execution
-from quorate.execute.placement import PoolSettings
+from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.install import script_task
 
 TABLE = tomllib.loads(Path(__file__).with_name("native_twins.toml").read_text("utf-8"))

@@ -13,7 +13,7 @@ from tests.support import guests
 from tests.support.network import Network, running, until
 
 from quorate import Draft, Job, Quorate
-from quorate.client.builder import Builder
+from quorate.client.drafting.builder import Builder
 from quorate.receipt.trust import RESOURCES
 from quorate.receipt.verify import check
 

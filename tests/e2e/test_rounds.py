@@ -14,7 +14,7 @@ from tests.support import guests, rogue_provider
 from tests.support.network import Network, until
 
 from quorate import Draft, Job, JobView, Quorate, ResourceLimits
-from quorate.client.builder import Builder
+from quorate.client.drafting.builder import Builder
 from quorate.errors import AboveCap, CohortTooLarge, JobFailed, JobRejected, VerifyTimeout
 from quorate.jobs.requester.clocks import OPEN_MS
 

@@ -10,8 +10,8 @@ from tests.support.commands import quorate
 from tests.support.network import running, until
 from tests.support.runtimes import copy_runtime, needs_runtime
 
-from quorate.client.defaults import AskedLimits, least_demanding
-from quorate.client.run import RunRequest, builder_of
+from quorate.client.drafting.defaults import AskedLimits, least_demanding
+from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.runtimes.shelf import VARIABLE, RuntimeShelf
 from quorate.receipt.verify import check

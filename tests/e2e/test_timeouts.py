@@ -11,7 +11,7 @@ from tests.support import guests
 from tests.support.network import QUICK_REFUNDS, Network, running, soonest, until
 
 from quorate import Draft, Job, Quorate, ResourceLimits
-from quorate.client.builder import Builder
+from quorate.client.drafting.builder import Builder
 from quorate.errors import CohortTooLarge, MatchTimeout, RunTimeout, TransferTimeout, WorldError
 from quorate.jobs.requester.clocks import RUN_GRACE_MS
 

@@ -13,8 +13,8 @@ from tests.support.network import QUICK_REFUNDS, Network, until
 from tests.support.shipped import compiled, source_of
 
 from quorate import Job, Quorate
-from quorate.client.builder import Builder
-from quorate.client.defaults import QUORUM
+from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.defaults import QUORUM
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.doors import verbs
 from quorate.errors import BadContract, ForbiddenImport, MalformedModule

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.client.toolchains import rust_target
+from quorate.client.drafting.toolchains import rust_target
 from quorate.errors import MissingCompiler
 
 

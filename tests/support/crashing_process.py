@@ -25,7 +25,7 @@ from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.doors import process
 from quorate.errors import QuorateError
-from quorate.execute.isolate import WorkerPool
+from quorate.execute.pool.isolate import WorkerPool
 from quorate.model.codec import decode
 from quorate.model.evidence import Envelope
 

@@ -8,8 +8,8 @@ from pathlib import Path
 from tests.support.repository import ROOT
 
 from quorate import Job
-from quorate.client.builder import Builder
 from quorate.client.draft import Draft
+from quorate.client.drafting.builder import Builder
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 
 GUESTS = ROOT / "examples" / "guests"

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.execute.isolate import WorkerPool
-from quorate.execute.placement import PoolSettings
+from quorate.execute.pool.isolate import WorkerPool
+from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.published import PublishedRuntime, runtime_named
 from quorate.execute.runtimes.shelf import VARIABLE, RuntimeShelf
 

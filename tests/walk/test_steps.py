@@ -12,8 +12,8 @@ from tests.world.genesis import LIMITS, Promise
 from tests.world.town import Cast, Town
 from tests.world.weather import FAIR
 
-from quorate.client.builder import Builder
 from quorate.client.draft import Draft
+from quorate.client.drafting.builder import Builder
 from quorate.client.sealing import Parties, seal
 from quorate.crypto.digests import blob_digest, body_digest, value_digest, xof
 from quorate.crypto.sealing import open_from

@@ -14,8 +14,8 @@ from tests.world.test_contract_calls import KEEPER, deposit
 from tests.world.world import World, play
 
 from quorate import Job
-from quorate.client.defaults import BUDGET_DEFAULT_MICRO
 from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
 from quorate.errors import CohortTooLarge
 from quorate.execute.declared import contract_of
 from quorate.model.offer import Prices

@@ -8,7 +8,7 @@ from tests.world.test_contract_calls import KEEPER, panel
 from tests.world.world import World, play
 
 from quorate import Job
-from quorate.client.defaults import QUORUM
+from quorate.client.drafting.defaults import QUORUM
 from quorate.model.units import JobId
 
 

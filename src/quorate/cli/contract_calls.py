@@ -17,7 +17,7 @@ from quorate.cli.explaining import PARTS, odds
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ASKED, ENDED, PAID, WORLD, epilogue
 from quorate.cli.options import CLOCKS
-from quorate.client.calls import function_named
+from quorate.client.drafting.calls import function_named
 from quorate.doors import problems
 from quorate.errors import InvalidField
 from quorate.model.demands import ProofMethod
@@ -99,8 +99,8 @@ def deploy(
     proof
         quorum (the default), or trust. With trust, one provider alone decides about the contract's state and money.
     """
-    from quorate.client.calls import check_born_with
     from quorate.client.deploying import chosen_proof
+    from quorate.client.drafting.calls import check_born_with
     from quorate.execute.declared import contract_of
     from quorate.language.state import EMPTY_STATE
 
@@ -191,7 +191,7 @@ def call(
 
 
 def _draft(head: ContractHead, function: str, options: CallOptions) -> Draft:
-    from quorate.client.builder import Builder
+    from quorate.client.drafting.builder import Builder
 
     assert head.head is not None
     signature = function_named(head.head.deployment.contract.functions, function)

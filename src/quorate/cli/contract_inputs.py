@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.client.calls import function_named, usage
+from quorate.client.drafting.calls import function_named, usage
 from quorate.errors import (
     BadContract,
     InvalidField,

@@ -127,7 +127,7 @@ def _add_runtime(tell: _Telling) -> None:
 
 
 def _draft(tell: _Telling) -> Draft:
-    from quorate.client.run import RunRequest, builder_of
+    from quorate.client.drafting.run import RunRequest, builder_of
 
     tell.step(f"$ quorate run {SCRIPT} --file {TABLE}")
     with contextlib.chdir(example(FOLDER, SCRIPT).parent):

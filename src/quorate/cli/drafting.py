@@ -20,12 +20,12 @@ from quorate.cli import standard_input
 from quorate.cli.options import JobOptions
 from quorate.cli.summary import FewNotes
 from quorate.cli.usage import WrongUsage
-from quorate.client.builder import Builder
-from quorate.client.defaults import QUORUM, AskedLimits
 from quorate.client.draft import Draft
+from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.defaults import QUORUM, AskedLimits
+from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.drafting.sources import content_of
 from quorate.client.elements import lines_of
-from quorate.client.run import RunRequest, builder_of
-from quorate.client.sources import content_of
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
 from quorate.execute.wasm.guard import inspect
 from quorate.execute.wasm.policy import ENTRY_DEFAULT, check_program

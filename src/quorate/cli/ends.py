@@ -56,7 +56,7 @@ def program_error(
 
 def _from_log(ended: str, log: bytes) -> tuple[str, str]:
     """Adds the reason and the fix that the log gives: a remark of the engine, or the error of a script."""
-    from quorate.client.python.advice import advice_for
+    from quorate.client.drafting.python.advice import advice_for
 
     last = printable(log.decode(errors="replace").rstrip().rpartition("\n")[2])[:REASON_MAX]
     if last.startswith(REMARK):
@@ -91,7 +91,7 @@ def _more_bytes(option: str, unit: int, before: int, more: int) -> str:
 
 def _more_fuel(view: RunTerms, caps: JobLimits) -> str:
     """Raises the time too if that would be the next error."""
-    from quorate.client.defaults import FUEL_PER_MS_SLOW
+    from quorate.client.drafting.defaults import FUEL_PER_MS_SLOW
 
     fuel = min(MORE * view.fuel_max, caps.fuel)
     if fuel <= view.fuel_max:

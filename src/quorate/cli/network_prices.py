@@ -5,7 +5,7 @@ from __future__ import annotations
 from quorate.cli.contract_prices import Tariff, tariff
 from quorate.cli.render import short
 from quorate.client.client import Client
-from quorate.client.defaults import TRUST
+from quorate.client.drafting.defaults import TRUST
 from quorate.model.contract import Contract
 
 

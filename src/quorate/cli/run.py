@@ -22,8 +22,8 @@ from quorate.doors.problems import exit_code
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.client.defaults import Fitted
     from quorate.client.draft import Draft
+    from quorate.client.drafting.defaults import Fitted
     from quorate.model.views import JobView
 
 PATIENCE_STEPS, PATIENCE_STEP_S = 4, 0.2

@@ -125,8 +125,8 @@ def _plain(known: PublishedRuntime, shelf: RuntimeShelf) -> dict[str, Any]:
 def _wait_for_offers(known: PublishedRuntime) -> None:
     """If a local network is up, waits until its node has the new offers. The next command may be `quorate run`."""
     from quorate import connect
-    from quorate.client.builder import Builder
-    from quorate.client.defaults import AskedLimits, least_demanding
+    from quorate.client.drafting.builder import Builder
+    from quorate.client.drafting.defaults import AskedLimits, least_demanding
     from quorate.model.workspace import NO_WORKSPACE
 
     builder = Builder().program(known.program, known.description).workspace(NO_WORKSPACE).array([b""])

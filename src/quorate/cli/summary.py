@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from quorate.cli import render
-from quorate.client.defaults import QUORUM
+from quorate.client.drafting.defaults import QUORUM
 from quorate.model.codec import decode
 from quorate.model.workspace import RUN_INPUT, RunInput
 from quorate.verify.methods import method_of

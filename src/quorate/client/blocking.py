@@ -11,9 +11,9 @@ from typing import Any, TypeVar
 
 from quorate.client.client import COLLUDERS_PER_MILLE, Home, aconnect
 from quorate.client.datasets import AddedData, DataProgress, DataView
-from quorate.client.defaults import Fitted
 from quorate.client.draft import Draft
-from quorate.client.files import Named
+from quorate.client.drafting.defaults import Fitted
+from quorate.client.drafting.files import Named
 from quorate.client.keyring import USER
 from quorate.client.live import Live
 from quorate.client.results import Result

@@ -17,17 +17,17 @@ from collections.abc import AsyncIterator, Sequence
 from os import PathLike
 from types import TracebackType
 
-from quorate.client.calls import check_born_with
 from quorate.client.courier import Courier
 from quorate.client.datasets import AddedData, DataProgress, DataSets, DataView
-from quorate.client.defaults import TRUST, Fitted, best_offered, least_demanding, within_caps, within_offers
 from quorate.client.deploying import call_before_deployment, deployment_of, usual_proof
 from quorate.client.draft import Draft
+from quorate.client.drafting.calls import check_born_with
+from quorate.client.drafting.defaults import TRUST, Fitted, best_offered, least_demanding, within_caps, within_offers
+from quorate.client.drafting.files import Named
+from quorate.client.drafting.programs import outline_of
 from quorate.client.draws import Notary
-from quorate.client.files import Named
 from quorate.client.keyring import USER, Keyring
 from quorate.client.live import Live, LiveReader
-from quorate.client.programs import outline_of
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
 from quorate.client.sealing import Parties, quoted_core
 from quorate.client.submitting import Submitter
@@ -346,7 +346,7 @@ class Client:
         return await self._courier.ask(verbs.quote, QuoteRequest(core=core, colluders_per_mille=colluders_per_mille))
 
     async def fit(self, draft: Draft) -> Fitted:
-        """Fits what the draft leaves open to this network: see `client/defaults.py`. Raises CohortTooLarge."""
+        """Fits what the draft leaves open to this network: see `client/drafting/defaults.py`. Raises CohortTooLarge."""
         if draft.left_open or draft.choices:
             draft = within_caps(draft, self.genesis.caps.limits)
             offered = [(each, (await self.quote(least_demanding(each))).offers) for each in draft.variants]

@@ -10,7 +10,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from itertools import accumulate
 
-from quorate.client.files import LocalFile, Named, listed, placed
+from quorate.client.drafting.files import LocalFile, Named, listed, placed
 from quorate.crypto.data_sealing import DataCipher
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import InvalidField, TooLarge, UnreadableFile

@@ -18,7 +18,7 @@ import msgspec
 
 from quorate.client.courier import Courier
 from quorate.client.data_files import DataSource
-from quorate.client.files import Named
+from quorate.client.drafting.files import Named
 from quorate.client.keyring import DataKeys, Keyring, require_data_name
 from quorate.crypto.data_sealing import DataCipher, chunk_list, use_of
 from quorate.crypto.digests import KEY_BYTES, blob_digest, digest

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import msgspec
 
-from quorate.client.builder import Builder
-from quorate.client.defaults import usual_quorum
 from quorate.client.draft import Draft
+from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.defaults import usual_quorum
 from quorate.client.sealing import Parties
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.model.contract import Contract, Deployment

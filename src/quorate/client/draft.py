@@ -1,4 +1,5 @@
-"""A draft is a job before it is sealed. It is immutable and belongs to no network yet. `client/builder.py` makes it."""
+"""A draft is a job before it is sealed. It is immutable and belongs to no network yet. `client/drafting/builder.py`
+makes it."""
 
 from __future__ import annotations
 

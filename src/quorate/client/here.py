@@ -21,10 +21,10 @@ from quorate.execute.arrays import Arrays
 from quorate.execute.containers.engine import Containers, WithContainers
 from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import Engine, Execution, Module, RunEnd, Task
-from quorate.execute.isolate import WorkerPool
 from quorate.execute.kind import guest_of
 from quorate.execute.kinds import kind_of
-from quorate.execute.placement import PoolSettings, slots_default
+from quorate.execute.pool.isolate import WorkerPool
+from quorate.execute.pool.placement import PoolSettings, slots_default
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, JobLimits

@@ -25,8 +25,8 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import InvalidField
 from quorate.execute.containers.engine import Containers, WithContainers
 from quorate.execute.engine import FULL, Engine
-from quorate.execute.isolate import WorkerPool
-from quorate.execute.placement import PoolSettings
+from quorate.execute.pool.isolate import WorkerPool
+from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.network import Genesis

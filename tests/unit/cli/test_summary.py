@@ -13,7 +13,7 @@ from quorate.cli import render
 from quorate.cli.drafting import draft_of
 from quorate.cli.options import JobOptions
 from quorate.cli.summary import FewNotes, files_parts, sent_line
-from quorate.client.defaults import SMALL_QUORUM
+from quorate.client.drafting.defaults import SMALL_QUORUM
 from quorate.client.result_files import SavedFile
 
 

@@ -12,8 +12,8 @@ from tests.support.linked_guests import ADD, MULTIPLY, SQUARE, SUM_OF_SQUARES, T
 
 import quorate
 from quorate import Job, ResourceLimits
-from quorate.client.builder import Builder
 from quorate.client.draft import PROTECTIONS, Draft
+from quorate.client.drafting.builder import Builder
 from quorate.errors import (
     ContradictoryOptions,
     DependencyCycle,

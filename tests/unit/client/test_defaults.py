@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from quorate.client.builder import Builder
-from quorate.client.defaults import QUORUM, SMALL_QUORUM, AskedLimits, within_caps, within_offers
-from quorate.client.run import RunRequest, builder_of
+from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.defaults import QUORUM, SMALL_QUORUM, AskedLimits, within_caps, within_offers
+from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField
 from quorate.model.codec import decode
 from quorate.model.job import DEFAULT_LIMITS

@@ -8,8 +8,8 @@ import pytest
 from tests.support.values import TRUST, made, quorum
 
 from quorate import Job
-from quorate.client.builder import Builder
 from quorate.client.deploying import call_before_deployment, chosen_proof, usual_proof
+from quorate.client.drafting.builder import Builder
 from quorate.client.sealing import Parties
 from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField
 from quorate.model.contract import Contract, Deployment, FunctionSignature

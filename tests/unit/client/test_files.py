@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.client import files as sending
-from quorate.client.files import gathered
+from quorate.client.drafting import files as sending
+from quorate.client.drafting.files import gathered
 from quorate.client.result_files import save_files
 from quorate.errors import InvalidField, TooLarge, UnreadableFile
 from quorate.model.job import INPUT_BYTES_MAX

@@ -23,11 +23,11 @@ from tests.support.runtimes import needs_runtime, runtimes_visible
 from tests.support.wheels import needing, wheel
 
 import quorate
-from quorate.client.defaults import AskedLimits
+from quorate.client.drafting.defaults import AskedLimits
+from quorate.client.drafting.python.advice import advice_for
+from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.client.here import run_here
-from quorate.client.python.advice import advice_for
 from quorate.client.result_files import save_files
-from quorate.client.run import RunRequest, builder_of
 from quorate.errors import InvalidField, RunTimeout
 
 

@@ -13,10 +13,11 @@ from tests.support.pools import worker_pools
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadSeal
-from quorate.execute import answers, frames
+from quorate.execute import frames
 from quorate.execute.arrays import Arrays
 from quorate.execute.engine import COMMAND, Batch, Task
-from quorate.execute.isolate import WorkerPool
+from quorate.execute.pool import answers
+from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.wasm.wasi.meter import BLOCK_FUEL, BLOCKS_KEPT
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.model.dataset import BLOCK_BYTES

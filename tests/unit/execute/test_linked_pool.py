@@ -12,8 +12,9 @@ from tests.support.pools import MakePool, worker_pools
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, MalformedModule, MissingDependency, NotWasm, UnusedDependency, UserError
-from quorate.execute import jail, loading, placement
+from quorate.execute import jail
 from quorate.execute.engine import Batch, Module, Task
+from quorate.execute.pool import loading, placement
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.trap import RunStatus
 

@@ -5,10 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.execute import placement
 from quorate.execute.engine import Batch, Task
-from quorate.execute.isolate import WorkerPool
-from quorate.execute.placement import PoolSettings, Speeds, pick, to_forget
+from quorate.execute.pool import placement
+from quorate.execute.pool.isolate import WorkerPool
+from quorate.execute.pool.placement import PoolSettings, Speeds, pick, to_forget
 
 QUICK, SLOW = b"q" * 32, b"s" * 32
 

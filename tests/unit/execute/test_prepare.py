@@ -15,9 +15,9 @@ from tests.support.pools import worker_pools
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, MalformedModule, TooLarge
 from quorate.execute import jail
-from quorate.execute.compiler import compile_module
 from quorate.execute.engine import Module, Task
-from quorate.execute.folder_lock import FolderLock
+from quorate.execute.pool.compiler import compile_module
+from quorate.execute.pool.folder_lock import FolderLock
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.execute.wasm.linking import import_name
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm

@@ -13,9 +13,9 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField
 from quorate.execute import jail
 from quorate.execute.engine import Execution, Task
-from quorate.execute.isolate import WorkerPool
 from quorate.execute.kinds import wasm
-from quorate.execute.placement import PoolSettings
+from quorate.execute.pool.isolate import WorkerPool
+from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.wasm.wasmtime_engine import engine_version
 from quorate.model.offer import Offer
 from quorate.model.program import LINKED, TIER_LIMITS

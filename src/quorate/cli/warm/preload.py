@@ -26,7 +26,7 @@ def preload() -> list[Callable[[], object]]:
     """Loads the code. Returns small chores that save each fork some work; the first command need not wait for them."""
     from quorate.cli.prepared import PreparedApp
     from quorate.cli.tree import OPTIONS, app
-    from quorate.client.programs import outline_of
+    from quorate.client.drafting.programs import outline_of
     from quorate.crypto import ristretto
     from quorate.model.codec import Value, prepare
 

@@ -12,10 +12,11 @@ from pathlib import Path
 from typing import TypeVar
 
 from quorate.errors import WorldError
-from quorate.execute import answers, frames
-from quorate.execute.child import ENVIRONMENT_DEFAULT
+from quorate.execute import frames
 from quorate.execute.containers.messages import ContainerNews, FromWarden, ToWarden, WardenBroke
 from quorate.execute.engine import Glimpse
+from quorate.execute.pool import answers
+from quorate.execute.pool.child import ENVIRONMENT_DEFAULT
 
 COMMAND = (sys.executable, "-I", "-B", "-X", "utf8", "-m", "quorate.execute.containers.warden")
 LEAVING_S = 1.0

@@ -19,10 +19,10 @@ from msgspec.structs import replace
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, UnsupportedMachine, WorldError
-from quorate.execute.compiler import CompileFailed, compile_module
 from quorate.execute.engine import COMMAND, OUTPUT_BYTES_MAX, Limits, Task
-from quorate.execute.isolate import WorkerPool
-from quorate.execute.placement import PoolSettings
+from quorate.execute.pool.compiler import CompileFailed, compile_module
+from quorate.execute.pool.isolate import WorkerPool
+from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PRELUDE_ENTRY, SCRIPT_ENTRY, PublishedRuntime
 from quorate.execute.runtimes.shelf import KEY_FILE, ArtefactName, RuntimeShelf, mark_of, opened, parts_of
 from quorate.execute.runtimes.wheels import checked_wheel, downloaded_wheel

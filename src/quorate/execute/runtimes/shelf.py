@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.errors import WorldError
-from quorate.execute.child import PreparedFiles
+from quorate.execute.pool.child import PreparedFiles
 from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PublishedRuntime, published, runtime_of
 from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore
 from quorate.execute.wasm.machine_code import CODE

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from tests.support.wheels import needing, wheel
 
-from quorate.client.python.script import packed_script, script_at
-from quorate.client.run import RunRequest, builder_of
+from quorate.client.drafting.python.script import packed_script, script_at
+from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.errors import BadScript, InvalidField, MissingPackage
 
 

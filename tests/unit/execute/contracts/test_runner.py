@@ -12,8 +12,8 @@ from quorate.execute import jail
 from quorate.execute.contract_wasm.declaration import declare
 from quorate.execute.contracts.outcomes import arguments_value, balances_of, context_of, outcome_value, world_of
 from quorate.execute.engine import CONTRACT, CONTRACT_ENGINES, Batch, Limits, Task
-from quorate.execute.isolate import WorkerPool
-from quorate.execute.placement import MODULES_PER_WORKER, PoolSettings
+from quorate.execute.pool.isolate import WorkerPool
+from quorate.execute.pool.placement import MODULES_PER_WORKER, PoolSettings
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.language import reference

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
-from quorate.client.python.advice import JPEG, NARROW, obstacle_named, where_to_get
-from quorate.client.python.reading import PythonFile, Reach
-from quorate.client.python.whole_numbers import overflowing_lines
+from quorate.client.drafting.python.advice import JPEG, NARROW, obstacle_named, where_to_get
+from quorate.client.drafting.python.reading import PythonFile, Reach
+from quorate.client.drafting.python.whole_numbers import overflowing_lines
 from quorate.errors import BadScript, MissingPackage, UserError
 
 _JPEG_NAME = re.compile(r"(?i)(.*\.)?jpe?g")

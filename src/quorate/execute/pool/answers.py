@@ -11,8 +11,8 @@ import msgspec
 
 from quorate import errors
 from quorate.execute import frames
-from quorate.execute.child import Child
 from quorate.execute.engine import TURN_MS, Batch, Execution, Limits, RunEnd, Task
+from quorate.execute.pool.child import Child
 from quorate.model.trap import FAILURES, RunStatus
 from quorate.model.workspace import Workspace, files_bytes
 

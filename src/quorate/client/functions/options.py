@@ -8,10 +8,10 @@ from typing import Annotated
 
 import msgspec
 
-from quorate.client.builder import Builder
-from quorate.client.defaults import AskedLimits
+from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.defaults import AskedLimits
+from quorate.client.drafting.run import RunRequest
 from quorate.client.keyring import USER, Keyring
-from quorate.client.run import RunRequest
 from quorate.errors import InvalidField
 from quorate.model.demands import ProofMethod
 from quorate.model.units import HOUR_MS, MIB

@@ -10,10 +10,10 @@ from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from quorate import guest
-from quorate.client.files import Named, placed
-from quorate.client.python.checks import ImportedModule, ScriptFault, problems_in
-from quorate.client.python.reading import PythonFile, Reach, parsed
-from quorate.client.sources import content_of
+from quorate.client.drafting.files import Named, placed
+from quorate.client.drafting.python.checks import ImportedModule, ScriptFault, problems_in
+from quorate.client.drafting.python.reading import PythonFile, Reach, parsed
+from quorate.client.drafting.sources import content_of
 from quorate.errors import BadScript
 from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
 from quorate.model.job import INPUT_BYTES_MAX
@@ -55,7 +55,7 @@ def packed_script(script: Script, runtime: str, sent: Sequence[str], note: Calla
     runtimes = [runtime_named(runtime)] if runtime else list(published())
     packages, is_newer, whole = dict[str, bytes](), False, script.whole or script.source
     if b"# /// script" in whole.splitlines():
-        from quorate.client.python import dependencies  # slow to import
+        from quorate.client.drafting.python import dependencies  # slow to import
 
         wanted, pythons = dependencies.declared(script.path, whole)
         is_newer = not pythons.contains("{}.{}.{}".format(*sys.version_info))

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.sources import content_of
+from quorate.client.drafting.sources import content_of
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, PolicyRefused, TooLarge
 from quorate.execute.containers.archive import FIELD, read_image

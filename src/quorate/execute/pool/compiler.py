@@ -16,8 +16,9 @@ from typing import IO
 
 import msgspec
 
-from quorate.execute import answers, frames, jail
-from quorate.execute.placement import PoolSettings
+from quorate.execute import frames, jail
+from quorate.execute.pool import answers
+from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.wasm.artefacts import ARTEFACT_BYTES_MAX
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB

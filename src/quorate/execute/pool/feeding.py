@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Awaitable
 
 from quorate.execute import frames
-from quorate.execute.child import Child, Ticket
+from quorate.execute.pool.child import Child, Ticket
 from quorate.model.trap import RunStatus
 
 

@@ -22,7 +22,7 @@ from typing import NamedTuple
 from quorate.errors import MalformedBytes, QuorateError, WorldError
 from quorate.execute import frames
 from quorate.execute.engine import Execution, Glimpse, Task
-from quorate.execute.halts import ticks_of
+from quorate.execute.pool.halts import ticks_of
 from quorate.execute.porthole import Porthole, new_porthole
 from quorate.model.dataset import block_count
 from quorate.model.trap import RunStatus

@@ -9,8 +9,8 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from quorate.execute import jail
-from quorate.execute.child import COMMAND_DEFAULT, ENVIRONMENT_DEFAULT, Child, Ticket
 from quorate.execute.engine import FULL, MACHINE, Batch, Task
+from quorate.execute.pool.child import COMMAND_DEFAULT, ENVIRONMENT_DEFAULT, Child, Ticket
 from quorate.model.units import KIB, MIB
 
 MODULES_PER_WORKER = 32

@@ -11,9 +11,9 @@ from collections.abc import Callable
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, TooLarge
 from quorate.execute import frames
-from quorate.execute.child import Child, Ticket, WorkerStep
 from quorate.execute.engine import CONTRACT, MACHINE, Module, Task
-from quorate.execute.placement import MODULES_PER_WORKER, PoolSettings, to_forget
+from quorate.execute.pool.child import Child, Ticket, WorkerStep
+from quorate.execute.pool.placement import MODULES_PER_WORKER, PoolSettings, to_forget
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.execute.wasm.guard import CONTRACTS
 from quorate.language.binary import MAGIC

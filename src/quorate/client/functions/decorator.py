@@ -18,11 +18,11 @@ from itertools import islice
 from typing import Any, Generic, ParamSpec, TypeVar, overload
 
 from quorate.client.draft import Draft
-from quorate.client.function_calls import FunctionCalls
-from quorate.client.function_options import FunctionOptions
-from quorate.client.python.excerpt import excerpt_of, origin_of
-from quorate.client.python.script import PACKAGES, Script
-from quorate.client.run import builder_of, python_runnable
+from quorate.client.drafting.python.script import PACKAGES, Script
+from quorate.client.drafting.run import builder_of, python_runnable
+from quorate.client.functions.calls import FunctionCalls
+from quorate.client.functions.excerpt import excerpt_of, origin_of
+from quorate.client.functions.options import FunctionOptions
 from quorate.errors import InvalidField, WrongArguments
 from quorate.guest.calling import FUNCTION, PLAIN_VALUES
 from quorate.guest.values import NoPlainValue, pack

@@ -22,22 +22,23 @@ from functools import partial
 from itertools import islice
 
 from quorate.errors import AboveCap, InvalidField, UnsupportedMachine, WorldError
-from quorate.execute import answers, frames, jail
-from quorate.execute.child import Child, ChildSettings, Ticket, WorkerStep
-from quorate.execute.compiler import CompileFailed
+from quorate.execute import frames, jail
 from quorate.execute.engine import Execution, Glimpse, Module, Task
-from quorate.execute.feeding import feed
-from quorate.execute.loading import ModuleLoading
-from quorate.execute.placement import (
+from quorate.execute.pool import answers
+from quorate.execute.pool.child import Child, ChildSettings, Ticket, WorkerStep
+from quorate.execute.pool.compiler import CompileFailed
+from quorate.execute.pool.feeding import feed
+from quorate.execute.pool.loading import ModuleLoading
+from quorate.execute.pool.placement import (
     PoolSettings,
     Speeds,
     pick,
     shortfall,
     slots_default,
 )
-from quorate.execute.prepare import Installed, Preparations
+from quorate.execute.pool.prepare import Installed, Preparations
+from quorate.execute.pool.worker_clocks import WorkerClocks
 from quorate.execute.wasm.artefacts import ArtefactStore
-from quorate.execute.worker_clocks import WorkerClocks
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import ast
 from typing import NamedTuple
 
-from quorate.client.python.reading import PythonFile
+from quorate.client.drafting.python.reading import PythonFile
 
 LARGEST = 2**31 - 1
 UNKNOWN = 100_000

@@ -11,9 +11,9 @@ from typing import Any, Generic, TypeVar
 from quorate.client.blocking import connect
 from quorate.client.draft import Draft
 from quorate.client.elements import Element
-from quorate.client.function_options import FunctionOptions
+from quorate.client.functions.options import FunctionOptions
+from quorate.client.functions.returns import FunctionEnd, FunctionFailed, end_of_call
 from quorate.client.here import run_here
-from quorate.client.python.returns import FunctionEnd, FunctionFailed, end_of_call
 from quorate.client.result_files import save_files
 from quorate.doors.problems import error_named
 from quorate.errors import InvalidField, JobError

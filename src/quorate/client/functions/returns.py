@@ -7,8 +7,8 @@ import re
 from functools import cache
 from typing import Any, NamedTuple
 
+from quorate.client.drafting.python.advice import advice_for
 from quorate.client.elements import Element
-from quorate.client.python.advice import advice_for
 from quorate.errors import JobFailed
 from quorate.guest.calling import RAISED, RETURNED
 from quorate.guest.values import unpack

@@ -13,12 +13,12 @@ from typing import Any, Literal
 
 import msgspec
 
-from quorate.client.calls import Called, called
-from quorate.client.defaults import BUDGET_DEFAULT_MICRO, QUORUM, TRUST, AskedLimits
 from quorate.client.draft import Draft, ResourceLimits
+from quorate.client.drafting.calls import Called, called
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, TRUST, AskedLimits
+from quorate.client.drafting.programs import check_use, linked, outline_of, program_of
+from quorate.client.drafting.sources import Source, content_of, module_of
 from quorate.client.elements import Given, packed, with_workspace
-from quorate.client.programs import check_use, linked, outline_of, program_of
-from quorate.client.sources import Source, content_of, module_of
 from quorate.crypto.data_sealing import uses_of
 from quorate.crypto.digests import blob_digest
 from quorate.errors import (

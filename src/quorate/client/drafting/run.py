@@ -14,14 +14,14 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.builder import Builder
-from quorate.client.defaults import AskedLimits
-from quorate.client.files import Named, gathered, listed
+from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.defaults import AskedLimits
+from quorate.client.drafting.files import Named, gathered, listed
+from quorate.client.drafting.programs import is_command
+from quorate.client.drafting.python.script import Script, packed_script, script_at
+from quorate.client.drafting.sources import module_of
+from quorate.client.drafting.toolchains import built
 from quorate.client.keyring import USER, Keyring
-from quorate.client.programs import is_command
-from quorate.client.python.script import Script, packed_script, script_at
-from quorate.client.sources import module_of
-from quorate.client.toolchains import built
 from quorate.errors import InvalidField, NotWasm
 from quorate.model.dataset import DataSet
 from quorate.model.workspace import RunFile, Workspace
@@ -104,7 +104,7 @@ def _data_sets(given: Sequence[str | DataSet]) -> tuple[DataSet, ...]:
 
 def _container(request: RunRequest) -> tuple[RunRequest, Runnable]:
     """Also returns the request, with the arguments and the environment that the image adds."""
-    from quorate.client.containers import container_start  # other jobs should not wait for tarfile and gzip
+    from quorate.client.drafting.containers import container_start  # other jobs should not wait for tarfile and gzip
 
     start = container_start(request.program, request.arguments, request.environment, repeatable=request.repeatable)
     request.note("the image is not sealed; it runs on the provider's kernel, and the kernel is the wall")

@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Sequence
 
 from quorate.errors import WorldError
-from quorate.execute.child import Child
-from quorate.execute.halts import Halts
-from quorate.execute.placement import PoolSettings
+from quorate.execute.pool.child import Child
+from quorate.execute.pool.halts import Halts
+from quorate.execute.pool.placement import PoolSettings
 from quorate.model.trap import RunStatus
 
 

@@ -19,13 +19,14 @@ from typing import TypeAlias
 import msgspec
 
 from quorate.errors import UserError
-from quorate.execute import answers, frames
-from quorate.execute.child import PreparedFiles
-from quorate.execute.compiler import CompileFailed, compile_module
+from quorate.execute import frames
 from quorate.execute.engine import CONTRACT, Module, Task
-from quorate.execute.folder_lock import FolderLock
-from quorate.execute.loading import require_digest
-from quorate.execute.placement import PoolSettings
+from quorate.execute.pool import answers
+from quorate.execute.pool.child import PreparedFiles
+from quorate.execute.pool.compiler import CompileFailed, compile_module
+from quorate.execute.pool.folder_lock import FolderLock
+from quorate.execute.pool.loading import require_digest
+from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore
 from quorate.execute.wasm.guard import DEFAULT as GUARD
 from quorate.execute.wasm.machine_code import CODE

@@ -1,0 +1,1 @@
+"""`@quorate.job`: Python functions that run as jobs. Begin at `decorator`."""
