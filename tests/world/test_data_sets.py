@@ -105,6 +105,7 @@ def test_each_member_fetches_each_chunk_once_for_all_jobs(file: Path) -> None:
 def test_what_a_job_says_in_public_fetches_nothing(file: Path) -> None:
     async def story(world: World) -> None:
         draft = await added(world, file)
+        assert "Others can see that jobs share a set" in (await world.customers[0].quote(draft)).who_sees[-1]
         assert await run(world, draft) == RIGHT
         (stranger,) = (one for one in providers(world) if not one.disk.chunks.files)
         address = value_digest(chunk_list(await world.customers[0].data("trips")))

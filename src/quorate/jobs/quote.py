@@ -22,7 +22,7 @@ from quorate.model.views import OfferLine, Quote, Risk, Setting
 from quorate.model.workspace import RUN_INPUT
 from quorate.privacy import tiers
 from quorate.privacy.tiers import tier_of
-from quorate.receipt.trust import OPERATORS, TLS, machine
+from quorate.receipt.trust import OPERATORS, TLS, data_sets, machine
 from quorate.verify import methods
 from quorate.verify.methods import method_of
 from quorate.verify.odds import panel_odds
@@ -140,7 +140,8 @@ def _risk(proof: Proof, pool: int, colluders_per_mille: int, rounds: int, call: 
 
 def _who_sees(core: JobCore) -> tuple[str, ...]:
     words = tier_of(core).words
-    return words.who_sees, *words.others_see, SCRIPT_IS_INPUT if core.input_media == RUN_INPUT else PROGRAM_SEEN
+    program = SCRIPT_IS_INPUT if core.input_media == RUN_INPUT else PROGRAM_SEEN
+    return tuple(filter(None, (words.who_sees, *words.others_see, program, data_sets(core))))
 
 
 def _sentences(core: JobCore) -> tuple[str, ...]:
