@@ -52,7 +52,8 @@ def copy_runtime(name: str, shelf: RuntimeShelf) -> PublishedRuntime:
     """Puts an installed runtime on another shelf. The files may be hard links: replace them, and never write to one."""
     known = needs_runtime(name)
     shelf.folder.mkdir(exist_ok=True)
-    unseen = shutil.copytree(SHELF.folder / name, shelf.folder / "copy", copy_function=_link_or_copy)
+    drafts = shutil.ignore_patterns("*.draft")  # another test may be adding the runtime again
+    unseen = shutil.copytree(SHELF.folder / name, shelf.folder / "copy", ignore=drafts, copy_function=_link_or_copy)
     unseen.rename(shelf.folder / name)
     return known
 
