@@ -105,8 +105,8 @@ class JobOptions:
     fuel: Annotated[int | None, Parameter(group=LIMITS, converter=whole_number)] = None
     """The most instructions of the program, such as 1e11 (default: what the budget buys, at most 1e13)."""
     array_seconds: Annotated[float | None, Parameter(group=LIMITS)] = None
-    """The longest that all runs of an array may take together, in seconds (default: the sum of their limits, up to
-    600)."""
+    """The longest that all runs of an array may take together, in seconds (default: the limit of one run, or the
+    sum of their limits up to 600 if that is more)."""
     output_kib: Annotated[int | None, Parameter(group=LIMITS)] = None
     """The most that the program's output and new files may hold, in KiB (default: what the network allows)."""
 
@@ -124,7 +124,8 @@ class JobOptions:
     match_seconds: Annotated[float | None, Parameter(group=CLOCKS)] = None
     """The longest that finding providers and reserving the money may take, in seconds (default 30)."""
     transfer_seconds: Annotated[float | None, Parameter(group=CLOCKS)] = None
-    """The longest that sending program and input to the providers may take, in seconds (default 300)."""
+    """The longest that sending and compiling may take, in seconds (default 300; more for a large program or data
+    set)."""
     verify_seconds: Annotated[float | None, Parameter(group=CLOCKS)] = None
     """The longest that votes may take after the first one, in seconds (default 60)."""
     budget: Annotated[int | None, Parameter(group=CLOCKS, converter=whole_number)] = None
@@ -135,8 +136,7 @@ class JobOptions:
     entry: Annotated[str, Parameter(group=MODULES)] = ""
     """The exported function to start at (default: run for a pure module, _start for a command)."""
     profile: Annotated[Literal["pure", "command"] | None, Parameter(group=MODULES)] = None
-    """What the module may import: nothing (pure), or WASI with standard streams (command). Default: found from the
-    module."""
+    """What the module may import: nothing (pure), or WASI (command). Default: found from the module."""
     tier: Annotated[Literal["light", "full"] | None, Parameter(group=MODULES)] = None
     """Limits by name: light (16 MiB, 10^8 fuel, 5 s) or full (256 MiB, 10^10 fuel, 30 s)."""
 
