@@ -97,5 +97,6 @@ class LiveLog:
             render.note_field("note", f"the providers vote on only {render.size(LOG_BYTES_MAX)} of a log")
             _, found, after = agreed.rpartition(stream.last)
             return after if found else b""
-        render.note_field("warning", f"the live {name} above was false; this is what the providers agree on")
+        then = "; this is what the providers agree on" if agreed else ", or the run lost it when it reached a limit"
+        render.note_field("warning", f"the live {name} above was false{then}")
         return agreed

@@ -33,7 +33,9 @@ def test_whole_lines_are_printed_once(capsys: pytest.CaptureFixture[str]) -> Non
 def test_a_false_live_log_is_corrected(agreed: bytes, capsys: pytest.CaptureFixture[str]) -> None:
     log, _ = printed((0, b"sum: 7\n"))
     assert log.rest("stderr", agreed) == agreed
-    assert "was false" in capsys.readouterr().err
+    said = capsys.readouterr().err
+    assert "was false" in said
+    assert ("reached a limit" in said) == (not agreed), "honest providers keep no output that is too long"
 
 
 def test_a_log_beyond_the_agreed_part_is_not_called_false(capsys: pytest.CaptureFixture[str]) -> None:
