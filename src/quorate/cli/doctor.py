@@ -17,6 +17,7 @@ from quorate.cli import render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.doors.problems import exit_code
+from quorate.node.home import DOOR
 
 if TYPE_CHECKING:
     from quorate.node.roles.provider.selftest import Passed
@@ -140,7 +141,7 @@ def socket_facts(home: Path) -> dict[str, Any]:
     """Whether the door's Unix socket fits under this home (`sun_path` of the kernel holds 107 bytes)."""
     from quorate.node.config import SOCKET_PATH_BYTES_MAX
 
-    path = home / "node" / "door.sock"
+    path = home / DOOR
     size = len(os.fsencode(path))
     return {"path": str(path), "bytes": size, "bytes_max": SOCKET_PATH_BYTES_MAX, "fits": size <= SOCKET_PATH_BYTES_MAX}
 

@@ -12,10 +12,11 @@ from quorate.cli.everywhere import OutputOptions
 from quorate.cli.files_out import write_whole
 from quorate.cli.handing_out import Destination, bad_end, ends_as_data, files_of, saved_as_data, stdout_of
 from quorate.cli.options import JobOptions
-from quorate.client.here import CAPS, arun_here
+from quorate.client.here import arun_here
 from quorate.client.result_files import save_files
 from quorate.doors.problems import exit_code
 from quorate.errors import ContradictoryOptions
+from quorate.model.network import LIMITS_MAX
 
 FOR_NETWORKS = (
     *("public", "replication", "proof", "threshold", "one_in", "allow", "budget", "region"),
@@ -41,7 +42,7 @@ def run_here(words: Sequence[str], options: JobOptions, key: str, where: Destina
     parts, logs, fuel = foreground.run(lambda: arun_here(draft))
     elapsed_ms, log, limits = int(1000 * (time.monotonic() - began)), b"".join(logs), draft.limits
     terms = _Terms(limits.memory_bytes, limits.fuel, limits.run_ms, limits.output_bytes, draft.output_media)
-    error, text = bad_end(terms, CAPS, parts, log), log.decode(errors="replace")
+    error, text = bad_end(terms, LIMITS_MAX, parts, log), log.decode(errors="replace")
     saved = save_files(files_of(parts), where.folder)
     if where.stdout is not None:
         write_whole(where.stdout, stdout_of(parts), secret=True)

@@ -16,6 +16,7 @@ from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.doors.problems import exit_code
 from quorate.errors import InvalidField, NoNetwork
+from quorate.node.home import DOOR
 
 if TYPE_CHECKING:
     from quorate.model.network import Genesis
@@ -202,7 +203,7 @@ def status(*, output: OutputOptions = PLAIN) -> int:
     processes = localnet.status(home)
     if not processes:
         raise _no_network(home)
-    seen = localnet.overview(home / "node" / "door.sock")
+    seen = localnet.overview(home / DOOR)
     alive = all(process.alive for process in processes)
     supervised = localnet.is_supervised(home)
     ids = _node_ids(home)
@@ -315,7 +316,7 @@ def _row(process: ProcessStatus) -> tuple[object, ...]:
 
 
 def _overview(home: Path, seen: dict[str, Any]) -> dict[str, Any]:
-    return {"home": str(home), "door": str(home / "node" / "door.sock"), "answers": bool(seen), **seen}
+    return {"home": str(home), "door": str(home / DOOR), "answers": bool(seen), **seen}
 
 
 def _lines(home: Path, seen: dict[str, Any]) -> list[str]:

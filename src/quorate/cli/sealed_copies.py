@@ -7,11 +7,12 @@ from typing import Any
 from quorate.client.courier import Courier
 from quorate.doors import verbs
 from quorate.node.config import home_folder
+from quorate.node.home import DOOR
 
 
 async def sealed_copies(job: str) -> list[dict[str, Any]]:
     """The member, digest and size of each copy. Raises NotFinished, or the JobError that ended the job."""
-    courier = Courier(home_folder() / "node" / "door.sock")
+    courier = Courier(home_folder() / DOOR)
     try:
         view = await courier.ask(verbs.result, verbs.JobName(job))
         return [

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from quorate.cli import render
 from quorate.client.drafting.defaults import QUORUM
 from quorate.model.codec import decode
-from quorate.model.workspace import RUN_INPUT, RunInput
+from quorate.model.workspace import PACKAGES, RUN_INPUT, RunInput
 from quorate.verify.methods import method_of
 
 if TYPE_CHECKING:
@@ -25,8 +25,6 @@ if TYPE_CHECKING:
 
 NAMES_MAX = 3
 NOTES_MAX = 4
-PACKAGES = ".packages/"
-"""The files below it travel with a script, but the user has not named them."""
 
 
 class FewNotes:

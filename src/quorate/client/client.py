@@ -52,6 +52,7 @@ from quorate.model.transaction import AskContract, ContractHead
 from quorate.model.units import DIGEST_BYTES, Digest, JobId, Millis, NodeId
 from quorate.model.views import DeploymentQuote, Explanation, JobList, JobView, NetworkView, Quote, Ready
 from quorate.node.config import home_folder, load_genesis
+from quorate.node.home import DOOR
 from quorate.privacy.tier import JobKeys
 from quorate.verify.methods import method_of
 
@@ -67,7 +68,7 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
     genesis = load_genesis(folder)
     keyring = Keyring(folder / user)
     notary = Notary(keyring.identity(), genesis, secrets.token_bytes)
-    courier = Courier(folder / "node" / "door.sock")
+    courier = Courier(folder / DOOR)
     try:
         node = await _node_behind(courier, genesis)
     except BaseException:

@@ -27,12 +27,12 @@ from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings, slots_default
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.runtimes.shelf import RuntimeShelf
-from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, JobLimits
+from quorate.model.network import LIMITS_MAX
 from quorate.model.trap import RunStatus, is_votable
-from quorate.model.units import DAY_MS, DIGEST_BYTES, MIB, Digest, Fuel, Millis, NodeId
+from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
 from quorate.node.config import home_folder
+from quorate.node.home import DOOR
 
-CAPS = JobLimits(memory_bytes=4096 * MIB, fuel=Fuel(10**15), run_ms=Millis(DAY_MS), output_bytes=ARRAY_OUTPUT_BYTES_MAX)
 _ZEROS = Digest(bytes(DIGEST_BYTES))
 _NOBODY = Parties(_ZEROS, NodeId(_ZEROS), NodeId(_ZEROS))
 
@@ -69,7 +69,7 @@ async def arun_here(draft: Draft, home: str | None = None) -> RanHere:
     slots = min(draft.elements, slots_default())
     async with AsyncExitStack() as stack:
         if guest.workspace.data:
-            courier = Courier(home_folder(home or "") / "node" / "door.sock")
+            courier = Courier(home_folder(home or "") / DOOR)
             stack.push_async_callback(courier.close)
             guest = guest._replace(blocks=blocks_at_node(courier, guest.workspace.data))
         task = kind.task(b"here", core, guest)
@@ -82,9 +82,10 @@ async def arun_here(draft: Draft, home: str | None = None) -> RanHere:
 def _runnable_here(draft: Draft) -> Draft:
     if draft.call is not None:
         raise InvalidField("a call of a contract needs its ledger", field="here", fix="submit it to the network")
-    for name in CAPS.__struct_fields__:
-        if getattr(draft.limits, name) > getattr(CAPS, name):
-            raise AboveCap(str(getattr(draft.limits, name)), field=name, limit=str(getattr(CAPS, name)), fix="lower it")
+    for name in LIMITS_MAX.__struct_fields__:
+        asked, most = getattr(draft.limits, name), getattr(LIMITS_MAX, name)
+        if asked > most:
+            raise AboveCap(str(asked), field=name, limit=str(most), fix="lower it")
     for variant in draft.variants:
         runtime = runtime_of(variant.program.digest)
         if runtime is None or RuntimeShelf().has(runtime):

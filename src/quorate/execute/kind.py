@@ -72,7 +72,6 @@ class ProgramKind(ABC):
     """Whether providers compile it as a WebAssembly module, so that a client can validate it first."""
     reads_data = False
     """Whether its guests can read data sets."""
-    reaches_gpu = False
     any_engine = False
     """Whether result and fuel are the same on every engine."""
     other_engines = (
@@ -107,9 +106,9 @@ class ProgramKind(ABC):
         return ""
 
     def require_use(self, resources: Resources, stored_bytes: int) -> None:
-        """Raises ContradictoryOptions if the program cannot use the GPUs, or if the storage is less than
+        """Raises ContradictoryOptions if the job asks for a GPU, or if the storage is less than
         `stored_bytes`, which program, input and outputs can take."""
-        if resources.gpu_units and not self.reaches_gpu:
+        if resources.gpu_units:
             raise ContradictoryOptions(
                 f"{resources.gpu_units} for a program of kind {self.word}",
                 field="gpu_units",

@@ -10,11 +10,14 @@ from quorate.errors import AboveCap, InvalidField, OtherVersion, TooLarge
 from quorate.model.codec import Part, Value, decode, entry_in
 from quorate.model.identity import KeyBundle
 from quorate.model.job import Job, JobLimits
-from quorate.model.units import KIB, LEDGER_KEYS_MAX, MIB, Bytes32, Count, Hash, Micro, Ms, Word
+from quorate.model.units import DAY_MS, KIB, LEDGER_KEYS_MAX, MIB, Bytes32, Count, Fuel, Hash, Micro, Millis, Ms, Word
 
 PROTOCOL_VERSION = 1
 """The version of the protocol that this program speaks. Raise it with every change of a value or of a rule."""
 DRAW_BLOCKS_MAX = 1
+LIMITS_MAX = JobLimits(memory_bytes=4096 * MIB, fuel=Fuel(10**15), run_ms=Millis(DAY_MS), output_bytes=64 * MIB)
+"""The caps of a local network, and of a run on the user's own machine: a day, and fuel for about as long (a second
+takes up to 10^10)."""
 
 
 class GenesisAccount(Part, frozen=True):

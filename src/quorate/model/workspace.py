@@ -25,6 +25,8 @@ NAME_BYTES_MAX = 255
 PATH_DEPTH_MAX = 32
 RESERVED_NAMES = ("dev", "resume", "tmp", "usr")
 """Names in the working folder that belong to the provider or to a runtime."""
+PACKAGES = ".packages/"
+"""The folder of the packages that travel with a script. Runtimes look for imports there."""
 TEXTS_MAX = 1024
 TEXT_MAX = 32_768
 

@@ -7,7 +7,7 @@ QUORATE_HOME/
   node/                     the requester's node, with its door (door.sock)
   sequencer/  provider-1/   one folder for each further process: keys, certificate, store, blobs, log
   artefacts/ artefact.key   the machine code that the providers have compiled, and the key that authenticates it
-  warm/                     the sockets of the processes that keep `quorate compute` loaded
+  warm/                     the sockets of the processes that keep the commands for jobs loaded
 """
 
 from __future__ import annotations

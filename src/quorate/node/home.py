@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 
+DOOR = "node/door.sock"
+"""The socket of the user's node under QUORATE_HOME."""
 WARM = "warm"
 """The folder under QUORATE_HOME with the sockets and records of warm processes (`cli/warm/`)."""
 
@@ -17,4 +19,4 @@ def home_path(given: str = "") -> str:
 
 def has_door(home: str) -> bool:
     """Whether the user's node has opened its door under `home`."""
-    return os.path.exists(os.path.join(home, "node", "door.sock"))
+    return os.path.exists(os.path.join(home, DOOR))

@@ -36,11 +36,11 @@ from quorate.errors import (
 )
 from quorate.model.codec import encode
 from quorate.model.identity import DEFAULT_SUITE
-from quorate.model.job import INPUT_BYTES_MAX, JobLimits
-from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Windows
-from quorate.model.units import DAY_MS, MIB, Digest, Fuel, MicroCredits, Millis
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.network import LIMITS_MAX, PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Windows
+from quorate.model.units import DAY_MS, MIB, Digest, MicroCredits, Millis
 from quorate.node.config import check_socket_path, load_genesis
-from quorate.node.home import WARM
+from quorate.node.home import DOOR, WARM
 from quorate.node.local_configs import AS_BEFORE, Switches, checked_switches, configure, process_names
 from quorate.node.processes import RECORD, Process, ProcessEnd, is_alive, record, recorded, start_time, warm_processes
 
@@ -54,8 +54,6 @@ EPOCH_MS = 60_000
 STAKE_MICRO = 10**9
 BOND_MICRO = 1_000
 KIBIBYTE_MICRO = 1_000
-LIMITS_MAX = JobLimits(memory_bytes=4096 * MIB, fuel=Fuel(10**15), run_ms=Millis(DAY_MS), output_bytes=64 * MIB)
-"""The most that a job may ask for: a day, and fuel for about as long (a second takes up to 10^10)."""
 WINDOWS = Windows(commit_ms=Millis(10_000), reveal_ms=Millis(60_000), cancel_ms=Millis(10_000))
 """`reveal_ms` is longer than a restart of the network, because a committed member that is away for this whole window
 loses its bond. After a cancellation, the requester waits for `cancel_ms`. The other windows matter only if its node is
@@ -111,7 +109,7 @@ def up(
     """Starts the network under `home`, and creates its keys and genesis if there are none. Returns when the ledger has
     the offer of every provider. Does nothing to a running network; `nodes` must then be None or the number of its
     providers."""
-    check_socket_path(home / "node" / "door.sock")
+    check_socket_path(home / DOOR)
     was_up = any(is_alive(process) for process in (*recorded(home), _supervisor(home)))
     with _disk_errors(home):
         switches = checked_switches(home, switches, was_up=was_up)
@@ -128,7 +126,7 @@ def up(
         if not was_up:
             down(home)
         raise
-    return LocalNet(value_digest(load_genesis(home)), recorded(home), home / "node" / "door.sock", was_up)
+    return LocalNet(value_digest(load_genesis(home)), recorded(home), home / DOOR, was_up)
 
 
 def _require_shape(home: Path, nodes: int | None) -> None:
@@ -296,7 +294,7 @@ def end_supervisor(home: Path) -> None:
 def _await_ready(home: Path, *, patient: bool) -> None:
     """Waits until the ledger has the offer of every provider. If a process ends at the first start of a network, this
     gives up. With `patient`, it lets the supervisor start the process again."""
-    door = home / "node" / "door.sock"
+    door = home / DOOR
     providers = len(process_names(home)) - 2
     deadline = time.monotonic() + START_TIMEOUT_S
     while time.monotonic() < deadline:
@@ -355,7 +353,7 @@ def down(home: Path, *, purge: bool = False) -> list[str]:
     running = [process for process in recorded(home) if is_alive(process)]
     _stop(running)
     (home / RECORD).unlink(missing_ok=True)
-    (home / "node" / "door.sock").unlink(missing_ok=True)
+    (home / DOOR).unlink(missing_ok=True)
     _end_warm(home)
     if purge and any((home / name).exists() for name in ("network.cbor", "authority.key")):
         _purge(home)

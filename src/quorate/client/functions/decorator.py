@@ -18,7 +18,7 @@ from itertools import islice
 from typing import Any, Generic, ParamSpec, TypeVar, overload
 
 from quorate.client.draft import Draft
-from quorate.client.drafting.python.script import PACKAGES, Script
+from quorate.client.drafting.python.script import Script
 from quorate.client.drafting.run import builder_of, python_runnable
 from quorate.client.functions.calls import FunctionCalls
 from quorate.client.functions.excerpt import excerpt_of, origin_of
@@ -27,7 +27,7 @@ from quorate.errors import InvalidField, WrongArguments
 from quorate.guest.calling import FUNCTION, PLAIN_VALUES
 from quorate.guest.values import NoPlainValue, pack
 from quorate.model.job import ELEMENTS_MAX
-from quorate.model.workspace import RunFile
+from quorate.model.workspace import PACKAGES, RunFile
 
 P = ParamSpec("P")
 R = TypeVar("R")

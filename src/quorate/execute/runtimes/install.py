@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
 import fcntl
 import io
 import os
@@ -18,7 +17,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from quorate.crypto.digests import blob_digest
-from quorate.errors import DiskFull, UnsupportedMachine, WorldError
+from quorate.errors import DISK_FULL_CODES, DiskFull, UnsupportedMachine, WorldError
 from quorate.execute.engine import COMMAND, OUTPUT_BYTES_MAX, Limits, Task
 from quorate.execute.pool.compiler import CompileFailed, compile_module
 from quorate.execute.pool.isolate import WorkerPool
@@ -115,7 +114,7 @@ class Installer:
                     await asyncio.sleep(LOOK_S)
                 yield
         except OSError as fault:
-            error = DiskFull if fault.errno in (errno.ENOSPC, errno.EDQUOT) else WorldError
+            error = DiskFull if fault.errno in DISK_FULL_CODES else WorldError
             fix = "mend that, or name another folder in QUORATE_RUNTIMES"
             raise error(f"{self._shelf.folder}: {fault.strerror}", field="runtime", fix=fix) from None
 

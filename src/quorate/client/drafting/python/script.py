@@ -17,9 +17,8 @@ from quorate.client.drafting.sources import content_of
 from quorate.errors import BadScript
 from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.workspace import path_fault
+from quorate.model.workspace import PACKAGES, path_fault
 
-PACKAGES = ".packages/"
 WARNINGS_MAX = 3
 
 

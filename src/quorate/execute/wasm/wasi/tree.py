@@ -15,10 +15,9 @@ from quorate.execute.wasm.wasi.content import HeldContent, Mount
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode, StreamInode
 from quorate.execute.wasm.wasi.meter import ENTRY_BYTES, ENTRY_FUEL, NAME_FUEL, Meter
 from quorate.execute.wasm.wasi.streams import DEVICES, STREAM_RIGHTS
-from quorate.model.workspace import RESERVED_NAMES, RunFile
+from quorate.model.workspace import NAME_BYTES_MAX, RESERVED_NAMES, RunFile
 
 SYSTEM_FOLDERS = tuple(name.encode() for name in RESERVED_NAMES)
-NAME_BYTES_MAX = 255
 LINKS_MAX = 32
 AnyInode = TypeVar("AnyInode", bound=Inode)
 
