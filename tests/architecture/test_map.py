@@ -92,7 +92,17 @@ def defined(scope: ast.Module | ast.ClassDef) -> set[str]:
 
 def test_the_functions_on_the_path_of_a_job_are_where_the_page_says() -> None:
     section = (ROOT / "ARCHITECTURE.md").read_text().split("## Where the code is")[1].split("\n## ")[0]
-    rows = [re.findall(r"`([^`]+)`", line) for line in section.splitlines() if line.startswith("|")][2:]
+    rows = [re.findall(r"`([^`]+)`", line) for line in section.splitlines() if line.startswith("|") and "`" in line]
     assert len(rows) >= 7
     for file, *names in rows:
         assert set(names) - defined(ast.parse((SOURCE / file).read_text())) == set(), file
+
+
+def test_the_files_that_the_page_names_exist() -> None:
+    named = re.findall(r"`((?:[a-z_]+/)+[a-z_.]*)`", (ROOT / "ARCHITECTURE.md").read_text())
+    assert [path for path in named if not (SOURCE / path).exists() and not (ROOT / path).exists()] == []
+
+
+def test_the_glossary_has_each_word_once_and_in_order() -> None:
+    words = re.findall(r"(?m)^\| (.+?) \|", (ROOT / "GLOSSARY.md").read_text().lower())[1:]
+    assert words == sorted(set(words))
