@@ -6,9 +6,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import QUORUM, SMALL_QUORUM, AskedLimits, within_caps, within_offers
+from quorate.client.drafting.defaults import QUORUM, SMALL_QUORUM, AskedLimits, best_offered, within_caps, within_offers
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField
 from quorate.model.codec import decode
@@ -51,6 +52,20 @@ def test_proof_and_memory_follow_the_offers(offered: tuple[int, ...], proof: obj
     draft = within_offers(run().build(), offers(*offered))
     assert (draft.proof, draft.limits.memory_bytes) == (proof, memory_mib * MIB)
     assert draft.fingerprint == run().build().fingerprint, "the same key finds the job again"
+
+
+def test_a_few_that_offer_more_do_not_get_every_place() -> None:
+    offered = offers(*(2048,) * 4, *(256,) * 5)
+    quorum, trust = run().build(), run().proof("trust").build()
+    assert {within_offers(draft, offered).limits.memory_bytes for draft in (quorum, trust)} == {256 * MIB}
+    assert best_offered([(quorum, offered[:4]), (quorum, offered)])[1] == offered
+
+
+@pytest.mark.parametrize("odd", [{"fuel_max": 1}, {"base_micro": 0, "per_mega_fuel_micro": 1000}])
+def test_one_odd_offer_changes_nothing(odd: dict[str, int]) -> None:
+    *honest, last = offers(256, 512, 1024, 2048)
+    draft = run().build()
+    assert within_offers(draft, [*honest, replace(last, **odd)]) == within_offers(draft, honest)
 
 
 def test_only_the_user_decides_to_trust_one_provider() -> None:

@@ -7,13 +7,14 @@ those values to what the network allows, what its providers offer, and what the 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
 import msgspec
 
 from quorate.client.draft import Draft, ResourceLimits
 from quorate.errors import CohortTooLarge
+from quorate.market.majority import dear_above
 from quorate.market.pricing import MEGA_FUEL
 from quorate.model.demands import Proof
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, JobLimits
@@ -84,8 +85,8 @@ def least_demanding(draft: Draft) -> Draft:
 def best_offered(variants: Sequence[tuple[Draft, Sequence[OfferLine]]]) -> tuple[Draft, Sequence[OfferLine]]:
     """The first variant that enough operators offer, or else the one that most do. If nobody offers any, it is the
     last, which is the quickest to install."""
-    enough = method_of(variants[0][0].proof).places
-    best = max(variants, key=lambda variant: min(enough, len({offer.operator for offer in variant[1]})))
+    enough = _enough(method_of(variants[0][0].proof).places, [offer for _, offers in variants for offer in offers])
+    best = max(variants, key=lambda variant: min(enough, _operators(variant[1])))
     return best if best[1] else variants[-1]
 
 
@@ -94,17 +95,14 @@ def within_offers(draft: Draft, offers: Sequence[OfferLine]) -> Draft:
     CohortTooLarge if the proof was left open and there are too few for a quorum."""
     needed = SMALL_QUORUM.replicas if "proof" in draft.left_open else method_of(draft.proof).places
     if offers:
-        draft = _lowered(draft, memory_bytes=_offered_by(needed, offers, lambda offer: offer.memory_bytes_max))
-        offers = [offer for offer in offers if offer.memory_bytes_max >= draft.limits.memory_bytes]
-        draft = _lowered(draft, fuel=_offered_by(needed, offers, lambda offer: offer.fuel_max))
-        offers = [offer for offer in offers if offer.fuel_max >= draft.limits.fuel]
+        offers = _fairly_priced(draft, _covering(least_demanding(draft), offers) or offers)
+        draft = _sized(draft, offers, _enough(needed, offers))
+        offers = _covering(draft, offers)
     if not offers:
         return draft  # its own quote says why nobody fits
     if "proof" in draft.left_open:
         fix = "wait for more providers, or say --proof trust: nobody checks the result then"
-        draft = dataclasses.replace(
-            draft, proof=usual_quorum(len({offer.operator for offer in offers}), "the job", fix)
-        )
+        draft = dataclasses.replace(draft, proof=usual_quorum(_operators(offers), "the job", fix))
     return _lowered(draft, fuel=_fuel_bought(draft, offers))
 
 
@@ -117,10 +115,43 @@ def usual_quorum(operators: int, what: str, fix: str) -> Proof:
     raise CohortTooLarge(f"{operators} operators could run {what}", field="proof", limit=limit, fix=fix)
 
 
-def _offered_by(operators: int, offers: Sequence[OfferLine], amount: Callable[[OfferLine], int]) -> int:
-    """The most that so many operators offer, or all of them if there are fewer."""
-    best = {offer.operator: amount(offer) for offer in sorted(offers, key=amount)}
-    return sorted(best.values(), reverse=True)[:operators][-1]
+def _enough(needed: int, offers: Sequence[OfferLine]) -> int:
+    """How many operators a default has to suit. It is more than half: otherwise a few that work together could offer
+    more than the others, and so get every place of every job."""
+    return max(needed, _operators(offers) // 2 + 1)
+
+
+def _operators(offers: Sequence[OfferLine]) -> int:
+    return len({offer.operator for offer in offers})
+
+
+def _covering(draft: Draft, offers: Sequence[OfferLine]) -> list[OfferLine]:
+    limits = draft.limits
+    return [one for one in offers if one.memory_bytes_max >= limits.memory_bytes and one.fuel_max >= limits.fuel]
+
+
+def _fairly_priced(draft: Draft, offers: Sequence[OfferLine]) -> list[OfferLine]:
+    """Without the offers that the node will leave out as too dear for this much fuel."""
+    mega_fuel = -(-draft.limits.fuel * draft.elements // MEGA_FUEL)
+
+    def cost(offer: OfferLine) -> int:
+        return offer.base_micro + offer.attempt_micro + offer.per_mega_fuel_micro * mega_fuel
+
+    most = dear_above({offer.operator: cost(offer) for offer in sorted(offers, key=cost)}.values())
+    return [offer for offer in offers if cost(offer) <= most]
+
+
+def _sized(draft: Draft, offers: Sequence[OfferLine], operators: int) -> Draft:
+    """The largest draft that so many operators cover, or all of them if there are fewer. Memory and fuel are chosen
+    together, because an offer may have much of one and none of the other."""
+    operators, sizes = min(operators, _operators(offers)), []
+    by_fuel = sorted(offers, key=lambda offer: offer.fuel_max)
+    for memory in {offer.memory_bytes_max for offer in offers}:
+        fuels = sorted({one.operator: one.fuel_max for one in by_fuel if one.memory_bytes_max >= memory}.values())
+        if len(fuels) >= operators:
+            sizes.append((min(memory, draft.limits.memory_bytes), min(fuels[-operators], draft.limits.fuel)))
+    memory, fuel = max(sizes, key=lambda size: (size[0] * size[1], size))
+    return _lowered(draft, memory_bytes=memory, fuel=fuel)
 
 
 def _fuel_bought(draft: Draft, offers: Sequence[OfferLine]) -> int:
