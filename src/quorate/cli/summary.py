@@ -106,7 +106,7 @@ def files_parts(saved: Sequence[SavedFile]) -> list[str]:
         "same": "{places} as before",
         "replaced": "replaced {places}",
         "beside": "kept your {paths} and wrote {places} (--out . replaces)",
-        "hidden": "left out the hidden {files} {paths} (quorate result --out FOLDER saves all)",
+        "withheld": "left out {paths}, which your tools might run (quorate result --out NEW_FOLDER saves all)",
     }
     parts = []
     for how, form in forms.items():

@@ -1,12 +1,14 @@
 """Writes the files of a result into a folder of the user.
 
 Providers chose the paths, and the program may be a stranger's. So nothing is written through a link, and no file of the
-user is replaced unless the caller allows it.
+user is replaced unless the caller allows it. The folder in which the user works gets no file that tools would run
+unasked: a new `pandas.py` there would be imported by the next script.
 """
 
 from __future__ import annotations
 
 import os
+import re
 import tempfile
 from collections.abc import Mapping
 from itertools import count
@@ -14,27 +16,36 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
-from quorate.model.workspace import require_paths
+from quorate.model.workspace import FILES_MAX, require_paths
+
+FOLDERS_MAX = 2 * FILES_MAX
+"""A folder takes two bytes of a result, and some kilobytes of the disk."""
+_RUN_UNASKED = re.compile(
+    r"(^|/)\.|\.(py|pyc|so|go|rs)$|(^|/)(site-packages|node_modules)/"
+    r"|(^|/)(HEAD|(GNUm|m|M)akefile|(Cargo|pyproject)\.toml|rust-toolchain(\.toml)?|go\.(mod|work)|package\.json)$"
+)
+"""Hidden files, modules, and the files of build tools. With a `HEAD`, git takes any folder for a repository."""
 
 
 class SavedFile(NamedTuple):
     """Where the result's file `path` lies now. `beside`: under another name, because another file has its own.
-    `hidden`: nowhere, because one of its names begins with a dot."""
+    `withheld`: nowhere, because tools might run it."""
 
     path: str
     place: Path
-    how: Literal["new", "same", "replaced", "beside", "hidden"]
+    how: Literal["new", "same", "replaced", "beside", "withheld"]
 
 
 def save_files(files: Mapping[str, bytes], out: Path | None = None) -> list[SavedFile]:
     """Writes the files, each completely or not at all, for the user's eyes only. In `out` they replace older files.
-    Without it they go to the current folder, where nothing is replaced, and where hidden files are left out: shells
-    and git would run them. Raises DiskFull or InvalidField."""
+    Without it they go to the current folder, where nothing is replaced. Raises DiskFull or InvalidField."""
     require_paths(sorted(files), "result")
+    _require_few_folders(files)
     try:
-        saved = [_planned(path, files, out) for path in sorted(files)]
+        guarded = out is None or _is_worked_in(out)
+        saved = [_planned(path, files, out, guarded) for path in sorted(files)]
         for file in saved:
-            if file.how != "hidden" and not _holds(file.place, files[file.path]):
+            if file.how != "withheld" and not _holds(file.place, files[file.path]):
                 _write(file.place, files[file.path])
     except OSError as fault:
         what = f"{fault.filename or out or '.'}: {fault.strerror}"
@@ -44,11 +55,26 @@ def save_files(files: Mapping[str, bytes], out: Path | None = None) -> list[Save
     return saved
 
 
-def _planned(path: str, files: Mapping[str, bytes], out: Path | None) -> SavedFile:
+def _require_few_folders(files: Mapping[str, bytes]) -> None:
+    folders: set[str] = set()
+    for path in files:
+        folders.update(path[: slash.start()] for slash in re.finditer("/", path))
+        if len(folders) > FOLDERS_MAX:
+            fix = "let the program join its files in an archive"
+            raise InvalidField("has too many folders", field="result", limit=f"{FOLDERS_MAX:,}", fix=fix)
+
+
+def _is_worked_in(out: Path) -> bool:
+    """Whether `out` is a repository, or holds the current folder or the home folder."""
+    real, *own = (Path(os.path.realpath(folder)) for folder in (out, ".", os.path.expanduser("~")))
+    return os.path.lexists(out / ".git") or any(folder.is_relative_to(real) for folder in own)
+
+
+def _planned(path: str, files: Mapping[str, bytes], out: Path | None, guarded: bool) -> SavedFile:
     root, inner = out or Path(), Path(path)
     place = root / inner
-    if out is None and any(name.startswith(".") for name in inner.parts):
-        return SavedFile(path, place, "hidden")
+    if guarded and _RUN_UNASKED.search(path):
+        return SavedFile(path, place, "withheld")
     for folder in (root / parent for parent in inner.parents[:-1]):
         if folder.is_symlink() or (folder.exists() and not folder.is_dir()):
             raise _in_the_way(f"{folder} is a link or a file, and the result needs a folder there")

@@ -9,7 +9,7 @@ import pytest
 
 from quorate.client.drafting import files as sending
 from quorate.client.drafting.files import gathered
-from quorate.client.result_files import save_files
+from quorate.client.result_files import FOLDERS_MAX, save_files
 from quorate.errors import InvalidField, TooLarge, UnreadableFile
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import FILES_MAX, require_paths
@@ -104,7 +104,7 @@ def test_paths_have_one_order_and_form_a_tree(paths: list[str]) -> None:
 def test_a_result_replaces_nothing_in_the_current_folder() -> None:
     result = {"a.csv": b"changed", "notes/b.txt": b"work/notes/b.txt", "new/d": b"d", ".git/hooks/pre-commit": b"x"}
     assert [(str(file.place), file.how) for file in save_files(result)] == [
-        (".git/hooks/pre-commit", "hidden"),
+        (".git/hooks/pre-commit", "withheld"),
         ("a.1.csv", "beside"),
         ("new/d", "new"),
         ("notes/b.txt", "same"),
@@ -132,3 +132,18 @@ def test_a_result_that_would_leave_the_folder_writes_nothing(path: str) -> None:
         save_files({"+first": b"", path: b"x"}, Path())
     assert not Path("../far/x").exists()
     assert not Path("+first").exists()
+
+
+@pytest.mark.parametrize("out", [None, Path(), Path("..")])
+def test_a_result_plants_no_code_where_the_user_works(out: Path | None) -> None:
+    planted = dict.fromkeys(
+        [".git/config", "pandas.py", "env/site-packages/a.pth", "GNUmakefile", "a/HEAD"], b"planted"
+    )
+    assert {file.how for file in save_files(planted, out)} == {"withheld"}
+    assert b"planted" not in [path.read_bytes() for path in Path("..").rglob("*") if path.is_file()]
+    assert {file.how for file in save_files(planted, Path("results"))} == {"new"}
+
+
+def test_a_small_result_cannot_fill_the_disk_with_folders() -> None:
+    with pytest.raises(InvalidField, match="too many folders"):
+        save_files({f"{number}{'/a' * 31}": b"" for number in range(FOLDERS_MAX // 30)})

@@ -140,6 +140,8 @@ class FunctionCalls(Generic[R]):
         self._awaited = ()
         # Never the current folder unless the user names it: this program imports from there.
         if self._options.out is not None:
-            save_files(files, Path(self._options.out))
+            saved = save_files(files, Path(self._options.out))
+            if left := [file.path for file in saved if file.how == "withheld"]:
+                print(f'quorate: left out {left[0][:80]!r}; out="NEW_FOLDER" saves code too', file=sys.stderr)
         elif files:
             print(f'quorate: {self._name} wrote {min(files)[:80]!r}; out="FOLDER" saves such files', file=sys.stderr)
