@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import sys
 from collections.abc import Iterable, Sequence
 from typing import IO, TYPE_CHECKING, Any
@@ -40,19 +41,29 @@ MARKS = {
     "stopped": "red",
 }
 """The colour of a word that stands alone in a cell."""
+_STEERING = r"\x1b(?!\[[0-9;]*m)|[\x00-\x08\x0b\x0c\x0e-\x1a\x1c-\x1f\x7f-\x9f]"
 
 
 def say(line: str = "") -> None:
     """A line of the answer."""
-    print(line, flush=True)
+    print(_tamed(line, sys.stdout), flush=True)
 
 
 def note(line: str) -> None:
     """A line about the answer: progress, hints, warnings. If nobody reads these any more, the command goes on."""
     try:
-        print(line, file=sys.stderr, flush=True)
+        print(_tamed(line, sys.stderr), file=sys.stderr, flush=True)
     except OSError:
         silence(sys.stderr)
+
+
+def _tamed(text: str, stream: IO[str] | None) -> str:
+    """Programs and providers may colour their text, but give a terminal no other order, such as to fill the clipboard.
+    A pipe or a file gets the text as it is."""
+    if stream is None or not stream.isatty():
+        return text
+    text = re.sub(_STEERING, "?", text)
+    return f"{text}\x1b[0m" if "\x1b" in text else text
 
 
 def note_field(name: str, text: str) -> None:
@@ -93,10 +104,10 @@ def _plain(item: Any) -> Any:
 
 
 def say_bytes(data: bytes, *, before_notes: bool = False) -> None:
-    """Writes the bytes unchanged. On a terminal, it ends an unfinished last line, so that the prompt starts on a new
-    one. So it does if notes will follow in the same file."""
+    """Writes the bytes, unchanged for a pipe or a file. On a terminal, it ends an unfinished last line, so that the
+    prompt starts on a new one. So it does if notes will follow in the same file."""
     sys.stdout.flush()
-    sys.stdout.buffer.write(data)
+    sys.stdout.buffer.write(_tamed(data.decode(errors="replace"), sys.stdout).encode() if sys.stdout.isatty() else data)
     sys.stdout.buffer.flush()
     if data and not data.endswith(b"\n") and (sys.stdout.isatty() or (before_notes and os.path.sameopenfile(1, 2))):
         note("")
