@@ -8,6 +8,7 @@ import os
 import shutil
 import subprocess
 import sys
+import sysconfig
 import zipfile
 from importlib.util import find_spec
 from pathlib import Path
@@ -41,21 +42,37 @@ def downloaded_wheel(pin: PinnedWheel, folder: Path) -> zipfile.ZipFile:
     """Lets pip fetch the package into `folder`, from the index that the user has set up. pip keeps a file of an earlier
     try if its hash is right. Raises WorldError."""
     fix = f"try again, or run `{_by_hand(pin)}` elsewhere and add --from FILE"
-    pip = [sys.executable, "-P", "-m", "pip"] if find_spec("pip") else [shutil.which("pip3") or ""]
-    if not pip[0]:
-        raise WorldError("pip is not installed", field="runtime", fix=fix)
     folder.mkdir(exist_ok=True)
     wanted = folder / "wanted.txt"
     wanted.write_text(f"{pin.package}=={pin.version} --hash=sha256:{pin.sha256}\n")
-    options = ["--no-deps", "--only-binary=:all:", "--ignore-requires-python", "--disable-pip-version-check"]
-    command = [*pip, "download", *options, "--no-input", "--dest", str(folder), "--requirement", str(wanted)]
-    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace")
+    options = ["--no-deps", "--only-binary=:all:", "--ignore-requires-python"]
+    done = run_pip("download", *options, "--dest", str(folder), "--requirement", str(wanted))
     if done.returncode:
         why = done.stderr.strip().rpartition("\n")[2].removeprefix("ERROR: ")[:160]
         if "DO NOT MATCH THE HASHES" in done.stderr:
             why = "the download is cut off or altered"
         raise WorldError(f"pip did not get {pin.package} {pin.version}: {why}", field="runtime", fix=fix)
     return checked_wheel(pin, folder / pin.file_name)
+
+
+def run_pip(*words: str, timeout_s: float | None = None) -> subprocess.CompletedProcess[str]:
+    """Raises WorldError if this machine has no pip."""
+    command = [*_pip_command(), "--disable-pip-version-check", "--no-input", *words]
+    return subprocess.run(
+        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=timeout_s
+    )
+
+
+def _pip_command() -> list[str]:
+    """An environment that uv has made has no pip. Then the machine's will do, or the copy that Python comes with."""
+    if find_spec("pip"):
+        return [sys.executable, "-P", "-m", "pip"]
+    if program := shutil.which("pip3"):
+        return [program]
+    bundled = sysconfig.get_config_var("WHEEL_PKG_DIR") or f"{sysconfig.get_path('stdlib')}/ensurepip/_bundled"
+    for wheel in Path(bundled).glob("pip-*.whl"):
+        return [sys.executable, str(wheel / "pip")]
+    raise WorldError("not installed, and downloads need it", field="pip", fix="install it, as with: uv pip install pip")
 
 
 def _by_hand(pin: PinnedWheel) -> str:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import shutil
+import sys
+import sysconfig
 from pathlib import Path
 
 import pytest
@@ -11,7 +13,7 @@ from tests.support.wheels import needing, wheel
 
 from quorate.client.drafting.python.script import packed_script, script_at
 from quorate.client.drafting.run import RunRequest, builder_of
-from quorate.errors import BadScript, InvalidField, MissingPackage
+from quorate.errors import BadScript, InvalidField, MissingPackage, WorldError
 
 
 @pytest.fixture(autouse=True)
@@ -126,6 +128,17 @@ def test_pure_packages_travel_with_what_they_need_and_are_fetched_once() -> None
     assert runtimes == ["python"]
     shutil.rmtree("wheels")
     assert packed(text)[0] == files
+
+
+def test_an_environment_without_pip_borrows_one(tmp_path, monkeypatch) -> None:
+    monkeypatch.setitem(sys.modules, "pip", None)
+    monkeypatch.setitem(sysconfig.get_config_vars(), "WHEEL_PKG_DIR", "wheels")
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(WorldError, match="pip: not installed"):
+        packed(needing("any"), "python")
+    wheel("pip", {"pip/__main__.py": "raise SystemExit('the copy of Python')"})
+    with pytest.raises(MissingPackage, match="the copy of Python"):
+        packed(needing("any"), "python")
 
 
 def test_a_compiled_package_is_refused_by_name() -> None:

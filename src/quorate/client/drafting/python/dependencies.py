@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 import re
 import subprocess
-import sys
 import tempfile
 import zipfile
 import zlib
@@ -24,6 +23,7 @@ from packaging.utils import canonicalize_name, parse_wheel_filename
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadScript, MissingPackage, TooLarge, WorldError
 from quorate.execute.runtimes.published import PublishedRuntime
+from quorate.execute.runtimes.wheels import run_pip
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import path_fault
 
@@ -141,10 +141,10 @@ def _wheel(name: str, bounds: str, runtime: PublishedRuntime) -> Path:
     try:
         folder.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=cache) as partial:
-            done = _pip("download", "--no-deps", *pure, "--dest", partial, name + bounds)
+            done = run_pip("download", "--no-deps", *pure, "--dest", partial, name + bounds, timeout_s=PIP_S)
             for fetched in () if done.returncode else Path(partial).glob("*.whl"):
                 return fetched.replace(folder / fetched.name)
-        listed = re.search(r"Available versions: (.*)", _pip("index", "versions", name).stdout)
+        listed = re.search(r"Available versions: (.*)", run_pip("index", "versions", name, timeout_s=PIP_S).stdout)
     except (OSError, subprocess.TimeoutExpired) as fault:
         raise WorldError(f"{name} could not be fetched: {fault}", field="dependencies", fix="try again") from None
     if listed and any(SpecifierSet(bounds).filter(listed[1].split(", "))):
@@ -152,11 +152,6 @@ def _wheel(name: str, bounds: str, runtime: PublishedRuntime) -> Path:
     said = done.stderr.strip().rpartition("\n")[2].removeprefix("ERROR: ")[:160]
     fix = "check its name and version, and that pip reaches its index"
     raise MissingPackage(f"pip did not find {name}{bounds}: {said}", field="dependencies", fix=fix)
-
-
-def _pip(*words: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-P", "-m", "pip", "--disable-pip-version-check", "--no-input", *words]
-    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PIP_S)
 
 
 def _unpacked(wheel: Path, room_bytes: int) -> tuple[dict[str, bytes], list[Requirement]]:
