@@ -18,6 +18,7 @@ MORE, MORE_MEMORY = 10, 2
 """The advice names a limit this many times as high as the one that was too low."""
 REMARK, REASON_MAX = "quorate: ", 240
 SUBJECT = "the program "
+IN_A_FOLDER = ", and open it by a relative path; a new file needs os.makedirs for its folder"
 AT_THE_CAP = "do the work in parts: this network allows no more"
 
 
@@ -65,7 +66,8 @@ def _from_log(ended: str, log: bytes) -> tuple[str, str]:
     reason, _, fix = advice_for(log).partition(": ")
     if not reason and re.match(r"[\w.]*(Error|Exception)\b", last):
         reason = last
-        fix = "send the file with --file or --dir" if last.startswith("FileNotFoundError") else ""
+        if last.startswith("FileNotFoundError"):
+            fix = "send the file with --file or --dir" + (IN_A_FOLDER if "/" in last else "")
     return f"{ended}: {reason}" if reason else ended, fix
 
 

@@ -133,10 +133,15 @@ ANYWHERE = {
     "import subprocess; subprocess.run('ls')": "processes",
     "import multiprocessing; multiprocessing.Pool()": "processes",
     "import socket; socket.socket()": "no network",
+    "input()": "< FILE",
+    "import sqlite3; sqlite3.connect('a').execute('create table t(n)'); file = open('a', 'r+b', 0); file.seek(18); "
+    "file.write(bytes([2, 2])); sqlite3.connect('a').execute('select * from t')": "journal_mode=delete",
     "import torch": "no module torch",
     "def f(): f()\nf()": "too deeply",
 }
 WITH_LIBRARIES = {
+    "import pandas; pandas.Series().to_csv('absent/a')": "os.makedirs",
+    "import mmap; mmap.mmap(-1, 1)": "read them",
     "import pandas; pandas.read_parquet('a')": "use CSV",
     "from PIL import Image; Image.new('L', (1, 1)).save('a.jpg')": "use PNG",
     "import numpy; numpy.arange(3) * 2**40": "np.int64",

@@ -42,6 +42,7 @@ def packed(text: str, runtime: str = "", sent=()):
         ("from PIL import Image\nImage.open('a.JPG')", BadScript, "no JPEG.*use PNG"),
         ("from threading import Thread as T\nT()", BadScript, "threads.*map"),
         ("import multiprocessing as mp\nmp.Pool()", BadScript, "processes.*map"),
+        ("import asyncio\nasyncio.run(main())", BadScript, "asyncio.*plain functions"),
         ("import socket\nsocket.socket()", BadScript, "no network.*--file"),
     ],
 )
@@ -68,6 +69,8 @@ np.sum(np.full(1000, 10**7))
 np.prod(np.arange(1, 20))
 2 ** np.arange(40)
 x.astype(int) ** 2
+table["id"].fillna(0).astype(int)
+(100 * table["euros"]).astype("int")
 np.random.randint(0, 10**6, size=10**4).sum()"""
 HARMLESS = """np.arange(100000, dtype=np.int64) ** 2
 np.arange(100000).astype(float) ** 2
@@ -78,6 +81,7 @@ np.arange(n) * step + np.arange(n) * 2
 np.array([1.5, 2]) ** 40
 np.array([10**12]) * 2
 (x > 0).astype(int).sum()
+table["id"].astype("int64"), table["id"].isna().astype(int)
 a = np.arange(n); a = a / 2; a * a
 100000**2 + sum(range(10**6))"""
 

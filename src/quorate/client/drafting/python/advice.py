@@ -30,7 +30,7 @@ NARROW = Obstacle(
     "numpy's whole numbers have 32 bits in the runtime",
     "give dtype=np.int64",
     r"(?!)",
-    r"out of bounds for int32|too large to convert to C long",
+    r"out of bounds for int32|too large to convert to C long|to int32 is not supported",
 )
 OBSTACLES = (
     Obstacle(
@@ -53,12 +53,32 @@ OBSTACLES = (
         r"not support processes|'_?multiprocessing'|_posixsubprocess|'os' has no attribute '(fork|system|pipe)'",
     ),
     Obstacle(
+        "asyncio needs a socket, and a job has none",
+        "call plain functions instead",
+        r"asyncio\.run",
+        r"_make_self_pipe|no attribute '_ssock'",
+    ),
+    Obstacle(
         "a job has no sockets and no network",
         "download on this machine, and send the file with --file",
         r"socket\.(socket|create_\w+)|urllib\.request\.url(open|retrieve)|http\.client\.HTTPS?Connection"
         r"|(requests|httpx)(\.(get|post))?|sklearn\.datasets\.fetch_\w+",
         r"URLError|'_?socket' has no attribute|socket\.py\", line \d+.*\n( .*\n)*OSError",
     ),
+    Obstacle(
+        "SQLite cannot open a file that is missing, damaged or in WAL mode",
+        'run sqlite3 FILE "pragma journal_mode=delete" on this machine, and send the file with --file',
+        r"(?!)",
+        r"unable to open database file|file is not a database",
+    ),
+    Obstacle("a job cannot map files into memory", "read them instead", r"(?!)", r"mmap is unavailable"),
+    Obstacle(
+        "a job has only the folders of the files that you send",
+        "let the script make the folder with os.makedirs",
+        r"(?!)",
+        r"into a non-existent directory",
+    ),
+    Obstacle("a job cannot ask you anything", "give its answers with < FILE", r"(?!)", r"EOF when reading a line"),
     JPEG,
     NARROW,
     Obstacle(

@@ -83,7 +83,8 @@ class _Estimate:
         if stated and not self._is_plain_int(stated[0]):
             return None
         if word == "astype":
-            return (parts[node.func] or _Size(UNKNOWN, UNKNOWN))._replace(narrow=True)
+            guess = _Size(_HUGE if _is_column(getattr(node.func, "value", node)) else UNKNOWN, UNKNOWN)
+            return (parts[node.func] or guess)._replace(narrow=True)
         if name in ("numpy.arange", "range", "numpy.random.randint"):
             return _counted(node, given, parts, word)
         if name in ("numpy.array", "numpy.asarray") and given:
@@ -98,6 +99,18 @@ class _Estimate:
 
     def _is_plain_int(self, dtype: ast.expr) -> bool:
         return self._file.dotted(dtype) in ("int", "numpy.int_", "numpy.intp") or ast.unparse(dtype) == "'int'"
+
+
+def _is_column(node: ast.AST) -> bool:
+    """Whether this is like `table["id"]`. Columns often hold ids, times or cents, which `astype(int)` would cut."""
+    match node:
+        case ast.Subscript(slice=ast.Constant(str())):
+            return True
+        case ast.Call(ast.Attribute(value, "fillna" | "dropna" | "round")):
+            return _is_column(value)
+        case ast.BinOp(left, ast.Mult(), right):
+            return _is_column(left) or _is_column(right)
+    return False
 
 
 def _counted(node: ast.Call, given: list[_Size | None], parts: dict[ast.AST, _Size | None], word: str) -> _Size | None:
