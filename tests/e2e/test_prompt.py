@@ -175,3 +175,5 @@ def test_a_script_that_fails_shows_its_traceback_its_reason_and_the_fix(run: Cli
     done = run("run", "sales.py", *ONE, *SMALL)
     assert (done.code, done.err.count("Traceback")) == (51, 1)
     assert re.search(r"exit code 1: FileNotFoundError: .*sales.csv'; fix: send the file with --file", done.err)
+    followed = run("logs", "-f")
+    assert (followed.code, followed.err.splitlines()[-1]) == (51, done.err.splitlines()[-1])

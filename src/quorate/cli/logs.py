@@ -8,7 +8,6 @@ from cyclopts import Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.ends import failed
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ENDED, FOUND, WORLD, epilogue
@@ -94,30 +93,33 @@ async def _follow(client: Client, view: JobView, output: OutputOptions) -> int:
             elif seen.log:
                 render.say_json_line(_as_data(view, seen))
         view = await client.status(view.job)
+    error = ending(view)
     if view.has_result:
-        await _print_agreed(client, view, log, output)
+        error = await _print_agreed(client, view, log, output)
     else:
         log.finish()
-    error = ending(view) or failed(view, client.genesis.caps.limits)
     if error is not None and not output.json:
         raise error
     return 0 if error is None else exit_code(error)
 
 
-async def _print_agreed(client: Client, view: JobView, log: LiveLog, output: OutputOptions) -> None:
-    from quorate.cli.handing_out import stdout_of
+async def _print_agreed(client: Client, view: JobView, log: LiveLog, output: OutputOptions) -> errors.JobFailed | None:
+    """Returns the error of a program that failed, with the reason that its log gives."""
+    from quorate.cli.handing_out import bad_end, stdout_of
 
     parts = (await client.result(view.job)).elements()
     agreed: dict[StreamName, bytes] = {"stdout": stdout_of(parts), "stderr": await client.logs(view.job)}
+    error = bad_end(view, client.genesis.caps.limits, parts, agreed["stderr"]) if view.program_failed else None
     if output.json:
         texts = {name: data.decode(errors="replace") for name, data in agreed.items()}
         render.say_json_line({"job": view.job, "agreed": True, **texts})
-        return
+        return error
     for name, data in agreed.items():
         if rest := log.rest(name, data):
             render.say(harmless(rest))
     if not view.program_failed:
         render.note_field("done", f"in {render.duration(view.elapsed_ms)}; {view.vote_line}")
+    return error
 
 
 def _as_data(view: JobView, seen: Live) -> dict[str, Any]:
