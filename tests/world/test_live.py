@@ -16,7 +16,8 @@ from quorate.client.draft import Draft
 from quorate.client.live import Live
 from quorate.execute.engine import Glimpse, Tail
 from quorate.model.live import TAIL_BYTES, AskLog, LogPart
-from quorate.model.units import Digest, NodeId
+from quorate.model.units import DAY_MS, HOUR_MS, Digest, Millis, NodeId
+from quorate.node.roles.provider.unpaid import UnpaidWork
 from quorate.node.roles.requester.live import JOB_BYTES_MAX
 
 RUN_S = 30
@@ -151,3 +152,31 @@ def test_a_flood_leaves_gaps_and_the_node_keeps_only_what_it_asked_for() -> None
         await world.customers[0].cancel(job)
 
     play(story, providers=4, nodes=1)
+
+
+def test_an_account_that_keeps_reading_the_log_and_cancelling_gets_no_more_of_it() -> None:
+    async def story(world: World) -> None:
+        client, looks = world.customers[0], []
+        for name in world.town.providers:
+            world.computers[name].role.engine.glimpse = lambda task: Glimpse(HOUR_MS, 42, Tail(3, b"42\n"))
+        for turn in range(6):
+            job = await world.submit(draft(private=False))
+            await asyncio.sleep(3)
+            seen = await client.live(job)
+            looks.append((seen.stages, seen.progress, text_of(seen)))
+            await (client.cancel(job) if turn else world.result(job))  # the first one is paid, and does not count
+            await client.wait_settled(job)
+        assert looks == [("4 running", 0.042, b"42\n")] * 5 + [("4 withholding", None, b"")]
+
+    play(story, providers=4, nodes=1)
+
+
+def test_paid_work_or_a_day_makes_up_for_unpaid_work() -> None:
+    unpaid, account, now = UnpaidWork(), NodeId(b"a"), Millis(0)
+    for _ in range(4):
+        unpaid.add(account, HOUR_MS, now)
+    assert unpaid.is_too_much(account, now)
+    assert not unpaid.is_too_much(NodeId(b"b"), now)
+    assert not unpaid.is_too_much(account, Millis(DAY_MS))
+    unpaid.make_up(account, HOUR_MS // 3)
+    assert not unpaid.is_too_much(account, now)

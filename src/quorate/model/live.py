@@ -15,8 +15,9 @@ from quorate.model.units import KIB, Count, Hash
 
 StreamName = Literal["stdout", "stderr"]
 STREAMS: tuple[StreamName, ...] = get_args(StreamName)
-WorkStage = Literal["fetching", "preparing", "running"]
-"""`preparing`: the member compiles the program, or waits for a free worker."""
+WorkStage = Literal["fetching", "preparing", "running", "withholding"]
+"""`preparing`: the member compiles the program, or waits for a free worker. `withholding`: the guest runs, but the
+member shows neither log nor progress, because the requester has left too much work unpaid."""
 PULSE_MS = 1_000
 TAIL_BYTES = 128 * KIB
 """A member can show so many of the newest bytes of each stream."""

@@ -11,7 +11,8 @@ from quorate.jobs.member.lease import LeaseState
 from quorate.mail.postbox import Letter
 from quorate.model.codec import decode
 from quorate.model.live import PULSE_MS, STREAMS, AskLog, LogPart, Pulse, StreamName, WorkStage
-from quorate.model.units import Millis
+from quorate.model.units import Millis, NodeId
+from quorate.node.roles.provider.unpaid import UnpaidWork
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 from quorate.privacy.tiers import tier_of
@@ -41,30 +42,47 @@ class Pulses:
         self._alarm = node.alarm("pulses", self._beat)
         self._beats = 0
         self._may_ask: set[tuple[bytes, StreamName]] = set()
+        self._unpaid = UnpaidWork()
+        self._shown: dict[bytes, tuple[NodeId, int]] = {}
+        """Account and processor time of each lease that has shown a log or progress, and is not paid yet."""
 
     def wake(self) -> None:
         """Call it when work begins."""
         if not self._alarm.is_set:
             self._alarm.set(Millis(self._node.now() + PULSE_MS))
 
+    def paid(self, state: LeaseState) -> None:
+        """Call it when a job is settled with an accepted result."""
+        self._shown.pop(state.agreement_id, None)
+        self._unpaid.make_up(state.job.core.requester, state.body.cpu_bucket_ms if state.body else 0)
+
+    def _count_unpaid(self) -> None:
+        for agreement in [shown for shown in self._shown if shown not in self._leases]:
+            self._unpaid.add(*self._shown.pop(agreement), self._node.now())
+
     def _beat(self, key: bytes, turn: Turn) -> None:
         self._may_ask.clear()
         self._beats += 1
+        self._count_unpaid()
         for state in islice(filter(lease.is_at_work, self._leases.values()), PULSES_MAX):
             self.wake()
             age_ms = self._node.now() - state.since_ms
             if state.stage == "stopping" or age_ms < AGE_MS_MIN:
                 continue
             pulse = self._pulse(state)
-            is_mute = age_ms > MUTE_AFTER_MS and not (pulse.progress or pulse.stdout_bytes or pulse.stderr_bytes)
-            if not is_mute or self._beats % MUTE_BEATS == 0:
+            shows = bool(pulse.progress or pulse.stdout_bytes or pulse.stderr_bytes)
+            if shows or age_ms <= MUTE_AFTER_MS or self._beats % MUTE_BEATS == 0:
                 turn.send(state.node, pulse, after_save=False)
+            if shows:
+                self._shown[state.agreement_id] = state.job.core.requester, pulse.cpu_ms
                 self._may_ask.update((state.agreement_id, stream) for stream in STREAMS)
 
     def _pulse(self, state: LeaseState) -> Pulse:
         seen = self._glimpse(state.agreement_id)
         fetches = state.stage in ("new", "fetching") or self._awaits_data(state.agreement_id)
         stage: WorkStage = "running" if seen else "fetching" if fetches else "preparing"
+        if seen and self._unpaid.is_too_much(state.job.core.requester, self._node.now()):
+            stage, seen = "withholding", Glimpse(seen.cpu_ms)
         seen = seen or Glimpse()
         return Pulse(
             agreement=state.agreement_id,

@@ -366,6 +366,8 @@ class Provider(Role):
             state = self.leases.get(settlement.agreement)
             if state is not None and state.stage != "done":
                 self.node.kept.keep(proven.checkpoints)
+                if settlement.accepted:
+                    self.pulses.paid(state)
                 self.leases.step(settlement.agreement, lease.Settled(settlement, proven), turn)
                 if state.job.core.call:
                     hold_head_after(self.node.calendar, state.job, settlement)
