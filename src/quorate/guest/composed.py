@@ -17,6 +17,8 @@ def taken_apart(value: object) -> dict[str, Any] | None:
 
 def put_together(parts: dict[str, Any]) -> object:
     library, name = parts.pop("type")
+    if type(library) is not str:
+        raise TypeError("a library has no name")
     return _converter(library).MAKERS[name](**parts)
 
 

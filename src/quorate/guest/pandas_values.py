@@ -61,6 +61,23 @@ def _column(part: Any) -> Any:
     return part
 
 
+def _numbers(part: Any) -> Any:
+    if _column(part).dtype.kind != "i":
+        raise TypeError("a part has no whole numbers")
+    return part
+
+
+def _choices(values: Any) -> Any:
+    """Categories, or a level. pandas compares them, and would write out a range of any length among them."""
+    cells = list(values) if _column(values).dtype == object else []
+    for cell in cells:
+        if type(cell) in (tuple, frozenset):
+            cells += cell
+        elif pd.api.types.is_list_like(cell):
+            raise TypeError("a label is no single value")
+    return _index(values)
+
+
 def _labels(part: Any) -> Any:
     if not isinstance(part, pd.Index):
         raise TypeError("a part is no index")
@@ -82,7 +99,8 @@ def _table(index: Any, columns: Any, **cells: Any) -> Any:
 
 
 def _levels(levels: list[Any], codes: list[Any], names: list[Any]) -> Any:
-    return pd.MultiIndex(list(map(_index, levels)), list(map(_column, codes)), names=exactly(list, names))
+    levels, codes = list(map(_choices, exactly(list, levels))), list(map(_numbers, exactly(list, codes)))
+    return pd.MultiIndex(levels, codes, names=exactly(list, names))
 
 
 def _times(values: Any, tz: tzinfo | None) -> Any:
@@ -109,10 +127,10 @@ MAKERS: dict[str, Any] = {
     "missing": lambda is_time: pd.NaT if is_time else pd.NA,
     "cell": lambda values: _column(values)[0],
     "categories": lambda categories, codes, ordered: pd.Categorical.from_codes(
-        _column(codes), _index(categories), ordered
+        _numbers(codes), _choices(categories), ordered
     ),
     "times": _times,
-    "periods": lambda ordinals, dtype: pd.arrays.PeriodArray(_column(ordinals), pd.PeriodDtype(exactly(str, dtype))),
+    "periods": lambda ordinals, dtype: pd.arrays.PeriodArray(_numbers(ordinals), pd.PeriodDtype(exactly(str, dtype))),
     "intervals": lambda left, right, closed: pd.arrays.IntervalArray.from_arrays(_column(left), _column(right), closed),
     "masked": lambda values, mask: _MASKED[_column(values).dtype.kind](values, _column(mask)),
     "texts": _texts,

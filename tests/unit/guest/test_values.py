@@ -132,6 +132,20 @@ def test_hostile_arrays_and_tables_are_refused() -> None:
             unpack(data)
 
 
+def test_a_few_bytes_are_not_written_out_to_terabytes() -> None:
+    np, pd = libraries()
+    huge, codes = pd.RangeIndex(10**15), np.zeros(1, "i1")
+    cells = np.fromiter([range(10**15), np.int64(1), range(10**15)], object, 3)
+    for data in (
+        composed(huge, "date", text=""),
+        composed("pandas", "categories", categories=cells, codes=codes, ordered=False),
+        composed("pandas", "levels", levels=np.zeros((9, 0)), codes=[codes], names=["a"]),
+        composed("pandas", "periods", ordinals=np.array([Decimal("1e9")]), dtype="period[M]"),
+    ):
+        with pytest.raises(ValueError, match=r"TypeError: 'a (library|label|part) "):
+            unpack(data)
+
+
 def test_progress_outside_a_job_only_checks_its_share() -> None:
     quorate.progress(0.4)
     with pytest.raises(ValueError, match="0 to 1"):
