@@ -107,6 +107,18 @@ def test_equal_calls_of_a_map_draw_different_numbers() -> None:
     assert len(set(draw.map([16, 16]))) == 2
 
 
+def test_no_file_of_a_map_is_lost_in_silence(capsys) -> None:
+    @quorate.job(runtime="python-small", here=True, out=".")
+    def write(word):
+        for name in ("word.txt", ".hidden"):
+            with open(name, "w") as file:
+                file.write(word)
+
+    write.map("ab")
+    assert [Path(place, "word.txt").read_text() for place in "01"] == ["a", "b"]
+    assert "wrote '0/.hidden'" in capsys.readouterr().err
+
+
 def test_a_retry_keeps_what_has_succeeded() -> None:
     @quorate.job(runtime="python-small", here=True, env={"A": "first"})
     def variable(name):

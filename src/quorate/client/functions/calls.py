@@ -127,21 +127,32 @@ class FunctionCalls(Generic[R]):
         self._keep(self._awaited, elements, logs)
 
     def _keep(self, places: Sequence[int], elements: Sequence[Element], logs: Sequence[bytes]) -> None:
-        files: dict[str, bytes] = {}
         for place, element, log in zip(places, elements, logs, strict=True):
             name = self._name if len(self._inputs) == 1 else f"{self._name}, call {place}"
             end = self._ends[place] = end_of_call(name, element, log)
             sys.stdout.write(end.printed)
             sys.stderr.write(end.logged)
-            if end.error is None:
-                files |= end.files
-            else:
+            if end.error is not None:
                 end.error.calls = self
         self._awaited = ()
+        self._save(self._files_of(places))
+
+    def _files_of(self, places: Sequence[int]) -> dict[str, bytes]:
+        """If two calls wrote different files of one name, each call gets a folder, as the runs of `--array` do."""
+        made = {place: end.files for place, end in self._ends.items() if end.error is None}
+        versions = {file for files in made.values() for file in files.items()}
+        apart = len(versions) > len(dict(versions))
+        return {
+            f"{place}/{path}" if apart else path: content
+            for place in places
+            for path, content in made.get(place, {}).items()
+        }
+
+    def _save(self, files: dict[str, bytes]) -> None:
         # Never the current folder unless the user names it: this program imports from there.
+        unsaved, fix = sorted(files), 'out="FOLDER"'
         if self._options.out is not None:
-            saved = save_files(files, Path(self._options.out))
-            if left := [file.path for file in saved if file.how == "withheld"]:
-                print(f'quorate: left out {left[0][:80]!r}; out="NEW_FOLDER" saves code too', file=sys.stderr)
-        elif files:
-            print(f'quorate: {self._name} wrote {min(files)[:80]!r}; out="FOLDER" saves such files', file=sys.stderr)
+            unsaved = [file.path for file in save_files(files, Path(self._options.out)) if file.how == "withheld"]
+            fix = "only an out= folder in which you do not work"
+        if unsaved:
+            print(f"quorate: {self._name} wrote {unsaved[0][:80]!r}; {fix} saves such files", file=sys.stderr)
