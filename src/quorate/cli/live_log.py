@@ -9,6 +9,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING
 
 from quorate.cli import render
+from quorate.client.terminal import CONTROLS
 from quorate.model.units import KIB, LOG_BYTES_MAX
 
 if TYPE_CHECKING:
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
 LINE_BYTES_MAX = 4 * KIB
 """A line is printed without its end when it is this long."""
 NOT_AGREED = "as one provider reports it; not agreed yet"
-_CONTROLS = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
+_CONTROLS = re.compile(rf"{CONTROLS}|[\u202a-\u202e\u2066-\u2069]")  # these turn the direction of text
 
 
 def harmless(data: bytes) -> str:

@@ -14,6 +14,8 @@ import sys
 from collections.abc import Iterable, Sequence
 from typing import IO, TYPE_CHECKING, Any
 
+from quorate.client.terminal import CONTROLS
+
 if TYPE_CHECKING:
     from rich.console import Console
     from rich.text import Text
@@ -41,7 +43,7 @@ MARKS = {
     "stopped": "red",
 }
 """The colour of a word that stands alone in a cell."""
-_STEERING = r"\x1b(?!\[[0-9;]*m)|[\x00-\x08\x0b\x0c\x0e-\x1a\x1c-\x1f\x7f-\x9f]"
+_STEERING = rf"(?!\x1b\[[0-9;]*m){CONTROLS}"
 
 
 def say(line: str = "") -> None:

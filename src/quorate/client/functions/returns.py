@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from quorate.client.drafting.python.advice import advice_for
 from quorate.client.elements import Element
+from quorate.client.terminal import CONTROLS
 from quorate.errors import JobFailed
 from quorate.guest.calling import RAISED, RETURNED
 from quorate.guest.values import unpack
@@ -21,7 +22,7 @@ _LIMITS = {
 }
 _NOT_MIRRORED = (StopIteration, StopAsyncIteration, SyntaxError, UnicodeError, BaseExceptionGroup)
 """These would end a loop of the caller in silence, or need more than a message."""
-_CONTROL = re.compile("[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\ud800-\udfff]")
+_CONTROL = re.compile(rf"{CONTROLS}|[\ud800-\udfff]")  # surrogates cannot be printed
 
 
 class FunctionFailed(JobFailed):
