@@ -28,6 +28,11 @@ class ArtefactName(NamedTuple):
     kind: str
 
 
+def cache_folder() -> Path:
+    """Where Quorate keeps what it has downloaded for this user."""
+    return Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "quorate").absolute()
+
+
 def parts_of(runtime: Runtime) -> dict[str, ArtefactName]:
     """The artefacts that a worker needs."""
     parts = {CODE: ArtefactName(runtime.module, f"{artefact_kind()} mapped")}
@@ -52,8 +57,7 @@ class RuntimeShelf:
     """Without `folder`, it is the one that QUORATE_RUNTIMES names, or else one in the user's cache."""
 
     def __init__(self, folder: Path | None = None) -> None:
-        cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
-        self.folder = folder or Path(os.environ.get(VARIABLE) or f"{cache}/quorate/runtimes").absolute()
+        self.folder = folder or Path(os.environ.get(VARIABLE) or cache_folder() / "runtimes").absolute()
 
     def store(self, name: str) -> ArtefactStore | None:
         """The artefacts of a runtime. None if nobody has begun to install it, or if others could change them."""

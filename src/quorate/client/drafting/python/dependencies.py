@@ -6,7 +6,6 @@ resolve for this machine: it knows neither the platform of the runtime nor the p
 
 from __future__ import annotations
 
-import os
 import re
 import subprocess
 import tempfile
@@ -23,6 +22,7 @@ from packaging.utils import canonicalize_name, parse_wheel_filename
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadScript, MissingPackage, TooLarge, WorldError
 from quorate.execute.runtimes.published import PublishedRuntime
+from quorate.execute.runtimes.shelf import cache_folder
 from quorate.execute.runtimes.wheels import run_pip
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import path_fault
@@ -133,7 +133,7 @@ def _wheel(name: str, bounds: str, runtime: PublishedRuntime) -> Path:
     reason = f"{name} is compiled or has no pure wheel, and the runtime {runtime.name} lacks it"
     if name in _COMPILED:
         raise MissingPackage(reason, field="dependencies", fix="use the runtime python")
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").absolute() / "quorate" / "wheels"
+    cache = cache_folder() / "wheels"
     folder = cache / blob_digest(f"{name}{bounds} {runtime.runtime.version}".encode()).hex()[:32]
     for kept in sorted(folder.glob("*.whl")):
         return kept
