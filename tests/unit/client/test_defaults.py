@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import QUORUM, SMALL_QUORUM, AskedLimits, best_offered, within_caps, within_offers
+from quorate.client.drafting.defaults import AskedLimits, best_offered, within_caps, within_offers
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField
 from quorate.model.codec import decode
@@ -40,17 +40,18 @@ def test_arguments_and_environment_are_sealed_with_the_input() -> None:
 
 
 @pytest.mark.parametrize(
-    ("offered", "proof", "memory_mib"),
+    ("offered", "quorum", "memory_mib"),
     [
-        ((2048,) * 5, QUORUM, 1024),
-        ((256,) * 4, QUORUM, 256),
-        ((2048,) * 3, SMALL_QUORUM, 1024),
-        ((2048, 2048, 2048, 16), SMALL_QUORUM, 1024),
+        ((2048,) * 5, (3, 4), 1024),
+        ((256,) * 4, (3, 4), 256),
+        ((2048,) * 3, (3, 3), 1024),
+        ((2048, 2048, 2048, 16), (3, 3), 1024),
     ],
 )
-def test_proof_and_memory_follow_the_offers(offered: tuple[int, ...], proof: object, memory_mib: int) -> None:
+def test_proof_and_memory_follow_the_offers(offered: tuple[int, ...], quorum: object, memory_mib: int) -> None:
     draft = within_offers(run().build(), offers(*offered))
-    assert (draft.proof, draft.limits.memory_bytes) == (proof, memory_mib * MIB)
+    assert (draft.proof.threshold, draft.proof.replicas) == quorum
+    assert draft.limits.memory_bytes == memory_mib * MIB
     assert draft.fingerprint == run().build().fingerprint, "the same key finds the job again"
 
 

@@ -228,7 +228,7 @@ def test_inference() -> None:
 def test_the_quantum_simulator_gives_known_amplitudes() -> None:
     def amplitudes(*arguments: str) -> dict[str, complex]:
         title, *rows = map(str.split, everyday("quantum_simulator.py", *arguments))
-        assert (title[0], sum(int(row[2]) for row in rows)) == ("simulator:", 1000)
+        assert (title[0], [int(row[2]) for row in rows]) == ("simulator:", [527, 473]), "the shots of seed 0"
         return {row[0]: complex(row[1]) for row in rows}
 
     qubits = min(20, sample(12, in_ci=20))
