@@ -89,7 +89,7 @@ def test_only_the_calls_that_failed_run_again(client) -> None:
             return file.read()
 
     Path("a").write_text("first")
-    with pytest.raises(FileNotFoundError, match="content, call 1: FileNotFoundError") as caught:
+    with pytest.raises(FileNotFoundError, match=r"content, call 1: FileNotFoundError.*files=") as caught:
         content.map("ab")
     line = content.__wrapped__.__code__.co_firstlineno + 2
     assert f'"test_functions.py", line {line}, in content\n    with open(name)' in caught.value.trace

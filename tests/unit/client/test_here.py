@@ -153,6 +153,7 @@ ANYWHERE = {
 }
 WITH_LIBRARIES = {
     "import pandas; pandas.Series().to_csv('absent/a')": "os.makedirs",
+    "import numpy; numpy.ones(2**28)": "2 GiB",
     "import mmap; mmap.mmap(-1, 1)": "read them",
     "import pandas; pandas.read_parquet('a')": "use CSV",
     "from PIL import Image; Image.new('L', (1, 1)).save('a.jpg')": "use PNG",

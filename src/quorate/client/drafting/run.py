@@ -77,6 +77,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         )
     runnable = runnable or _runnable(request)
     builder, workspace = runnable.builder, _workspace(request, runnable)
+    _note_unsent(request, workspace)
     if not runnable.pure or workspace.files or workspace.environment or workspace.data:
         builder.workspace(workspace)
     if request.public:
@@ -95,6 +96,15 @@ def _workspace(request: RunRequest, runnable: Runnable) -> Workspace:
     environment = tuple(f"{name}={value}" for name, value in sorted(request.environment.items()))
     ordered = tuple(files[path] for path in sorted(files))
     return Workspace(name=runnable.name, environment=environment, files=ordered, data=_data_sets(request.data))
+
+
+def _note_unsent(request: RunRequest, workspace: Workspace) -> None:
+    """After `--file *.csv`, all names but the first are arguments, and a sum over the files would be too small."""
+    if request.container or request.data:  # the path may be one of the image or of a data set
+        return
+    sent = {file.path for file in workspace.files}
+    if unsent := [word for word in request.arguments if os.path.isfile(word) and os.path.normpath(word) not in sent]:
+        request.note(f"the argument {unsent[0]} is no file in the job; each file needs its own --file, or use --dir")
 
 
 def _data_sets(given: Sequence[str | DataSet]) -> tuple[DataSet, ...]:
@@ -130,6 +140,8 @@ def _from_source(request: RunRequest) -> Runnable:
 
 def _module(request: RunRequest) -> Runnable:
     path = Path(request.program)
+    if str(path) in ("python", "python3") and not path.exists():
+        raise InvalidField(f"{path} is no file", field="program", fix="leave this word out, and name the script first")
     module = module_of(path, "program")
     if path.suffix not in BY_SUFFIX and not module.startswith(b"\0asm"):
         fix = "name the program first; its data goes behind --file, and other programs need --container"

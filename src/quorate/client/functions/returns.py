@@ -73,6 +73,8 @@ def _raised(name: str, told: object) -> FunctionFailed:
     errors = (kind for kind in known if isinstance(kind, type) and issubclass(kind, Exception))
     family: type = next((kind for kind in errors if not issubclass(kind, _NOT_MIRRORED)), Exception)
     fix = _MORE_MEMORY if family is MemoryError else advice_for(trace.encode())
+    if family is FileNotFoundError:
+        fix = fix or "name the file in files= or dirs= of @quorate.job"
     error = _also(family)(message[:1000], field=name, fix=fix)
     error.trace = trace
     if trace.count("\n") > 1:

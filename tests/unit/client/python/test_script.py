@@ -97,6 +97,19 @@ def test_harmless_whole_numbers_get_none() -> None:
     assert packed(f"import numpy as np\n{HARMLESS}")[2] == []
 
 
+def test_an_argument_that_names_a_file_which_stays_here_gets_a_note() -> None:
+    for name in ("job.py", "a.csv", "b.csv"):
+        Path(name).touch()
+    notes: list[str] = []
+    builder_of(RunRequest(program="job.py", files=["a.csv"], arguments=["3", "./a.csv", "b.csv"], note=notes.append))
+    assert [note.partition(";")[0] for note in notes] == ["the argument b.csv is no file in the job"]
+
+
+def test_the_word_python_before_a_script_is_explained() -> None:
+    with pytest.raises(InvalidField, match="name the script first"):
+        builder_of(RunRequest(program="python", arguments=["job.py"]))
+
+
 def test_the_imports_choose_the_runtimes() -> None:
     assert packed("import csv") == (["job.py"], ["python", "python-small"], [])
     assert packed("import pandas")[1] == packed("def f(): import pandas")[1] == ["python"]

@@ -79,6 +79,7 @@ OBSTACLES = (
         r"into a non-existent directory",
     ),
     Obstacle("a job cannot ask you anything", "give its answers with < FILE", r"(?!)", r"EOF when reading a line"),
+    Obstacle("an array has less than 2 GiB in the runtime", "work in parts", r"(?!)", r"array is too big"),
     JPEG,
     NARROW,
     Obstacle(
