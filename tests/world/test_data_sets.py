@@ -93,7 +93,7 @@ def test_each_member_fetches_each_chunk_once_for_all_jobs(file: Path) -> None:
     async def story(world: World) -> None:
         draft, counts = await added(world, file), served(world)
         assert await asyncio.gather(run(world, draft), run(world, draft)) == [RIGHT, RIGHT]
-        for computer in (*providers(world), *world.nodes):
+        for computer in world.computers.values():
             await computer.kill()
         await world.begin()
         assert await run(world, draft) == RIGHT
