@@ -123,7 +123,7 @@ def main(arguments: list[str]) -> int:
     wanted, with_slow = asked(arguments)
     named = evidence(with_slow)
     chosen = [(mutation, sorted(wanted & set(mutation.rows))) for mutation in MUTATIONS]
-    chosen = [(mutation, rows) for mutation, rows in chosen if rows]
+    chosen = [(mutation, rows) for mutation, rows in chosen if rows and (with_slow or not mutation.slow)]
     faults = 0
     with tempfile.TemporaryDirectory() as folder:
         copy = Copy(Path(folder))
