@@ -139,7 +139,7 @@ def claiming(libraries: tuple[bytes, ...]) -> Draft:
         ((), "MissingDependency dependencies"),
         ((*SUM_OF_SQUARES.libraries, TALLY.module), "UnusedDependency dependencies"),
         ((*SUM_OF_SQUARES.libraries, b"no module at all"), "NotWasm dependencies"),
-        ((*SUM_OF_SQUARES.libraries, bytes(5 << 20)), "TooLarge dependencies"),
+        ((*SUM_OF_SQUARES.libraries, bytes(128 << 20)), "TooLarge dependencies"),
     ],
     ids=["one missing", "all missing", "one unused", "no module", "too much"],
 )

@@ -88,6 +88,12 @@ class Quorate:
     def submit_many(self, drafts: Sequence[Draft]) -> tuple[str, ...]:
         return self._run(self._client.submit_many(drafts))
 
+    def knows(self, key: str, draft: Draft) -> bool:
+        return self._run(self._client.knows(key, draft))
+
+    def name_of(self, job: str) -> str:
+        return self._client.name_of(job)
+
     def status(self, job: str) -> JobView:
         return self._run(self._client.status(job))
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 from functools import cache, partial
+from threading import Lock
 from types import NoneType
 from typing import Any, NamedTuple, TypeAlias
 
@@ -29,6 +30,8 @@ JSON = "application/json"
 BYTES = "application/octet-stream"
 EVENTS = "text/event-stream"
 BODY = "body"
+_MAKING = Lock()
+"""Two threads must not make decoders at once: msgspec would hand one a half-made type, and the process would crash."""
 
 JobChanges: TypeAlias = AsyncIterator[JobView | None]
 """The view of a job at each change. None says that nothing has changed for a while."""
@@ -55,7 +58,8 @@ def form_of(kind: Any) -> BodyForm:
         return BodyForm(BYTES, bytes, bytes)
     if isinstance(kind, type) and issubclass(kind, Value):
         return BodyForm(CBOR, encode, partial(decode, kind=kind))
-    return BodyForm(JSON, msgspec.json.encode, partial(_from_json, msgspec.json.Decoder(kind)))
+    with _MAKING:
+        return BodyForm(JSON, msgspec.json.encode, partial(_from_json, msgspec.json.Decoder(kind)))
 
 
 def _from_json(decoder: msgspec.json.Decoder[Any], body: bytes) -> Any:

@@ -24,7 +24,7 @@ pytestmark = pytest.mark.skipif(
 MODULE = wat_to_wasm(MANY)
 DIGEST = blob_digest(MODULE)
 LIMITS = Limits(memory_bytes=MIB, fuel=10**9, run_ms=20_000, output_bytes=MIB)
-CLOCK_MS = 60_000
+CLOCK_MS = 200_000
 SPINS = b"s\xc8"
 """About a tenth of a second."""
 

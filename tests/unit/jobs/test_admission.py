@@ -53,7 +53,8 @@ def test_the_cap_holds_and_one_more_does_not(name: str) -> None:
     error = refusal(WORLD.job(limits=msgspec.structs.replace(LIMITS, **{name: cap + 1})))
     assert (type(error), error.field) == (AboveCap, name)
     seconds = name == "run_ms"
-    assert error.limit.split()[0].rstrip(",") == (f"{cap // 1000}" if seconds else str(cap))
+    unit = {"run_ms": 1000, "memory_bytes": 1 << 20, "output_bytes": 1 << 10}.get(name, 1)
+    assert error.limit.split()[0].rstrip(",") == str(cap // unit)
     assert error.message.split()[0] == (f"{cap / 1000 + 0.001:.3f}" if seconds else str(cap + 1))
 
 

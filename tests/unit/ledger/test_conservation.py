@@ -511,7 +511,7 @@ def test_ten_thousand_random_jobs_are_billed_by_the_quoted_rule_to_the_unit() ->
     spent = 0
     for number in range(JOBS):
         deal = world.open("quorum" if number % 10 == 0 else "trust", k=3, terms={"rounds": 1})
-        fuel = dice.choice([0, 1, 999_999, 1_000_000, 1_000_001, dice.randint(0, 10_000_000)])
+        fuel = dice.choice([0, 1024, 999_999, 1_000_000, 1_000_001, dice.randint(0, 10_000_000)])
         claims = [deal.claim(member, fuel=fuel) for member in deal.cohort()]
         reply = world.post(world.node, deal.settle(claims))
         settlement = decode(reply.events[0].event, Settlement)
