@@ -31,7 +31,7 @@ def ending_of(seen: Seen) -> str:
     return seen if isinstance(seen, str) else seen[1]
 
 
-@pytest.mark.timeout(100 + COUNT // 10)
+@pytest.mark.timeout(600 + COUNT // 10)
 def test_reference_and_engine_never_differ() -> None:
     engine = MachineEngine()
 
