@@ -4,7 +4,7 @@ A bench script is a program `bench/<name>.py` that prints one JSON object as the
 output: `figures` (name to number or text), `machine` (facts of the machine) and `peers` (package to version),
 and whatever else it wants to keep. Each runs alone, in the order of its name, in a process of its own. A script
 that fails or prints something else is listed as failed and makes this program fail; the others still run.
-Names given as arguments choose scripts; the page is written only when all run.
+Names given as arguments choose scripts; the page then keeps the sections of the others.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import re
 import subprocess
 import sys
 import time
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -22,6 +23,7 @@ BENCH = ROOT / "bench"
 SCRIPT_SECONDS_MAX = 1800
 GOAL = re.compile(r"(.+)_goal_(min|max)(?:_.*)?$")
 NO_MEASURE = re.compile(r"goal|p90")
+MISSED = "Goals that were missed"
 INTRODUCTION = """# Results
 
 Written by `make bench`; one section for each script in `bench/`. Figures hold for the machine that is named with them.
@@ -106,14 +108,22 @@ def missed_goals(outcome: Outcome) -> list[str]:
     return rows
 
 
-def summary(outcomes: list[Outcome]) -> str:
+def summary(outcomes: list[Outcome], older_rows: Iterable[str] = ()) -> str:
     """What a reader should know before the tables."""
-    rows = [row for outcome in outcomes for row in missed_goals(outcome)]
+    rows = sorted([*older_rows, *(row for outcome in outcomes for row in missed_goals(outcome))])
     if not rows:
         return "Every goal was reached.\n"
-    return "\n".join(
-        ["## Goals that were missed", "", "| script | figure | is | goal |", "| --- | --- | --- | --- |", *rows, ""]
-    )
+    return "\n".join([f"## {MISSED}", "", "| script | figure | is | goal |", "| --- | --- | --- | --- |", *rows, ""])
+
+
+def page(outcomes: list[Outcome], before: str) -> str:
+    """The page with these outcomes, and with what the page `before` says of other scripts."""
+    older = {text.partition("\n")[0]: f"## {text}" for text in before.split("\n## ")[1:]}
+    missed = older.pop(MISSED, "").splitlines()
+    fresh = {outcome.name: section(outcome) for outcome in outcomes}
+    others = tuple(f"| {name} |" for name in older if name not in fresh)
+    head = summary(outcomes, (row for row in missed if row.startswith(others)))
+    return "\n".join([INTRODUCTION, head, *(text for _, text in sorted((older | fresh).items()))])
 
 
 def chosen_scripts(names: list[str]) -> list[Path]:
@@ -127,14 +137,14 @@ def chosen_scripts(names: list[str]) -> list[Path]:
 
 
 def main(arguments: list[str]) -> int:
-    """Run the scripts; all of them when no name is given, and only then is the page written."""
+    """Run the scripts; all of them when no name is given."""
     outcomes = []
     for script in chosen_scripts(arguments):
         print(f"bench: {script.stem}", flush=True)
         outcomes.append(run_script(script))
         print(section(outcomes[-1]), flush=True)
-    if not arguments:
-        (BENCH / "RESULTS.md").write_text("\n".join([INTRODUCTION, summary(outcomes), *map(section, outcomes)]))
+    results = BENCH / "RESULTS.md"
+    results.write_text(page(outcomes, results.read_text() if arguments and results.exists() else ""))
     return 1 if any(outcome.fault for outcome in outcomes) else 0
 
 

@@ -74,10 +74,16 @@ def test_a_failing_script_is_shown_and_the_others_run(
     assert "| jobs_per_s | 151.25 |" in page
 
 
-def test_one_script_leaves_the_page_alone(bench: ModuleType, tmp_path: Path) -> None:
-    (tmp_path / "speed.py").write_text(GOOD)
+def test_one_script_renews_only_its_own_figures(bench: ModuleType, tmp_path: Path) -> None:
+    missing = GOOD.replace('"note"', '"jobs_goal_min": 200, "note"')
+    (tmp_path / "size.py").write_text(missing.replace("151.25", "17"))
+    (tmp_path / "speed.py").write_text(missing)
+    assert bench.main([]) == 0
+    before = (tmp_path / "RESULTS.md").read_text()
+    for name in ("size.py", "speed.py"):
+        (tmp_path / name).write_text(missing.replace("151.25", "160"))
     assert bench.main(["speed"]) == 0
-    assert not (tmp_path / "RESULTS.md").exists()
+    assert (tmp_path / "RESULTS.md").read_text() == before.replace("151.25", "160")
     with pytest.raises(SystemExit, match="no script slow"):
         bench.main(["slow"])
 
