@@ -12,8 +12,8 @@ from tests.support.network import running, until
 
 from quorate.node import localnet
 
-MARGIN_BYTES = 1 << 30
-"""More than others on this machine write or remove during the test."""
+MARGIN_BYTES = 4 << 30
+"""More than other tests write or remove meanwhile: one with a large data set frees over 1 GiB at once."""
 ANSWER = ("--wasm", str(guests.ANSWER), "--proof", "trust")
 
 
@@ -26,14 +26,15 @@ def test_new_jobs_are_refused_until_there_is_room() -> None:
     with running(1) as network:
         config, door = network.home / "node" / "config.json", network.home / "node" / "door.sock"
         network.kill("node")
-        least = free_bytes(network.home) - MARGIN_BYTES
+        margin = min(MARGIN_BYTES, free_bytes(network.home) // 4)
+        least = free_bytes(network.home) - margin
         config.write_text(json.dumps(json.loads(config.read_text()) | {"free_bytes_min": least}))
         network.respawn("node")
         network.await_standing()
         assert quorate(network.home, "compute", "run", *ANSWER).returncode == 0
         filler = network.home / "node" / "filler"
         with filler.open("wb") as file:
-            os.posix_fallocate(file.fileno(), 0, 2 * MARGIN_BYTES)
+            os.posix_fallocate(file.fileno(), 0, 2 * margin)
         until(lambda: localnet.overview(door)["lacks"], 10)
         is_refused(quorate(network.home, "compute", "submit", *ANSWER), "DiskFull", "must stay free", "fix: free some")
         assert "no new work is taken" in quorate(network.home, "localnet", "status").stdout

@@ -49,4 +49,4 @@ def test_compiling_is_outside_the_run_clock_and_ends_with_a_cancel(network: Netw
     assert not is_gone(pid)
     view = client.cancel(job)
     assert (view.state, view.round) == ("cancelled", 1)
-    assert is_gone(pid)
+    until(lambda: is_gone(pid), 30)  # a killed process of low priority needs the processor to end

@@ -159,6 +159,7 @@ def test_waiting_for_a_slot_is_not_running() -> None:
         assert client.wait(job, 30).decrypt() == guests.ANSWER_OUTPUT
         view = client.status(job)
         assert view.elapsed_ms > 300 + RUN_GRACE_MS, "it did wait"
+        until(lambda: all(client.status(other).ended for other in taken), 30)  # one free slot was enough for the job
         assert {client.status(other).error for other in taken} == {"RunTimeout"}
 
 

@@ -11,6 +11,7 @@ from quorate.execute.containers.packing import image_of_programs
 from quorate.execute.containers.task import GUEST_ID, LAYERS, PROCESSES_MAX, ContainerTask
 from quorate.execute.engine import Execution, Limits
 from quorate.model.trap import RunStatus
+from quorate.model.units import MIB
 from quorate.model.workspace import NO_WORKSPACE
 
 SCRIPT = """
@@ -35,7 +36,8 @@ def probe_task() -> ContainerTask:
         module=image,
         digest=blob_digest(image),
         args=("-c", script),
-        limits=Limits(fuel=10**11),
+        # Without a network of its own, all sockets of the machine count as its memory. It must still name that wall.
+        limits=Limits(fuel=10**11, memory_bytes=2048 * MIB),
         workspace=msgspec.structs.replace(NO_WORKSPACE, name="/bin/sh"),
     )
 
