@@ -21,8 +21,8 @@ from typing import Any, NamedTuple
 import quorate
 from quorate import Job
 from quorate.client.draft import Draft
-from quorate.node import localnet
-from quorate.node.processes import Process
+from quorate.node.site import localnet
+from quorate.node.site.processes import Process
 
 ROOT = Path(__file__).resolve().parent.parent
 ECHO = """(module (memory (export "memory") 1)

@@ -26,11 +26,11 @@ from _network import processor_s
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.ledger.snapshot import packed, signed_head
 from quorate.model.units import DAY_MS, MIB
-from quorate.node import localnet
 from quorate.node.config import NodeConfig, load_genesis
-from quorate.node.processes import Process, last_line, spawn
 from quorate.node.roles.sequencer.pace import USUAL_PACE
 from quorate.node.roles.sequencer.records import LedgerRecords
+from quorate.node.site import localnet
+from quorate.node.site.processes import Process, last_line, spawn
 
 ROOT = Path(__file__).resolve().parent.parent
 LARGE_BLOCK_JOBS = 1_000

@@ -31,7 +31,7 @@ from tests.support.repository import ROOT, name_of, repository_files
 from tests.support.runtimes import runtimes_visible
 
 from quorate.errors import NoNetwork
-from quorate.node import localnet
+from quorate.node.site import localnet
 
 RUN_BY_CI = frozenset({"make test", "make check", ".ci/run"})
 RUN_HERE = {"console", "python"}

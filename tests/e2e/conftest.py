@@ -14,8 +14,8 @@ import pytest
 from tests.support.network import WINDOWS, Network, running
 
 from quorate import Quorate
-from quorate.node import localnet
-from quorate.node.local_configs import Switches
+from quorate.node.site import localnet
+from quorate.node.site.configs import Switches
 
 HERE = Path(__file__).parent
 LOG_LINES = 30

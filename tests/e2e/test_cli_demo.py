@@ -17,7 +17,7 @@ import pytest
 from tests.support.network import until
 from tests.support.runtimes import runtimes_visible
 
-from quorate.node.processes import recorded
+from quorate.node.site.processes import recorded
 
 DEMO = [sys.executable, "-m", "quorate", "demo"]
 NORTH = "north       5   5148.65"

@@ -20,8 +20,8 @@ from tests.support.commands import is_refused, quorate
 from tests.support.network import Network, running, until
 
 from quorate import Quorate
-from quorate.node import localnet
 from quorate.node.config import load_config
+from quorate.node.site import localnet
 
 MODULES = {
     "plain.txt": b"these are words",

@@ -17,8 +17,8 @@ from tests.support.network import Network, running, until
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.errors import NetworkRunning
 from quorate.execute.jail import machine_name
-from quorate.node import localnet
-from quorate.node.local_configs import Switches
+from quorate.node.site import localnet
+from quorate.node.site.configs import Switches
 from quorate.receipt.verify import check
 
 

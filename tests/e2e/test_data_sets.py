@@ -26,7 +26,7 @@ from quorate.client.here import run_here
 from quorate.client.results import Result
 from quorate.crypto.digests import value_digest
 from quorate.model.dataset import CHUNK_BYTES
-from quorate.node.local_configs import Switches
+from quorate.node.site.configs import Switches
 from quorate.receipt.verify import check
 
 TELLS_ALL = """

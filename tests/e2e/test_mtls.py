@@ -27,7 +27,7 @@ from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import CohortTooLarge
 from quorate.model.identity import DEFAULT_SUITE
-from quorate.node.processes import ENTRY, recorded
+from quorate.node.site.processes import ENTRY, recorded
 
 PATIENCE_S = 1.0
 NODES = 3

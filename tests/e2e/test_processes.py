@@ -11,7 +11,7 @@ from tests.support import guests
 from tests.support.network import Network, children, is_gone, running, until
 
 from quorate.errors import NetworkRunning
-from quorate.node import localnet
+from quorate.node.site import localnet
 
 NODES = 2
 

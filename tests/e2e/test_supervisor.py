@@ -19,8 +19,8 @@ from tests.support import guests
 from tests.support.commands import quorate
 from tests.support.network import Network, is_gone, running, until
 
-from quorate.node import localnet
-from quorate.node.processes import recorded
+from quorate.node.site import localnet
+from quorate.node.site.processes import recorded
 
 NODES = 2
 LEADER = """

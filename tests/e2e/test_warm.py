@@ -29,8 +29,8 @@ import quorate
 from quorate.cli.warm.handover import HandedCommand
 from quorate.cli.warm.launch import PROCESSES_MAX
 from quorate.client.keyring import Keyring
-from quorate.node import localnet
-from quorate.node.processes import is_alive, record_warm, start_time, warm_processes
+from quorate.node.site import localnet
+from quorate.node.site.processes import is_alive, record_warm, start_time, warm_processes
 
 NODES = 1
 QUORATE = (sys.executable, "-m", "quorate")

@@ -31,10 +31,10 @@ from quorate.model.network import Windows
 from quorate.model.outcome import Outcome
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.views import JobView
-from quorate.node import localnet
 from quorate.node.config import load_genesis
-from quorate.node.local_configs import AS_BEFORE, Switches
-from quorate.node.processes import ENTRY, Process, is_alive, record, recorded, spawn, start_time
+from quorate.node.site import localnet
+from quorate.node.site.configs import AS_BEFORE, Switches
+from quorate.node.site.processes import ENTRY, Process, is_alive, record, recorded, spawn, start_time
 
 T = TypeVar("T")
 WINDOWS = Windows(commit_ms=Millis(5_000), reveal_ms=Millis(10_000), cancel_ms=Millis(10_000))

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from quorate.cli.onlookers import Onlooker
     from quorate.client.draft import Draft
     from quorate.model.outcome import Receipt
-    from quorate.node.localnet import LocalNet
+    from quorate.node.site.localnet import LocalNet
     from quorate.receipt.verify import ReceiptCheck
 
 PROVIDERS = 4
@@ -72,7 +72,7 @@ class Shown:
 def demo(*, output: OutputOptions = PLAIN) -> int:
     """Run a Python script over a CSV file on a local network, sealed, and verify the receipt."""
     from quorate.cli.verify import CODES
-    from quorate.node import localnet
+    from quorate.node.site import localnet
 
     began = time.monotonic()
     foreground.on_interruption("interrupted; the network is stopped and its folder is removed")
@@ -225,7 +225,7 @@ def temporary_home() -> Iterator[Path]:
 
 
 def _remove(home: Path) -> None:
-    from quorate.node import localnet
+    from quorate.node.site import localnet
 
     with contextlib.suppress(errors.NoNetwork):
         localnet.down(home, purge=True)

@@ -76,8 +76,8 @@ def examine() -> dict[str, Any]:
     from quorate.cli.status import load_features
     from quorate.execute.pool.placement import slots_default
     from quorate.execute.report import machine_report
-    from quorate.node import localnet
     from quorate.node.config import home_folder
+    from quorate.node.site import localnet
 
     home = home_folder()
     processes = localnet.status(home)

@@ -20,7 +20,7 @@ from quorate.node.home import DOOR
 
 if TYPE_CHECKING:
     from quorate.model.network import Genesis
-    from quorate.node.localnet import Founding, LocalNet, ProcessStatus
+    from quorate.node.site.localnet import Founding, LocalNet, ProcessStatus
 
 app = App(
     name="localnet",
@@ -93,9 +93,9 @@ def up(
         For a new network: the block of the ledger that draws the providers of a job. 0 is the block that takes the
         money, 1 the next one, so that nobody who makes blocks can choose a draw (default: 0).
     """
-    from quorate.node import localnet
     from quorate.node.config import home_folder
-    from quorate.node.local_configs import Switches
+    from quorate.node.site import localnet
+    from quorate.node.site.configs import Switches
 
     if nodes is not None and not 1 <= nodes <= PROVIDERS_MAX:
         raise InvalidField(str(nodes), field="nodes", limit=f"1 to {PROVIDERS_MAX}", fix="choose a number in between")
@@ -150,7 +150,7 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
 def _founding(threshold: str | None, reputation_gate: int | None, draw_blocks: int | None) -> Founding:
     """The rules of a new network: those given, and the defaults for the others."""
     from quorate.model.network import DRAW_BLOCKS_MAX
-    from quorate.node.localnet import Founding
+    from quorate.node.site.localnet import Founding
 
     given: dict[str, Any] = {}
     if threshold is not None:
@@ -195,9 +195,9 @@ def _up_to(most: int, number: int, field: str) -> int:
 )
 def status(*, output: OutputOptions = PLAIN) -> int:
     """Show every process of the network: whether it is alive, its port, its memory, and the id that jobs name it by."""
-    from quorate.node import localnet
     from quorate.node.config import home_folder
-    from quorate.node.processes import warm_processes
+    from quorate.node.site import localnet
+    from quorate.node.site.processes import warm_processes
 
     home = home_folder()
     processes = localnet.status(home)
@@ -250,8 +250,8 @@ def down(*, purge: bool = False, output: OutputOptions = PLAIN) -> int:
     purge
         Also remove the network's keys, stores and results under QUORATE_HOME. Other files there stay.
     """
-    from quorate.node import localnet
     from quorate.node.config import home_folder
+    from quorate.node.site import localnet
 
     home = home_folder()
     foreground.on_interruption("interrupted; run quorate localnet down again")

@@ -330,7 +330,7 @@ def test_a_table_breaks_no_word_on_a_narrow_terminal(columns: int) -> None:
 
 def test_the_advice_on_a_job_names_options(run: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        "quorate.node.localnet.status", broken(AboveCap("300", field="memory_bytes", fix="lower memory_bytes"))
+        "quorate.node.site.localnet.status", broken(AboveCap("300", field="memory_bytes", fix="lower memory_bytes"))
     )
     assert run("localnet", "status").err == "quorate: error: memory-mib: 300; fix: lower --memory-mib\n"
 

@@ -23,10 +23,10 @@ from quorate.jobs.explain import explain
 from quorate.jobs.quote import quoted
 from quorate.market.matching import match
 from quorate.model.units import MicroCredits, Millis
-from quorate.node.localnet import ProcessStatus
-from quorate.node.processes import ProcessEnd
 from quorate.node.roles.provider.selftest import Passed
-from quorate.node.supervisor import how_ended
+from quorate.node.site.localnet import ProcessStatus
+from quorate.node.site.processes import ProcessEnd
+from quorate.node.site.supervisor import how_ended
 
 
 @pytest.fixture

@@ -8,9 +8,9 @@ import msgspec
 import pytest
 
 from quorate.errors import InvalidField
-from quorate.node import localnet
 from quorate.node.config import load_config
-from quorate.node.local_configs import Switches
+from quorate.node.site import localnet
+from quorate.node.site.configs import Switches
 
 
 def prepare(home: Path) -> Path:

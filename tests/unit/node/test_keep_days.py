@@ -7,10 +7,11 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import InvalidField, NetworkRunning
-from quorate.node import local_configs, localnet, wiring
+from quorate.node import wiring
 from quorate.node.config import load_config
-from quorate.node.local_configs import Switches
 from quorate.node.roles.sequencer.pace import DAY_MS
+from quorate.node.site import configs, localnet
+from quorate.node.site.configs import Switches
 
 
 async def test_a_later_start_remembers_the_days_and_a_running_network_refuses_others(tmp_path: Path) -> None:
@@ -22,10 +23,10 @@ async def test_a_later_start_remembers_the_days_and_a_running_network_refuses_ot
     ledger = wiring.build(load_config(tmp_path / "sequencer" / "config.json"))
     await ledger.close()
     assert ledger.roles[0]._pace.keep_ms == 90 * DAY_MS
-    assert local_configs._keep_days(tmp_path, None, was_up=False) == 90
-    assert local_configs._keep_days(tmp_path, 0, was_up=False) == 0
+    assert configs._keep_days(tmp_path, None, was_up=False) == 90
+    assert configs._keep_days(tmp_path, 0, was_up=False) == 0
     with pytest.raises(NetworkRunning, match=r"--keep 90, not 7.*localnet down"):
-        local_configs._keep_days(tmp_path, 7, was_up=True)
+        configs._keep_days(tmp_path, 7, was_up=True)
 
 
 @pytest.mark.parametrize("days", [-1, 36_501])

@@ -12,8 +12,8 @@ from quorate.crypto.signing import node_id
 from quorate.errors import InvalidField, MissingKey, NoNetwork
 from quorate.model.network import Windows
 from quorate.model.units import Millis
-from quorate.node import localnet
 from quorate.node.config import load_genesis
+from quorate.node.site import localnet
 
 
 def test_a_member_that_is_restarted_with_its_network_is_back_before_its_bond_is_lost(tmp_path: Path) -> None:

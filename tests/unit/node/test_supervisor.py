@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.node.processes import RECORD, Process, record, recorded
-from quorate.node.supervisor import PAUSE_S_MAX, PAUSE_S_MIN, WELL_S, how_ended, next_pause_s
+from quorate.node.site.processes import RECORD, Process, record, recorded
+from quorate.node.site.supervisor import PAUSE_S_MAX, PAUSE_S_MIN, WELL_S, how_ended, next_pause_s
 
-SUPERVISOR = [sys.executable, "-m", "quorate.node.supervisor"]
+SUPERVISOR = [sys.executable, "-m", "quorate.node.site.supervisor"]
 
 
 @pytest.fixture

@@ -41,8 +41,17 @@ from quorate.model.network import LIMITS_MAX, PROTOCOL_VERSION, Caps, Genesis, G
 from quorate.model.units import DAY_MS, MIB, Digest, MicroCredits, Millis
 from quorate.node.config import check_socket_path, load_genesis
 from quorate.node.home import DOOR, WARM
-from quorate.node.local_configs import AS_BEFORE, Switches, checked_switches, configure, process_names
-from quorate.node.processes import RECORD, Process, ProcessEnd, is_alive, record, recorded, start_time, warm_processes
+from quorate.node.site.configs import AS_BEFORE, Switches, checked_switches, configure, process_names
+from quorate.node.site.processes import (
+    RECORD,
+    Process,
+    ProcessEnd,
+    is_alive,
+    record,
+    recorded,
+    start_time,
+    warm_processes,
+)
 
 VALID_MS = 10 * 365 * DAY_MS
 NODES = 4
@@ -262,7 +271,7 @@ def _supervise(home: Path) -> None:
     have ended."""
     with (home / SUPERVISOR_LOG).open("ab") as log:
         child = subprocess.Popen(
-            [sys.executable, "-m", "quorate.node.supervisor", str(home)],
+            [sys.executable, "-m", "quorate.node.site.supervisor", str(home)],
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,

@@ -1,4 +1,4 @@
-"""Starts a process of a local network again when it has ended: `python -m quorate.node.supervisor QUORATE_HOME`.
+"""Starts a process of a local network again when it has ended: `python -m quorate.node.site.supervisor QUORATE_HOME`.
 
 One supervisor watches all processes of a network. It is their parent, so it knows how each of them ended. It writes
 this into the record that `quorate localnet status` and `quorate doctor` read. It does nothing else:
@@ -23,7 +23,7 @@ from pathlib import Path
 
 import msgspec
 
-from quorate.node.processes import RECORD, Process, ProcessEnd, is_alive, last_line, record, recorded, spawn
+from quorate.node.site.processes import RECORD, Process, ProcessEnd, is_alive, last_line, record, recorded, spawn
 
 LOOK_S = 0.2
 PAUSE_S_MIN = 0.5
