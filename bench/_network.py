@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 import quorate
 from quorate import Job
 from quorate.client.draft import Draft
-from quorate.node.site import localnet
+from quorate.node.site import control, localnet
 from quorate.node.site.processes import Process
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -60,7 +60,7 @@ class Network:
     def memory_kib(self) -> dict[str, int]:
         """Proportional set size of each process with its workers, KiB."""
         return {
-            name: localnet.memory_kib(pid) + sum(map(localnet.memory_kib, descendants(pid)))
+            name: control.memory_kib(pid) + sum(map(control.memory_kib, descendants(pid)))
             for name, pid in self.pids.items()
         }
 
@@ -81,7 +81,7 @@ def network(providers: int) -> Iterator[Network]:
         try:
             yield Network(home, localnet.up(home, nodes=providers).processes)
         finally:
-            localnet.down(home, purge=True)
+            control.down(home, purge=True)
 
 
 def trust_drafts(count: int) -> list[Draft]:

@@ -29,7 +29,7 @@ from quorate.model.units import DAY_MS, MIB
 from quorate.node.config import NodeConfig, load_genesis
 from quorate.node.roles.sequencer.pace import USUAL_PACE
 from quorate.node.roles.sequencer.records import LedgerRecords
-from quorate.node.site import localnet
+from quorate.node.site.founding import create
 from quorate.node.site.processes import Process, last_line, spawn
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -107,7 +107,7 @@ async def a_month_later(home: Path, jobs: int) -> dict[str, float]:
 
 
 async def measure(home: Path, jobs: int, at_once: int, replicas: int) -> dict[str, float]:
-    localnet.create(home, ["sequencer", "node", *PROVIDERS])
+    create(home, ["sequencer", "node", *PROVIDERS])
     parties, figures = Parties(home, replicas), {"jobs": jobs, "empty_start_cpu_s": start_cpu_s(home)}
     async with lone_sequencer(home, UNCHECKED) as ledger:
         began = time.process_time()

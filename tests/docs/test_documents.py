@@ -31,7 +31,7 @@ from tests.support.repository import ROOT, name_of, repository_files
 from tests.support.runtimes import runtimes_visible
 
 from quorate.errors import NoNetwork
-from quorate.node.site import localnet
+from quorate.node.site import control
 
 RUN_BY_CI = frozenset({"make test", "make check", ".ci/run"})
 RUN_HERE = {"console", "python"}
@@ -66,7 +66,7 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dic
     (tmp_path / "home").mkdir()
     yield dict(os.environ)
     with suppress(NoNetwork):
-        localnet.down(tmp_path / "q", purge=True)
+        control.down(tmp_path / "q", purge=True)
 
 
 @pytest.mark.parametrize("path", [path for path in DOCUMENTS if runnable(path)], ids=name_of)

@@ -14,8 +14,8 @@ import pytest
 from tests.support.network import WINDOWS, Network, running
 
 from quorate import Quorate
-from quorate.node.site import localnet
 from quorate.node.site.configs import Switches
+from quorate.node.site.founding import EPOCH_MS
 
 HERE = Path(__file__).parent
 LOG_LINES = 30
@@ -44,7 +44,7 @@ def network(request: pytest.FixtureRequest) -> Iterator[Network]:
     """One network for all tests of a module."""
     nodes, wire_log = getattr(request.module, "NODES", 4), getattr(request.module, "WIRE_LOG", False)
     users = getattr(request.module, "USERS", 1)
-    epoch_ms = getattr(request.module, "EPOCH_MS", localnet.EPOCH_MS)
+    epoch_ms = getattr(request.module, "EPOCH_MS", EPOCH_MS)
     windows = getattr(request.module, "WINDOWS", WINDOWS)
     with running(nodes, switches=Switches(wire_log), epoch_ms=epoch_ms, users=users, windows=windows) as started:
         _networks.append(started)

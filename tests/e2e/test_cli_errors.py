@@ -21,7 +21,7 @@ from tests.support.network import Network, running, until
 
 from quorate import Quorate
 from quorate.node.config import load_config
-from quorate.node.site import localnet
+from quorate.node.site import control, localnet
 
 MODULES = {
     "plain.txt": b"these are words",
@@ -161,7 +161,7 @@ def _stopped_network() -> Path:
 
     home = Path(tempfile.mkdtemp(prefix="q-", dir="/tmp"))
     localnet.up(home, 1)
-    localnet.down(home)
+    control.down(home)
     return home
 
 

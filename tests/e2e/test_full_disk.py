@@ -10,7 +10,7 @@ from tests.support import guests
 from tests.support.commands import is_refused, quorate
 from tests.support.network import running, until
 
-from quorate.node.site import localnet
+from quorate.node.site import control
 
 MARGIN_BYTES = 4 << 30
 """More than other tests write or remove meanwhile: one with a large data set frees over 1 GiB at once."""
@@ -35,10 +35,10 @@ def test_new_jobs_are_refused_until_there_is_room() -> None:
         filler = network.home / "node" / "filler"
         with filler.open("wb") as file:
             os.posix_fallocate(file.fileno(), 0, 2 * margin)
-        until(lambda: localnet.overview(door)["lacks"], 10)
+        until(lambda: control.overview(door)["lacks"], 10)
         is_refused(quorate(network.home, "compute", "submit", *ANSWER), "DiskFull", "must stay free", "fix: free some")
         assert "no new work is taken" in quorate(network.home, "localnet", "status").stdout
         filler.unlink()
-        until(lambda: not localnet.overview(door)["lacks"], 10)
+        until(lambda: not control.overview(door)["lacks"], 10)
         assert quorate(network.home, "compute", "run", *ANSWER).returncode == 0
-        assert all(process.alive for process in localnet.status(network.home))
+        assert all(process.alive for process in control.status(network.home))

@@ -18,7 +18,7 @@ from tests.support.repository import ROOT
 from tests.support.runtimes import SHELF, needs_runtime
 
 from quorate.errors import NoNetwork
-from quorate.node.site import localnet
+from quorate.node.site import control
 
 OF_THE_CHECKOUT = ["make demo", "make test", ". .venv/bin/activate"]
 """What the README says to those who have one."""
@@ -55,7 +55,7 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Installed]:
     home = {"QUORATE_HOME": str(folder / "q"), "COLUMNS": "120", "QUORATE_RUNTIMES": str(SHELF.folder)}
     yield Installed(python, variables(python, folder / "home") | home, folder / "work")
     with suppress(NoNetwork):
-        localnet.down(folder / "q", purge=True)
+        control.down(folder / "q", purge=True)
 
 
 def test_nothing_of_the_checkout_is_found(installed: Installed) -> None:

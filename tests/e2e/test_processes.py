@@ -11,7 +11,7 @@ from tests.support import guests
 from tests.support.network import Network, children, is_gone, running, until
 
 from quorate.errors import NetworkRunning
-from quorate.node.site import localnet
+from quorate.node.site import control, localnet
 
 NODES = 2
 
@@ -23,7 +23,7 @@ def network() -> Iterator[Network]:
 
 
 def test_every_party_is_a_process_with_keys_and_a_store_of_its_own(network: Network) -> None:
-    processes = localnet.status(network.home)
+    processes = control.status(network.home)
     assert {process.name for process in processes} == {"sequencer", "node", "provider-1", "provider-2"}
     assert all(process.alive for process in processes)
     assert len({process.pid for process in processes}) == len({process.port for process in processes}) == 4
@@ -48,7 +48,7 @@ def test_a_running_network_is_left_as_it_is(network: Network) -> None:
     with pytest.raises(NetworkRunning, match="is up with 2 providers, not 3"):
         localnet.up(network.home, 3)
     assert before == [network.process(name) for name in sorted(network.ids) if name != "client"]
-    localnet.end_supervisor(network.home)
+    control.end_supervisor(network.home)
 
 
 def test_workers_die_with_their_provider(network: Network) -> None:
@@ -65,9 +65,9 @@ def test_it_stops_and_comes_back_with_all_it_knew(network: Network) -> None:
         job = client.submit(guests.private(guests.REVERSE, b"abc", NODES))
         assert client.wait(job, 30).decrypt() == b"cba"
         balance = network.book().balance_micro(network.ids["client"])
-    pids = [process.pid for process in localnet.status(network.home)]
+    pids = [process.pid for process in control.status(network.home)]
     pids += [worker for pid in pids for worker in children(pid)]
-    assert set(localnet.down(network.home)) == {"sequencer", "node", "provider-1", "provider-2"}
+    assert set(control.down(network.home)) == {"sequencer", "node", "provider-1", "provider-2"}
     assert all(is_gone(pid) for pid in pids)
     assert not (network.home / "node" / "door.sock").exists()
     localnet.up(network.home, NODES)
@@ -87,11 +87,11 @@ def test_the_door_is_for_its_owner_alone(network: Network) -> None:
 def test_purging_leaves_nothing() -> None:
     with running(1) as other:
         home = other.home
-        localnet.down(home, purge=True)
+        control.down(home, purge=True)
         assert not home.exists() or not os.listdir(home)
 
 
 def test_where_nothing_runs_there_is_nothing_to_stop(tmp_path: Path) -> None:
     (tmp_path / "client").mkdir()
-    assert localnet.down(tmp_path, purge=True) == []
+    assert control.down(tmp_path, purge=True) == []
     assert (tmp_path / "client").exists(), "no network made it"

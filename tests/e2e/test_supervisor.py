@@ -19,7 +19,7 @@ from tests.support import guests
 from tests.support.commands import quorate
 from tests.support.network import Network, is_gone, running, until
 
-from quorate.node.site import localnet
+from quorate.node.site import control
 from quorate.node.site.processes import recorded
 
 NODES = 2
@@ -39,16 +39,16 @@ def network() -> Iterator[Network]:
 
 
 def supervisor(home: Path) -> int:
-    return int(json.loads((home / localnet.SUPERVISOR).read_bytes())["pid"])
+    return int(json.loads((home / control.SUPERVISOR).read_bytes())["pid"])
 
 
 def test_every_process_that_is_killed_comes_back_and_status_says_why(network: Network) -> None:
     before = {process.name: process.pid for process in recorded(network.home)}
     for pid in before.values():
         os.kill(pid, signal.SIGKILL)
-    until(lambda: all(one.ends == 1 and one.alive for one in localnet.status(network.home)), 20)
+    until(lambda: all(one.ends == 1 and one.alive for one in control.status(network.home)), 20)
     assert not set(before.values()) & {process.pid for process in recorded(network.home)}
-    until(lambda: localnet.overview(network.home / "node" / "door.sock").get("peers") == NODES + 1, 30)
+    until(lambda: control.overview(network.home / "node" / "door.sock").get("peers") == NODES + 1, 30)
     network.await_standing()
     with network.client() as client:
         job = client.submit(guests.private(guests.REVERSE, b"abc", NODES))
@@ -67,7 +67,7 @@ def test_every_process_that_is_killed_comes_back_and_status_says_why(network: Ne
 def test_a_network_goes_on_without_its_supervisor_and_gets_a_new_one(network: Network) -> None:
     before = {process.name: process.pid for process in recorded(network.home)}
     os.kill(supervisor(network.home), signal.SIGKILL)
-    until(lambda: not localnet.is_supervised(network.home), 5)
+    until(lambda: not control.is_supervised(network.home), 5)
     told = quorate(network.home, "localnet", "status")
     assert told.returncode == 0
     assert "no supervisor is running" in told.stderr
@@ -82,7 +82,7 @@ def test_a_network_goes_on_without_its_supervisor_and_gets_a_new_one(network: Ne
 def test_what_is_stopped_on_purpose_stays_down(network: Network) -> None:
     pids = [process.pid for process in recorded(network.home)]
     os.kill(pids[-1], signal.SIGKILL)  # `down` may come while a process is about to be started again
-    localnet.down(network.home)
+    control.down(network.home)
     time.sleep(1.5)
     assert all(is_gone(pid) for pid in pids)
     commands = [path.read_bytes() for path in Path("/proc").glob("[0-9]*/cmdline") if os.access(path, os.R_OK)]
@@ -103,13 +103,13 @@ def test_a_network_outlives_the_terminal_that_started_it() -> None:
         )
         try:
             os.close(slave)
-            until(lambda: localnet.overview(home / "node" / "door.sock").get("standing_offers") == 1, 30)
+            until(lambda: control.overview(home / "node" / "door.sock").get("standing_offers") == 1, 30)
             time.sleep(0.5)
             os.close(master)  # the window is closed: the kernel sends SIGHUP
             assert window.wait(10) == -signal.SIGHUP
             time.sleep(0.5)
-            assert localnet.is_supervised(home)
-            assert [(one.alive, one.ends) for one in localnet.status(home)] == [(True, 0)] * 3
+            assert control.is_supervised(home)
+            assert [(one.alive, one.ends) for one in control.status(home)] == [(True, 0)] * 3
         finally:
             window.kill()
-            localnet.down(home, purge=True)
+            control.down(home, purge=True)

@@ -11,7 +11,7 @@ from tests.support.network import running, until
 import quorate
 from quorate import Job
 from quorate.node.config import load_config
-from quorate.node.site import localnet
+from quorate.node.site import control
 
 ECHO = """(module (memory (export "memory") 1)
   (func (export "alloc") (param i32) (result i32) (i32.const 0))
@@ -28,7 +28,7 @@ def test_a_provider_can_have_jobs_of_its_own(tmp_path: Path) -> None:
         config = msgspec.structs.replace(load_config(folder / "config.json"), roles=("provider", "requester"))
         (folder / "config.json").write_bytes(msgspec.json.encode(config))
         network.respawn("provider-1")
-        until(lambda: localnet.overview(folder / "door.sock").get("standing_offers", 0) == 4, 30)
+        until(lambda: control.overview(folder / "door.sock").get("standing_offers", 0) == 4, 30)
         for name, place in (("node", folder), ("client", network.home / "client")):
             (tmp_path / name).symlink_to(place)
         (tmp_path / "network.cbor").symlink_to(network.home / "network.cbor")

@@ -29,7 +29,7 @@ import quorate
 from quorate.cli.warm.handover import HandedCommand
 from quorate.cli.warm.launch import PROCESSES_MAX
 from quorate.client.keyring import Keyring
-from quorate.node.site import localnet
+from quorate.node.site import control
 from quorate.node.site.processes import is_alive, record_warm, start_time, warm_processes
 
 NODES = 1
@@ -86,7 +86,7 @@ def home() -> Iterator[Path]:
         (Path(folder) / "node").mkdir()
         (Path(folder) / "node" / "door.sock").touch()
         yield Path(folder)
-        localnet.down(Path(folder))
+        control.down(Path(folder))
 
 
 @pytest.fixture
@@ -255,7 +255,7 @@ def test_eight_shells_make_one_and_down_ends_it(home: Path) -> None:
     fronts = [started(home, *QUORATE, *NO_PROGRAM) for _ in range(8)]
     assert [ended(front).returncode for front in fronts] == [2] * 8
     (process,) = warm_processes(home)
-    localnet.down(home)
+    control.down(home)
     assert not is_alive(process)
     assert is_cold(home)
     assert not (home / "warm").exists()

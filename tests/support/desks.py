@@ -497,6 +497,10 @@ class BoxedDesk:
     def explain(self, state: JobState) -> Explanation:
         return explain(state, NOW)
 
+    @property
+    def desks(self) -> dict[str, BoxedDesk]:
+        return {"node": self, "requester": self}
+
     def overview(self) -> NetworkView:
         names = self.network.hex(), self.genesis.name, self.node_id.hex(), self.box.ledger.node_id.hex()
         return NetworkView(*names, len(self.offers) + 1, len(self.offers), len(self.jobs), 1, "", {})
@@ -508,7 +512,7 @@ async def open_door(desk: BoxedDesk, home: Path) -> AsyncIterator[Path]:
     from quorate.doors.rest import serve
 
     path = home / "node" / "door.sock"
-    serving = asyncio.create_task(serve(desk, path))
+    serving = asyncio.create_task(serve(desk.desks, path))
     while not path.exists():
         assert not serving.done(), serving.exception()
         await asyncio.sleep(0.01)

@@ -32,8 +32,9 @@ from quorate.model.outcome import Outcome
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.views import JobView
 from quorate.node.config import load_genesis
-from quorate.node.site import localnet
+from quorate.node.site import control, localnet
 from quorate.node.site.configs import AS_BEFORE, Switches
+from quorate.node.site.founding import EPOCH_MS, Founding
 from quorate.node.site.processes import ENTRY, Process, is_alive, record, recorded, spawn, start_time
 
 T = TypeVar("T")
@@ -150,13 +151,13 @@ class Network:
         others = [other for other in recorded(self.home) if other.name != name]
         record(self.home, [*others, spawn(self.home, process, entry)[0]])
         if name == "node":
-            until(lambda: bool(localnet.overview(self.home / "node" / "door.sock")), 20)
+            until(lambda: bool(control.overview(self.home / "node" / "door.sock")), 20)
 
     def await_standing(self, count: int | None = None) -> None:
         """Until the requester's node knows `count` standing offers (default: everybody's)."""
         wanted = len(self.providers) if count is None else count
         door = self.home / "node" / "door.sock"
-        until(lambda: localnet.overview(door).get("standing_offers", 0) >= wanted, 20)
+        until(lambda: control.overview(door).get("standing_offers", 0) >= wanted, 20)
 
     # Traces
 
@@ -193,7 +194,7 @@ def running(
     nodes: int = 4,
     *,
     switches: Switches = AS_BEFORE,
-    epoch_ms: int = localnet.EPOCH_MS,
+    epoch_ms: int = EPOCH_MS,
     users: int = 1,
     supervised: bool = False,
     windows: Windows = WINDOWS,
@@ -203,9 +204,9 @@ def running(
     home = Path(tempfile.mkdtemp(prefix="q-", dir="/tmp"))
     network = None
     try:
-        localnet.up(home, nodes, switches=switches, founding=localnet.Founding(windows, epoch_ms, users))
+        localnet.up(home, nodes, switches=switches, founding=Founding(windows, epoch_ms, users))
         if not supervised:
-            localnet.end_supervisor(home)
+            control.end_supervisor(home)
         network = Network(home)
         yield network
     finally:
@@ -214,7 +215,7 @@ def running(
         for process in filter(is_alive, recorded(home)):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(process.pid, signal.SIGCONT)
-        localnet.down(home, purge=True)
+        control.down(home, purge=True)
         shutil.rmtree(home, ignore_errors=True)
 
 

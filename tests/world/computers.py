@@ -14,11 +14,11 @@ from tests.world.wire import Wire
 
 from quorate.adapters.chain.sequencer import SequencerChain
 from quorate.crypto.signing import Identity
+from quorate.doors.desks import desks_of
 from quorate.model.network import Genesis
 from quorate.model.units import NodeId
 from quorate.node.membership import genesis_members
 from quorate.node.roles.requester.desk import JobDesk
-from quorate.node.roles.requester.role import Requester
 from quorate.node.shell import Ports, Shell
 
 Make = Callable[[Ports], Shell]
@@ -67,7 +67,8 @@ class Computer:
             Ports(self.clock, self.entropy, end, chain, members, disk.store, disk.blobs, disk.chunks)
         )
         self.role = self.node.roles[0]
-        self.desk = JobDesk(self.role) if isinstance(self.role, Requester) else None
+        self.desks = desks_of(self.node)
+        self.desk = self.desks.get("requester")
         await self.node.start()
 
     async def kill(self) -> None:

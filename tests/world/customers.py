@@ -42,9 +42,8 @@ class InnerDoor(Courier):
         life = self._computer.life
         if life.over:
             raise Broken("nobody is there")
-        if self._app[0] is not self._computer.desk:
-            assert self._computer.desk is not None
-            self._app = (self._computer.desk, routes.app(self._computer.desk, self._caller))
+        if self._app[0] is not self._computer.desks:
+            self._app = (self._computer.desks, routes.app(self._computer.desks, self._caller))
         asked = life.begin(_ask(self._app[1], method, path, body or b""))
         done, _ = await asyncio.wait([asked], timeout=patience_s)
         if not done:

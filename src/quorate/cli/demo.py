@@ -72,7 +72,7 @@ class Shown:
 def demo(*, output: OutputOptions = PLAIN) -> int:
     """Run a Python script over a CSV file on a local network, sealed, and verify the receipt."""
     from quorate.cli.verify import CODES
-    from quorate.node.site import localnet
+    from quorate.node.site import control, localnet
 
     began = time.monotonic()
     foreground.on_interruption("interrupted; the network is stopped and its folder is removed")
@@ -84,7 +84,7 @@ def demo(*, output: OutputOptions = PLAIN) -> int:
         draft = _draft(tell)
         shown = foreground.run(lambda: _run(home, draft, tell))
         path = _keep_receipt(home, shown)
-        stopped = localnet.down(home)
+        stopped = control.down(home)
         tell.step(f"The receipt, verified offline: all {len(stopped)} processes are stopped")
         report = _verified(path, net, tell)
         parties = _parties(home, draft, shown, tell)
@@ -225,10 +225,10 @@ def temporary_home() -> Iterator[Path]:
 
 
 def _remove(home: Path) -> None:
-    from quorate.node.site import localnet
+    from quorate.node.site import control
 
     with contextlib.suppress(errors.NoNetwork):
-        localnet.down(home, purge=True)
+        control.down(home, purge=True)
     shutil.rmtree(home, ignore_errors=True)
 
 

@@ -77,10 +77,10 @@ def examine() -> dict[str, Any]:
     from quorate.execute.pool.placement import slots_default
     from quorate.execute.report import machine_report
     from quorate.node.config import home_folder
-    from quorate.node.site import localnet
+    from quorate.node.site import control
 
     home = home_folder()
-    processes = localnet.status(home)
+    processes = control.status(home)
     rows = load_features()
     machine, tested = machine_report(), self_tested(home)
     held = tested.pop("layers_held")
@@ -93,7 +93,7 @@ def examine() -> dict[str, Any]:
         "home": str(home),
         "home_from": "QUORATE_HOME" if os.environ.get("QUORATE_HOME") else "XDG data folder",
         "network": (home / "network.cbor").exists(),
-        "supervised": localnet.is_supervised(home),
+        "supervised": control.is_supervised(home),
         "processes": [plain_process(process) for process in processes],
         "ended": endings(processes),
         "socket": socket_facts(home),

@@ -20,7 +20,9 @@ from quorate.node.home import DOOR
 
 if TYPE_CHECKING:
     from quorate.model.network import Genesis
-    from quorate.node.site.localnet import Founding, LocalNet, ProcessStatus
+    from quorate.node.site.control import ProcessStatus
+    from quorate.node.site.founding import Founding
+    from quorate.node.site.localnet import LocalNet
 
 app = App(
     name="localnet",
@@ -94,7 +96,7 @@ def up(
         money, 1 the next one, so that nobody who makes blocks can choose a draw (default: 0).
     """
     from quorate.node.config import home_folder
-    from quorate.node.site import localnet
+    from quorate.node.site import control, localnet
     from quorate.node.site.configs import Switches
 
     if nodes is not None and not 1 <= nodes <= PROVIDERS_MAX:
@@ -108,7 +110,7 @@ def up(
     net = localnet.up(home, nodes, progress=render.note, founding=founding, switches=switches)
     took_ms = 1000 * (time.monotonic() - began)
     if output.json:
-        processes = [plain_process(item) for item in localnet.status(home)]
+        processes = [plain_process(item) for item in control.status(home)]
         where = {"network": net.network.hex(), "home": str(home), "door": str(net.door)}
         render.say_json({**where, "processes": processes})
         return 0
@@ -150,7 +152,7 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
 def _founding(threshold: str | None, reputation_gate: int | None, draw_blocks: int | None) -> Founding:
     """The rules of a new network: those given, and the defaults for the others."""
     from quorate.model.network import DRAW_BLOCKS_MAX
-    from quorate.node.site.localnet import Founding
+    from quorate.node.site.founding import Founding
 
     given: dict[str, Any] = {}
     if threshold is not None:
@@ -196,18 +198,18 @@ def _up_to(most: int, number: int, field: str) -> int:
 def status(*, output: OutputOptions = PLAIN) -> int:
     """Show every process of the network: whether it is alive, its port, its memory, and the id that jobs name it by."""
     from quorate.node.config import home_folder
-    from quorate.node.site import localnet
+    from quorate.node.site import control
     from quorate.node.site.processes import warm_processes
 
     home = home_folder()
-    processes = localnet.status(home)
+    processes = control.status(home)
     if not processes:
         raise _no_network(home)
-    seen = localnet.overview(home / DOOR)
+    seen = control.overview(home / DOOR)
     alive = all(process.alive for process in processes)
-    supervised = localnet.is_supervised(home)
+    supervised = control.is_supervised(home)
     ids = _node_ids(home)
-    warm = [{"pid": process.pid, "memory_kib": localnet.memory_kib(process.pid)} for process in warm_processes(home)]
+    warm = [{"pid": process.pid, "memory_kib": control.memory_kib(process.pid)} for process in warm_processes(home)]
     if output.json:
         overview = {**_overview(home, seen), "alive": alive, "supervised": supervised}
         plain = [{**plain_process(item), "node": ids.get(item.name, "")} for item in processes]
@@ -251,12 +253,12 @@ def down(*, purge: bool = False, output: OutputOptions = PLAIN) -> int:
         Also remove the network's keys, stores and results under QUORATE_HOME. Other files there stay.
     """
     from quorate.node.config import home_folder
-    from quorate.node.site import localnet
+    from quorate.node.site import control
 
     home = home_folder()
     foreground.on_interruption("interrupted; run quorate localnet down again")
     was_made = (home / "network.cbor").exists()
-    stopped = localnet.down(home, purge=purge)
+    stopped = control.down(home, purge=purge)
     if output.json:
         render.say_json({"stopped": stopped, "purged": purge, "home": str(home)})
         return 0

@@ -13,10 +13,10 @@ from pathlib import Path
 import uvloop
 
 from quorate.crypto import ristretto
+from quorate.doors import rest
+from quorate.doors.desks import desks_of
 from quorate.errors import QuorateError
 from quorate.node.config import NodeConfig, load_config
-from quorate.node.roles.requester.desk import JobDesk
-from quorate.node.roles.requester.role import Requester
 from quorate.node.wiring import build
 
 
@@ -32,19 +32,14 @@ async def serve(config: NodeConfig) -> int:
     gc.freeze()
     gc.set_threshold(50_000, 20, 20)
     await node.start()
-    door = None
-    for requester in (role for role in node.roles if isinstance(role, Requester)):
-        from quorate.doors.rest import serve as open_door
-
-        door = asyncio.ensure_future(open_door(JobDesk(requester), config.folder / "door.sock"))
-    waits = [asyncio.ensure_future(stop.wait()), asyncio.ensure_future(node.failed()), *([door] if door else [])]
+    door = asyncio.ensure_future(rest.serve(desks_of(node), config.folder / "door.sock"))
+    waits = [asyncio.ensure_future(stop.wait()), asyncio.ensure_future(node.failed()), door]
     done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
     asked = waits[0] in done
-    if door is not None and door in done and door.exception() is not None:
+    if door in done and door.exception() is not None:
         print(f"quorate: {door.exception()}", file=sys.stderr)
-    if door is not None:
-        door.cancel()
-        await asyncio.gather(door, return_exceptions=True)
+    door.cancel()
+    await asyncio.gather(door, return_exceptions=True)
     for wait in waits:
         wait.cancel()
     await node.close()

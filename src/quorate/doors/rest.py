@@ -7,61 +7,44 @@ The node handles signals itself. Cancel `serve` to stop the server: open questio
 from __future__ import annotations
 
 import asyncio
-import contextlib
+import importlib
 import os
 import socket
-from collections.abc import Callable, Generator
 from pathlib import Path
 
-import uvicorn
-
-from quorate.doors.routes import app
-from quorate.doors.verbs import OWNER
+from quorate.doors.verbs.table import Desks
 from quorate.errors import NetworkRunning, WorldError
 from quorate.node.config import check_socket_path
-from quorate.node.roles.requester.desk import JobDesk
 
-CLOSE_S = 1
-KEEP_ALIVE_S = 75
 OTHERS = 0o177
 
 
-class _Server(uvicorn.Server):
-    @contextlib.contextmanager
-    def capture_signals(self) -> Generator[None, None, None]:
-        """The node handles signals itself."""
-        yield
-
-
-async def serve(desk: JobDesk, socket_path: Path, ready: Callable[[], None] = lambda: None) -> None:
-    """Serves on `socket_path` until it is cancelled. Calls `ready` once it accepts connections. Removes the socket at
-    the end.
+async def serve(desks: Desks, socket_path: Path) -> None:
+    """Serves on `socket_path` until it is cancelled. Removes the socket at the end.
 
     Raises PathTooLong, NetworkRunning if another process answers there, or WorldError.
     """
     listener = _listen(socket_path)
-    settings = uvicorn.Config(
-        app(desk, OWNER),
-        lifespan="off",
-        ws="none",
-        log_config=None,
-        access_log=False,
-        proxy_headers=False,
-        server_header=False,
-        timeout_keep_alive=KEEP_ALIVE_S,
-        timeout_graceful_shutdown=CLOSE_S,
-    )
-    server = _Server(settings)
-    serving = asyncio.create_task(server.serve(sockets=[listener]))
     try:
-        ready()
-        await asyncio.shield(serving)
+        if "requester" not in desks:
+            # Most other doors are never opened, and the HTTP stack costs time and memory. The node works on meanwhile.
+            await _first_caller(listener)
+            await asyncio.to_thread(importlib.import_module, "quorate.doors.uvicorn_server")
+        from quorate.doors.uvicorn_server import answer_on
+
+        await answer_on(listener, desks)
     finally:
-        server.should_exit = True
-        with contextlib.suppress(asyncio.CancelledError):
-            await serving
         listener.close()
         socket_path.unlink(missing_ok=True)
+
+
+async def _first_caller(listener: socket.socket) -> None:
+    loop, called = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(listener.fileno(), called.set)
+    try:
+        await called.wait()
+    finally:
+        loop.remove_reader(listener.fileno())
 
 
 def _listen(path: Path) -> socket.socket:

@@ -23,12 +23,12 @@ from quorate.crypto.digests import digest
 from quorate.doors import openapi, problems
 from quorate.doors.forms import BODY, EVENTS, JobChanges, Parameters, form_of
 from quorate.doors.verbs import VERBS, Caller, Verb
+from quorate.doors.verbs.table import EVERY_NODE, Desks
 from quorate.errors import InvalidField, QuorateError, TooLarge, UserError, WorldError
 from quorate.model.codec import Value
 from quorate.model.dataset import SEALED_CHUNK_BYTES
 from quorate.model.units import AMOUNT_MAX, MIB
 from quorate.model.views import JobView
-from quorate.node.roles.requester.desk import JobDesk
 
 SMALL_BODY_MAX = MIB
 BODY_MAX: dict[str, int] = {
@@ -46,23 +46,23 @@ class _Door(FastAPI):
         return openapi.document()
 
 
-def app(desk: JobDesk, caller: Caller) -> FastAPI:
-    """The door of `desk`, as an ASGI application. Everybody who reaches it is `caller`."""
+def app(desks: Desks, caller: Caller) -> FastAPI:
+    """The door of a node, as an ASGI application. Everybody who reaches it is `caller`."""
     # FastAPI would write refused bodies to a telemetry log where one is set up.
     door = _Door(title="Quorate", telemetry={"logs": False})
     for verb in VERBS:
-        route = Route(verb.path, partial(_answer, verb, desk, caller), name=verb.name)
+        route = Route(verb.path, partial(_answer, verb, desks, caller), name=verb.name)
         route.methods = {verb.method}  # Starlette would add HEAD to GET, but HEAD may be another verb
         door.router.routes.append(route)
     door.add_exception_handler(HTTPException, _unknown_path)
     door.add_exception_handler(QuorateError, _refused)
     door.add_exception_handler(Exception, _refused)
-    door.add_middleware(BodyLimit, blob_bytes_max=desk.genesis.caps.blob_bytes)
+    door.add_middleware(BodyLimit, blob_bytes_max=desks[EVERY_NODE].genesis.caps.blob_bytes)
     return door
 
 
-async def _answer(verb: Verb[Any, Any], desk: JobDesk, caller: Caller, request: Request) -> Response:
-    answer = await verb.call(desk, caller, await _question(verb.takes, request))
+async def _answer(verb: Verb[Any, Any], desks: Desks, caller: Caller, request: Request) -> Response:
+    answer = await verb.call(desks, caller, await _question(verb.takes, request))
     if verb.gives is bool:
         return Response(status_code=verb.status if answer else 404)
     if verb.gives == JobChanges:

@@ -52,6 +52,7 @@ def test_the_commands_are_those_of_the_design() -> None:
     assert {path[1] for path in VERBS if path[0] == "localnet" and len(path) > 1} == {"up", "status", "down"}
     assert {path[0] for path in VERBS} - compute == {
         "completion", "compute", "contract", "data", "demo", "doctor", "errors", "localnet", "runtime", "verify",
+        "network", "node", "ledger", "account", "stake",
     }  # fmt: skip
 
 
@@ -330,7 +331,7 @@ def test_a_table_breaks_no_word_on_a_narrow_terminal(columns: int) -> None:
 
 def test_the_advice_on_a_job_names_options(run: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        "quorate.node.site.localnet.status", broken(AboveCap("300", field="memory_bytes", fix="lower memory_bytes"))
+        "quorate.node.site.control.status", broken(AboveCap("300", field="memory_bytes", fix="lower memory_bytes"))
     )
     assert run("localnet", "status").err == "quorate: error: memory-mib: 300; fix: lower --memory-mib\n"
 

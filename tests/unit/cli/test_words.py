@@ -24,7 +24,7 @@ from quorate.jobs.quote import quoted
 from quorate.market.matching import match
 from quorate.model.units import MicroCredits, Millis
 from quorate.node.roles.provider.selftest import Passed
-from quorate.node.site.localnet import ProcessStatus
+from quorate.node.site.control import ProcessStatus
 from quorate.node.site.processes import ProcessEnd
 from quorate.node.site.supervisor import how_ended
 

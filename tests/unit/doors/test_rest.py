@@ -37,7 +37,7 @@ UNKNOWN = "00" * 32
 
 @pytest.fixture
 async def http(desk: BoxedDesk) -> AsyncIterator[httpx2.AsyncClient]:
-    transport = httpx2.ASGITransport(app=app(desk, OWNER), raise_app_exceptions=False)
+    transport = httpx2.ASGITransport(app=app(desk.desks, OWNER), raise_app_exceptions=False)
     async with httpx2.AsyncClient(transport=transport, base_url="http://door") as client:
         yield client
 
@@ -194,12 +194,12 @@ async def test_the_description_names_every_route(http: httpx2.AsyncClient) -> No
 
 async def test_the_socket_is_its_owners_alone_and_goes_away(desk: BoxedDesk, tmp_path: Path) -> None:
     path = tmp_path / "door.sock"
-    serving = asyncio.create_task(serve(desk, path))
+    serving = asyncio.create_task(serve(desk.desks, path))
     while not path.exists():
         await asyncio.sleep(0.01)
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
     with pytest.raises(NetworkRunning):
-        await serve(desk, path)
+        await serve(desk.desks, path)
     assert path.exists()
     serving.cancel()
     with pytest.raises(asyncio.CancelledError):
@@ -209,7 +209,7 @@ async def test_the_socket_is_its_owners_alone_and_goes_away(desk: BoxedDesk, tmp
 
 async def test_closing_does_not_wait_for_a_reader_that_waits(desk: BoxedDesk, tmp_path: Path) -> None:
     path = tmp_path / "door.sock"
-    serving = asyncio.create_task(serve(desk, path))
+    serving = asyncio.create_task(serve(desk.desks, path))
     while not path.exists():
         await asyncio.sleep(0.01)
     transport = httpx2.AsyncHTTPTransport(uds=str(path))
@@ -229,7 +229,7 @@ async def test_a_socket_left_by_a_dead_process_is_replaced(desk: BoxedDesk, tmp_
     path = tmp_path / "door.sock"
     with socket.socket(socket.AF_UNIX) as left:
         left.bind(str(path))
-    serving = asyncio.create_task(serve(desk, path))
+    serving = asyncio.create_task(serve(desk.desks, path))
     await asyncio.sleep(0.3)
     assert not serving.done()
     serving.cancel()
@@ -239,9 +239,9 @@ async def test_a_socket_left_by_a_dead_process_is_replaced(desk: BoxedDesk, tmp_
 async def test_places_where_no_socket_can_be(desk: BoxedDesk, tmp_path: Path) -> None:
     long = tmp_path / ("x" * SOCKET_PATH_BYTES_MAX)
     with pytest.raises(PathTooLong, match="QUORATE_HOME"):
-        await serve(desk, long)
+        await serve(desk.desks, long)
     with pytest.raises(WorldError):
-        await serve(desk, tmp_path / "absent" / "door.sock")
+        await serve(desk.desks, tmp_path / "absent" / "door.sock")
     (tmp_path / "file").touch()
     with pytest.raises(WorldError):
-        await serve(desk, tmp_path / "file")
+        await serve(desk.desks, tmp_path / "file")

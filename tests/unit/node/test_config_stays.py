@@ -11,10 +11,11 @@ from quorate.errors import InvalidField
 from quorate.node.config import load_config
 from quorate.node.site import localnet
 from quorate.node.site.configs import Switches
+from quorate.node.site.founding import FOUNDING
 
 
 def prepare(home: Path) -> Path:
-    localnet._prepare(home, 1, print, localnet.FOUNDING, Switches())
+    localnet._prepare(home, 1, print, FOUNDING, Switches())
     return home / "provider-1" / "config.json"
 
 

@@ -12,10 +12,11 @@ from quorate.node.config import load_config
 from quorate.node.roles.sequencer.pace import DAY_MS
 from quorate.node.site import configs, localnet
 from quorate.node.site.configs import Switches
+from quorate.node.site.founding import FOUNDING
 
 
 async def test_a_later_start_remembers_the_days_and_a_running_network_refuses_others(tmp_path: Path) -> None:
-    localnet._prepare(tmp_path, 1, print, localnet.FOUNDING, Switches(keep_days=90))
+    localnet._prepare(tmp_path, 1, print, FOUNDING, Switches(keep_days=90))
     assert [load_config(path).keep_days for path in tmp_path.glob("*/config.json")] == [90] * 3
     node = wiring.build(load_config(tmp_path / "node" / "config.json"))
     await node.close()

@@ -13,25 +13,26 @@ from quorate.errors import InvalidField, MissingKey, NoNetwork
 from quorate.model.network import Windows
 from quorate.model.units import Millis
 from quorate.node.config import load_genesis
-from quorate.node.site import localnet
+from quorate.node.site import control, localnet
+from quorate.node.site.founding import CREDITS_MICRO, Founding, create
 
 
 def test_a_member_that_is_restarted_with_its_network_is_back_before_its_bond_is_lost(tmp_path: Path) -> None:
-    localnet.create(tmp_path / "n", ["sequencer", "node", "provider-1"])
+    create(tmp_path / "n", ["sequencer", "node", "provider-1"])
     windows = load_genesis(tmp_path / "n").windows
-    stop_and_start_s = localnet.STOP_TIMEOUT_S + localnet.START_TIMEOUT_S
+    stop_and_start_s = control.STOP_TIMEOUT_S + localnet.START_TIMEOUT_S
     assert windows.reveal_ms > 1000 * stop_and_start_s, "at the slowest that this program allows"
 
 
 def test_windows_may_be_chosen_when_the_network_is_made(tmp_path: Path) -> None:
     chosen = Windows(commit_ms=Millis(1), reveal_ms=Millis(2), cancel_ms=Millis(3))
-    localnet.create(tmp_path / "n", ["sequencer", "node"], localnet.Founding(windows=chosen))
+    create(tmp_path / "n", ["sequencer", "node"], Founding(windows=chosen))
     assert load_genesis(tmp_path / "n").windows == chosen
 
 
 def test_rules_may_be_chosen_when_the_network_is_made(tmp_path: Path) -> None:
-    founding = localnet.Founding(threshold=(2, 3), reputation_gate=500, draw_blocks=1)
-    localnet.create(tmp_path / "n", ["sequencer", "node"], founding)
+    founding = Founding(threshold=(2, 3), reputation_gate=500, draw_blocks=1)
+    create(tmp_path / "n", ["sequencer", "node"], founding)
     genesis = load_genesis(tmp_path / "n")
     assert (genesis.threshold, genesis.reputation_gate, genesis.draw_blocks) == ((2, 3), 500, 1)
 
@@ -62,17 +63,17 @@ def test_there_are_no_windows_where_there_is_no_network(tmp_path: Path) -> None:
 
 
 def test_each_user_has_a_key_and_credits_of_its_own(tmp_path: Path) -> None:
-    localnet.create(tmp_path / "n", ["sequencer", "node"], localnet.Founding(epoch_ms=1_500, users=3))
+    create(tmp_path / "n", ["sequencer", "node"], Founding(epoch_ms=1_500, users=3))
     genesis = load_genesis(tmp_path / "n")
     users = [Keyring(tmp_path / "n" / name).identity().node_id for name in ("client", "client-2", "client-3")]
     funds = {node_id(account.bundle): account.balance_micro for account in genesis.accounts if account.balance_micro}
-    assert funds == dict.fromkeys(users, localnet.CREDITS_MICRO)
+    assert funds == dict.fromkeys(users, CREDITS_MICRO)
     assert (len(funds), genesis.epoch_ms) == (3, 1_500)
     with pytest.raises(MissingKey):
         Keyring(tmp_path / "n" / "client-4").identity()
 
 
 def test_nothing_of_the_users_is_left_of_a_network_that_is_purged(tmp_path: Path) -> None:
-    localnet.create(tmp_path / "n", ["sequencer", "node"], localnet.Founding(users=2))
-    localnet.down(tmp_path / "n", purge=True)
+    create(tmp_path / "n", ["sequencer", "node"], Founding(users=2))
+    control.down(tmp_path / "n", purge=True)
     assert not (tmp_path / "n").exists()

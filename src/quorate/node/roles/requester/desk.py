@@ -1,4 +1,4 @@
-"""Does what users ask of a requester's node. The verbs in `doors/verbs.py` call it, once they have checked who asks."""
+"""Does what users ask of a requester's node. The verbs in `doors/verbs/` call it, once they have checked who asks."""
 
 from __future__ import annotations
 

@@ -1,0 +1,35 @@
+"""The groups of commands for machines. The file of a command is loaded only when the command is used."""
+
+from __future__ import annotations
+
+from cyclopts import App
+
+from quorate.cli.help_pages import WORLD, epilogue
+
+network = App(
+    name="network",
+    help="Create a network for many machines; invite and remove members.",
+    help_epilogue=epilogue("quorate network create --listen 10.0.0.1:7700", *WORLD),
+)
+
+node = App(
+    name="node",
+    help="Join a network with this machine; start, show and stop its node.",
+    help_epilogue=epilogue("quorate node status", *WORLD),
+)
+
+ledger = App(
+    name="ledger",
+    help="Let several organisations order the ledger.",
+    help_epilogue=epilogue("quorate ledger invite", *WORLD),
+)
+
+account = App(
+    name="account", help="Show your credits, and send some.", help_epilogue=epilogue("quorate account", *WORLD)
+)
+
+stake = App(
+    name="stake",
+    help="Add to your stake, or take some back.",
+    help_epilogue=epilogue("quorate stake add 100000", *WORLD),
+)

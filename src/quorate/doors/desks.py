@@ -1,0 +1,14 @@
+"""What the verbs of each role get as their desk."""
+
+from __future__ import annotations
+
+from quorate.doors.verbs.table import EVERY_NODE, Desks
+from quorate.node.roles.requester.desk import JobDesk
+from quorate.node.roles.requester.role import Requester
+from quorate.node.shell import Shell
+
+
+def desks_of(node: Shell) -> Desks:
+    """A role is its own desk, except the requester's."""
+    desks = {role.name: JobDesk(role) if isinstance(role, Requester) else role for role in node.roles}
+    return {EVERY_NODE: node, **desks}

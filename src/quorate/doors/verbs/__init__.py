@@ -1,0 +1,91 @@
+"""THE VERBS: everything that a user can ask a node to do, each once.
+
+A verb is a function of the desk, the caller and a question. Its annotations say what it takes and gives. The line above
+it says its place in HTTP, who may call it, and the role whose desk it needs.
+Routes, the API document and the client's requests are made from that.
+
+A verb checks the question and whether the job is the caller's. Then the desk does the work. The client imports this
+package, so it imports the node for annotations only. Each subject has a file, which must be imported here.
+"""
+
+from quorate.doors.verbs.blobs import BlobName, NamedBlob, get_blob, has_blob, missing_blobs, put_blob
+from quorate.doors.verbs.contracts import contract, deploy
+from quorate.doors.verbs.data_sets import (
+    DataLabel,
+    DataPiece,
+    NamedChunk,
+    check_chunk,
+    get_block,
+    held_data,
+    hold_data,
+    put_chunk,
+    release_data,
+)
+from quorate.doors.verbs.jobs import (
+    JobName,
+    LogPlace,
+    Newest,
+    cancel,
+    draws,
+    events,
+    explain,
+    listing,
+    live,
+    quote,
+    receipt,
+    require_job_id,
+    result,
+    status,
+    submit,
+    wait,
+    wrap,
+)
+from quorate.doors.verbs.overview import genesis, network, problems
+from quorate.doors.verbs.table import EVERY_NODE, OWNER, VERBS, Caller, Verb, Who, digest_named
+
+__all__ = [
+    "EVERY_NODE",
+    "OWNER",
+    "VERBS",
+    "BlobName",
+    "Caller",
+    "DataLabel",
+    "DataPiece",
+    "JobName",
+    "LogPlace",
+    "NamedBlob",
+    "NamedChunk",
+    "Newest",
+    "Verb",
+    "Who",
+    "cancel",
+    "check_chunk",
+    "contract",
+    "deploy",
+    "digest_named",
+    "draws",
+    "events",
+    "explain",
+    "genesis",
+    "get_blob",
+    "get_block",
+    "has_blob",
+    "held_data",
+    "hold_data",
+    "listing",
+    "live",
+    "missing_blobs",
+    "network",
+    "problems",
+    "put_blob",
+    "put_chunk",
+    "quote",
+    "receipt",
+    "release_data",
+    "require_job_id",
+    "result",
+    "status",
+    "submit",
+    "wait",
+    "wrap",
+]

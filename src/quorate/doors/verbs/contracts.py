@@ -1,0 +1,25 @@
+"""The verbs of contracts."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from quorate.doors.verbs.table import Caller, Who, require_signer, verb
+from quorate.model.submission import DeployOrder
+from quorate.model.transaction import AskContract, ContractHead
+
+if TYPE_CHECKING:
+    from quorate.node.roles.requester.desk import JobDesk
+
+
+@verb("POST", "/v1/contracts", Who.OWN, status=201)
+async def deploy(desk: JobDesk, caller: Caller, ask: DeployOrder) -> ContractHead:
+    """Deploys a signed contract. The answer comes when the ledger has it."""
+    require_signer(caller, ask.deployment, "deployer")
+    return await desk.deploy(ask)
+
+
+@verb("POST", "/v1/contracts/head", Who.ANYBODY)
+async def contract(desk: JobDesk, caller: Caller, ask: AskContract) -> ContractHead:
+    """The head of a contract."""
+    return await desk.contract(ask)

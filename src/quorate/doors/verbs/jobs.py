@@ -1,0 +1,242 @@
+"""The verbs of jobs, in the order of their path."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from typing import TYPE_CHECKING, Annotated
+
+from msgspec import Meta
+
+from quorate.doors.forms import JobChanges, Parameters
+from quorate.doors.verbs.table import HEX, OWNER, Caller, Who, require_signer, verb
+from quorate.errors import InvalidField, QuorateError, UnknownJob
+from quorate.model.claim import INLINE_BYTES_MAX
+from quorate.model.codec import encode
+from quorate.model.outcome import Outcome, Receipt
+from quorate.model.submission import Accepted, Await, Draws, JobIds, QuoteRequest, Submission, Wraps
+from quorate.model.units import DIGEST_BYTES, MIB, Digest, JobId
+from quorate.model.views import (
+    Explanation,
+    JobList,
+    JobView,
+    LiveView,
+    Quote,
+    Ready,
+)
+
+if TYPE_CHECKING:
+    from quorate.jobs.requester.state import JobState
+    from quorate.node.roles.requester.desk import JobDesk
+
+WAIT_MS_MAX = 60_000
+"""The longest that one question may wait for its answer."""
+LISTED_MAX = 1_000
+PREFIX_MIN = 4
+RESULTS_BYTES_MAX = 4 * MIB
+"""The most bytes of result copies that one answer carries beside the states of jobs."""
+POLL_S = 0.05
+QUIET_POLLS = 300
+"""After so many looks without a change, a reader of events gets a sign of life."""
+
+
+class JobName(Parameters, frozen=True):
+    job: Annotated[
+        str, Meta(pattern=f"^[0-9a-f]{{{PREFIX_MIN},64}}$", description="The id of a job, or its beginning.")
+    ]
+
+
+class LogPlace(JobName, frozen=True):
+    stdout: Annotated[int, Meta(ge=0, description="How many bytes of standard output the caller has read.")] = 0
+    stderr: Annotated[int, Meta(ge=0, description="How many bytes of standard error the caller has read.")] = 0
+
+
+class Newest(Parameters, frozen=True):
+    limit: Annotated[int, Meta(ge=1, le=LISTED_MAX, description="The most jobs in the answer.")] = 100
+
+
+@verb("POST", "/v1/quote", Who.ANYBODY)
+async def quote(desk: JobDesk, caller: Caller, ask: QuoteRequest) -> Quote:
+    """The price, who sees what, and the odds, before anything is spent."""
+    return desk.quote(ask)
+
+
+@verb("POST", "/v1/jobs", Who.OWN, status=202)
+async def submit(desk: JobDesk, caller: Caller, ask: Submission) -> Accepted:
+    """Submits sealed and signed jobs: all or none. The same submission again gets the same jobs."""
+    _require_short_wait(ask.wait_ms)
+    for order in ask.orders:
+        require_signer(caller, order.job, "requester")
+    accepted = await desk.submit(ask)
+    if ask.wait_ms:
+        # The node has taken the jobs by now, so an error here must not look like a refusal. The client asks for the
+        # draws again and gets the error then.
+        with contextlib.suppress(QuorateError):
+            drawn = await desk.draws(JobIds(jobs=accepted.jobs, wait_ms=ask.wait_ms))
+            return Accepted(jobs=accepted.jobs, draws=drawn)
+    return accepted
+
+
+@verb("POST", "/v1/draws", Who.OWN)
+async def draws(desk: JobDesk, caller: Caller, ask: JobIds) -> Draws:
+    """Who was drawn for private jobs, with the evidence."""
+    _require_short_wait(ask.wait_ms)
+    _require_own(desk, caller, ask.jobs)
+    return await desk.draws(ask)
+
+
+@verb("POST", "/v1/wraps", Who.OWN, status=204)
+async def wrap(desk: JobDesk, caller: Caller, ask: Wraps) -> None:
+    """Gives the node the input keys, wrapped for the members that were drawn."""
+    _require_own(desk, caller, (entry.job for entry in ask.jobs))
+    await desk.wrap(ask)
+
+
+@verb("POST", "/v1/wait", Who.OWN)
+async def wait(desk: JobDesk, caller: Caller, ask: Await) -> JobList:
+    """Waits until all these jobs have ended, or are settled if asked, or the time is up."""
+    _require_short_wait(ask.wait_ms)
+    _require_own(desk, caller, ask.jobs)
+    states = await desk.wait(ask)
+    ready = await _results(desk, states) if ask.results else ()
+    return JobList(tuple(desk.view(state, notes=False) for state in states), ready)
+
+
+@verb("GET", "/v1/jobs", Who.OWN)
+async def listing(desk: JobDesk, caller: Caller, ask: Newest) -> JobList:
+    """Jobs, newest first."""
+    if not 1 <= ask.limit <= LISTED_MAX:
+        raise InvalidField(str(ask.limit), field="limit", limit=f"1 to {LISTED_MAX}", fix="choose a number in between")
+    return JobList(tuple(desk.view(state, notes=False) for state in islice(_jobs_of(desk, caller), ask.limit)))
+
+
+@verb("GET", "/v1/jobs/{job}", Who.OWN)
+async def status(desk: JobDesk, caller: Caller, ask: JobName) -> JobView:
+    """The state of one job."""
+    return desk.view(_find(desk, caller, ask))
+
+
+@verb("GET", "/v1/jobs/{job}/events", Who.OWN)
+async def events(desk: JobDesk, caller: Caller, ask: JobName) -> JobChanges:
+    """The state of a job at each change, until the job is settled."""
+    return _changes(desk, _find(desk, caller, ask).job_id)
+
+
+@verb("GET", "/v1/jobs/{job}/live", Who.OWN)
+async def live(desk: JobDesk, caller: Caller, ask: LogPlace) -> LiveView:
+    """What each member is doing, and the live log. For a private job, progress and log are sealed."""
+    return desk.live(_find(desk, caller, ask), {"stdout": ask.stdout, "stderr": ask.stderr})
+
+
+@verb("GET", "/v1/jobs/{job}/explain", Who.OWN)
+async def explain(desk: JobDesk, caller: Caller, ask: JobName) -> Explanation:
+    """Why a job is in its present state: which rule left which node out, who was asked, and which clock runs."""
+    return desk.explain(_find(desk, caller, ask))
+
+
+@verb("POST", "/v1/jobs/{job}/cancel", Who.OWN)
+async def cancel(desk: JobDesk, caller: Caller, ask: JobName) -> JobView:
+    """Cancels a job. The answer comes when its program no longer runs anywhere."""
+    return desk.view(await desk.cancel(_find(desk, caller, ask).job_id))
+
+
+@verb("GET", "/v1/jobs/{job}/result", Who.OWN)
+async def result(desk: JobDesk, caller: Caller, ask: JobName) -> Outcome:
+    """How the job ended, and the sealed copies of its result by digest."""
+    return desk.result(_find(desk, caller, ask).job_id)
+
+
+@verb("GET", "/v1/jobs/{job}/receipt", Who.OWN)
+async def receipt(desk: JobDesk, caller: Caller, ask: JobName) -> Receipt:
+    """The receipt, which verifies offline."""
+    return await desk.receipt(_find(desk, caller, ask).job_id)
+
+
+# What belongs to a caller
+
+
+def _require_own(desk: JobDesk, caller: Caller, jobs: Iterable[JobId]) -> None:
+    """Raises the same UnknownJob for the job of another account as for a job that does not exist."""
+    if caller == OWNER:
+        return
+    for job in jobs:
+        with contextlib.suppress(UnknownJob):
+            if caller.owns(desk.state(job).job):
+                continue
+        raise UnknownJob(f"no job {job.hex()[:16]} of this account here", field="job", fix="quorate list")
+
+
+def _jobs_of(desk: JobDesk, caller: Caller, prefix: str = "") -> Iterator[JobState]:
+    """The caller's jobs, newest first, or those whose ids begin with `prefix`."""
+    return (state for state in desk.states(caller.account, prefix) if caller.owns(state.job))
+
+
+def blobs_of(desk: JobDesk, caller: Caller) -> Iterator[Digest]:
+    for state in _jobs_of(desk, caller):
+        for arrival in state.arrivals:
+            yield from (arrival.result_digest, arrival.log_digest)
+
+
+def _find(desk: JobDesk, caller: Caller, name: JobName) -> JobState:
+    """The caller's job of this name. Raises UnknownJob, or InvalidField if several ids begin so."""
+    require_job_id(name.job)
+    if len(name.job) == 2 * DIGEST_BYTES:
+        job = JobId(bytes.fromhex(name.job))
+        _require_own(desk, caller, (job,))
+        return desk.state(job)
+    found = list(islice(_jobs_of(desk, caller, name.job), 2))
+    if not found:
+        raise UnknownJob(f"no job begins with {name.job}", field="job", fix="see `quorate list`")
+    if len(found) > 1:
+        raise InvalidField(f"more than one job begins with {name.job}", field="job", fix="give more of the id")
+    return found[0]
+
+
+# Checks of questions, and parts of answers
+
+
+def require_job_id(text: str) -> None:
+    """Raises InvalidField unless `text` can be the id of a job, or the beginning of one."""
+    if not PREFIX_MIN <= len(text) <= 2 * DIGEST_BYTES or not HEX.fullmatch(text):
+        limit = f"{PREFIX_MIN} to {2 * DIGEST_BYTES} characters of 0-9a-f"
+        raise InvalidField(f"{text[:80]!r} is no job id", field="job", limit=limit, fix="see `quorate list`")
+
+
+def _require_short_wait(wait_ms: int) -> None:
+    if not 0 <= wait_ms <= WAIT_MS_MAX:
+        raise InvalidField(str(wait_ms), field="wait_ms", limit=f"0 to {WAIT_MS_MAX} ms", fix="ask again instead")
+
+
+async def _changes(desk: JobDesk, job: JobId) -> JobChanges:
+    last, polls = None, 0
+    while last is None or last.stage != "done":
+        state = desk.state(job)
+        if state is not last:
+            last = state
+            yield desk.view(state)
+            continue
+        polls += 1
+        if polls % QUIET_POLLS == 0:
+            yield None
+        await asyncio.sleep(POLL_S)
+
+
+async def _results(desk: JobDesk, states: Iterable[JobState]) -> tuple[Ready, ...]:
+    """The results that the jobs have. Each comes with its first copy, unless that copy is large or missing, or
+    `RESULTS_BYTES_MAX` is used up."""
+    found, left = [], RESULTS_BYTES_MAX
+    for state in states:
+        if state.accepted:
+            view = desk.result(state.job_id)
+            copy = await _small(desk, Digest(view.delivered[0].result_digest)) if view.delivered and left > 0 else None
+            left -= len(copy or b"")
+            found.append(Ready(encode(view), copy or b""))
+    return tuple(found)
+
+
+async def _small(desk: JobDesk, digest: Digest) -> bytes | None:
+    """The blob, if it is small enough to be sent along."""
+    head = await desk.blobs.read_range(digest, 0, INLINE_BYTES_MAX + 1)
+    return await desk.blobs.get(digest) if head is not None and len(head) <= INLINE_BYTES_MAX else None

@@ -1,0 +1,35 @@
+"""The verbs that describe a node and its network."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from quorate.doors.problems import ListedError
+from quorate.doors.problems import listing as listed_errors
+from quorate.doors.verbs.table import EVERY_NODE, Caller, Who, verb
+from quorate.model.network import Genesis
+from quorate.model.views import (
+    NetworkView,
+)
+
+if TYPE_CHECKING:
+    from quorate.node.roles.requester.desk import JobDesk
+    from quorate.node.shell import Shell
+
+
+@verb("GET", "/v1/network", Who.ANYBODY)
+async def network(desk: JobDesk, caller: Caller, ask: None) -> NetworkView:
+    """What this node knows of its network."""
+    return desk.overview()
+
+
+@verb("GET", "/v1/genesis", Who.ANYBODY, role=EVERY_NODE)
+async def genesis(desk: Shell, caller: Caller, ask: None) -> Genesis:
+    """The genesis, whose digest is the network id."""
+    return desk.genesis
+
+
+@verb("GET", "/v1/problems", Who.ANYBODY, role=EVERY_NODE)
+async def problems(desk: Shell, caller: Caller, ask: None) -> list[ListedError]:
+    """Every error with its HTTP status and exit code."""
+    return listed_errors()
