@@ -42,6 +42,10 @@ class Transport(Protocol):
     `send` does not wait for an answer, and blocks only until the operating system has the message. A message may be
     lost, repeated or reordered, but it never arrives altered. `fetch` asks a peer for a byte range of a blob and raises
     WorldError when it does not answer in time. Closing is idempotent.
+
+    `set_members` names the nodes that may take part, before or after the start. From then on nobody else is heard,
+    served or written to, and a node that is not among them has no peers. `reload_credentials` takes up a renewed
+    certificate, and raises if it is unusable. Neither waits, and the other peers stay in `peers` meanwhile.
     """
 
     async def start(self, handler: Handler, blobs: BlobSource) -> None: ...
@@ -51,6 +55,10 @@ class Transport(Protocol):
     async def fetch(self, peer: NodeId, digest: Digest, offset: int, size: int, timeout_ms: Millis) -> bytes | None: ...
 
     def peers(self) -> frozenset[NodeId]: ...
+
+    def set_members(self, members: frozenset[NodeId]) -> None: ...
+
+    def reload_credentials(self) -> None: ...
 
     async def close(self) -> None: ...
 

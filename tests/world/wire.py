@@ -61,7 +61,8 @@ class Wire:
 
     def reachable(self, node: NodeId) -> Iterator[NodeId]:
         reaches = self.network.reaches
-        return (other for other in self._ends if other != node and reaches(node, other) and reaches(other, node))
+        admitted = (other for other, end in self._ends.items() if end.admits(node) and self._ends[node].admits(other))
+        return (other for other in admitted if other != node and reaches(node, other) and reaches(other, node))
 
     def send(self, source: NodeId, target: NodeId, envelope: bytes) -> None:
         if envelope[:1] == MESSAGE:

@@ -31,6 +31,7 @@ class WireEnd:
         self._blobs: BlobSource | None = None
         self._replies: dict[int, _Reply] = {}
         self._tickets = 0
+        self._members: frozenset[NodeId] | None = None
         self._serving: set[asyncio.Task[None]] = set()
 
     async def start(self, handler: Handler, blobs: BlobSource) -> None:
@@ -42,11 +43,14 @@ class WireEnd:
     async def send(self, peer: NodeId, message: bytes) -> None:
         self._require_open()
         check_message(peer, message)
-        self._wire.send(self._node, peer, MESSAGE + message)
+        if self.admits(peer):
+            self._wire.send(self._node, peer, MESSAGE + message)
 
     async def fetch(self, peer: NodeId, digest: Digest, offset: int, size: int, timeout_ms: Millis) -> bytes | None:
         self._require_open()
         check_range(peer, digest, offset, size, timeout_ms)
+        if not self.admits(peer):
+            raise WorldError("no such peer is connected", field="peer", fix="ask another peer")
         self._tickets += 1
         ticket = self._tickets
         reply: _Reply = asyncio.get_running_loop().create_future()
@@ -66,6 +70,16 @@ class WireEnd:
     def peers(self) -> frozenset[NodeId]:
         return frozenset(self._wire.reachable(self._node)) if self._wire.has(self._node, self) else frozenset()
 
+    def set_members(self, members: frozenset[NodeId]) -> None:
+        self._members = members
+
+    def reload_credentials(self) -> None:
+        """The wire knows its ends without certificates."""
+
+    def admits(self, peer: NodeId) -> bool:
+        """An end that was never told of members admits everybody."""
+        return self._members is None or (peer in self._members and self._node in self._members)
+
     async def close(self) -> None:
         if not self._wire.has(self._node, self):
             return
@@ -80,6 +94,8 @@ class WireEnd:
 
     def receive(self, sender: NodeId, envelope: bytes) -> None:
         """One message off the network."""
+        if not self.admits(sender):
+            return
         kind, body = envelope[:1], envelope[1:]
         if kind == MESSAGE:
             assert self._inbox is not None

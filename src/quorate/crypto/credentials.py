@@ -7,12 +7,11 @@ form binds no less. `did:quorate` is this product's own name and stands in no DI
 
 TLS does not withstand quantum computers. So everything that others must believe is also signed by the identity itself.
 The keys are P-256, because the TLS libraries of Python and Zenoh accept it everywhere. Times are arguments in
-milliseconds, and the caller provides the randomness. Certificates are valid for loopback only.
+milliseconds, and the caller provides the randomness. A certificate names no address, because addresses change.
 """
 
 from __future__ import annotations
 
-import ipaddress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
@@ -119,16 +118,12 @@ class Authority:
         return cls(key, _signed(builder, key))
 
     def issue(self, node: NodeId, public_pem: bytes, lifetime: Lifetime, draw: RandomBytes) -> bytes:
-        """A leaf certificate (PEM) that ties the TLS key `public_pem` to `node`, for client and server on loopback."""
+        """A leaf certificate (PEM) that ties the TLS key `public_pem` to `node`, for client and server."""
         if len(node) != DIGEST_BYTES:
             raise InvalidField(f"{len(node)} bytes", field="node", limit=f"{DIGEST_BYTES} bytes")
         public = _load_public(public_pem)
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, node.hex())])
-        names: list[x509.GeneralName] = [
-            x509.DNSName("localhost"),
-            x509.IPAddress(ipaddress.IPv4Address("127.0.0.1")),
-            x509.UniformResourceIdentifier(node_uri(node)),
-        ]
+        names = [x509.UniformResourceIdentifier(node_uri(node))]
         builder = _builder(name, self._certificate.subject, public, lifetime, draw)
         builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         builder = builder.add_extension(_key_usage(signs_certificates=False), critical=True)

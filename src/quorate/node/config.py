@@ -40,7 +40,10 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     name: str
     home: str
     listen: str
+    """Empty for a node that only dials out, as behind NAT."""
     connect: tuple[str, ...]
+    hub: bool = False
+    """Whether this node carries the letters of others, in a network with hubs. There, only hubs listen."""
     region: str = "local"
     device_class: str = "Gateway"
     slots: int = 2

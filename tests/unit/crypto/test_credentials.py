@@ -42,7 +42,7 @@ def test_a_leaf_checks_and_names_its_node(authority, issued):
     assert certificate.subject.rfc4514_string() == f"CN={NODE.hex()}"
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert names.get_values_for_type(x509.UniformResourceIdentifier) == [node_uri(NODE)]
-    assert names.get_values_for_type(x509.DNSName) == ["localhost"]
+    assert names.get_values_for_type(x509.DNSName) == []
 
 
 def test_another_node_is_refused(authority, issued):

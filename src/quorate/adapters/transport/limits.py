@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.errors import InvalidField, TooLarge
+from quorate.errors import InvalidField, PolicyRefused, TooLarge
 from quorate.model.units import DIGEST_BYTES, MIB, Digest, Millis, NodeId
 
 MESSAGE_BYTES_MAX = 16 * MIB
@@ -11,6 +11,20 @@ BLOB_RANGE_BYTES_MAX = 4 * MIB
 BLOB_OFFSET_MAX = 2**63 - 1
 INBOX_BYTES_MAX = 64 * MIB
 """The most bytes of waiting messages. If the inbox is full, the senders have to wait."""
+DIRECT_MEMBERS_MAX = 256
+"""Without hubs, each node has a connection and access rules for every other one, and renews all when one joins."""
+MEMBERS_MAX = 4096
+
+
+def check_room(members_now: int, hubs: bool) -> None:
+    """Raises PolicyRefused if the network cannot take one more member."""
+    if members_now < (MEMBERS_MAX if hubs else DIRECT_MEMBERS_MAX):
+        return
+    limit, fix = f"{MEMBERS_MAX} members", "remove a member with quorate network remove"
+    if not hubs:
+        limit = f"{DIRECT_MEMBERS_MAX} members without hubs"
+        fix += ", or make a larger network with quorate network create --hubs"
+    raise PolicyRefused("the network is full", field="members", limit=limit, fix=fix)
 
 
 def check_node(node: NodeId, field: str = "peer") -> None:

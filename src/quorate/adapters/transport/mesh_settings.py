@@ -21,6 +21,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
+from quorate.adapters.transport.endpoints import parse_endpoint
 from quorate.adapters.transport.limits import BLOB_RANGE_BYTES_MAX, MESSAGE_BYTES_MAX, check_node
 from quorate.crypto.credentials import PEM_BYTES_MAX, TlsKey, check_certificate
 from quorate.errors import InvalidField, UnreadableFile
@@ -28,7 +29,6 @@ from quorate.model.units import Millis, NodeId
 
 MEMBERS_MAX = 1024
 _OVERHEAD_BYTES_MAX = 4096
-_ENDPOINT = re.compile(r"127\.0\.0\.1:(?P<port>\d{1,5})")
 _NETWORK_BYTES = 8
 
 
@@ -102,21 +102,13 @@ def check_settings(settings: MeshSettings, now_ms: Millis) -> None:
     expired credentials, and endpoints that are not loopback addresses."""
     check_node(settings.node, "node")
     KeyNames.of(settings.network)
-    _check_endpoint(settings.listen, "listen")
+    if settings.listen:
+        parse_endpoint(settings.listen, "listen")
     for endpoint in settings.connect:
-        _check_endpoint(endpoint, "connect")
+        parse_endpoint(endpoint, "connect")
     if settings.members is not None:
         _check_members(settings.members, settings.node)
     _check_credentials(settings.credentials, settings.node, now_ms)
-
-
-def _check_endpoint(endpoint: str, field: str) -> None:
-    """Checks that the address is numeric and on this machine. Certificates are valid only there, and a host name could
-    resolve to anything."""
-    match = _ENDPOINT.fullmatch(endpoint)
-    if match is None or not 1 <= int(match["port"]) <= 65535:
-        limit = "127.0.0.1:1 to 127.0.0.1:65535"
-        raise InvalidField(f"{endpoint!r} is no endpoint on this machine", field=field, limit=limit, fix="change it")
 
 
 def _check_members(members: frozenset[NodeId], node: NodeId) -> None:
@@ -157,7 +149,7 @@ def session_options(settings: MeshSettings) -> dict[str, str]:
     paths = settings.credentials
     options: dict[str, object] = {
         "mode": "peer",
-        "listen/endpoints": [f"tls/{settings.listen}"],
+        "listen/endpoints": [f"tls/{settings.listen}"] if settings.listen else [],
         "listen/timeout_ms": 0,
         "listen/exit_on_failure": True,
         "connect/endpoints": [f"tls/{endpoint}" for endpoint in settings.connect if endpoint != settings.listen],
@@ -180,7 +172,7 @@ def session_options(settings: MeshSettings) -> dict[str, str]:
             "connect_certificate": str(paths.certificate_path),
             "connect_private_key": str(paths.key_path),
             "enable_mtls": True,
-            "verify_name_on_connect": True,
+            "verify_name_on_connect": False,
             "close_link_on_expiration": True,
         },
         "access_control": access_rules(KeyNames.of(settings.network), settings.node, settings.members),

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import logging
 import os
 import re
@@ -77,6 +78,7 @@ class ZenohTransport:
         self._observer = observer
         self._link: _Link | None = None
         self._started = False
+        self._reopening: asyncio.Task[None] | None = None
 
     async def start(self, handler: Handler, blobs: BlobSource) -> None:
         if self._started:
@@ -106,6 +108,22 @@ class ZenohTransport:
 
     def peers(self) -> frozenset[NodeId]:
         return frozenset(self._link.up) if self._link else frozenset()
+
+    def set_members(self, members: frozenset[NodeId]) -> None:
+        if members != self._settings.members:
+            self._settings = dataclasses.replace(self._settings, members=members)
+            self.reload_credentials()
+
+    def reload_credentials(self) -> None:
+        if self._link is not None:
+            self._reopening = asyncio.create_task(self._reopen(self._reopening))
+
+    async def _reopen(self, earlier: asyncio.Task[None] | None) -> None:
+        await (earlier or asyncio.sleep(0.1))
+        old = self._open_link()
+        await old.close()
+        session = await _in_thread(lambda: _open_session(self._settings))
+        self._link = _Link(self._settings, session, HandlerQueue(old._inbox._handler), old._blobs, self._observer)
 
     @property
     def shed(self) -> int:

@@ -1,0 +1,50 @@
+"""The address of a node: `10.0.0.1:7700`, `[fd00::1]:7700` or `host.example:7700`."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from typing import NamedTuple
+
+from quorate.errors import InvalidField
+
+# Nothing else may pass, because Zenoh reads options from an address after `#` and `?`.
+_FORM = re.compile(r"(?:\[(?P<six>[0-9a-f:.]{2,45})\]|(?P<host>[a-z0-9.-]{1,253})):(?P<port>[0-9]{1,5})")
+_LABEL = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
+
+
+class Endpoint(NamedTuple):
+    """`host` has no brackets, so the pair can be given to a socket."""
+
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+    @property
+    def is_wildcard(self) -> bool:
+        """Whether it means every address of a machine. One can listen there, but nobody can dial it."""
+        return self.host in ("0.0.0.0", "::")
+
+
+def parse_endpoint(text: str, field: str) -> Endpoint:
+    """Raises InvalidField for anything but a host and a port. A name is not looked up."""
+    match = _FORM.fullmatch(text.lower())
+    host = _host(match) if match else None
+    if match is None or host is None or not 1 <= int(match["port"]) <= 65535:
+        fix = "write it like 10.0.0.1:7700, [fd00::1]:7700 or host.example:7700"
+        raise InvalidField(f"{text[:80]!r} is no address", field=field, limit="HOST:1 to HOST:65535", fix=fix)
+    return Endpoint(host, int(match["port"]))
+
+
+def _host(match: re.Match[str]) -> str | None:
+    try:
+        if match["six"]:
+            return str(ipaddress.IPv6Address(match["six"]))
+        labels = match["host"].split(".")
+        if labels[-1].isdigit():
+            return str(ipaddress.IPv4Address(match["host"]))
+    except ValueError:
+        return None
+    return match["host"] if all(map(_LABEL.fullmatch, labels)) else None
