@@ -35,6 +35,11 @@
     │   ├── CohortTooLarge        more replicas than the roster has operators
     │   ├── UnaffordableJob       the balance or budget does not cover the escrow
     │   ├── OtherVersion          a network or receipt of another version of the protocol
+    │   ├── InvitationRefused     an invitation is unknown, used, expired, revoked, or for another role
+    │   ├── NameTaken             another member has this name
+    │   ├── AlreadyJoined         this machine, or one of its keys, belongs to a network already
+    │   ├── WrongNetwork          a certificate, or the desk at an address, belongs to another network
+    │   ├── NotAMember            the network has no such member, or has removed it
     │   └── PolicyRefused         a policy forbids it (suite, ledger trust, simulated part)
     ├── PeerError             another party broke a rule; `evidence` holds the bytes that show it
     │   ├── MalformedBytes        not the one canonical form, over size, wrong version, unknown field
@@ -211,6 +216,26 @@ class CohortTooLarge(UserError):
 
 
 class UnaffordableJob(UserError):
+    pass
+
+
+class InvitationRefused(UserError):
+    pass
+
+
+class NameTaken(UserError):
+    pass
+
+
+class AlreadyJoined(UserError):
+    pass
+
+
+class WrongNetwork(UserError):
+    pass
+
+
+class NotAMember(UserError):
     pass
 
 

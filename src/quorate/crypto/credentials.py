@@ -16,16 +16,19 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from quorate.crypto.signing import RandomBytes
 from quorate.errors import BadSignature, InvalidField
-from quorate.model.units import DIGEST_BYTES, Millis, NodeId
+from quorate.model.units import DAY_MS, DIGEST_BYTES, Millis, NodeId
 
 PEM_BYTES_MAX = 16 * 1024
+CERTIFICATE_MS = Millis(30 * DAY_MS)
+AUTHORITY_MS = Millis(30 * 365 * DAY_MS)
+"""Nothing renews the authority's own certificate, because invitations and members know it by its hash."""
 BACKDATED = timedelta(minutes=5)
 """Certificates start a little in the past, for peers whose clocks are slow."""
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
@@ -151,6 +154,32 @@ def check_certificate(leaf_pem: bytes, authority_pem: bytes, node: NodeId, now_m
         raise BadSignature("tied to another node", field="certificate")
 
 
+def check_own_certificate(leaf_pem: bytes, authority_pem: bytes, node: NodeId, key: TlsKey, now_ms: Millis) -> None:
+    """Like `check_certificate`, and the leaf must be for `key`."""
+    check_certificate(leaf_pem, authority_pem, node, now_ms)
+    if _load(leaf_pem).public_key() != key._private.public_key():
+        raise BadSignature("issued for another key", field="certificate")
+
+
+def is_issued_by(leaf_pem: bytes, authority_pem: bytes) -> bool:
+    """Whatever their dates are. Raises BadSignature if one of them is no certificate."""
+    leaf, authority = _load(leaf_pem), _load(authority_pem)
+    try:
+        _check_issued(leaf, authority)
+    except BadSignature:
+        return False
+    return True
+
+
+def fingerprint_of(certificate_pem: bytes) -> bytes:
+    """What `openssl x509 -fingerprint -sha256` prints."""
+    return _load(certificate_pem).fingerprint(hashes.SHA256())
+
+
+def expiry_of(certificate_pem: bytes) -> Millis:
+    return Millis(int(_load(certificate_pem).not_valid_after_utc.timestamp()) * 1000)
+
+
 def certified_node(leaf_pem: bytes) -> NodeId:
     """The NodeId in a certificate, which must be the same in common name and URI. Does not check who issued the
     certificate."""
@@ -174,7 +203,7 @@ def _moment(at_ms: Millis) -> datetime:
 
 def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
-        digital_signature=not signs_certificates,
+        digital_signature=True,  # the authority too signs handshakes, at its desk
         content_commitment=False,
         key_encipherment=False,
         data_encipherment=False,
@@ -218,7 +247,7 @@ def _load(pem: bytes) -> x509.Certificate:
 def _load_public(pem: bytes) -> ec.EllipticCurvePublicKey:
     try:
         public = serialization.load_pem_public_key(pem[:PEM_BYTES_MAX])
-    except ValueError:
+    except (ValueError, UnsupportedAlgorithm):
         raise InvalidField("not a public key", field="tls key") from None
     if not isinstance(public, ec.EllipticCurvePublicKey) or not isinstance(public.curve, ec.SECP256R1):
         raise InvalidField("not a P-256 key", field="tls key")

@@ -44,6 +44,10 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     connect: tuple[str, ...]
     hub: bool = False
     """Whether this node carries the letters of others, in a network with hubs. There, only hubs listen."""
+    desk: str = ""
+    """HOST:PORT of the authority's desk, where certificates are renewed. Invitations name it."""
+    desk_listen: str = ""
+    """Where the authority opens its desk, if that differs from `desk`, as behind a forwarded port."""
     region: str = "local"
     device_class: str = "Gateway"
     slots: int = 2

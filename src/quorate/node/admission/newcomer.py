@@ -1,0 +1,93 @@
+"""The newcomer's side of an admission: from an invitation and its own keys to the authority's welcome."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
+
+from quorate.crypto.credentials import TlsKey, check_own_certificate, fingerprint_of
+from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import Identity
+from quorate.errors import WrongNetwork
+from quorate.model.admission import DeskTerms, JoinRequest, MemberRole, Welcome
+from quorate.model.codec import entry_in
+from quorate.model.network import read_genesis, require_spoken
+from quorate.model.units import Millis, NodeId
+from quorate.node.admission import puzzle
+from quorate.node.admission.calling import AskDesk, call_desk
+from quorate.node.admission.checks import ASK_FOR_ONE, NEWCOMER_SKEW_MS_MAX, check_clock, check_name, check_uninvited
+from quorate.node.admission.forms import read_answer, signed_request
+from quorate.node.admission.invitation import Invitation
+
+TRIES_AT_ONCE = 20_000
+"""After so many tries of the puzzle, Ctrl-C gets its turn."""
+
+
+class Newcomer(NamedTuple):
+    """A machine that wants to join, with the keys that it has made. Only a requester has a `user`, who signs jobs."""
+
+    name: str
+    role: MemberRole
+    identity: Identity
+    tls_key: TlsKey
+    user: Identity | None = None
+
+
+async def join(invitation: Invitation, newcomer: Newcomer) -> Welcome:
+    """Returns when the ledger has registered the newcomer. Writes no file.
+
+    Save the keys first. After a WorldError or an interruption the newcomer may be a member without knowing it. It gets
+    its welcome if it asks again with the same keys, even if the invitation is used up or has expired by then."""
+    ask = partial(call_desk, invitation.address, invitation.fingerprint)
+    return await join_through(ask, invitation, newcomer, lambda: Millis(time.time_ns() // 1_000_000))
+
+
+async def join_through(ask: AskDesk, invitation: Invitation, newcomer: Newcomer, now: Callable[[], Millis]) -> Welcome:
+    """The same, over any way to the desk and with any clock."""
+    check_name(newcomer.name, "name")
+    terms = _read_terms(await ask(b""))
+    check_clock(now(), terms.now_ms, NEWCOMER_SKEW_MS_MAX)
+    solution, node = 0, newcomer.identity.node_id
+    if not invitation.secret:
+        check_uninvited(newcomer.role, terms.puzzle_bits)
+        solution = await _solved(terms, node)
+    request = JoinRequest(
+        network=terms.network,
+        name=newcomer.name,
+        role=newcomer.role,
+        bundle=newcomer.identity.bundle,
+        user=newcomer.user.bundle if newcomer.user else None,
+        tls_key=newcomer.tls_key.public_pem,
+        secret=invitation.secret,
+        solution=solution,
+        now_ms=now(),
+    )
+    signers = [signer for signer in (newcomer.identity, newcomer.user) if signer]
+    welcome = read_answer(await ask(signed_request(request, signers)), Welcome)
+    network = value_digest(read_genesis(welcome.genesis))
+    if (network, fingerprint_of(welcome.authority_pem)) != (terms.network, invitation.fingerprint):
+        raise WrongNetwork("the desk has answered for another network", field="authority", fix=ASK_FOR_ONE)
+    check_own_certificate(welcome.certificate_pem, welcome.authority_pem, node, newcomer.tls_key, now())
+    check_name(welcome.name, "name")
+    check_name(welcome.operator, "operator")
+    check_name(welcome.neighbourhood, "neighbourhood")
+    return welcome
+
+
+def _read_terms(data: bytes) -> DeskTerms:
+    """The version is checked first, because another version may have other fields."""
+    version = entry_in(data, "version")
+    if isinstance(version, int):
+        require_spoken(version)
+    return read_answer(data, DeskTerms)
+
+
+async def _solved(terms: DeskTerms, node: NodeId) -> int:
+    start = 0
+    while (found := puzzle.search(terms.network, node, range(start, start + TRIES_AT_ONCE), terms.puzzle_bits)) is None:
+        start += TRIES_AT_ONCE
+        await asyncio.sleep(0)
+    return found

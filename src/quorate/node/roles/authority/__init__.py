@@ -1,0 +1,1 @@
+"""The authority admits members, renews their certificates, and removes them."""
