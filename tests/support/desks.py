@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import msgspec
-from tests.support.values import made
+from tests.support.values import founding_account, made
 
 from quorate.adapters.blobs import MemoryBlobs
 from quorate.cohort.selection import draw_order, draw_seed, reserves_for, rounds_allowed, wrapped_members
@@ -39,7 +39,7 @@ from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import Job, JobLimits
 from quorate.model.live import StreamName
-from quorate.model.network import PROTOCOL_VERSION, Caps, Checkpoint, Genesis, GenesisAccount, Windows
+from quorate.model.network import PROTOCOL_VERSION, Caps, Checkpoint, Genesis, Windows
 from quorate.model.offer import Offer, Prices
 from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
 from quorate.model.signature import Stamp
@@ -185,11 +185,7 @@ def make_box(providers: int = 4, suite: Suite = Suite.ED25519) -> Box:
         kibibyte_micro=MicroCredits(5),
         threshold=(7, 10),
         reputation_gate=200,
-        accounts=(
-            GenesisAccount(
-                bundle=client.bundle, role="requester", operator="", balance_micro=CREDITS, stake_micro=MicroCredits(0)
-            ),
-        ),
+        accounts=(founding_account(client.bundle, "requester", "", CREDITS, 0),),
         created_ms=NOW,
         seed=os.urandom(32),
     )

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import cbor2
 import msgspec
-from tests.support.values import made
+from tests.support.values import founding_account, made
 
 from quorate.cohort.selection import wrapped_members
 from quorate.crypto.batch import Verifier, sign_bodies
@@ -46,7 +46,7 @@ from quorate.model.effects import Effect, Fetch, Post, Send
 from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import Suite
 from quorate.model.job import Job, JobCore, JobLimits
-from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Windows
+from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, Joining, Windows
 from quorate.model.offer import Offer, Prices
 from quorate.model.outcome import Receipt
 from quorate.model.output import Log, Output
@@ -122,11 +122,11 @@ class Town:
 
     def _genesis(self, suite: Suite, gate: int, threshold: tuple[int, int]) -> Genesis:
         accounts = [
-            GenesisAccount(self.requester.bundle, "requester", "", 10**9, 0),
-            GenesisAccount(self.node.bundle, "node", "", 0, 0),
+            founding_account(self.requester.bundle, "requester", "", 10**9, 0),
+            founding_account(self.node.bundle, "node", "", 0, 0),
         ]
         accounts += [
-            GenesisAccount(who.bundle, "provider", f"operator {place}", 0, 10**6)
+            founding_account(who.bundle, "provider", f"operator {place}", 0, 10**6)
             for place, who in enumerate(self.providers)
         ]
         return made(
@@ -143,6 +143,7 @@ class Town:
             threshold=threshold,
             reputation_gate=gate,
             accounts=tuple(accounts),
+            joining=made(Joining, authority=self.node.node_id, treasury=self.node.node_id),
             created_ms=START_MS - 1_000,
             seed=b"\x01" * 32,
         )

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 from tests.support.seal_keys import SOME_SEAL_KEY
-from tests.support.values import made, quorum
+from tests.support.values import founding_account, made, quorum
 
 from quorate.cohort.selection import rounds_allowed
 from quorate.crypto.batch import Verifier, sign_bodies
@@ -38,17 +38,18 @@ from quorate.model.demands import Proof, Timeouts
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.job import Job, JobCore, JobLimits
-from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Windows
+from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, Joining, Windows
 from quorate.model.offer import Offer, Prices
 from quorate.model.program import Program
 from quorate.model.resources import PLAIN
 from quorate.model.signature import SALT_BYTES, Stamp
 from quorate.model.transaction import Cancel, ForceCommit, ForceReveal, ForceRound, OpenEscrow, PostOffer, Settle
-from quorate.model.units import Digest, NodeId
+from quorate.model.units import Digest, MicroCredits, NodeId
 from quorate.verify.claims import commit_digest
 from quorate.verify.methods import method_of
 
 START_MS = 1_000_000
+LENT, GIFT = MicroCredits(12_000), MicroCredits(7_000)
 BOND = 5_000
 BALANCE = 10_000_000
 LIMITS = JobLimits(memory_bytes=1 << 20, fuel=10_000_000, run_ms=1_000, output_bytes=1 << 16)
@@ -156,8 +157,10 @@ class World:
         self.providers = [seeded(f"provider {place}") for place in range(providers)]
         self.extra = [seeded(f"extra {place}") for place in range(nodes - 1)]
         registered = [self.requester, self.node, *self.extra]
-        accounts = [GenesisAccount(who.bundle, "requester", operator_of(who), BALANCE, 20_000) for who in registered]  # type: ignore[arg-type]
-        accounts += [GenesisAccount(who.bundle, "provider", operator_of(who), 1_000, 20_000) for who in self.providers]  # type: ignore[arg-type]
+        accounts = [founding_account(who.bundle, "requester", operator_of(who), BALANCE, 20_000) for who in registered]
+        accounts += [
+            founding_account(who.bundle, "provider", operator_of(who), 1_000, 20_000) for who in self.providers
+        ]
         self.genesis = made(
             Genesis,
             version=PROTOCOL_VERSION,
@@ -173,6 +176,7 @@ class World:
             reputation_gate=gate,
             draw_blocks=draw_blocks,
             accounts=tuple(accounts),
+            joining=Joining(self.node.node_id, self.node.node_id, LENT, GIFT, puzzle_bits=8),
             created_ms=START_MS,
             seed=b"\x01" * 32,
         )

@@ -14,14 +14,11 @@ from quorate.adapters.entropy import SystemEntropy
 from quorate.adapters.storage.memory import MemoryStore
 from quorate.model.network import Genesis
 from quorate.model.units import NodeId
-from quorate.node.membership import genesis_members
 from quorate.node.shell import Ports
 
 
 def node_ports(genesis: Genesis, node: NodeId, store: MemoryStore | None = None, wire: Wire | None = None) -> Ports:
     """Nodes with the same `wire` hear each other."""
     end = (wire or Wire(Random(1))).end(node)
-    chain, members = SequencerChain(genesis, end), genesis_members(genesis)
-    return Ports(
-        SystemClock(), SystemEntropy(), end, chain, members, store or MemoryStore(), MemoryBlobs(), MemoryChunks()
-    )
+    chain = SequencerChain(genesis, end)
+    return Ports(SystemClock(), SystemEntropy(), end, chain, store or MemoryStore(), MemoryBlobs(), MemoryChunks())

@@ -12,12 +12,17 @@ from typing import Any, TypeVar
 import msgspec
 from tests.support.value_types import least_sample
 
+from quorate.crypto.signing import node_id
 from quorate.model.demands import Demands, Proof
+from quorate.model.identity import KeyBundle
 from quorate.model.job import JobCore
+from quorate.model.network import TERM_MS, Genesis, GenesisAccount
 from quorate.model.program import Program
+from quorate.model.units import MicroCredits
 
 V = TypeVar("V", bound=msgspec.Struct)
 USUAL: dict[type[msgspec.Struct], dict[str, Any]] = {
+    Genesis: {"term_ms_max": TERM_MS},
     JobCore: {"dispute_disclosure": "none"},
     Program: {"wasm_tier": "none"},
 }
@@ -32,6 +37,12 @@ def made(kind: type[V], /, **fields: Any) -> V:
 @cache
 def _least(kind: type[V]) -> V:
     return msgspec.structs.replace(least_sample(kind), **USUAL.get(kind, {}))
+
+
+def founding_account(bundle: KeyBundle, role: str, operator: str, balance: int, stake: int) -> GenesisAccount:
+    """An account for a genesis. Its id gives it a name, and its operator is a neighbourhood of its own."""
+    name = node_id(bundle).hex()[:8]
+    return GenesisAccount(bundle, role, name, operator, operator, MicroCredits(balance), MicroCredits(stake))
 
 
 def quorum(replicas: int, threshold: int = 0) -> Proof:

@@ -17,7 +17,6 @@ from quorate.crypto.signing import Identity
 from quorate.doors.desks import desks_of
 from quorate.model.network import Genesis
 from quorate.model.units import NodeId
-from quorate.node.membership import genesis_members
 from quorate.node.roles.requester.desk import JobDesk
 from quorate.node.shell import Ports, Shell
 
@@ -61,11 +60,9 @@ class Computer:
 
     async def _start(self) -> None:
         end = self._wire.end(self.node_id)
-        chain, members = SequencerChain(self._genesis, end), genesis_members(self._genesis)
+        chain = SequencerChain(self._genesis, end)
         disk = self.disk
-        self.node = self._make(
-            Ports(self.clock, self.entropy, end, chain, members, disk.store, disk.blobs, disk.chunks)
-        )
+        self.node = self._make(Ports(self.clock, self.entropy, end, chain, disk.store, disk.blobs, disk.chunks))
         self.role = self.node.roles[0]
         self.desks = desks_of(self.node)
         self.desk = self.desks.get("requester")

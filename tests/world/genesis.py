@@ -12,7 +12,7 @@ from tests.world.guests import ENGINE, LAYERS, SLOTS
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity
 from quorate.model.job import JobLimits
-from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Windows
+from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Joining, Windows
 from quorate.model.offer import Offer, Prices
 from quorate.model.units import DAY_MS, MIB, Digest, Fuel, MicroCredits, Millis, NodeId
 
@@ -20,6 +20,9 @@ BOND_MICRO = 1_000
 KIBIBYTE_MICRO = 1_000
 STAKE_MICRO = 1_000_000
 BALANCE_MICRO = 10**12
+FOUNDER = "node0"
+"""The authority and the treasury."""
+TREASURY_MICRO = 10**14
 WINDOW_MS = 60_000
 """Of each ledger window: longer than any kill, partition and slow save together, as an operator would choose it."""
 LIMITS = JobLimits(memory_bytes=256 * MIB, fuel=Fuel(10**13), run_ms=Millis(DAY_MS), output_bytes=4 * MIB)
@@ -27,6 +30,7 @@ LIMITS = JobLimits(memory_bytes=256 * MIB, fuel=Fuel(10**13), run_ms=Millis(DAY_
 
 def genesis_of(identities: Mapping[str, Identity], operators: Mapping[str, str], draw_blocks: int) -> Genesis:
     """Roles by name: `sequencer`, `node0`, `p00`, `customer0`; `operators` of those that offer to run jobs."""
+    founder = identities[FOUNDER].node_id
     return made(
         Genesis,
         version=PROTOCOL_VERSION,
@@ -46,6 +50,7 @@ def genesis_of(identities: Mapping[str, Identity], operators: Mapping[str, str],
             for name, identity in identities.items()
             if name != "sequencer"
         ),
+        joining=Joining(founder, founder, MicroCredits(STAKE_MICRO), MicroCredits(BALANCE_MICRO), puzzle_bits=0),
         created_ms=Millis(START_MS - 1_000),
         seed=digest("world"),
     )
@@ -54,11 +59,13 @@ def genesis_of(identities: Mapping[str, Identity], operators: Mapping[str, str],
 def _account(name: str, identity: Identity, operator: str | None) -> GenesisAccount:
     role = {"n": "node", "p": "provider", "c": "requester"}[name[0]]
     stake = STAKE_MICRO if operator is not None else 0
-    balance = BALANCE_MICRO if role == "requester" else 0
+    balance = BALANCE_MICRO if role == "requester" else TREASURY_MICRO * (name == FOUNDER)
     return GenesisAccount(
         bundle=identity.bundle,
         role=role,
+        name=name,
         operator=operator or "",
+        neighbourhood=operator or "",
         balance_micro=MicroCredits(balance),
         stake_micro=MicroCredits(stake),
     )

@@ -73,6 +73,20 @@ class Town:
         self.ways = dict(zip(self.providers, _each(cast.members), strict=False))
         self.ways |= dict(zip(reversed(self.nodes), _each(cast.requesters), strict=False))
 
+    def settle(self, name: str) -> Identity | None:
+        """Makes the keys of a latecomer: a provider, or the next `nodeN`. Returns those of a node's customer."""
+        self.identities[name] = _identity(name)
+        self.names.append(name)
+        if name.startswith("node"):
+            user = name.replace("node", "customer")
+            self.nodes.append(name)
+            self.customers.append(user)
+            return self.identities.setdefault(user, _identity(user))
+        if name.startswith("p"):
+            self.providers.append(name)
+            self.offering.append(name)
+        return None
+
     def dice(self, name: str) -> Random:
         """An own stream of chance for each purpose, so that one more draw here changes nothing there."""
         return Random(f"{self.seed}/{name}")

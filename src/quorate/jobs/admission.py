@@ -18,12 +18,11 @@ from quorate.errors import (
     PolicyRefused,
 )
 from quorate.execute.kinds import kind_of
-from quorate.ledger.escrow import TERM_MS_MAX
 from quorate.market.matching import term_ms
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.identity import POST_QUANTUM
 from quorate.model.job import NO_PRIORITY, Job, JobCore
-from quorate.model.network import Genesis, check_caps
+from quorate.model.network import TERM_MS_MAX, Genesis, check_caps
 from quorate.model.program import TIER_LIMITS
 from quorate.model.units import ROUNDS_MAX, Digest, Millis
 from quorate.privacy.tiers import tier_of
@@ -148,11 +147,11 @@ def _dates(job: Job, genesis: Genesis, now_ms: Millis) -> None:
         )
     runs = method_of(core.proof).runs_in_a_row(ROUNDS_MAX)
     longest = core.timeouts.match_ms + term_ms(core.timeouts, runs, genesis.windows)
-    if longest > TERM_MS_MAX:
+    if longest > genesis.term_ms_max:
         raise AboveCap(
             f"{longest / 1000:.10g} s in all rounds",
             field="timeouts",
-            limit=f"{TERM_MS_MAX / 1000:.10g} s",
+            limit=f"{genesis.term_ms_max / 1000:.10g} s",
             fix="shorten the phase clocks",
         )
 

@@ -1,62 +1,33 @@
-"""The registry, free balances, stakes and standing offers."""
+"""Free balances, stakes and standing offers."""
 
 from __future__ import annotations
 
 from quorate.crypto.digests import body_digest
-from quorate.crypto.signing import check_bundle, node_id
 from quorate.crypto.wrapping import check_seal_public
 from quorate.errors import PeerError
 from quorate.ledger.ballots import check_signatures
 from quorate.ledger.call import Done, Incoming
-from quorate.ledger.quotas import MOVES, OFFERS, REGISTRATIONS, used
-from quorate.ledger.state import RETAIN_MS, Account, State, credited, key_parts, replace, with_account, withdrawn
+from quorate.ledger.quotas import MOVES, OFFERS, used
+from quorate.ledger.stakes import sent_back
+from quorate.ledger.state import (
+    RETAIN_MS,
+    State,
+    credited,
+    replace,
+    stake_freed,
+    with_account,
+    withdrawn,
+)
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.codec import decode
-from quorate.model.contract import ID_BYTES
-from quorate.model.ledger_events import Registered
+from quorate.model.money import Holdings
 from quorate.model.offer import Offer
-from quorate.model.transaction import DepositStake, PostOffer, Register, TransferCredits, WithdrawOffer
-from quorate.model.units import DAY_MS, Millis
+from quorate.model.transaction import DepositStake, PostOffer, TakeStake, TransferCredits, WithdrawOffer
+from quorate.model.units import DAY_MS, HOUR_MS, MicroCredits, NodeId
 
-ROLES = ("provider", "requester", "node")
 OFFERS_MAX = 16
 """The most valid offers of one account. An offer is binding until it expires; a newer one does not end it."""
 OFFER_TERM_MS_MAX = 30 * DAY_MS
-
-
-def register(state: State, call: Incoming[Register]) -> Done:
-    """Adds an account with an empty balance. Each component key belongs to one account only (R9). If a key of the
-    ledger registers the account, it also names its operator. An account that registers itself has no operator."""
-    bundle, operator = call.value.bundle, call.value.operator
-    account, admitted = node_id(bundle), call.signer in state.sequencers
-    refuse_if(call.signer != account and not admitted, Status.BUNDLE_MISMATCH)
-    refuse_if(bool(operator) and not admitted, Status.OPERATOR_SELF_NAMED)
-    refuse_if(bundle.suite not in state.genesis.suites, Status.SUITE_REFUSED, str(bundle.suite))
-    try:
-        check_bundle(bundle)
-    except PeerError as fault:
-        raise Refusal(Status.WEAK_KEY, fault.field) from None
-    refuse_if(call.value.role not in ROLES, Status.ROLE_UNKNOWN, call.value.role)
-    refuse_if(account in state.accounts, Status.ALREADY_REGISTERED)
-    parts = key_parts(bundle)
-    refuse_if(any(part in state.components for part in parts), Status.KEY_SHARED)
-    refuse_if(account[:ID_BYTES] in state.ids, Status.ID_TAKEN)
-    if not admitted:
-        state = used(state, REGISTRATIONS, state.network)
-    components = state.components
-    for part in parts:
-        components = components.put(part, account)
-    accounts = state.accounts.put(account, Account(bundle, call.value.role, operator, 0, 0))
-    event = Registered(
-        network=state.network,
-        account=account,
-        role=call.value.role,
-        operator=operator,
-        height=call.block.height,
-        time_ms=Millis(call.block.time_ms),
-    )
-    ids = state.ids.put(account[:ID_BYTES], account)
-    return Done(replace(state, accounts=accounts, components=components, ids=ids), (event,))
 
 
 def transfer(state: State, call: Incoming[TransferCredits]) -> Done:
@@ -71,8 +42,7 @@ def transfer(state: State, call: Incoming[TransferCredits]) -> Done:
 
 
 def deposit(state: State, call: Incoming[DepositStake]) -> Done:
-    """Moves money from the free balance to the stake. The stake backs all agreements of the account together. It cannot
-    be taken back yet."""
+    """Moves money from the free balance to the stake. The stake backs all agreements of the account together."""
     amount, account = call.value.amount_micro, state.accounts[call.signer]
     refuse_if(amount == 0, Status.AMOUNT_ZERO)
     _refuse_out_of_term(call)
@@ -82,7 +52,39 @@ def deposit(state: State, call: Incoming[DepositStake]) -> Done:
     return Done(with_account(state, call.signer, balance_micro=balance, stake_micro=stake))
 
 
-def _refuse_out_of_term(call: Incoming[TransferCredits] | Incoming[DepositStake]) -> None:
+def take_stake(state: State, call: Incoming[TakeStake]) -> Done:
+    """Puts stake on its way back. What the treasury has lent stays, and so does one bond while an offer stands."""
+    amount, account, bond = call.value.amount_micro, state.accounts[call.signer], state.genesis.bond_micro
+    left = account.stake_micro - amount
+    refuse_if(amount == 0, Status.AMOUNT_ZERO)
+    _refuse_out_of_term(call)
+    refuse_if(left < 0, Status.STAKE_TOO_LOW, f"stake {account.stake_micro}")
+    refuse_if(left < account.lent_micro, Status.STAKE_LENT, f"lent {account.lent_micro}")
+    stands = any(state.offers[offer].expires_ms > call.block.time_ms for offer in account.offers)
+    refuse_if(stands and left < bond, Status.STAKE_IN_USE, f"bond {bond}")
+    return Done(sent_back(used(state, MOVES, call.signer), call.signer, amount))
+
+
+def holdings_of(state: State, key: NodeId, now_ms: int) -> Holdings | None:
+    """The money that a transaction at `now_ms` would find. A quiet ledger makes no block when stake becomes free."""
+    account = (stake_freed(state, now_ms) if now_ms // HOUR_MS > state.swept_hour else state).accounts.get(key)
+    if account is None:
+        return None
+    return Holdings(
+        account=key,
+        name=account.name,
+        role=account.role,
+        operator=account.operator,
+        removed=account.removed,
+        reputation=account.score,
+        balance_micro=MicroCredits(account.balance_micro),
+        stake_micro=MicroCredits(account.stake_micro),
+        lent_micro=MicroCredits(min(account.lent_micro, account.stake_micro + account.leaving_micro)),
+        leaving=account.leaving,
+    )
+
+
+def _refuse_out_of_term(call: Incoming[TransferCredits] | Incoming[DepositStake] | Incoming[TakeStake]) -> None:
     """Refuses a transaction that is valid for too long. The ledger keeps answers only for `RETAIN_MS`. After that, it
     could not tell that such a transaction was applied before."""
     expires, now = call.value.expires_ms, call.block.time_ms

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from quorate.crypto.digests import digest
-from quorate.ledger import accounts, closing, contracts, drawing, escrow, force, panels, roll, slashing
+from quorate.ledger import accounts, closing, contracts, drawing, escrow, force, panels, registry, roll, slashing
 from quorate.ledger.ballots import Verify
 from quorate.ledger.call import AuthenticatedTx, BlockContext, Done, Incoming, Rule
 from quorate.ledger.quotas import REFUSALS, UNRUN_JOBS, given_back, used, used_up
@@ -40,15 +40,19 @@ from quorate.model.transaction import (
     PostOffer,
     Present,
     Register,
+    Remove,
     Settle,
+    TakeStake,
     TransferCredits,
     WithdrawOffer,
 )
 
 RULES: dict[type[Value], Rule[Any]] = {
-    Register: accounts.register,
+    Register: registry.register,
+    Remove: registry.remove,
     TransferCredits: accounts.transfer,
     DepositStake: accounts.deposit,
+    TakeStake: accounts.take_stake,
     Deploy: contracts.deploy,
     PostOffer: accounts.post_offer,
     WithdrawOffer: accounts.withdraw_offer,
@@ -65,6 +69,8 @@ RULES: dict[type[Value], Rule[Any]] = {
     CallRoll: roll.call_roll,
     Present: roll.present,
 }
+CLOSED_TO_REMOVED = (DepositStake, Deploy, PostOffer, OpenEscrow, DrawPanel, CallRoll)
+"""A removed account begins nothing new. Through a member, it can still send its money away and end its jobs."""
 OPEN_TO_SEQUENCERS = (Expire, CloseForced)
 """The ledger's own keys may post these without an account, so that no escrow stays open because a party is gone."""
 
@@ -135,6 +141,8 @@ def _ruled(state: State, tx: AuthenticatedTx, block: BlockContext, verify: Verif
     exempt = isinstance(value, Register) or (isinstance(value, OPEN_TO_SEQUENCERS) and tx.signer in state.sequencers)
     if tx.signer not in state.accounts and not exempt:
         raise Refusal(Status.SIGNER_UNREGISTERED)
+    if isinstance(value, CLOSED_TO_REMOVED) and state.accounts[tx.signer].removed:
+        raise Refusal(Status.REMOVED)
     return RULES[type(value)](state, Incoming(value, tx.id, tx.signer, block, verify))
 
 

@@ -30,7 +30,9 @@ from quorate.model.transaction import (
     PostOffer,
     Present,
     Register,
+    Remove,
     Settle,
+    TakeStake,
     TransferCredits,
     WithdrawOffer,
 )
@@ -40,7 +42,9 @@ from quorate.verify.methods import method_of
 
 Transaction: TypeAlias = (
     Register
+    | Remove
     | TransferCredits
+    | TakeStake
     | DepositStake
     | Deploy
     | PostOffer

@@ -36,10 +36,8 @@ from quorate.model.evidence import Signed
 from quorate.model.job import Job
 from quorate.model.offer import Offer
 from quorate.model.transaction import OpenEscrow
-from quorate.model.units import DAY_MS, ROUNDS_MAX, Digest, JobId
+from quorate.model.units import ROUNDS_MAX, Digest, JobId
 from quorate.verify.methods import method_of
-
-TERM_MS_MAX = 30 * DAY_MS
 
 
 class AlreadyOpen(Refusal):
@@ -135,6 +133,7 @@ def _check_parties(state: State, call: Incoming[OpenEscrow], asked: _Asked) -> N
             raise AlreadyOpen(known)
         refuse_if(asked.agreement_id in state.undrawn, Status.ALREADY_OPEN, NEXT_BLOCK_DRAWS)
     refuse_if(taken, Status.JOB_TAKEN)
+    refuse_if(state.accounts[core.requester].removed, Status.REMOVED, "the requester")
 
 
 def _check_terms(state: State, now: int, asked: _Asked) -> None:
@@ -252,4 +251,5 @@ def _check_term(state: State, now: int, agreement: Agreement) -> None:
     runs = method_of(agreement.proof).runs_in_a_row(agreement.rounds)
     least = now + term_ms_least(agreement.timeouts, runs, state.genesis.windows)
     refuse_if(agreement.settle_by_ms < least, Status.TERM_TOO_SHORT, f"settle_by {least}")
-    refuse_if(agreement.settle_by_ms > now + TERM_MS_MAX, Status.TERM_TOO_LONG, f"{TERM_MS_MAX} ms")
+    longest = state.genesis.term_ms_max
+    refuse_if(agreement.settle_by_ms > now + longest, Status.TERM_TOO_LONG, f"{longest} ms")

@@ -14,7 +14,7 @@ from quorate.model.contract import ID_BYTES
 
 def held_micro(state: State) -> int:
     """All money in balances, stakes, escrows and contracts."""
-    accounts = sum(account.balance_micro + account.stake_micro for account in state.accounts.values())
+    accounts = sum(item.balance_micro + item.stake_micro + item.leaving_micro for item in state.accounts.values())
     contracts = sum(record.balance_micro + record.storage_micro for record in state.contracts.values())
     escrows = sum(escrow.balance_micro + escrow.deposit_micro for escrow in state.escrows.values())
     return accounts + contracts + escrows + sum(undrawn.held_micro for undrawn in state.undrawn.values())
@@ -26,12 +26,13 @@ def faults(state: State) -> list[str]:
     if held_micro(state) != state.supply_micro:
         found.append(f"supply: {held_micro(state)} held of {state.supply_micro}")
     for key, account in state.accounts.items():
-        if min(account.balance_micro, account.stake_micro) < 0:
+        if min(account.balance_micro, account.stake_micro, account.lent_micro) < 0:
             found.append(f"account {key.hex()[:16]}: negative")
         if not 0 <= account.score <= SCORE_MAX:
             found.append(f"account {key.hex()[:16]}: score {account.score}")
         if any(offer not in state.offers for offer in account.offers):
             found.append(f"account {key.hex()[:16]}: an offer that does not stand")
+    found += _member_faults(state)
     for contract, record in state.contracts.items():
         if record.balance_micro < 0:
             found.append(f"contract {contract.hex()[:16]}: negative")
@@ -39,6 +40,17 @@ def faults(state: State) -> list[str]:
             found.append(f"contract {contract.hex()[:16]}: its id leads elsewhere")
     for agreement, escrow in state.escrows.items():
         found += (f"escrow {agreement.hex()[:16]}: {fault}" for fault in _escrow_faults(state, escrow))
+    return found
+
+
+def _member_faults(state: State) -> list[str]:
+    names = [account.name for account in state.accounts.values() if account.name and not account.removed]
+    found = ["members: two with one name"] if len(set(names)) < len(names) else []
+    for key, account in state.accounts.items():
+        if account.removed and (account.offers or account.stake_micro):
+            found.append(f"account {key.hex()[:16]}: removed, with an offer or a stake")
+        if any(part.amount_micro <= 0 or part.due_ms <= state.time_ms for part in account.leaving):
+            found.append(f"account {key.hex()[:16]}: leaving stake that is empty or overdue")
     return found
 
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from quorate.ledger.call import Done, Incoming
 from quorate.ledger.closing import open_escrow_of
-from quorate.ledger.state import LatestRoll, State, replace, with_account
+from quorate.ledger.state import KeptEvent, State, replace, with_account
 from quorate.ledger.status import Status, refuse_if
 from quorate.model.codec import Value, encode
 from quorate.model.ledger_events import WindowsOpened
@@ -39,7 +39,7 @@ def call_roll(state: State, call: Incoming[CallRoll]) -> Done:
         height=call.block.height,
         time_ms=Millis(now),
     )
-    return Done(replace(state, roll=LatestRoll(encode(event), state.events)), (event,))
+    return Done(replace(state, roll=KeptEvent(encode(event), state.events)), (event,))
 
 
 def present(state: State, call: Incoming[Present]) -> Done:

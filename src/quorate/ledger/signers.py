@@ -33,8 +33,8 @@ class Signers:
         fresh: dict[NodeId, KeyBundle] = {}
         for signed in transactions:
             if signed.noun == "register":
-                bundle = decode(signed.body, Register).bundle
-                fresh[node_id(bundle)] = bundle
+                value = decode(signed.body, Register)
+                fresh |= {node_id(bundle): bundle for bundle in (value.bundle, value.user) if bundle}
             signer = NodeId(signed.signer)
             keys = before.bundle(signer) or ledger.get(signer) or fresh.get(signer)
             if keys is None:

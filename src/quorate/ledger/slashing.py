@@ -25,7 +25,8 @@ from quorate.errors import PeerError
 from quorate.ledger.ballots import check_signatures
 from quorate.ledger.call import Done, Incoming
 from quorate.ledger.reputation import with_reputation, withdraw_unbacked
-from quorate.ledger.state import Escrow, State, credited, with_account, with_escrow
+from quorate.ledger.stakes import forfeited
+from quorate.ledger.state import Escrow, State, credited, with_escrow
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.claim import Commit, DeliveryAck, RoundAbort, RoundClose
 from quorate.model.codec import decode
@@ -112,11 +113,10 @@ def _named(escrow: Escrow, *said: _Said) -> tuple[NodeId, ...]:
 
 def slash_stake(state: State, escrow: Escrow, offender: NodeId) -> tuple[State, tuple[Payment, ...]]:
     """Pays the bond of a member from its stake to the requester."""
-    amount = min(state.accounts[offender].stake_micro, escrow.agreement.bond_micro)
+    state, amount = forfeited(state, offender, escrow.agreement.bond_micro)
     if not amount:
         return state, ()
     requester = escrow.agreement.requester
-    state = with_account(state, offender, stake_micro=state.accounts[offender].stake_micro - amount)
     state = credited(state, requester, amount)
     return withdraw_unbacked(state, offender), (Payment(offender, requester, MicroCredits(amount), "slash"),)
 
@@ -128,8 +128,7 @@ def _slash_requester(state: State, escrow: Escrow, harmed: tuple[NodeId, ...]) -
         emptied = msgspec.structs.replace(escrow, balance_micro=escrow.balance_micro - amount, bond_micro=0)
         state = with_escrow(state, emptied)
     else:
-        amount = min(state.accounts[requester].stake_micro, bond)
-        state = with_account(state, requester, stake_micro=state.accounts[requester].stake_micro - amount)
+        state, amount = forfeited(state, requester, bond)
         state = withdraw_unbacked(state, requester)
     share, rest = divmod(amount, len(harmed))
     lost = []

@@ -1,10 +1,10 @@
 """The whole state of the ledger, as one value with immutable tables: accounts, contracts, valid offers, rosters,
 escrows, answers.
 
-Only accounts, their keys and the heads of contracts are kept for ever. Offers are removed when they expire. Rosters are
-removed every hour, because an agreement can bring its roster again. Answers and settled escrows are removed after
-`RETAIN_MS`: equivocation can be punished until then, and no transfer or deposit is valid for longer, so a copy cannot
-move the money again. The mark that a job had its escrow is removed when the job expires.
+Only accounts, their keys, the changes of members and the heads of contracts are kept for ever. Offers are removed when
+they expire. Rosters are removed every hour, because an agreement can bring its roster again. Answers and settled
+escrows are removed after `RETAIN_MS`: equivocation can be punished until then, and no transfer or deposit is valid for
+longer, so a copy cannot move the money again. The mark that a job had its escrow is removed when the job expires.
 
 `digest` is a running digest. It starts with the network id and covers every transaction with its signer, status and
 events. Since the ledger is deterministic, equal digests mean equal histories and equal states. A wrong replay gives
@@ -28,6 +28,7 @@ from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers, Roste
 from quorate.model.call import ContractCall
 from quorate.model.contract import ID_BYTES, Deployment
 from quorate.model.identity import KeyBundle
+from quorate.model.money import LeavingStake
 from quorate.model.network import Genesis, require_spoken
 from quorate.model.offer import Offer, Prices
 from quorate.model.settlement import Settlement
@@ -40,9 +41,9 @@ SCORE_AT_START = 5_000
 
 class Account(msgspec.Struct, frozen=True):
     """`bundle` has the present keys of the account; its id is the digest of its first keys. `operator` runs its node,
-    according to the ledger key that admitted it. `offers` has the digests of its valid offers. Offers issued at
-    `withdrawn_ms` or before are withdrawn. `answer_by_ms` is the
-    deadline of an unanswered roll call, or 0."""
+    according to the authority. `offers` has the digests of its valid offers. Offers issued at `withdrawn_ms` or before
+    are withdrawn. `answer_by_ms` is the deadline of an unanswered roll call, or 0. Only members and former members have
+    a `name`. The account owes `lent_micro` to the treasury. `leaving` is no part of `stake_micro`."""
 
     bundle: KeyBundle
     role: str
@@ -53,6 +54,15 @@ class Account(msgspec.Struct, frozen=True):
     offers: tuple[Digest, ...] = ()
     withdrawn_ms: int = 0
     answer_by_ms: int = 0
+    name: str = ""
+    neighbourhood: str = ""
+    removed: bool = False
+    lent_micro: int = 0
+    leaving: tuple[LeavingStake, ...] = ()
+
+    @property
+    def leaving_micro(self) -> int:
+        return sum(part.amount_micro for part in self.leaving)
 
 
 class PanelRecord(msgspec.Struct, frozen=True):
@@ -188,8 +198,8 @@ class Answered(msgspec.Struct, frozen=True):
     until_ms: int
 
 
-class LatestRoll(msgspec.Struct, frozen=True):
-    """The event of the latest roll call, and its place in the log. An answer to it counts for all earlier ones too."""
+class KeptEvent(msgspec.Struct, frozen=True):
+    """An event that the ledger may have to tell again, and its place in the log."""
 
     event: bytes
     place: int
@@ -207,7 +217,8 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     changes. `events` counts the events in the log. `used` counts what was recorded in this hour without cost to its
     signer (`ledger.quotas`). `ids` maps the short ids that contracts use to accounts and contracts. `undrawn` has the
     escrows that get their draw in the next block. `undrawn_panels` has the contracts that get a panel there, each with
-    the transactions that asked for it."""
+    the transactions that asked for it. `changes` has the changes of members, by their numbers. `roll` is the latest
+    roll call; an answer to it counts for all earlier ones too."""
 
     network: Digest
     genesis: Genesis
@@ -218,6 +229,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     time_ms: int
     accounts: Table[NodeId, Account]
     components: Table[bytes, NodeId]
+    changes: Table[int, KeptEvent]
     contracts: Table[Digest, ContractRecord]
     ids: Table[bytes, bytes]
     offers: Table[Digest, Offer]
@@ -229,7 +241,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     jobs: Table[JobId, Taken]
     answered: Table[bytes, Answered]
     used: Table[tuple[bytes, str], int]
-    roll: LatestRoll | None
+    roll: KeptEvent | None
     events: int
     swept_hour: int
     past: Past | None
@@ -290,9 +302,10 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
         if key[:ID_BYTES] in ids:
             raise InvalidField("two accounts with one id", field="accounts", fix="make fresh keys for one of them")
         ids = ids.put(key[:ID_BYTES], key)
-        accounts = accounts.put(
-            key, Account(item.bundle, item.role, item.operator, item.balance_micro, item.stake_micro)
-        )
+        account = Account(item.bundle, item.role, item.operator, item.balance_micro, item.stake_micro)
+        accounts = accounts.put(key, msgspec.structs.replace(account, name=item.name, neighbourhood=item.neighbourhood))
+    if genesis.joining.authority in accounts and genesis.joining.treasury not in accounts:
+        raise InvalidField("no account of the genesis", field="treasury", fix="name one, such as the authority's")
     supply = sum(item.balance_micro + item.stake_micro for item in genesis.accounts)
     if supply > AMOUNT_MAX:
         raise InvalidField(str(supply), field="accounts", limit=f"{AMOUNT_MAX} micro-credits in all")
@@ -306,6 +319,7 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
         time_ms=genesis.created_ms,
         accounts=accounts,
         components=components,
+        changes=Table(),
         contracts=Table(),
         ids=ids,
         offers=Table(),
@@ -348,7 +362,7 @@ def _swept(state: State, hour: int) -> State:
         if offer.expires_ms < now:
             state = _without_offer(state, key, offer)
     return replace(
-        state,
+        stake_freed(state, now),
         rosters=Table(),
         escrows=_without_old(state.escrows, now, lambda escrow: escrow.until_ms),
         jobs=_without_old(state.jobs, now, lambda taken: taken.until_ms),
@@ -356,6 +370,21 @@ def _swept(state: State, hour: int) -> State:
         used=Table(),
         swept_hour=hour,
     )
+
+
+def stake_freed(state: State, now_ms: int) -> State:
+    """Frees the leaving stake that is due. A removed account first repays what the treasury has lent it."""
+    for key in [key for key, item in state.accounts.items() if item.leaving and item.leaving[0].due_ms <= now_ms]:
+        account = state.accounts[key]
+        later = tuple(part for part in account.leaving if part.due_ms > now_ms)
+        later_micro = sum(part.amount_micro for part in later)
+        freed = account.leaving_micro - later_micro
+        repaid = min(freed, max(0, account.lent_micro - later_micro)) if account.removed else 0
+        state = with_account(state, key, leaving=later, lent_micro=account.lent_micro - repaid)
+        state = credited(state, key, freed - repaid)
+        if repaid:
+            state = credited(state, state.genesis.joining.treasury, repaid)
+    return state
 
 
 def _without_old(table: Table[K, V], now: int, until_ms: Callable[[V], int]) -> Table[K, V]:

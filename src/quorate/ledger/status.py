@@ -18,6 +18,7 @@ class Status(StrEnum):
     # who posts, and where; then whether what it quotes can be read
     WRONG_NETWORK = "wrong_network"
     SIGNER_UNREGISTERED = "signer_unregistered"
+    REMOVED = "removed"
     MALFORMED = "malformed"
     OTHER_NETWORK = "other_network"
 
@@ -34,6 +35,12 @@ class Status(StrEnum):
     ALREADY_DEPLOYED = "already_deployed"
     ID_TAKEN = "id_taken"
     PROOF_TOO_WEAK = "proof_too_weak"
+
+    # members
+    NAME_INVALID = "name_invalid"
+    NAME_TAKEN = "name_taken"
+    NEIGHBOURHOOD_MISMATCH = "neighbourhood_mismatch"
+    IRREMOVABLE = "irremovable"
 
     # amounts
     AMOUNT_ZERO = "amount_zero"
@@ -83,6 +90,8 @@ class Status(StrEnum):
     OFFER_WITHDRAWN = "offer_withdrawn"
     NOT_ADMITTED = "not_admitted"
     STAKE_TOO_LOW = "stake_too_low"
+    STAKE_LENT = "stake_lent"
+    STAKE_IN_USE = "stake_in_use"
     REPUTATION_TOO_LOW = "reputation_too_low"
     TOO_MANY_OFFERS = "too_many_offers"
 
@@ -117,6 +126,7 @@ class Status(StrEnum):
     # money, last
     BUDGET_TOO_LOW = "budget_too_low"
     BALANCE_TOO_LOW = "balance_too_low"
+    TREASURY_EMPTY = "treasury_empty"
 
     # what costs nothing, and was done too often in this hour
     QUOTA_USED = "quota_used"
@@ -127,6 +137,8 @@ PRECEDENCE: dict[Status, int] = {status: place for place, status in enumerate(St
 NOT_YET = frozenset(
     {
         Status.SIGNER_UNREGISTERED,
+        Status.NAME_TAKEN,
+        Status.TREASURY_EMPTY,
         Status.UNKNOWN_AGREEMENT,
         Status.ALREADY_SETTLED,
         Status.REQUESTER_UNREGISTERED,

@@ -16,6 +16,8 @@ from quorate.model.codec import Value, noun, noun_in
 from quorate.model.evidence import Hello, Proven
 from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, WindowsOpened
 from quorate.model.live import AskLog, LogPart, Pulse
+from quorate.model.members import AskMembers, Joined, MemberNews, Removed
+from quorate.model.money import AccountNews, AskAccount
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer, AskContract, AskOffer, AskStanding, ContractHead, Standing
 
@@ -35,9 +37,12 @@ _LETTERS: tuple[type[Value], ...] = (
 )
 VALUES: dict[str, type[Value]] = {noun(kind): kind for kind in _LETTERS}
 _PLAIN: tuple[type[Value], ...] = (
+    AccountNews,
     Answer,
+    AskAccount,
     AskContract,
     AskLog,
+    AskMembers,
     AskOffer,
     AskStanding,
     Brief,
@@ -45,6 +50,7 @@ _PLAIN: tuple[type[Value], ...] = (
     Delivery,
     Hello,
     LogPart,
+    MemberNews,
     Opening,
     Proven,
     Pulse,
@@ -61,7 +67,8 @@ class Events:
     """Decodes ledger events. An event names its noun, which is read first to find the type."""
 
     _kinds: ClassVar[dict[str, type[Value]]] = {
-        noun(kind): kind for kind in (Deployed, EscrowOpened, PanelDrawn, Registered, Settlement, WindowsOpened)
+        noun(kind): kind
+        for kind in (Deployed, EscrowOpened, Joined, PanelDrawn, Registered, Removed, Settlement, WindowsOpened)
     }
 
     def of(self, event: bytes) -> type[Value] | None:

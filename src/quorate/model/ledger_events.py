@@ -1,4 +1,4 @@
-"""The ledger's events, except EscrowOpened and Settlement."""
+"""The ledger's events, except EscrowOpened, Settlement and those of `members`."""
 
 from __future__ import annotations
 
@@ -12,12 +12,11 @@ from quorate.model.units import ROSTER_MAX, Bytes32, Count, Hash, Ms, Node, Word
 
 
 class Registered(Value, frozen=True, tag="registered"):
-    """Ledger event: `account` is registered. Its id is the digest of its key bundle."""
+    """Ledger event: `account` has registered itself. Its id is the digest of its key bundle."""
 
     network: Hash
     account: Node
     role: Word
-    operator: Word
     height: Count
     time_ms: Ms
 

@@ -10,11 +10,29 @@ from quorate.errors import AboveCap, InvalidField, OtherVersion, TooLarge
 from quorate.model.codec import Part, Value, decode, entry_in
 from quorate.model.identity import KeyBundle
 from quorate.model.job import Job, JobLimits
-from quorate.model.units import DAY_MS, KIB, LEDGER_KEYS_MAX, MIB, Bytes32, Count, Fuel, Hash, Micro, Millis, Ms, Word
+from quorate.model.units import (
+    DAY_MS,
+    KIB,
+    LEDGER_KEYS_MAX,
+    MIB,
+    Bytes32,
+    Count,
+    Fuel,
+    Hash,
+    Micro,
+    Millis,
+    Ms,
+    Node,
+    Word,
+)
 
-PROTOCOL_VERSION = 1
+PROTOCOL_VERSION = 2
 """The version of the protocol that this program speaks. Raise it with every change of a value or of a rule."""
 DRAW_BLOCKS_MAX = 1
+TERM_MS = 7 * DAY_MS
+"""The longest term of an agreement, unless the founder chooses another one."""
+TERM_MS_MAX = 30 * DAY_MS
+PUZZLE_BITS_MAX = 40
 LIMITS_MAX = JobLimits(memory_bytes=4096 * MIB, fuel=Fuel(10**15), run_ms=Millis(DAY_MS), output_bytes=64 * MIB)
 """The caps of a local network, and of a run on the user's own machine: a day, and fuel for about as long (a second
 takes up to 10^10)."""
@@ -22,13 +40,27 @@ takes up to 10^10)."""
 
 class GenesisAccount(Part, frozen=True):
     """An account in the genesis: its keys, its free balance, its stake, and the operator of its node. An account
-    without an operator cannot make offers."""
+    without an operator cannot make offers. `name` and `neighbourhood` are as in `Register`."""
 
     bundle: KeyBundle
     role: Word
+    name: Word
     operator: Word
+    neighbourhood: Word
     balance_micro: Micro
     stake_micro: Micro
+
+
+class Joining(Part, frozen=True):
+    """How members join. Only `authority` admits them. `treasury` lends `stake_micro` to each invited provider or
+    validator, and gives `credits_micro` to the user of each invited node. Both are accounts of the genesis. If
+    `puzzle_bits` is not 0, the authority also admits without an invitation, for a puzzle of this difficulty."""
+
+    authority: Node
+    treasury: Node
+    stake_micro: Micro
+    credits_micro: Micro
+    puzzle_bits: Annotated[int, msgspec.Meta(ge=0, le=PUZZLE_BITS_MAX)]
 
 
 class Caps(Part, frozen=True):
@@ -60,7 +92,8 @@ class Genesis(Value, frozen=True, tag="genesis"):
     a provider may be drawn. `kibibyte_micro` is the price of one KiB that the ledger keeps for ever: contracts pay it
     when they are deployed, and 0 makes that free. `draw_blocks` says which block gives the beacon of an escrow: 0 the
     one with its transaction, 1 the next one. `epoch_ms` is the length of an epoch for contracts. `seed` makes each
-    genesis unique."""
+    genesis unique. `term_ms_max` is the longest term of an agreement; stake takes a day longer to come back. With
+    `hubs`, nodes talk through some public nodes, and not each with each."""
 
     version: Count
     name: Word
@@ -74,6 +107,9 @@ class Genesis(Value, frozen=True, tag="genesis"):
     reputation_gate: Annotated[int, msgspec.Meta(ge=0, le=10_000)]
     draw_blocks: Annotated[int, msgspec.Meta(ge=0, le=DRAW_BLOCKS_MAX)]
     accounts: Annotated[tuple[GenesisAccount, ...], msgspec.Meta(max_length=4096)]
+    joining: Joining
+    hubs: bool
+    term_ms_max: Annotated[int, msgspec.Meta(ge=1, le=TERM_MS_MAX)]
     epoch_ms: Annotated[int, msgspec.Meta(ge=1, le=31_536_000_000)]
     created_ms: Ms
     seed: Bytes32

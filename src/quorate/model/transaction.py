@@ -23,14 +23,26 @@ Openings = Annotated[tuple[Opening, ...], msgspec.Meta(max_length=COHORT_MAX * R
 
 
 class Register(Value, frozen=True, tag="register"):
-    """Registers a key bundle as an account. `role` is provider, requester or node. `operator` runs the node. Only a key
-    of the ledger may name an operator, and it signs the transaction then. Anybody may register without an operator, but
-    cannot make offers."""
+    """Registers a key bundle as an account. `role` is provider, requester, node or validator. If the authority signs,
+    the account becomes a member with a unique `name`. `operator` runs it, and `neighbourhood` names the operators who
+    may work together. The `user` of a node gets an account too. Anybody may register itself without these four, but
+    does not become a member."""
 
     network: Hash
     bundle: KeyBundle
     role: Word
+    name: Word
     operator: Word
+    neighbourhood: Word
+    user: KeyBundle | None
+
+
+class Remove(Value, frozen=True, tag="remove"):
+    """Ends the membership of `account` for ever. The authority signs it, or the account itself. Its offers end, and all
+    of its stake begins to come back."""
+
+    network: Hash
+    account: Node
 
 
 class TransferCredits(Value, frozen=True, tag="transfer"):
@@ -47,6 +59,15 @@ class TransferCredits(Value, frozen=True, tag="transfer"):
 class DepositStake(Value, frozen=True, tag="deposit"):
     """Moves money from the signer's free balance to its stake, from which bonds are taken. It expires like a
     transfer."""
+
+    network: Hash
+    amount_micro: Micro
+    expires_ms: Ms
+    nonce: Bytes32
+
+
+class TakeStake(Value, frozen=True, tag="take_stake"):
+    """Puts stake of the signer on its way back to the free balance. It expires like a transfer."""
 
     network: Hash
     amount_micro: Micro

@@ -1,13 +1,120 @@
-"""Who may take part in a network."""
+"""The members of a network as one node knows them: those of the genesis, and every change since (docs/adr/0069).
+
+Changes are events of the ledger. A node takes them in the order of their numbers, each with its proof, and saves them.
+So it knows members and keys after a restart, also while the ledger is away. `node/herald.py` is the ledger's side.
+"""
 
 from __future__ import annotations
 
+import logging
+from collections.abc import Iterator
+from typing import NamedTuple
+
 from quorate.crypto.signing import node_id
+from quorate.mail.postbox import Letter, Postbox
+from quorate.model.codec import decode, noun, noun_in
+from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.network import Genesis
-from quorate.ports import Membership
+from quorate.model.units import NodeId
+from quorate.node.rows import own_row
+from quorate.node.turn import Turn
+from quorate.ports import Store
+
+log = logging.getLogger("quorate.node")
+
+CHANGE = "member_change"
 
 
-def genesis_members(genesis: Genesis) -> Membership:
-    """The nodes that the genesis names: the ledger's and those with an account. They never change."""
-    members = frozenset(map(node_id, (*genesis.ledger, *(account.bundle for account in genesis.accounts))))
-    return lambda: members
+class Member(NamedTuple):
+    """A member, or a former one if `removed_ms` is not 0. `user` is the account that joined with a node."""
+
+    account: NodeId
+    role: str
+    name: str
+    operator: str
+    neighbourhood: str
+    joined_ms: int
+    removed_ms: int = 0
+    user: NodeId | None = None
+
+
+class Members:
+    """`ids` are the nodes that this one hears. `known` counts the changes that it has taken. The keys of former members
+    stay, because receipts quote them."""
+
+    def __init__(self, genesis: Genesis, store: Store, postbox: Postbox) -> None:
+        self._genesis = genesis
+        self._postbox = postbox
+        self._own = postbox.identity.node_id
+        self._members = {member.account: member for member in _founders(genesis)}
+        self._parting: frozenset[NodeId] = frozenset()
+        self.known = 0
+        for _, row in store.scan(CHANGE):
+            self._take(own_row(lambda row=row: _change_in(row)), Turn())  # type: ignore[misc]
+        self.ids = self._present()
+
+    def get(self, account: NodeId) -> Member | None:
+        return self._members.get(account)
+
+    def all(self) -> list[Member]:
+        """Members and former members, in the order in which they joined."""
+        return list(self._members.values())
+
+    @property
+    def is_removed(self) -> bool:
+        """Whether this node has learned that it is no member any more."""
+        own = self._members.get(self._own)
+        return own is not None and bool(own.removed_ms)
+
+    def heard(self, letter: Letter, turn: Turn) -> None:
+        """Takes the changes that come next, and tells the sender how many are saved. Anybody may bring them."""
+        for proven in decode(letter.body, MemberNews).changes:
+            if _change_in(proven.event).number == self.known + 1:
+                self._postbox.check_proven(proven, self._genesis)
+                self.follow(proven.event, turn)
+        turn.send(letter.sender, AskMembers(network=self._postbox.network, known=self.known), after_save=True)
+
+    def follow(self, event: bytes, turn: Turn) -> Joined | Removed:
+        """Takes the next change. The caller knows that it is the ledger's."""
+        change, known, ids = _change_in(event), self.known, self.ids
+        turn.undoing.append(lambda: vars(self).update(known=known, ids=ids))
+        turn.save(CHANGE, change.number.to_bytes(8, "big"), event)
+        self._take(change, turn)
+        self.ids = self._present()
+        log.info("%s %s (%s)", noun(change), self._members[change.account].name, change.account.hex()[:8])
+        return change
+
+    def keep_hearing(self, parting: frozenset[NodeId]) -> None:
+        """Keeps these former members among `ids`, in place of those of the last call."""
+        self._parting = parting
+        self.ids = self._present()
+
+    def _take(self, change: Joined | Removed, turn: Turn) -> None:
+        key = change.account
+        if isinstance(change, Removed):
+            member = self._members[key]._replace(removed_ms=change.time_ms)
+        else:
+            for bundle in filter(None, (change.bundle, change.user)):
+                self._postbox.directory.hold(node_id(bundle), bundle)
+            words = change.role, change.name, change.operator, change.neighbourhood
+            member = Member(key, *words, change.time_ms, user=node_id(change.user) if change.user else None)
+        turn.put(self._members, key, member)
+        self.known = change.number
+
+    def _present(self) -> frozenset[NodeId]:
+        """A newcomer counts itself before it has heard of its own admission."""
+        if self.is_removed:
+            return frozenset()
+        return self._parting.union((key for key, one in self._members.items() if not one.removed_ms), [self._own])
+
+
+def _founders(genesis: Genesis) -> Iterator[Member]:
+    """A key of the ledger that has an account comes twice, and the account counts."""
+    for bundle in genesis.ledger:
+        yield Member(node_id(bundle), "sequencer", "sequencer", "", "", genesis.created_ms)
+    for one in genesis.accounts:
+        yield Member(node_id(one.bundle), one.role, one.name, one.operator, one.neighbourhood, genesis.created_ms)
+
+
+def _change_in(event: bytes) -> Joined | Removed:
+    return decode(event, Joined) if noun_in(event) == noun(Joined) else decode(event, Removed)

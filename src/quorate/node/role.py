@@ -35,6 +35,9 @@ class Role:
     def met(self, peer: NodeId, turn: Turn) -> None:
         """Called when a peer has appeared. A node also meets itself, once, if it has several roles."""
 
+    def members_changed(self, turn: Turn) -> None:
+        """Called when somebody may have joined or been removed. `node.members` says who is there now."""
+
     def end_of_turn(self, turn: Turn) -> None:
         """Called after everything that had arrived was handled."""
 

@@ -26,6 +26,7 @@ from quorate.errors import QuorateError
 from quorate.mail.postbox import Letter, Outgoing, Postbox
 from quorate.model.codec import decode, noun
 from quorate.model.evidence import Hello, Proven, Signed
+from quorate.model.members import MemberNews
 from quorate.model.network import Genesis
 from quorate.model.transaction import Answer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis, NodeId
@@ -35,6 +36,7 @@ from quorate.node.disk import Disk
 from quorate.node.fetching import Fetcher, Shelf
 from quorate.node.inbox import Inbox, Message, Work
 from quorate.node.kept import KeptEvidence
+from quorate.node.membership import Members
 from quorate.node.retention.blobs import DatedBlobs
 from quorate.node.retention.calendar import Calendar, blob_things
 from quorate.node.retention.sweeper import SWEEP_EVERY_MS, Sweeper
@@ -43,7 +45,7 @@ from quorate.node.rows import SideRows
 from quorate.node.timers import Alarm, SteadyClock, TimerKey, Timers
 from quorate.node.transactions import Transactions, signed_first
 from quorate.node.turn import Turn
-from quorate.ports import Chain, Chunks, Clock, Entropy, Membership, Store, Transport
+from quorate.ports import Chain, Chunks, Clock, Entropy, Store, Transport
 
 log = logging.getLogger("quorate.node")
 OneRole = TypeVar("OneRole", bound=Role)
@@ -71,7 +73,6 @@ class Ports(NamedTuple):
     entropy: Entropy
     transport: Transport
     chain: Chain
-    members: Membership
     store: Store
     blobs: Shelf
     chunks: Chunks
@@ -103,6 +104,8 @@ class Shell:
         self.kept = KeptEvidence(self.calendar, pinned)
         self.stamps = self.kept.stamps
         self.postbox = Postbox(identity, network, self.kept.directory, self.stamps, ports.entropy.draw)
+        self.members = Members(genesis, ports.store, self.postbox)
+        self._members_told = self.members.ids
         self.complaints = Complaints(self.now)
         self._ticks: dict[str, Callable[[bytes, Turn], None]] = {}
         self._restores: list[Work] = []
@@ -115,6 +118,7 @@ class Shell:
         self._readers: dict[str, list[LetterReader]] = {
             noun(Hello): [self._greeted],
             noun(Answer): [self.transactions.answered],
+            noun(MemberNews): [self.members.heard],
             noun(Proven): [self._proven],
         }
         self._inbox = Inbox()
@@ -162,6 +166,13 @@ class Shell:
         for role in self.roles:
             role.room_changed(turn)
 
+    def _members_changed(self, turn: Turn) -> None:
+        self._members_told = self.members.ids
+        # After the letters of this turn, because the transport may have to open its connections anew.
+        turn.after.append(lambda: self.ports.transport.set_members(self.members.ids))
+        for role in self.roles:
+            self.attempt(self.node_id, role.members_changed, turn)
+
     def _resend(self, key: bytes, turn: Turn) -> None:
         self.transactions.resend(key, turn)
 
@@ -197,6 +208,7 @@ class Shell:
     async def start(self) -> None:
         for role in self.roles:
             await role.open()
+        self.ports.transport.set_members(self.members.ids)
         await self.ports.transport.start(self._arrived, self._blob_range)
         self.spawn(self._turns())
         self.spawn(self._clockwork())
@@ -290,6 +302,8 @@ class Shell:
         fill(turn)
         for role in self.roles:
             role.end_of_turn(turn)
+        if self.members.ids is not self._members_told:
+            self._members_changed(turn)
         for key, due in turn.due.items():
             self.timers.set(key, due())
         self._post_now(turn)
@@ -402,7 +416,7 @@ class Shell:
     def peers(self) -> frozenset[NodeId]:
         """The nodes that can be reached now. A node with several roles is a peer of its own."""
         itself = {self.node_id} if len(self.roles) > 1 else frozenset[NodeId]()
-        return self.ports.transport.peers() & self.ports.members() | itself
+        return self.ports.transport.peers() & self.members.ids | itself
 
     def _watch_peers(self) -> None:
         peers = self.peers()
@@ -432,7 +446,7 @@ class Shell:
     # Mail
 
     async def _arrived(self, sender: NodeId, message: bytes) -> None:
-        if sender not in self.ports.members():
+        if sender not in self.members.ids:
             return
         # Note the time here and not when the message is read: a long inbox must not make a peer look silent.
         self.heard[sender] = self.now()

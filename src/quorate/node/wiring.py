@@ -33,7 +33,6 @@ from quorate.model.network import Genesis
 from quorate.model.offer import Offer
 from quorate.model.units import NodeId
 from quorate.node.config import NodeConfig, load_genesis
-from quorate.node.membership import genesis_members
 from quorate.node.role import Role
 from quorate.node.roles.provider.memory import memory_for_a_guest
 from quorate.node.roles.provider.role import Duty, Provider
@@ -59,7 +58,7 @@ def build(config: NodeConfig) -> Shell:
 
 
 def _ports(config: NodeConfig, genesis: Genesis, node: NodeId) -> Ports:
-    folder, members = config.folder, genesis_members(genesis)
+    folder = config.folder
     store = SqliteStore(folder / "store.db")
     settings = MeshSettings(
         network=value_digest(genesis),
@@ -67,7 +66,7 @@ def _ports(config: NodeConfig, genesis: Genesis, node: NodeId) -> Ports:
         listen=config.listen,
         credentials=Credentials(Path(config.home) / "authority.pem", folder / "tls.pem", folder / "tls.key"),
         connect=config.connect,
-        members=members(),
+        members=frozenset({node}),  # the node names the others before it starts the transport
         wire_log_path=folder / "wire.log" if config.wire_log else None,
     )
     blobs = FileBlobs(folder / "blobs", rows=store)
@@ -76,7 +75,7 @@ def _ports(config: NodeConfig, genesis: Genesis, node: NodeId) -> Ports:
     lacking = partial(lack_of_room, folder, config.free_bytes_min)
     transport = ZenohTransport(settings)
     chain = SequencerChain(genesis, transport)
-    return Ports(SystemClock(), SystemEntropy(), transport, chain, members, store, blobs, chunks, lacking)
+    return Ports(SystemClock(), SystemEntropy(), transport, chain, store, blobs, chunks, lacking)
 
 
 def _provider(config: NodeConfig, node: Shell) -> Provider:

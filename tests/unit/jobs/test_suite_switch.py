@@ -7,7 +7,7 @@ import msgspec
 import pytest
 from tests.support.job_town import Sealed, Town
 from tests.support.receipt_forge import Forge
-from tests.support.values import NO_DEMANDS, quorum
+from tests.support.values import NO_DEMANDS, made, quorum
 
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity, _statement
@@ -35,7 +35,7 @@ class OpenTown(Town):
 def register(town: Town, who: Identity, role: str) -> str:
     """The sequencer admits a provider and names its operator; others register themselves."""
     operator = f"operator of {who.node_id.hex()[:8]}" if role == "provider" else ""
-    value = Register(network=town.network, bundle=who.bundle, role=role, operator=operator)
+    value = made(Register, network=town.network, bundle=who.bundle, role=role, operator=operator)
     reply, _ = town.post(town.sequencer if operator else who, value)
     return reply.answer.status
 

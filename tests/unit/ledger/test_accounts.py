@@ -6,6 +6,7 @@ import msgspec
 import pytest
 from tests.support.ledger_world import BOND, World, seeded
 from tests.support.seal_keys import SOME_SEAL_KEY
+from tests.support.values import made
 
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField
@@ -31,9 +32,7 @@ def transfer(world: World, to: bytes, amount: int, nonce: int = 0) -> TransferCr
 
 def test_a_registration_proves_itself() -> None:
     world = World()
-    reply = world.post(
-        world.stranger, Register(network=world.network, bundle=world.stranger.bundle, role="node", operator="")
-    )
+    reply = world.post(world.stranger, made(Register, network=world.network, bundle=world.stranger.bundle, role="node"))
     event = decode(reply.events[0].event, Registered)
     assert event.account == world.stranger.node_id
     assert world.balance(world.stranger) == 0

@@ -7,6 +7,7 @@ from collections.abc import Callable
 import msgspec
 import pytest
 from tests.support.ledger_world import World
+from tests.support.values import made
 
 from quorate.crypto.merkle import verify
 from quorate.errors import BadSignature, InvalidField, MalformedBytes
@@ -33,9 +34,7 @@ def busy() -> World:
     deal = world.open(k=3)
     assert world.status(world.identities[deal.members[0]], deal.force(deal.claim(deal.members[0]))) == "ok"
     assert (
-        world.status(
-            world.stranger, Register(network=world.network, bundle=world.stranger.bundle, role="node", operator="")
-        )
+        world.status(world.stranger, made(Register, network=world.network, bundle=world.stranger.bundle, role="node"))
         == "ok"
     )
     assert world.status(world.node, deal.settle([deal.claim(deal.members[0])])) != "ok"
@@ -98,8 +97,8 @@ def under_the_sequencers_stamp(block: Block, world: World) -> Block:
     posted = block.transactions[0]
     signed = world.signatures.sign(world.sequencer, decode(posted.transaction.body, PostOffer))
     forged = replace(signed, signer=posted.transaction.signer)
-    made = replace(block, transactions=(replace(posted, transaction=forged),))
-    return replace(made, stamps=tuple(world.signatures.under(made)))
+    produced = replace(block, transactions=(replace(posted, transaction=forged),))
+    return replace(produced, stamps=tuple(world.signatures.under(produced)))
 
 
 @pytest.mark.parametrize("change", [in_another_name, with_other_bytes, without_its_stamp, under_the_sequencers_stamp])
@@ -113,7 +112,7 @@ def test_a_transaction_that_is_not_its_signers_is_found(change: Callable[[Block,
 def test_a_refusal_of_a_stranger_leaves_no_trace() -> None:
     """So every signer in a block has keys that others can find, and nobody fills the ledger for nothing."""
     world = World()
-    named = Register(network=world.network, bundle=world.stranger.bundle, role="provider", operator="me")
+    named = made(Register, network=world.network, bundle=world.stranger.bundle, role="provider", operator="me")
     assert world.status(world.stranger, named) == "operator_self_named"
     assert (world.rows, len(world.state.answered)) == ([], 0)
 
@@ -135,16 +134,18 @@ def test_blocks_may_be_cut_differently_but_lead_their_own_way() -> None:
         for n in range(5)
     ]
     context = next_context(world.state, world.now, ENTROPY)
-    made = produce(world.state, world.journal, transactions, context, world.signatures.verify)
-    assert made.block is not None
-    assert made.checkpoint is not None
-    assert (made.checkpoint.height, made.checkpoint.state) == (1, made.state.digest)
-    assert len(made.block.transactions) == 5
-    state, _ = replay(world.genesis, [encode(made.block)])
-    assert state.digest == made.state.digest
-    again = produce(made.state, world.journal, transactions, next_context(made.state, world.now, ENTROPY), refuse_all)
+    produced = produce(world.state, world.journal, transactions, context, world.signatures.verify)
+    assert produced.block is not None
+    assert produced.checkpoint is not None
+    assert (produced.checkpoint.height, produced.checkpoint.state) == (1, produced.state.digest)
+    assert len(produced.block.transactions) == 5
+    state, _ = replay(world.genesis, [encode(produced.block)])
+    assert state.digest == produced.state.digest
+    again = produce(
+        produced.state, world.journal, transactions, next_context(produced.state, world.now, ENTROPY), refuse_all
+    )
     assert (again.block, again.checkpoint) == (None, None)
-    assert again.state is made.state
+    assert again.state is produced.state
     assert [reply.answer.status for reply in again.replies] == ["ok"] * 5
 
 
@@ -159,8 +160,8 @@ def test_a_quoted_event_is_proven_in_the_log_as_it_is_now() -> None:
     assert world.status(world.node, world.order(job, world.agreement(job, roster), roster)) == "ok"
     job_again = decode(world.rows[-2], Block).transactions[0]
     tx = read_transaction(job_again.transaction)
-    made = produce(world.state, world.journal, [tx], next_context(world.state, world.now, ENTROPY), refuse_all)
-    (event,) = made.replies[0].events
+    produced = produce(world.state, world.journal, [tx], next_context(world.state, world.now, ENTROPY), refuse_all)
+    (event,) = produced.replies[0].events
     assert decode(event.event, EscrowOpened) == deal.opened
     verify(world.journal.root(), event_leaf(event.event), event.place, len(world.journal), event.path)
     signed = world.signatures.sign(world.sequencer, deal.opened)
@@ -195,7 +196,7 @@ def test_time_does_not_go_back() -> None:
     world = busy()
     context = next_context(world.state, 0, ENTROPY)
     assert context.time_ms == world.state.time_ms
-    tx = world.tx(world.node, Register(network=world.network, bundle=world.node.bundle, role="cook", operator=""))
+    tx = world.tx(world.node, made(Register, network=world.network, bundle=world.node.bundle, role="cook"))
     with pytest.raises(InvalidField):
         produce(world.state, world.journal, [tx], context._replace(time_ms=world.state.time_ms - 1), refuse_all)
 
@@ -203,20 +204,16 @@ def test_time_does_not_go_back() -> None:
 def test_what_was_not_made_durable_is_taken_back() -> None:
     world = World()
     root = world.journal.root()
-    tx = world.tx(
-        world.stranger, Register(network=world.network, bundle=world.stranger.bundle, role="node", operator="")
-    )
-    made = produce(world.state, world.journal, [tx], next_context(world.state, world.now, ENTROPY), refuse_all)
+    tx = world.tx(world.stranger, made(Register, network=world.network, bundle=world.stranger.bundle, role="node"))
+    produced = produce(world.state, world.journal, [tx], next_context(world.state, world.now, ENTROPY), refuse_all)
     assert world.journal.root() != root
-    world.journal.truncate(made.size_before)
+    world.journal.truncate(produced.size_before)
     assert world.journal.root() == root
 
 
 def test_batches_fit_into_blocks() -> None:
     world = World()
-    tx = world.tx(
-        world.stranger, Register(network=world.network, bundle=world.stranger.bundle, role="node", operator="")
-    )
+    tx = world.tx(world.stranger, made(Register, network=world.network, bundle=world.stranger.bundle, role="node"))
     large = tx._replace(signed=replace(tx.signed, body=bytes(BATCH_BYTES_MAX // 3)))
     assert [len(batch) for batch in batches([large] * 5)] == [2, 2, 1]
     assert [len(batch) for batch in batches([tx] * 5)] == [5]

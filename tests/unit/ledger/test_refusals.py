@@ -6,6 +6,7 @@ from __future__ import annotations
 import msgspec
 from tests.support.ledger_calls import Calls
 from tests.support.ledger_world import Notes, World, seeded
+from tests.support.values import made
 
 from quorate.crypto.signing import Identity
 from quorate.ledger.blocks import replay
@@ -65,7 +66,7 @@ def test_an_account_above_its_quota_is_served_all_the_same() -> None:
 
 def test_nothing_is_kept_for_a_stranger() -> None:
     world = World()
-    value = Register(network=world.network, bundle=world.stranger.bundle, role="emperor", operator="")
+    value = made(Register, network=world.network, bundle=world.stranger.bundle, role="emperor")
     assert world.status(world.stranger, value) == "role_unknown"
     assert (len(world.rows), len(world.state.answered)) == (0, 0)
 
@@ -90,7 +91,7 @@ def newcomer(world: World, name: str) -> tuple[Identity, Register]:
     """Somebody who registers itself."""
     who = seeded(name)
     world.identities[who.node_id] = who
-    return who, Register(network=world.network, bundle=who.bundle, role="requester", operator="")
+    return who, made(Register, network=world.network, bundle=who.bundle, role="requester")
 
 
 def test_who_can_have_no_offers_withdraws_none() -> None:

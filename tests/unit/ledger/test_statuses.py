@@ -11,6 +11,7 @@ import msgspec
 import pytest
 from tests.support.ledger_calls import Calls
 from tests.support.ledger_world import BOND, LIMITS, START_MS, Claim, Deal, World, seeded
+from tests.support.values import made
 
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity
@@ -18,7 +19,6 @@ from quorate.errors import BadSignature
 from quorate.ledger.accounts import OFFER_TERM_MS_MAX, OFFERS_MAX
 from quorate.ledger.apply import apply
 from quorate.ledger.blocks import next_context
-from quorate.ledger.escrow import TERM_MS_MAX
 from quorate.ledger.quotas import REGISTRATIONS, used
 from quorate.ledger.state import genesis_state, with_account
 from quorate.ledger.status import NOT_YET, PRECEDENCE, Status
@@ -29,6 +29,7 @@ from quorate.model.codec import Value, decode
 from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle, Suite
+from quorate.model.network import TERM_MS_MAX
 from quorate.model.transaction import (
     CloseForced,
     DepositStake,
@@ -339,14 +340,14 @@ def _fine() -> tuple[World, Identity, Value]:
     return (
         world,
         world.stranger,
-        Register(network=world.network, bundle=world.stranger.bundle, role="node", operator=""),
+        made(Register, network=world.network, bundle=world.stranger.bundle, role="node"),
     )
 
 
 @case(Status.WRONG_NETWORK)
 def _other_network() -> tuple[World, Identity, Value]:
     world = World()
-    return world, world.stranger, Register(network=NONCE, bundle=world.stranger.bundle, role="node", operator="")  # type: ignore[arg-type]
+    return world, world.stranger, made(Register, network=NONCE, bundle=world.stranger.bundle, role="node")  # type: ignore[arg-type]
 
 
 @case(Status.SIGNER_UNREGISTERED)
@@ -362,21 +363,21 @@ def _nobody() -> tuple[World, Identity, Value]:
 @case(Status.BUNDLE_MISMATCH)
 def _other_bundle() -> tuple[World, Identity, Value]:
     world = World()
-    return world, world.stranger, Register(network=world.network, bundle=world.node.bundle, role="cook", operator="")
+    return world, world.stranger, made(Register, network=world.network, bundle=world.node.bundle, role="cook")
 
 
 @case(Status.SUITE_REFUSED)
 def _other_suite() -> tuple[World, Identity, Value]:
     world = World()
     hybrid = Identity.generate(Suite.ED25519_ML_DSA_65, lambda size: bytes(size))
-    return world, hybrid, Register(network=world.network, bundle=hybrid.bundle, role="cook", operator="")
+    return world, hybrid, made(Register, network=world.network, bundle=hybrid.bundle, role="cook")
 
 
 @case(Status.WEAK_KEY)
 def _small_order() -> tuple[World, Identity, Value]:
     world = World()
     weak = KeyBundle(suite=Suite.ED25519, created_ms=0, ed25519=(1).to_bytes(32, "little"), ml_dsa=b"")
-    value = Register(network=world.network, bundle=weak, role="cook", operator="")
+    value = made(Register, network=world.network, bundle=weak, role="cook")
     signer = seeded("weak")
     signer.node_id = value_digest(weak)  # type: ignore[assignment]
     return world, signer, value
@@ -385,13 +386,13 @@ def _small_order() -> tuple[World, Identity, Value]:
 @case(Status.ROLE_UNKNOWN)
 def _cook() -> tuple[World, Identity, Value]:
     world = World()
-    return world, world.node, Register(network=world.network, bundle=world.node.bundle, role="cook", operator="")
+    return world, world.node, made(Register, network=world.network, bundle=world.node.bundle, role="cook")
 
 
 @case(Status.ALREADY_REGISTERED)
 def _again() -> tuple[World, Identity, Value]:
     world = World()
-    return world, world.node, Register(network=world.network, bundle=world.node.bundle, role="node", operator="")
+    return world, world.node, made(Register, network=world.network, bundle=world.node.bundle, role="node")
 
 
 @case(Status.KEY_SHARED)
@@ -403,7 +404,7 @@ def _shared() -> tuple[World, Identity, Value]:
     hybrid = Identity.generate(Suite.ED25519_ML_DSA_65, lambda size: bytes(size))
     bundle = msgspec.structs.replace(hybrid.bundle, ed25519=world.node.bundle.ed25519)
     hybrid.node_id = value_digest(bundle)  # type: ignore[assignment]
-    return world, hybrid, Register(network=world.state.network, bundle=bundle, role="node", operator="")
+    return world, hybrid, made(Register, network=world.state.network, bundle=bundle, role="node")
 
 
 def transfer(world: World, to: Identity, amount_micro: int) -> TransferCredits:
@@ -509,7 +510,7 @@ def _endless_offer() -> tuple[World, Identity, Value]:
 
 
 def admission(world: World, who: Identity) -> Register:
-    return Register(network=world.network, bundle=who.bundle, role="provider", operator="somebody")
+    return made(Register, network=world.network, bundle=who.bundle, role="provider", operator="somebody")
 
 
 @case(Status.OPERATOR_SELF_NAMED)

@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from tests.support.values import made
 
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, MalformedBytes
@@ -120,7 +121,7 @@ def test_a_courier_changes_nothing() -> None:
 
 
 def test_a_registration_brings_the_keys_of_a_stranger_and_of_nobody_else() -> None:
-    mine, another = (Register(network=NETWORK, bundle=who.bundle, role="node", operator="") for who in (ANN, BEN))
+    mine, another = (made(Register, network=NETWORK, bundle=who.bundle, role="node") for who in (ANN, BEN))
     box = postbox(BEN, EVE)
     with pytest.raises(BadSignature, match="signer"):
         box.open(EVE.node_id, passed_on(ANN, EVE, another))

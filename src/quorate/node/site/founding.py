@@ -14,11 +14,12 @@ from quorate.crypto.wrapping import SealKey
 from quorate.model.codec import encode
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.network import LIMITS_MAX, PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Windows
+from quorate.model.network import LIMITS_MAX, PROTOCOL_VERSION, TERM_MS, Caps, Genesis, GenesisAccount, Joining, Windows
 from quorate.model.units import DAY_MS, MIB, MicroCredits, Millis
 
 VALID_MS = 10 * 365 * DAY_MS
 CREDITS_MICRO = 10**12
+TREASURY_MICRO = 10**15
 EPOCH_MS = 60_000
 """Epochs are short, so that a user can see things expire."""
 STAKE_MICRO = 10**9
@@ -80,8 +81,12 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
             GenesisAccount(
                 bundle=identity.bundle,
                 role="provider" if provider else "node" if role == "node" else "requester",
+                name=role,
                 operator=role if provider else "",
-                balance_micro=MicroCredits(CREDITS_MICRO if role.startswith("client") else 0),
+                neighbourhood=role if provider else "",
+                balance_micro=MicroCredits(
+                    CREDITS_MICRO if role.startswith("client") else TREASURY_MICRO * (role == "node")
+                ),
                 stake_micro=MicroCredits(STAKE_MICRO if provider else 0),
             )
         )
@@ -104,6 +109,15 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
         reputation_gate=founding.reputation_gate,
         draw_blocks=founding.draw_blocks,
         accounts=tuple(accounts),
+        joining=Joining(
+            authority=identities["node"].node_id,
+            treasury=identities["node"].node_id,
+            stake_micro=MicroCredits(STAKE_MICRO),
+            credits_micro=MicroCredits(CREDITS_MICRO),
+            puzzle_bits=0,
+        ),
+        hubs=False,
+        term_ms_max=TERM_MS,
         created_ms=now,
         seed=os.urandom(32),
     )

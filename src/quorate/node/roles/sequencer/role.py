@@ -40,7 +40,7 @@ from quorate.mail.nouns import EVENTS
 from quorate.mail.postbox import Letter
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value, decode
-from quorate.model.evidence import Signed
+from quorate.model.evidence import Proven, Signed
 from quorate.model.ledger_events import Registered, WindowsOpened
 from quorate.model.settlement import Settlement
 from quorate.model.signature import Stamp
@@ -57,9 +57,11 @@ from quorate.model.transaction import (
     Register,
     Standing,
     StandingEntry,
+    TakeStake,
     TransferCredits,
 )
 from quorate.model.units import Millis, NodeId
+from quorate.node.herald import Herald
 from quorate.node.role import LetterReader, Role
 from quorate.node.roles.sequencer.checking import HistoryCheck
 from quorate.node.roles.sequencer.pace import USUAL_PACE, HistoryPace
@@ -70,7 +72,7 @@ from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 
 ROLL_AGAIN_MS = 1_000
-NEW_WORK = (Register, TransferCredits, DepositStake, Deploy, PostOffer, OpenEscrow)
+NEW_WORK = (Register, TransferCredits, DepositStake, TakeStake, Deploy, PostOffer, OpenEscrow)
 
 
 class Sequencer(Role):
@@ -97,6 +99,7 @@ class Sequencer(Role):
         self.overdue = Overdue(self.state)
         self.rolls = RollCalls(self.state)
         self._checkpoint: Signed | None = None
+        self._herald = Herald(node, lambda: self.state, self._prove)
         self._close_overdue = node.alarm("overdue", self._overdue)
         self._call_roll = node.alarm("roll", self._call_again)
         self._next_look = node.alarm("history", self._look_back)
@@ -133,11 +136,13 @@ class Sequencer(Role):
         waiting, asked = self.rolls.unanswered(self.state), self.state.roll
         there = (self.node.peers() | {self.node.node_id}).intersection(waiting)
         if there and asked is not None:
-            assert self._checkpoint is not None
-            logged = Logged(asked.event, asked.place, self.journal.path(asked.place))
             for member in sorted(there):
-                turn.send(member, logged.proven((self._checkpoint,)), after_save=True)
+                turn.send(member, self._prove(asked.event, asked.place), after_save=True)
         self._call_roll.set(Millis(self.node.now() + ROLL_AGAIN_MS) if self.rolls else None)
+
+    def _prove(self, event: bytes, place: int) -> Proven:
+        assert self._checkpoint is not None
+        return Logged(event, place, self.journal.path(place)).proven((self._checkpoint,))
 
     # History --------
 
@@ -168,6 +173,7 @@ class Sequencer(Role):
 
     def letters(self) -> Mapping[type[Value], LetterReader]:
         posted: dict[type[Value], LetterReader] = dict.fromkeys(KINDS.values(), self._brought)
+        posted |= self._herald.letters()
         return {**posted, AskStanding: self._asked_standing, AskContract: self._asked_contract}
 
     def _brought(self, letter: Letter, turn: Turn) -> None:
@@ -231,6 +237,7 @@ class Sequencer(Role):
         for batch in [*batches(pending)] or only_draws:
             if not self.node.attempt(self.node.node_id, partial(self._make_block, batch), turn):
                 self._one_by_one(batch, turn)
+        self._herald.end_of_turn(turn)
         self._couriers.clear()
         self._stamps.clear()
         self._snapshot_if_due(turn)

@@ -1,0 +1,139 @@
+"""Who has an account, and who is a member (docs/adr/0069).
+
+Anybody may register a key for itself. Such an account can hold money, but no node talks to it. Only the authority makes
+members. One transaction makes the account, that of its user, and the payment of the treasury, so nobody is half joined.
+"""
+
+from __future__ import annotations
+
+from quorate.crypto.signing import check_bundle, node_id
+from quorate.errors import PeerError
+from quorate.ledger.call import Done, Incoming
+from quorate.ledger.quotas import REGISTRATIONS, used
+from quorate.ledger.stakes import sent_back, stake_due_ms
+from quorate.ledger.state import Account, KeptEvent, State, credited, key_parts, replace, with_account, withdrawn
+from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.model.codec import encode
+from quorate.model.contract import ID_BYTES
+from quorate.model.identity import KeyBundle
+from quorate.model.ledger_events import Registered
+from quorate.model.members import UNINVITED, Joined, Removed, is_name
+from quorate.model.transaction import Register, Remove
+from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis
+
+ROLES = ("provider", "requester", "node", "validator")
+STAKED_ROLES = ("provider", "validator")
+
+
+def register(state: State, call: Incoming[Register]) -> Done:
+    """Adds an account. Each component key belongs to one account only (R9)."""
+    value = call.value
+    account, admitted = node_id(value.bundle), call.signer == state.genesis.joining.authority
+    refuse_if(not admitted and (call.signer != account or value.user is not None), Status.BUNDLE_MISMATCH)
+    refuse_if(not admitted and any((value.name, value.operator, value.neighbourhood)), Status.OPERATOR_SELF_NAMED)
+    for bundle in filter(None, (value.bundle, value.user)):
+        _check_keys(state, bundle)
+    refuse_if(value.role not in ROLES or (value.role == "validator" and not admitted), Status.ROLE_UNKNOWN, value.role)
+    refuse_if(value.user is not None and value.role != "node", Status.ROLE_UNKNOWN, "only a node has a user")
+    if admitted:
+        return _admit(state, call)
+    state = used(_with_new(state, Account(value.bundle, value.role, "", 0, 0)), REGISTRATIONS, state.network)
+    when = call.block
+    event = Registered(
+        network=state.network, account=account, role=value.role, height=when.height, time_ms=Millis(when.time_ms)
+    )
+    return Done(state, (event,))
+
+
+def _check_keys(state: State, bundle: KeyBundle) -> None:
+    refuse_if(bundle.suite not in state.genesis.suites, Status.SUITE_REFUSED, str(bundle.suite))
+    try:
+        check_bundle(bundle)
+    except PeerError as fault:
+        raise Refusal(Status.WEAK_KEY, fault.field) from None
+
+
+def _with_new(state: State, account: Account) -> State:
+    key, parts, components = node_id(account.bundle), key_parts(account.bundle), state.components
+    refuse_if(key in state.accounts, Status.ALREADY_REGISTERED)
+    refuse_if(any(part in components for part in parts), Status.KEY_SHARED)
+    refuse_if(key[:ID_BYTES] in state.ids, Status.ID_TAKEN)
+    for part in parts:
+        components = components.put(part, key)
+    ids = state.ids.put(key[:ID_BYTES], key)
+    return replace(state, accounts=state.accounts.put(key, account), components=components, ids=ids)
+
+
+def _admit(state: State, call: Incoming[Register]) -> Done:
+    """The first stake is only lent, and a puzzle earns nothing. So nobody gains by joining again and again."""
+    value, rule, key = call.value, state.genesis.joining, node_id(call.value.bundle)
+    invited = value.operator != UNINVITED
+    stake = MicroCredits(rule.stake_micro if invited and value.role in STAKED_ROLES else 0)
+    gift = MicroCredits(rule.credits_micro if invited and value.user else 0)
+    after = _with_new(state, Account(value.bundle, value.role, value.operator, 0, stake))
+    if value.user:
+        after = _with_new(after, Account(value.user, "requester", "", gift, 0))
+    _check_words(state, value)
+    has = state.accounts[rule.treasury].balance_micro
+    refuse_if(has < stake + gift, Status.TREASURY_EMPTY, f"it has {has} micro-credits of {stake + gift}")
+    after = with_account(after, key, name=value.name, neighbourhood=value.neighbourhood, lent_micro=stake)
+    event = Joined(
+        network=state.network,
+        number=len(state.changes) + 1,
+        account=key,
+        bundle=value.bundle,
+        role=value.role,
+        name=value.name,
+        operator=value.operator,
+        neighbourhood=value.neighbourhood,
+        user=value.user,
+        stake_micro=stake,
+        credits_micro=gift,
+        height=call.block.height,
+        time_ms=Millis(call.block.time_ms),
+    )
+    return _changed(credited(after, rule.treasury, -stake - gift), event)
+
+
+def _check_words(state: State, value: Register) -> None:
+    """An operator has one neighbourhood. With two, it could get two places where each neighbourhood gets one."""
+    for field in ("name", "operator", "neighbourhood"):
+        refuse_if(not is_name(getattr(value, field)), Status.NAME_INVALID, field)
+    members = [account for account in state.accounts.values() if not account.removed]
+    names = {"sequencer", *(account.name for account in members)}
+    refuse_if(value.name in names, Status.NAME_TAKEN, value.name)
+    known = {account.neighbourhood for account in members if account.operator == value.operator}
+    others = ({UNINVITED} if value.operator == UNINVITED else known) - {value.neighbourhood}
+    refuse_if(bool(others), Status.NEIGHBOURHOOD_MISMATCH, min(others, default=""))
+    is_open = state.genesis.joining.puzzle_bits and value.role != "validator"
+    refuse_if(value.operator == UNINVITED and not is_open, Status.NOT_ADMITTED, "this needs an invitation")
+
+
+def remove(state: State, call: Incoming[Remove]) -> Done:
+    """Ends a membership for ever. The account keeps its money, and is still paid or slashed for its open jobs."""
+    key, rule = call.value.account, state.genesis.joining
+    refuse_if(key in (rule.authority, rule.treasury) or key in state.sequencers, Status.IRREMOVABLE)
+    account = state.accounts.get(key)
+    if account is None or not account.name:
+        raise Refusal(Status.ACCOUNT_UNKNOWN, "no member has this id")
+    refuse_if(call.signer not in (key, rule.authority), Status.NOT_AUTHORISED)
+    if account.removed:
+        return Done(state)
+    state = with_account(withdrawn(state, key, AMOUNT_MAX), key, removed=True, answer_by_ms=0)
+    event = Removed(
+        network=state.network,
+        number=len(state.changes) + 1,
+        account=key,
+        by=call.signer,
+        stake_micro=MicroCredits(max(0, account.stake_micro + account.leaving_micro - account.lent_micro)),
+        due_ms=stake_due_ms(state.genesis, call.block.time_ms),
+        height=call.block.height,
+        time_ms=Millis(call.block.time_ms),
+    )
+    return _changed(sent_back(state, key, account.stake_micro), event)
+
+
+def _changed(state: State, event: Joined | Removed) -> Done:
+    """Keeps the event for nodes that ask later. It must be the first event of its transaction."""
+    kept = KeptEvent(encode(event), state.events)
+    return Done(replace(state, changes=state.changes.put(event.number, kept)), (event,))

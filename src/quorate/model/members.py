@@ -1,0 +1,78 @@
+"""Who belongs to a network: the events by which members come and go, and the letters that bring them to every node."""
+
+from __future__ import annotations
+
+import re
+from typing import Annotated
+
+import msgspec
+
+from quorate.errors import InvalidField
+from quorate.model.codec import Value
+from quorate.model.evidence import Proven
+from quorate.model.identity import KeyBundle
+from quorate.model.units import Count, Hash, Micro, Ms, Node, Word
+
+UNINVITED = "uninvited"
+"""The operator and the neighbourhood of everybody who joins for a puzzle. One person can solve many puzzles, so all of
+them together get one place in a job."""
+NEWS_MAX = 32
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+
+
+def is_name(text: str) -> bool:
+    """Whether `text` may name a member, an operator or a neighbourhood. Such words are printed on others' terminals."""
+    return _NAME.fullmatch(text) is not None
+
+
+def check_name(text: str, field: str) -> None:
+    if not is_name(text):
+        limit = "1 to 63 letters, digits, dots, hyphens or underscores; a letter or digit first"
+        raise InvalidField(ascii(text[:70]), field=field, limit=limit, fix="choose a word such as acme-1")
+
+
+class Joined(Value, frozen=True, tag="joined"):
+    """Ledger event: the authority has admitted `account`. The treasury has lent it `stake_micro`, and given
+    `credits_micro` to its `user`. `number` counts the changes of members, from 1, so that a node notices a gap."""
+
+    network: Hash
+    number: Count
+    account: Node
+    bundle: KeyBundle
+    role: Word
+    name: Word
+    operator: Word
+    neighbourhood: Word
+    user: KeyBundle | None
+    stake_micro: Micro
+    credits_micro: Micro
+    height: Count
+    time_ms: Ms
+
+
+class Removed(Value, frozen=True, tag="removed"):
+    """Ledger event: `account` is no member any more, `by` its own wish or that of the authority. `stake_micro` of its
+    own come back until `due_ms`. `number` counts the changes of members."""
+
+    network: Hash
+    number: Count
+    account: Node
+    by: Node
+    stake_micro: Micro
+    due_ms: Ms
+    height: Count
+    time_ms: Ms
+
+
+class AskMembers(Value, frozen=True, tag="ask_members"):
+    """A node has saved the first `known` changes of members, and asks for the following ones."""
+
+    network: Hash
+    known: Count
+
+
+class MemberNews(Value, frozen=True, tag="member_news"):
+    """Changes of members, in order, each with its proof."""
+
+    network: Hash
+    changes: Annotated[tuple[Proven, ...], msgspec.Meta(max_length=NEWS_MAX)]

@@ -1,0 +1,52 @@
+"""What an account has, as the ledger tells it."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import msgspec
+
+from quorate.model.codec import Part, Value
+from quorate.model.units import Bytes32, Count, Hash, Micro, Ms, Node, Word
+
+LEAVING_MAX = 1_024
+"""More than the hours of the longest delay. Stake that comes back in the same hour is one entry."""
+
+
+class LeavingStake(Part, frozen=True):
+    """Stake that is on its way back. It can be slashed until `due_ms`, and is free from then on."""
+
+    amount_micro: Micro
+    due_ms: Ms
+
+
+class Holdings(Part, frozen=True):
+    """The money of one account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving`
+    comes in addition to `stake_micro`, the earliest first."""
+
+    account: Node
+    name: Word
+    role: Word
+    operator: Word
+    removed: bool
+    reputation: Count
+    balance_micro: Micro
+    stake_micro: Micro
+    lent_micro: Micro
+    leaving: Annotated[tuple[LeavingStake, ...], msgspec.Meta(max_length=LEAVING_MAX)]
+
+
+class AskAccount(Value, frozen=True, tag="ask_account"):
+    """A node asks the ledger for the money of an account. The answer repeats `nonce`."""
+
+    network: Hash
+    account: Node
+    nonce: Bytes32
+
+
+class AccountNews(Value, frozen=True, tag="account_news"):
+    """The ledger's answer. `holdings` is missing if there is no such account."""
+
+    network: Hash
+    nonce: Bytes32
+    holdings: Holdings | None

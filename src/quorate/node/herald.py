@@ -1,0 +1,95 @@
+"""A node that has the ledger tells the others who the members are, and what an account has (docs/adr/0069).
+
+It tells each peer of changes until the peer says that it has saved them all. It forgets this when the peer goes away or
+greets again, because the peer may come back from a backup. So no letter is sent while nothing changes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from quorate.ledger.accounts import holdings_of
+from quorate.ledger.state import State
+from quorate.mail.postbox import Letter
+from quorate.model.codec import Value, decode
+from quorate.model.evidence import Hello, Proven
+from quorate.model.members import NEWS_MAX, AskMembers, MemberNews, Removed
+from quorate.model.money import AccountNews, AskAccount
+from quorate.model.units import Millis, NodeId
+from quorate.node.role import LetterReader
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+
+TELL_AGAIN_MS = 1_000
+FAREWELL_MS = 3_000
+"""So long the ledger's node still talks to a removed member, which would otherwise never learn why it is alone."""
+
+
+class Herald:
+    """`state` returns the ledger's state, which is saved with the present turn at the latest. `prove` returns the proof
+    of an event at a place of the log, or None if it has none yet."""
+
+    def __init__(self, node: Shell, state: Callable[[], State], prove: Callable[[bytes, int], Proven | None]) -> None:
+        self._node = node
+        self._state = state
+        self._prove = prove
+        self._known: dict[NodeId, int] = {}
+        self._parting: dict[NodeId, int] = {}
+        self._again = node.alarm("herald", self._tell_all)
+        self._again.set(node.now())
+
+    def letters(self) -> Mapping[type[Value], LetterReader]:
+        return {AskMembers: self._asked_members, Hello: self._greeted, AskAccount: self._asked_account}
+
+    def end_of_turn(self, turn: Turn) -> None:
+        """Call this after the blocks of a turn."""
+        members, changes = self._node.members, self._state().changes
+        fresh = range(members.known + 1, len(changes) + 1)
+        for number in fresh:
+            heard = members.ids
+            change = members.follow(changes[number].event, turn)
+            if isinstance(change, Removed) and change.account in heard & self._node.ports.transport.peers():
+                self._parting[change.account] = self._node.now() + FAREWELL_MS
+                members.keep_hearing(frozenset(self._parting))
+        if fresh:
+            self._tell_all(b"", turn)
+
+    def _tell_all(self, key: bytes, turn: Turn) -> None:
+        now = self._node.now()
+        if self._parting:
+            self._parting = {peer: until for peer, until in self._parting.items() if until > now}
+            self._node.members.keep_hearing(frozenset(self._parting))
+        peers = self._node.peers() - {self._node.node_id}
+        self._known = {peer: known for peer, known in self._known.items() if peer in peers}
+        for peer in sorted(peers):
+            self._tell(peer, turn)
+        self._again.set(Millis(now + TELL_AGAIN_MS) if self._state().changes else None)
+
+    def _tell(self, peer: NodeId, turn: Turn) -> None:
+        """A peer that has not said what it knows gets the latest change. Its answer shows what else it lacks."""
+        changes = self._state().changes
+        known = self._known.get(peer, max(0, len(changes) - 1))
+        proofs = []
+        for number in range(known + 1, min(len(changes), known + NEWS_MAX) + 1):
+            proven = self._prove(changes[number].event, changes[number].place)
+            if proven is None:
+                break
+            proofs.append(proven)
+        if proofs:
+            turn.send(peer, MemberNews(network=self._node.network, changes=tuple(proofs)), after_save=True)
+
+    def _greeted(self, letter: Letter, turn: Turn) -> None:
+        self._known.pop(letter.sender, None)
+        self._tell(letter.sender, turn)
+
+    def _asked_members(self, letter: Letter, turn: Turn) -> None:
+        known = decode(letter.body, AskMembers).known
+        if known != self._known.get(letter.sender):
+            self._known[letter.sender] = known
+            self._tell(letter.sender, turn)
+
+    def _asked_account(self, letter: Letter, turn: Turn) -> None:
+        ask = decode(letter.body, AskAccount)
+        holdings = holdings_of(self._state(), ask.account, self._node.ports.clock.now_ms())
+        news = AccountNews(network=self._node.network, nonce=ask.nonce, holdings=holdings)
+        turn.send(letter.sender, news, after_save=True)
