@@ -243,6 +243,14 @@ class OtherVersion(UserError):
     """The network speaks another version of the protocol than this program."""
 
 
+class JobsUnderWay(UserError):
+    """A node cannot leave while it has a part in open jobs."""
+
+
+class BadBackup(UserError):
+    """The file is no backup of a node, or it is damaged or incomplete."""
+
+
 class PolicyRefused(UserError):
     pass
 
@@ -341,6 +349,10 @@ class DiskFull(WorldError):
 
 DISK_FULL_CODES = frozenset({errno.ENOSPC, errno.EDQUOT})
 """The codes of OSError that mean that a disk or a quota is full."""
+
+
+class NotServing(WorldError):
+    """The node takes no new work: it is drained, has left, or recovers from a backup."""
 
 
 class Interrupted(WorldError):

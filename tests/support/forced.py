@@ -45,10 +45,12 @@ def forced(play: Play, openings: Sequence[Opening]) -> Proven:
     town, agreement = play.town, play.state.agreement_id
     slots = play.state.current.slots
     place = {"network": town.network, "agreement": agreement, "round": play.state.current.number}
-    first = posted(play, slots[0].member, ForceRound(**place, evidence=evidence_of(play, slots[0].member)))
+    first = posted(
+        play, slots[0].member, ForceRound(**place, sealed_opening=b"", evidence=evidence_of(play, slots[0].member))
+    )
     windows = decode(first[0].event, WindowsOpened)
     for slot in slots[1:]:
-        posted(play, slot.member, ForceCommit(**place, evidence=evidence_of(play, slot.member)))
+        posted(play, slot.member, ForceCommit(**place, sealed_opening=b"", evidence=evidence_of(play, slot.member)))
     town.now = windows.commit_by_ms + 1
     for opening in openings:
         result = play.copies[opening.member]

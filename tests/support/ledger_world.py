@@ -466,13 +466,15 @@ class Deal:
         return Cancel(network=self.world.network, agreement=self.id, evidence=evidence)
 
     def force(self, claim: Claim, *more: Signed) -> ForceRound:
-        return ForceRound(**self._place(claim.round), evidence=(claim.assignment, claim.commit, *more))
+        return ForceRound(
+            **self._place(claim.round), sealed_opening=b"", evidence=(claim.assignment, claim.commit, *more)
+        )
 
     def force_commit(self, claim: Claim) -> ForceCommit:
-        return ForceCommit(**self._place(claim.round), evidence=(claim.assignment, claim.commit))
+        return ForceCommit(**self._place(claim.round), sealed_opening=b"", evidence=(claim.assignment, claim.commit))
 
     def pin(self, close: Signed, number: int = 1) -> ForceCommit:
-        return ForceCommit(**self._place(number), evidence=(close,))
+        return ForceCommit(**self._place(number), sealed_opening=b"", evidence=(close,))
 
     def reveal(self, claim: Claim, result: bytes | None = None) -> ForceReveal:
         data = claim.result if result is None else result

@@ -126,7 +126,9 @@ class Withholder(Liar):
 
     async def _post_result(self, key: bytes, reveal: ForceReveal) -> None:
         """Shows its commitment once more instead."""
-        again = ForceCommit(network=self.node.network, agreement=reveal.agreement, round=reveal.round, evidence=())
+        again = ForceCommit(
+            network=self.node.network, agreement=reveal.agreement, round=reveal.round, sealed_opening=b"", evidence=()
+        )
         self.node.put(lambda turn: self.post(key, Post(again), turn))
 
 
@@ -165,7 +167,11 @@ class SoreLoser(WrongByte):
 
 def _forcing(state: lease.LeaseState, *evidence: Signed) -> Post:
     order = state.order
-    return Post(ForceRound(network=order.network, agreement=order.agreement, round=order.round, evidence=evidence))
+    return Post(
+        ForceRound(
+            network=order.network, agreement=order.agreement, round=order.round, sealed_opening=b"", evidence=evidence
+        )
+    )
 
 
 # False statements
@@ -229,7 +235,13 @@ class UnassignedVoter(Listener):
         turn.send(own.node, mine, after_save=False)
         turn.send(own.node, msgspec.structs.replace(claim(own).opening, **place), after_save=False)
         evidence = tuple(self.node.postbox.sign([mine]))
-        force = ForceRound(network=self.node.network, agreement=heard.agreement, round=heard.round, evidence=evidence)
+        force = ForceRound(
+            network=self.node.network,
+            agreement=heard.agreement,
+            round=heard.round,
+            sealed_opening=b"",
+            evidence=evidence,
+        )
         self.post(b"vote", Post(force), turn)
 
 

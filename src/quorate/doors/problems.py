@@ -8,7 +8,7 @@ Exit codes, in bands that say who is at fault:
      0       done
      2       wrong usage of the command line
     10-12    outcomes of `quorate verify`
-    20-49    the caller can fix it; also 90-99
+    20-49    the caller can fix it; also 90-125
     50-59    the job ended without a result
     60-69    disk, network, clock, another process; also 71-79
     70       a bug in this program
@@ -83,6 +83,8 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.AlreadyJoined: ErrorCodes(97, 409),
     errors.WrongNetwork: ErrorCodes(98, 403),
     errors.NotAMember: ErrorCodes(99, 404),
+    errors.JobsUnderWay: ErrorCodes(110, 409),
+    errors.BadBackup: ErrorCodes(111, 422),
     errors.BadScript: ErrorCodes(95, 422),
     errors.MissingPackage: ErrorCodes(96, 422),
     errors.MissingCompiler: ErrorCodes(94, 422),
@@ -102,6 +104,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.PortTaken: ErrorCodes(63, 503),
     errors.ClockSkew: ErrorCodes(64, 503),
     errors.DiskFull: ErrorCodes(65, 507),
+    errors.NotServing: ErrorCodes(78, 503),
     errors.Interrupted: ErrorCodes(66, 503),
     errors.PathTooLong: ErrorCodes(67, 503),
     errors.UnsupportedMachine: ErrorCodes(68, 501),

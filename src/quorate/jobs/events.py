@@ -40,3 +40,7 @@ class TransactionRefused(msgspec.Struct, frozen=True):
 
 class Restarted(msgspec.Struct, frozen=True):
     """This node has restarted. It repeats every message that still needs an answer."""
+
+
+class Abandoned(msgspec.Struct, frozen=True):
+    """The state comes from a backup. The node may have signed more since, so it must decide nothing in this job."""

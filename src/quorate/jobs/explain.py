@@ -6,7 +6,7 @@ from __future__ import annotations
 import re
 
 from quorate.jobs.requester.clocks import phase_deadline, running_clock
-from quorate.jobs.requester.state import JobState, Note, Round, Slot
+from quorate.jobs.requester.state import GOODBYE, JobState, Note, Round, Slot
 from quorate.market.matching import Removal
 from quorate.model.units import Millis
 from quorate.model.verdict import Tally
@@ -80,6 +80,8 @@ def _setback(slot: Slot, last: Tally) -> str:
         return "gave another result"
     if slot.member in last.failed:
         return "could not run it"
+    if slot.gone == GOODBYE:
+        return GOODBYE
     if slot.gone.startswith("refused"):
         return "refused it"
     return "did not answer" if slot.gone in ("", "silent", "unreached") else "did not finish"

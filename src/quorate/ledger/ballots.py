@@ -67,7 +67,8 @@ def terms_of(
 
 class Seat(msgspec.Struct, frozen=True):
     """A member that committed. `signed`: its own signature is on the ledger. `at_stake`: it committed in a ledger
-    window, and loses its bond if it does not open. `delivered`: its ciphertext was posted."""
+    window, and loses its bond if it does not open. `delivered`: its ciphertext was posted. `sealed_opening` is kept
+    for a member whose bond is at stake."""
 
     member: NodeId
     commitment: bytes
@@ -76,6 +77,7 @@ class Seat(msgspec.Struct, frozen=True):
     at_stake: bool = False
     opening: Opening | None = None
     delivered: bool = False
+    sealed_opening: bytes = b""
 
 
 class Ballot(msgspec.Struct, frozen=True):
@@ -353,6 +355,7 @@ def _joined(first: Seat, second: Seat) -> Seat:
     return msgspec.structs.replace(
         best,
         at_stake=first.at_stake or second.at_stake,
+        sealed_opening=first.sealed_opening or second.sealed_opening,
         delivered=first.delivered or second.delivered,
         opening=best.opening or (first.opening if first.commitment == second.commitment else None),
     )

@@ -44,7 +44,7 @@ def force_round(state: State, call: Incoming[ForceRound]) -> Done:
     refuse_if(before is not None and before.forced and not may_go_on(escrow, call.block), Status.WINDOW_OPEN)
     base = before.ballots if before else NOTHING
     own = gathered(escrow.terms, call.value.evidence, (), call.verify)
-    ballots = _at_stake(merged(escrow.terms, base, own), call.value.round, call.signer)
+    ballots = _at_stake(merged(escrow.terms, base, own), call.value, call.signer)
     commit_by = _commit_by(state, escrow, ballots, call)
     reveal_by = commit_by + state.genesis.windows.reveal_ms
     pending = OpenWindows(before.cause if before else "force", True, commit_by, reveal_by, ballots)
@@ -71,16 +71,18 @@ def _commit_by(state: State, escrow: Escrow, ballots: Ballots, call: Incoming[Fo
     return max(soonest, escrow.opened.time_ms + call.value.round * (clocks.transfer_ms + clocks.run_ms))
 
 
-def _at_stake(ballots: Ballots, number: int, member: NodeId) -> Ballots:
+def _at_stake(ballots: Ballots, posted: ForceRound | ForceCommit, member: NodeId) -> Ballots:
     """Puts the bond of the member at stake. Raises Refusal if it did not post its assignment and commitment, or did so
     before."""
-    ballot = ballots.round(number)
+    ballot = ballots.round(posted.round)
     seat = ballot.seat(member) if ballot else None
     assigned = ballot is not None and member in dict(ballot.assigned)
     if ballot is None or seat is None or not seat.signed or not assigned:
         raise Refusal(Status.NOT_COMMITTED)
     refuse_if(seat.at_stake, Status.ALREADY_COMMITTED)
-    return _with_seat(ballots, ballot, msgspec.structs.replace(seat, at_stake=True))
+    return _with_seat(
+        ballots, ballot, msgspec.structs.replace(seat, at_stake=True, sealed_opening=posted.sealed_opening)
+    )
 
 
 def _with_seat(ballots: Ballots, ballot: Ballot, changed_seat: Seat) -> Ballots:
@@ -104,7 +106,7 @@ def force_commit(state: State, call: Incoming[ForceCommit]) -> Done:
     commits = any(seat.signed and seat.member == call.signer for ballot in own.rounds for seat in ballot.seats)
     as_member = commits or call.signer != escrow.agreement.node
     if as_member:
-        staked = _at_stake(ballots, call.value.round, call.signer)
+        staked = _at_stake(ballots, call.value, call.signer)
         # During a Cancel, a commitment earns the attempt fee. No bond is at stake, because there is no reveal window.
         ballots = staked if pending.forced else ballots
     if not (as_member and pending.forced):

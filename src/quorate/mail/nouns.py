@@ -14,6 +14,7 @@ from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOr
 from quorate.model.claim import Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import Value, noun, noun_in
 from quorate.model.evidence import Hello, Proven
+from quorate.model.leaving import AskObligations, Goodbye, Obligations
 from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, WindowsOpened
 from quorate.model.live import AskLog, LogPart, Pulse
 from quorate.model.members import AskMembers, Joined, MemberNews, Removed
@@ -43,14 +44,17 @@ _PLAIN: tuple[type[Value], ...] = (
     AskContract,
     AskLog,
     AskMembers,
+    AskObligations,
     AskOffer,
     AskStanding,
     Brief,
     ContractHead,
     Delivery,
+    Goodbye,
     Hello,
     LogPart,
     MemberNews,
+    Obligations,
     Opening,
     Proven,
     Pulse,

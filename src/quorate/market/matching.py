@@ -60,11 +60,13 @@ class MatchRequest(NamedTuple):
 
 class Scores(NamedTuple):
     """What this node knows about providers: their published reputation (only if the ledger has a valid offer of them),
-    their load as this node sees it, in thousandths, and the signature suite of their keys."""
+    their load as this node sees it, in thousandths, and the signature suite of their keys. `absence` says why one
+    cannot be reached, or returns an empty text."""
 
     reputation: Mapping[NodeId, int]
     load_per_mille: Mapping[NodeId, int]
     suites: Mapping[NodeId, Suite] = MappingProxyType({})
+    absence: Callable[[NodeId], str] = lambda provider: ""
 
 
 class Removal(NamedTuple):
@@ -117,6 +119,8 @@ def match(request: MatchRequest, listings: Sequence[Listing], standing: Scores) 
     if operators(fitting) < method_of(request.job.core.proof).places:
         dear = sum(removal.rule == "price" for removal in removed)
         detail = _too_few(request, operators(fitting), listings) + (f", and {dear} for {TOO_DEAR}" if dear else "")
+        if away := sum(removal.rule == "unreachable" for removal in removed):
+            detail += f", and {away} more cannot be reached"
         return NoMatch("CohortTooLarge", detail, tuple(removed))
     found = _within_budget(request, fitting)
     removed += found.removed
@@ -213,6 +217,11 @@ def _party(request: MatchRequest, listing: Listing, standing: Scores) -> str:
     return f"is {role}" if role else ""
 
 
+def _unreachable(request: MatchRequest, listing: Listing, standing: Scores) -> str:
+    """Not for a call: the ledger chooses its members, and finds absent ones by a roll call."""
+    return "" if request.job.core.call else standing.absence(listing.offer.provider)
+
+
 OfferRule = Callable[[MatchRequest, Listing, Scores], str]
 VALIDITY: tuple[tuple[str, OfferRule], ...] = (("expired", _expired), ("network", _network))
 PROVIDER: tuple[tuple[str, OfferRule], ...] = (
@@ -220,6 +229,7 @@ PROVIDER: tuple[tuple[str, OfferRule], ...] = (
     ("standing", _standing),
     ("reputation", _reputation),
     ("party", _party),
+    ("unreachable", _unreachable),
 )
 
 

@@ -161,23 +161,29 @@ class Expire(Value, frozen=True, tag="expire"):
     agreement: Hash
 
 
+SealedOpening = Annotated[bytes, msgspec.Meta(max_length=4096)]
+
+
 class ForceRound(Value, frozen=True, tag="force_round"):
     """Opens the commit and reveal windows for a round. A member sends it, with its assignment and commitment, if the
-    requester's side stalls or cheats."""
+    requester's side stalls or cheats. `sealed_opening` is for the member alone: it gets it back if it loses its store
+    while its bond is at stake. It may be empty."""
 
     network: Hash
     agreement: Hash
     round: Count
     evidence: Evidence
+    sealed_opening: SealedOpening
 
 
 class ForceCommit(Value, frozen=True, tag="force_commit"):
-    """A member's commitment inside the commit window."""
+    """A member's commitment inside the commit window. `sealed_opening` is as in ForceRound."""
 
     network: Hash
     agreement: Hash
     round: Count
     evidence: Evidence
+    sealed_opening: SealedOpening
 
 
 class ForceReveal(Value, frozen=True, tag="force_reveal"):

@@ -58,7 +58,8 @@ class Ageing(NamedTuple, Generic[State]):
 class MachineKind(NamedTuple, Generic[State, Event, Effect]):
     """One kind of machine. `noun` names its rows in the store. `tick` makes the event for a deadline that has passed,
     `restarted` is the event for a machine that continues after a restart. `listings` names empty rows by whose keys a
-    machine can be found; they are the same for all its states, and go with its remains."""
+    machine can be found; they are the same for all its states, and go with its remains. `abandoned` replaces
+    `restarted` if the state comes from a backup; a machine needs it if it must never contradict itself."""
 
     noun: str
     form: type[State]
@@ -70,6 +71,7 @@ class MachineKind(NamedTuple, Generic[State, Event, Effect]):
     restarted: Event
     ageing: Ageing[State]
     listings: Callable[[State], Sequence[Thing]] = lambda state: ()
+    abandoned: Event | None = None
 
 
 class Machines(Generic[State, Event, Effect]):
@@ -173,10 +175,13 @@ class Machines(Generic[State, Event, Effect]):
         return Millis(max(due, self._node.now() + TICK_PAUSE_MS)) if due is not None else None
 
     def restore(self, turn: Turn) -> None:
-        """Lets every saved machine that has not ended continue."""
+        """Lets every saved machine that has not ended continue, or gives it up if it comes from a backup."""
+        event = self.machine.restarted
+        if self._node.service.is_recovering and self.machine.abandoned is not None:
+            event = self.machine.abandoned
         for key, row in self._node.ports.store.scan(self.machine.noun):
             self._became(key, unpack(row, self.machine.form), turn, is_saved=False)
-            self._node.attempt(key, partial(self.step, key, self.machine.restarted), turn)
+            self._node.attempt(key, partial(self.step, key, event), turn)
 
     # Ageing
 

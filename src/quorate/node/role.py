@@ -13,6 +13,7 @@ from typing import ClassVar, TypeAlias
 from quorate.mail.postbox import Letter
 from quorate.model.codec import Value
 from quorate.model.evidence import Proven, Signed
+from quorate.model.leaving import Obligations
 from quorate.model.transaction import Answer
 from quorate.model.units import NodeId
 from quorate.node.turn import Turn
@@ -38,6 +39,9 @@ class Role:
     def members_changed(self, turn: Turn) -> None:
         """Called when somebody may have joined or been removed. `node.members` says who is there now."""
 
+    def parted(self, peer: NodeId, turn: Turn) -> None:
+        """Called when a peer has said goodbye."""
+
     def end_of_turn(self, turn: Turn) -> None:
         """Called after everything that had arrived was handled."""
 
@@ -47,7 +51,17 @@ class Role:
         return frozenset()
 
     def room_changed(self, turn: Turn) -> None:
-        """Called when the node stops taking new work, and when it starts again."""
+        """Called when the disk gets too full for new work, and when it has room again."""
+
+    def service_changed(self, turn: Turn) -> None:
+        """Called when the node stops serving, and when it starts again (`node/service.py`)."""
+
+    def wind_up(self, found: Obligations, turn: Turn) -> None:
+        """Called with what the ledger still binds this node to, again and again, while the node does not serve."""
+
+    def under_way(self) -> int:
+        """How many jobs keep this role from leaving, whether the ledger knows them or not."""
+        return 0
 
     # The ledger
 

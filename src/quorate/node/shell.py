@@ -26,6 +26,7 @@ from quorate.errors import QuorateError
 from quorate.mail.postbox import Letter, Outgoing, Postbox
 from quorate.model.codec import decode, noun
 from quorate.model.evidence import Hello, Proven, Signed
+from quorate.model.leaving import Goodbye, Obligations
 from quorate.model.members import MemberNews
 from quorate.model.network import Genesis
 from quorate.model.transaction import Answer
@@ -37,11 +38,13 @@ from quorate.node.fetching import Fetcher, Shelf
 from quorate.node.inbox import Inbox, Message, Work
 from quorate.node.kept import KeptEvidence
 from quorate.node.membership import Members
+from quorate.node.presence import Presence
 from quorate.node.retention.blobs import DatedBlobs
 from quorate.node.retention.calendar import Calendar, blob_things
 from quorate.node.retention.sweeper import SWEEP_EVERY_MS, Sweeper
 from quorate.node.role import LetterReader, Role
 from quorate.node.rows import SideRows
+from quorate.node.service import Service
 from quorate.node.timers import Alarm, SteadyClock, TimerKey, Timers
 from quorate.node.transactions import Transactions, signed_first
 from quorate.node.turn import Turn
@@ -108,7 +111,8 @@ class Shell:
         self._members_told = self.members.ids
         self.complaints = Complaints(self.now)
         self._ticks: dict[str, Callable[[bytes, Turn], None]] = {}
-        self._restores: list[Work] = []
+        self.service = Service(self)
+        self._restores: list[Work] = [self.service.begin]
         self.transactions = Transactions(
             genesis, ports.chain, self.postbox, self.kept, self.now, self.alarm("transactions", self._resend)
         )
@@ -117,6 +121,8 @@ class Shell:
         self._dates = self.alarm("dates", self._save_dates)
         self._readers: dict[str, list[LetterReader]] = {
             noun(Hello): [self._greeted],
+            noun(Goodbye): [self._parted],
+            noun(Obligations): [self.service.answered],
             noun(Answer): [self.transactions.answered],
             noun(MemberNews): [self.members.heard],
             noun(Proven): [self._proven],
@@ -124,7 +130,7 @@ class Shell:
         self._inbox = Inbox()
         self._idle_saves = asyncio.Semaphore(SAVES_IN_FLIGHT_MAX)
         self._background: set[asyncio.Task[None]] = set()
-        self._known_peers: frozenset[NodeId] = frozenset()
+        self.presence = Presence()
         self._batch_until = 0
         self._closing = False
         self._failed: BaseException | None = None
@@ -150,7 +156,8 @@ class Shell:
         return Alarm(name, self.timers)
 
     def require_room(self) -> None:
-        """Raises DiskFull while this node or the ledger takes no new work."""
+        """Raises DiskFull or NotServing while this node or the ledger takes no new work."""
+        self.service.require_serving()
         self.disk.require_room()
         self.transactions.require_room()
 
@@ -218,6 +225,8 @@ class Shell:
         for task in list(self._background):
             task.cancel()
         await asyncio.gather(*self._background, return_exceptions=True)
+        goodbye = Goodbye(now_ms=self.ports.clock.now_ms())
+        await self._deliver(self.postbox.seal([Outgoing(peer, goodbye) for peer in sorted(self.peers())], {}))
         for role in self.roles:
             await role.close()
         await self.ports.transport.close()
@@ -419,10 +428,7 @@ class Shell:
         return self.ports.transport.peers() & self.members.ids | itself
 
     def _watch_peers(self) -> None:
-        peers = self.peers()
-        fresh = peers - self._known_peers
-        self._known_peers = peers
-        if fresh:
+        if fresh := self.presence.look(self.peers(), self.now()):
             # Sort the peers, as everywhere when a node sends to a set, so that simulations can be repeated.
             self.put(lambda turn: self._greet(sorted(fresh), turn))
 
@@ -470,13 +476,20 @@ class Shell:
 
     def _greeted(self, letter: Letter, turn: Turn) -> None:
         """Checks the clock of a peer. Offers and jobs have dates, so the clocks of nodes must roughly agree."""
-        skew = decode(letter.body, Hello).now_ms - self.ports.clock.now_ms()
+        said_ms = decode(letter.body, Hello).now_ms
+        self.presence.hello(letter.sender, said_ms)
+        skew = said_ms - self.ports.clock.now_ms()
         if abs(skew) > CLOCK_SKEW_MS_MAX and letter.sender not in self.skewed:
             log.warning("the clock of %s differs by %d ms: set the clocks", letter.sender.hex()[:8], skew)
         if abs(skew) > CLOCK_SKEW_MS_MAX:
             self.skewed[letter.sender] = skew
         else:
             self.skewed.pop(letter.sender, None)
+
+    def _parted(self, letter: Letter, turn: Turn) -> None:
+        if self.presence.goodbye(letter.sender, decode(letter.body, Goodbye).now_ms, self.now()):
+            for role in self.roles:
+                role.parted(letter.sender, turn)
 
     def _proven(self, letter: Letter, turn: Turn) -> None:
         proven = self.transactions.proven(letter)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, MutableMapping
 from typing import NamedTuple, Protocol, TypeVar
 
@@ -117,3 +118,21 @@ class Turn:
         for own, others in ((self.parcels_now, part.parcels_now), (self.parcels_later, part.parcels_later)):
             for peer, parcels in others.items():
                 own.setdefault(peer, []).extend(parcels)
+
+
+async def in_turn(put: Callable[[Callable[[Turn], None]], None], work: Callable[[Turn], V]) -> V:
+    """Runs `work` in the next turn. Returns its result after the turn is saved, or raises its exception."""
+    done: asyncio.Future[V] = asyncio.get_running_loop().create_future()
+
+    def inside(turn: Turn) -> None:
+        try:
+            result = work(turn)
+        except Exception as fault:
+            if not done.done():
+                done.set_exception(fault)
+            raise
+        turn.after.append(lambda: None if done.done() else done.set_result(result))
+        turn.failed.append(lambda fault: None if done.done() else done.set_exception(fault))
+
+    put(inside)
+    return await done

@@ -121,7 +121,7 @@ ENDINGS: dict[str, Callable[[Place], Value]] = {
     "cancel": lambda place: Cancel(**place, evidence=()),
     "expire": lambda place: Expire(**place),
     "close": lambda place: CloseForced(**place),
-    "force": lambda place: ForceRound(**place, round=1, evidence=()),
+    "force": lambda place: ForceRound(**place, round=1, sealed_opening=b"", evidence=()),
 }
 
 

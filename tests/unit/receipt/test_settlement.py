@@ -179,7 +179,11 @@ def test_a_cancelled_job_pays_a_commitment_that_a_member_showed(town: Town) -> N
     posted(play, town.node.node_id, cancel)
     left_out = play.state.current.slots[0]
     place = {"network": town.network, "agreement": play.state.agreement_id, "round": 1}
-    posted(play, left_out.member, ForceCommit(**place, evidence=(shown["assignment"][0], left_out.commit)))
+    posted(
+        play,
+        left_out.member,
+        ForceCommit(**place, sealed_opening=b"", evidence=(shown["assignment"][0], left_out.commit)),
+    )
     town.now += town.genesis.windows.cancel_ms + 1
     close = CloseForced(network=town.network, agreement=play.state.agreement_id)
     receipt, report = reported(play, posted(play, town.sequencer.node_id, close)[-1])

@@ -38,6 +38,7 @@ from quorate.adapters.files import (
 )
 from quorate.adapters.group_writer import GroupWriter
 from quorate.adapters.storage import check_rows
+from quorate.adapters.storage.sqlite_copies import UPGRADES, copy_database
 from quorate.errors import DiskFull, QuorateError, WorldError
 from quorate.ports import Row
 
@@ -288,7 +289,7 @@ def _prepare(connection: SqlConnection, path: Path) -> None:
     if application != APPLICATION_ID and (application or tables):
         raise WorldError(f"{path} is not a store of Quorate", field="store", fix="choose another QUORATE_HOME")
     if tables:
-        _refuse_other_schema(connection, path)
+        _take_over(connection, path)
     else:
         connection.execute("PRAGMA auto_vacuum=INCREMENTAL").close()  # possible only before the first page is written
     for setting in _SETTINGS:
@@ -303,14 +304,29 @@ def _prepare(connection: SqlConnection, path: Path) -> None:
             connection.execute(statement).close()
 
 
-def _refuse_other_schema(connection: SqlConnection, path: Path) -> None:
+def copy_store(source: Path, target: Path) -> None:
+    """Copies a store, also while a node writes to it. Raises DiskFull or WorldError."""
+    try:
+        copy_database(source, target)
+    except sqlite3.Error as fault:
+        raise _named(fault, target if fault.sqlite_errorcode == sqlite3.SQLITE_FULL else source) from None
+    except OSError as fault:
+        raise world_error(fault, target, "writing") from None
+
+
+def _take_over(connection: SqlConnection, path: Path) -> None:
+    """Upgrades the store of an earlier version, and leaves a copy beside it. Refuses every other version."""
     found = connection.execute("SELECT max(version) FROM schema").fetchone()[0]
-    if found != SCHEMA_VERSION:
+    if found in UPGRADES:
+        copy_store(path, path.with_name(f"{path.name}.version-{found}"))
+        for version in range(found, SCHEMA_VERSION):
+            connection.executescript(UPGRADES[version])
+    elif found != SCHEMA_VERSION:
         newer = isinstance(found, int) and found > SCHEMA_VERSION
         raise WorldError(
             f"{path} has schema version {found}",
             field="store",
-            limit=f"version {SCHEMA_VERSION}",
+            limit=f"version {min(UPGRADES)} to {SCHEMA_VERSION}",
             fix="upgrade quorate" if newer else "use the version of quorate that made it, or another QUORATE_HOME",
         )
 
@@ -320,5 +336,5 @@ def _named(fault: Exception, path: Path) -> WorldError:
     if code == sqlite3.SQLITE_FULL:
         return DiskFull(f"{path} cannot grow: {fault}", field="disk", fix="free some space, then try again")
     if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
-        return WorldError(f"{path} is damaged: {fault}", field="store", fix="restore the store from a copy")
+        return WorldError(f"{path} is damaged: {fault}", field="store", fix="quorate node restore BACKUP")
     return WorldError(f"{path}: {fault}", field="store")

@@ -7,7 +7,8 @@ R7).
 
 The member waits as long as the clocks of the job allow, but never beyond `settle_by_ms`. So it does not end a job that
 others still run or that has a round left. It repeats its transactions until it knows the settlement. Otherwise it could
-lose its bond: a commitment that is posted here must be opened before the windows end.
+lose its bond: a commitment that is posted here must be opened before the windows end. The shell adds a sealed copy of
+the opening, in case the member loses its store.
 
 Another member may force a round that it has lost, while the job goes on. The ledger then does not close the agreement
 after the windows, and this member waits for the requester's side as before.
@@ -173,13 +174,29 @@ def _evidence(state: LeaseState, with_close: bool) -> tuple[Signed, ...]:
 
 def _force(state: LeaseState, with_close: bool) -> Post:
     order, evidence = state.order, _evidence(state, with_close)
-    return Post(ForceRound(network=order.network, agreement=state.agreement_id, round=order.round, evidence=evidence))
+    return Post(
+        ForceRound(
+            network=order.network,
+            agreement=state.agreement_id,
+            round=order.round,
+            sealed_opening=b"",
+            evidence=evidence,
+        )
+    )
 
 
 def _commit(state: LeaseState, with_close: bool = True) -> Post:
     """Posts the commitment, with the RoundClose if there is one. It fixes whose claims count."""
     order, evidence = state.order, _evidence(state, with_close)
-    return Post(ForceCommit(network=order.network, agreement=state.agreement_id, round=order.round, evidence=evidence))
+    return Post(
+        ForceCommit(
+            network=order.network,
+            agreement=state.agreement_id,
+            round=order.round,
+            sealed_opening=b"",
+            evidence=evidence,
+        )
+    )
 
 
 def _reveal(state: LeaseState) -> Post:

@@ -20,7 +20,7 @@ import msgspec
 
 from quorate.crypto.digests import body_digest
 from quorate.execute.kinds import blobs_of
-from quorate.jobs.events import Received, Restarted, Settled, TransactionRefused
+from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.jobs.member import forcing
 from quorate.jobs.member.state import (
     Checked,
@@ -320,6 +320,10 @@ def _restarted(state: LeaseState, event: Restarted, now: Millis) -> LeaseStep:
     return state, ()
 
 
+def _abandoned(state: LeaseState, event: Abandoned, now: Millis) -> LeaseStep:
+    return _refuse(state, "this provider was restored from a backup", now)
+
+
 TABLE: dict[tuple[LeaseStage, type[LeaseEvent]], LeaseHandler] = {
     ("new", Checked): _checked,
     ("fetching", Fetched): _fetched,
@@ -353,4 +357,5 @@ ANY: dict[type[LeaseEvent], LeaseHandler] = {
     OwnCommit: _own_commit,
     Settled: _settled,
     Restarted: _restarted,
+    Abandoned: _abandoned,
 }

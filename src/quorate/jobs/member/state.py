@@ -9,7 +9,7 @@ import msgspec
 
 from quorate.crypto.digests import body_digest
 from quorate.jobs.bodies import agreement_of, job_of, remembering
-from quorate.jobs.events import Received, Restarted, Settled, TransactionRefused
+from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.model.agreement import Agreement
 from quorate.model.assignment import Assignment, Brief
 from quorate.model.claim import ClaimBody, Opening, RoundClose
@@ -157,4 +157,5 @@ LeaseEvent: TypeAlias = (
     | TransactionRefused
     | LeaseTick
     | Restarted
+    | Abandoned
 )

@@ -17,7 +17,17 @@ import msgspec
 
 from quorate.jobs.events import Received, Settled, TransactionRefused
 from quorate.jobs.requester.clocks import STOP_SILENCE_MS, running_clock
-from quorate.jobs.requester.state import Arrival, JobState, JobStep, Slot, Stored, note, replace, with_all_probed
+from quorate.jobs.requester.state import (
+    GOODBYE,
+    Arrival,
+    JobState,
+    JobStep,
+    Slot,
+    Stored,
+    note,
+    replace,
+    with_all_probed,
+)
 from quorate.jobs.requester.statements import cancel_order, delivery_ack, openings, own_statements
 from quorate.model.assignment import CancelAck
 from quorate.model.effects import Effect, Post, Send
@@ -31,6 +41,7 @@ from quorate.verify.methods import method_of
 from quorate.verify.verdicts import verdict_of, vote_of
 
 CANCELLED = "cancelled by the requester"
+ABANDONED = "its node was restored from a backup; the job may have run and been paid since, but its result is not here"
 
 
 def expire(state: JobState, now: Millis) -> JobStep:
@@ -63,6 +74,14 @@ def cancel(state: JobState, now: Millis) -> JobStep:
     return _stop_or_settle(state, now)
 
 
+def abandon(state: JobState, now: Millis) -> JobStep:
+    """Ends a job from a backup. The ledger gets only statements that were saved, and so cannot differ from later ones.
+    Members that still work are told to stop at their next pulse."""
+    if state.ending == "completed":
+        state = replace(state, ending="failed", error="JobFailed", detail=ABANDONED)
+    return _conclude(note(state, now, ABANDONED), now)
+
+
 def _stop_or_settle(state: JobState, now: Millis) -> JobStep:
     working = _working(state)
     if not working:
@@ -87,7 +106,7 @@ def stopped(state: JobState, event: Received, ack: CancelAck, now: Millis) -> Jo
     ):
         return state, ()
     state = replace(state, stopped=(*state.stopped, event.sender), cancel_acks=(*state.cancel_acks, event.evidence))
-    awaited = {slot.member for slot in state.current.slots if slot.gone not in ("unreached", "silent")}
+    awaited = {slot.member for slot in state.current.slots if slot.gone not in ("unreached", "silent", GOODBYE)}
     if awaited <= set(state.stopped):
         return _conclude(state, now)
     return state, ()

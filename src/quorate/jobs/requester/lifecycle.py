@@ -7,6 +7,7 @@
     before settling: CancelAsked ──▶ stopping ──members answered──▶ settling
                      a phase clock runs out ──▶ stopping
     the match clock runs out in escrow: the job is over, and cancelled should the escrow still open
+    Abandoned, in every stage: the job fails, and the ledger ends it
     Settled before settling: done; but from round to delivering an accepted result is waited for first
 
 Rules of this file: no await, no socket, no clock, no randomness, no signing. Time is `now`, and messages to send are
@@ -19,8 +20,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypeAlias
 
-from quorate.jobs.events import Received, Restarted, Settled, TransactionRefused
-from quorate.jobs.requester import endings, rounds
+from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
+from quorate.jobs.requester import endings, goodbyes, rounds
 from quorate.jobs.requester.clocks import phase_deadline
 from quorate.jobs.requester.state import (
     CancelAsked,
@@ -60,7 +61,7 @@ def begin(job: Signed, job_id: JobId, secret: bytes, now: Millis) -> JobStep:
 
 def step(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     """The next state, and the effects to carry out."""
-    handler = TABLE.get((state.stage, type(event)))
+    handler = _abandon if isinstance(event, Abandoned) else TABLE.get((state.stage, type(event)))
     return handler(state, event, now) if handler else (state, ())
 
 
@@ -194,6 +195,15 @@ def _restart(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     return rounds.resume(state, now)
 
 
+def _abandon(state: JobState, event: JobEvent, now: Millis) -> JobStep:
+    """A job that only waits for the ledger has made all its decisions, so it goes on as after a restart."""
+    if state.stage in ("matching", "escrow") and not state.ended_ms:
+        state, _ = endings.give_up(state, now, "failed", "JobFailed", endings.ABANDONED)
+    if state.stage == "done":
+        return state, ()
+    return _restart(state, event, now) if state.stage in ("escrow", "settling") else endings.abandon(state, now)
+
+
 def _clock(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     if not state.ended_ms and now >= phase_deadline(state):
         return endings.expire(state, now)
@@ -215,10 +225,11 @@ def _round_tick(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     if state.stage != "round" and now >= phase_deadline(state):
         return endings.expire(state, now)
     # A member whose clock ran out loses its place to a reserve, and the round gets more time.
+    state, replaced = goodbyes.without(state, event.departed, now)
     state, effects = rounds.tick(state, event.heard, now)
     if state.stage == "round" and now >= phase_deadline(state):
         return endings.expire(state, now)
-    return state, effects
+    return state, (*replaced, *effects)
 
 
 def _returned(state: JobState, event: JobEvent, now: Millis) -> JobStep:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.cohort.selection import candidates, wrapped_members
-from quorate.jobs.requester.state import JobState
+from quorate.jobs.requester.state import JobState, Slot
 from quorate.model.units import NodeId
 from quorate.verify.methods import method_of
 
@@ -26,6 +26,14 @@ def spare(state: JobState) -> list[NodeId]:
     former = frozenset(slot.member for past in state.rounds[:-1] for slot in past.slots)
     asked = {slot.member for slot in state.current.slots}
     return [member for member in _eligible(state, former) if member not in asked]
+
+
+def may_step_back(state: JobState, slot: Slot) -> bool:
+    """Whether a member may give up its place. Never in a closed round: the node would sign a second end of it, and lose
+    its bond. After a commitment only for a reserve, and not if the commitment decides about a re-execution."""
+    if state.stage != "round":
+        return False
+    return slot.commit is None or (bool(spare(state)) and not method_of(state.terms.proof).may_reexecute)
 
 
 def _eligible(state: JobState, former: frozenset[NodeId]) -> tuple[NodeId, ...]:

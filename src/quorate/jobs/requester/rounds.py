@@ -114,7 +114,7 @@ def _acked(state: JobState, slot: Slot, ack: Ack, event: Received, now: Millis) 
     if ack.assignment != remembered_digest(assignment(state, state.current, slot.member)):
         return state, ()
     if ack.refusal:
-        return _lose(state, slot, f"refused: {ack.refusal}", now)
+        return lose(state, slot, f"refused: {ack.refusal}", now) if reserves.may_step_back(state, slot) else (state, ())
     if slot.ack is not None:
         return state, ()
     return with_round(state, with_slot(state.current, msgspec.structs.replace(slot, ack=event.signed))), ()
@@ -199,8 +199,10 @@ def _abort(state: JobState, now: Millis) -> JobStep:
     return state, (*told, *effects)
 
 
-def _lose(state: JobState, slot: Slot, why: str, now: Millis) -> JobStep:
+def lose(state: JobState, slot: Slot, why: str, now: Millis) -> JobStep:
     state, stop = _without(state, slot, why, now)
+    if slot.commit is not None:
+        state = _counted(with_round(state, msgspec.structs.replace(state.current, enough_ms=Millis(0))), now)
     state, effects = _fill(state, now)
     return state, (*stop, *effects)
 
@@ -219,7 +221,7 @@ def _close_without_the_late(state: JobState, heard: Mapping[NodeId, Millis], now
     silent = [slot for slot in late if now >= slot.last_heard(heard) + QUIET_MS]
     if now < patience_ends(state) and silent != late:
         return state, ()
-    effects = list(_roll(state) if silent else ())
+    effects = list(roll(state) if silent else ())
     for slot in late:
         why = _silence_of(slot) if slot in silent else "late, enough others were done"
         state, stop = _without(state, slot, why, now)
@@ -228,7 +230,7 @@ def _close_without_the_late(state: JobState, heard: Mapping[NodeId, Millis], now
     return state, (*effects, *closing)
 
 
-def _roll(state: JobState) -> tuple[Effect, ...]:
+def roll(state: JobState) -> tuple[Effect, ...]:
     """Asks the ledger for a roll call, because this node cannot replace a member of a call. If the member does not
     answer the ledger either, another one takes its place in later calls."""
     if state.value.core.call is None:
@@ -333,8 +335,8 @@ def tick(state: JobState, heard: Mapping[NodeId, Millis], now: Millis) -> JobSte
         for slot in state.current.live:
             why = _lost(state, slot, heard, now)
             if why and state.stage == "round":
-                state, more = _lose(state, slot, why, now)
-                effects.extend((*_roll(state), *more))
+                state, more = lose(state, slot, why, now)
+                effects.extend((*roll(state), *more))
     if state.stage == "round" and state.current.enough_ms:
         state, more = _close_without_the_late(state, heard, now)
         effects.extend(more)
@@ -379,8 +381,10 @@ def _lost(state: JobState, slot: Slot, heard: Mapping[NodeId, Millis], now: Mill
 def _opening_tick(state: JobState, now: Millis) -> JobStep:
     if state.decided_ms:
         return _decide(state, now)
-    if now < state.current.closed_ms + OPEN_MS:
-        return state, ()
+    return end_opening(state, now) if now >= state.current.closed_ms + OPEN_MS else (state, ())
+
+
+def end_opening(state: JobState, now: Millis) -> JobStep:
     current = state.current
     assert current.close is not None
     ended = tally(current.number, current.close.members, openings(current), state.terms.proof, current.width)

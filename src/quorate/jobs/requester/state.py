@@ -12,7 +12,7 @@ import msgspec
 from quorate.cohort.selection import draw_order, draw_seed
 from quorate.crypto.digests import body_digest, digest
 from quorate.jobs.bodies import agreement_of, job_of
-from quorate.jobs.events import Received, Restarted, Settled, TransactionRefused
+from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.claim import Opening, RoundAbort, RoundClose, Vote
 from quorate.model.codec import decode
@@ -29,6 +29,7 @@ Stage = Literal["matching", "escrow", "wraps", "round", "opening", "delivering",
 StateWord = Literal["pending", "assigned", "running", "completed", "failed", "timed_out", "cancelled", "rejected"]
 """Where a job stands, for its owner."""
 NOTES_MAX = 64
+GOODBYE = "said goodbye"
 
 
 class Slot(msgspec.Struct, frozen=True, kw_only=True):
@@ -255,9 +256,11 @@ class CancelAsked(msgspec.Struct, frozen=True):
 
 
 class Tick(msgspec.Struct, frozen=True):
-    """Time has passed. `heard` has the time of each peer's last message of any kind."""
+    """Time has passed. `heard` has the time of each peer's last message of any kind. The `departed` have said
+    goodbye."""
 
     heard: dict[NodeId, Millis]
+    departed: frozenset[NodeId] = frozenset()
 
 
 class Returned(msgspec.Struct, frozen=True):
@@ -279,6 +282,7 @@ JobEvent: TypeAlias = (
     | Tick
     | Returned
     | Restarted
+    | Abandoned
 )
 
 

@@ -1,5 +1,9 @@
 """The offer of a provider: it is posted to the ledger, shown to every node, renewed in time, and withdrawn if this
-machine can no longer keep it."""
+machine can no longer keep it, or the node stops serving.
+
+A provider works only under offers that its present store has made. An agreement with another offer belongs to a past
+that the store does not know. The provider may have committed in it, and a second commitment would cost its bond.
+"""
 
 from __future__ import annotations
 
@@ -9,18 +13,21 @@ import msgspec
 
 from quorate.crypto.digests import value_digest
 from quorate.mail.postbox import Letter
+from quorate.model.agreement import Roster
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
 from quorate.model.evidence import Signed
 from quorate.model.offer import Offer
 from quorate.model.transaction import Answer, AskOffer, PostOffer, WithdrawOffer
-from quorate.model.units import Millis, NodeId
+from quorate.model.units import DIGEST_BYTES, Millis, NodeId
 from quorate.node.roles.provider.selftest import same_but_dates, still_true
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 
 WITHDRAWN_PAUSE_MS = 1_000
 """How long to wait if the ledger refuses an offer because a later one was withdrawn. It accepts a new one then."""
+MADE_MAX = 256
+"""How many of its offers a provider remembers. It makes a few in the longest term of an agreement."""
 
 
 class Promise:
@@ -30,22 +37,41 @@ class Promise:
         self._node = node
         self._measured, self.runtimes = measured.capabilities, runtimes
         measured = msgspec.structs.replace(measured, capabilities=self._measured + runtimes)
-        self._saved = node.ports.store.load("own_offer", b"offer")
+        self._saved, made = (
+            b"" if node.service.is_recovering else node.ports.store.load("own_offer", key) or b""
+            for key in (b"offer", b"made")
+        )
+        self._made = [made[start : start + DIGEST_BYTES] for start in range(0, len(made), DIGEST_BYTES)]
         self.offer = still_true(decode(self._saved, Offer), measured) if self._saved else measured
         self.renewal = node.alarm("offer", lambda key, turn: self.renew(turn))
 
     def begin(self, turn: Turn) -> None:
         """Posts the offer. Withdraws the offer of an earlier start that this machine can no longer keep."""
+        if not self._node.service.takes_work:
+            turn.save("own_offer", b"offer", None)
+            turn.save("own_offer", b"made", b"".join(self._made))
+            return
         last = decode(self._saved, Offer) if self._saved else self.offer
         if not same_but_dates(last, self.offer) and last.issued_ms < self.offer.issued_ms:
-            self._withdraw(last.issued_ms, turn)
+            self.withdraw(last.issued_ms, turn)
         self._post(turn)
 
-    def _withdraw(self, issued_ms: Millis, turn: Turn) -> None:
+    def is_in(self, roster: Roster) -> bool:
+        """Whether the roster names this provider by an offer that this store has made."""
+        return any(entry.offer in self._made for entry in roster.entries if entry.provider == self.offer.provider)
+
+    @property
+    def _is_off(self) -> bool:
+        return bool(self._node.disk.lack) or not self._node.service.takes_work
+
+    def withdraw(self, issued_ms: Millis, turn: Turn) -> None:
         self._ask(WithdrawOffer(network=self._node.network, issued_ms=issued_ms), turn)
 
     def _post(self, turn: Turn) -> None:
         turn.save("own_offer", b"offer", encode(self.offer))
+        if (key := value_digest(self.offer)) not in self._made:
+            self._made = [*self._made, key][-MADE_MAX:]
+        turn.save("own_offer", b"made", b"".join(self._made))
         signed = self._node.postbox.sign([self.offer])[0]
         self._ask(PostOffer(network=self._node.network, offer=signed), turn)
         half_ms = (self.offer.expires_ms - self.offer.issued_ms) // 2
@@ -58,8 +84,8 @@ class Promise:
         return self._node.ports.clock.now_ms() - self.offer.issued_ms
 
     def renew(self, turn: Turn) -> None:
-        """Posts the offer with new dates. Not while the disk is full: `room_changed` renews it once there is room."""
-        if self._node.disk.lack:
+        """Posts the offer with new dates. Not while the node takes no work: `reconsider` renews it afterwards."""
+        if self._is_off:
             return
         age_ms = self._age_ms()
         issued, expires = self.offer.issued_ms + age_ms, self.offer.expires_ms + age_ms
@@ -72,20 +98,20 @@ class Promise:
         if runtimes == self.runtimes:
             return
         if not set(self.runtimes).issubset(runtimes):
-            self._withdraw(self.offer.issued_ms, turn)
+            self.withdraw(self.offer.issued_ms, turn)
         self.runtimes = runtimes
         self.offer = msgspec.structs.replace(self.offer, capabilities=self._measured + runtimes)
         self.renew(turn)
 
-    def room_changed(self, turn: Turn) -> None:
-        if self._node.disk.lack:
+    def reconsider(self, turn: Turn) -> None:
+        if self._is_off:
             turn.save("own_offer", b"offer", None)  # so that a restarted provider does not post a withdrawn offer
-            self._withdraw(self.offer.issued_ms, turn)
+            self.withdraw(self.offer.issued_ms, turn)
         else:
             self.renew(turn)
 
     def show(self, peers: Iterable[NodeId], turn: Turn) -> None:
-        for peer in peers:
+        for peer in () if self._is_off else peers:
             turn.send(peer, self.offer, after_save=False)
 
     def asked(self, letter: Letter, turn: Turn) -> None:

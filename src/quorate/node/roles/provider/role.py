@@ -13,15 +13,17 @@ from typing import Any, NamedTuple
 import msgspec
 
 from quorate.crypto.digests import blob_digest, body_digest
+from quorate.crypto.keepsakes import open_keepsake, seal_keepsake
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import WorldError
 from quorate.execute.arrays import Arrays
 from quorate.execute.engine import Engine
 from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.jobs.events import Abandoned
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseEvent, LeaseState
 from quorate.jobs.member.state import brief_of
-from quorate.jobs.member.statements import nothing_runs
+from quorate.jobs.member.statements import claim, nothing_runs
 from quorate.mail.nouns import EVENTS, VALUES
 from quorate.mail.postbox import Letter
 from quorate.model.assignment import Assignment, Brief, CancelOrder
@@ -34,16 +36,26 @@ from quorate.model.claim import (
     RoundAbort,
     RoundClose,
 )
-from quorate.model.codec import Value, decode, noun
+from quorate.model.codec import Value, decode, encode, noun
 from quorate.model.dataset import DataUse
 from quorate.model.effects import Check, Effect, Fetch, Post, Run, Send, Stop
 from quorate.model.evidence import Proven, Signed
+from quorate.model.leaving import Obligations
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.live import AskLog
 from quorate.model.offer import Offer
 from quorate.model.settlement import Settlement
-from quorate.model.transaction import POSTED_RESULT_BYTES_MAX, Answer, AskOffer, ForceReveal, Present, Settle
-from quorate.model.units import Digest, NodeId
+from quorate.model.transaction import (
+    POSTED_RESULT_BYTES_MAX,
+    Answer,
+    AskOffer,
+    ForceCommit,
+    ForceReveal,
+    ForceRound,
+    Present,
+    Settle,
+)
+from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.complaints import ends_node
 from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after, hold_until_newer_head
@@ -74,6 +86,7 @@ LEASE: MachineKind[LeaseState, LeaseEvent, Effect] = MachineKind(
     tick=lease.LeaseTick,
     restarted=lease.Restarted(),
     ageing=LEASE_AGEING,
+    abandoned=Abandoned(),
 )
 
 
@@ -137,7 +150,23 @@ class Provider(Role):
         await self.engine.close()
 
     def room_changed(self, turn: Turn) -> None:
-        self.promise.room_changed(turn)
+        self.promise.reconsider(turn)
+
+    def service_changed(self, turn: Turn) -> None:
+        self.promise.reconsider(turn)
+
+    def wind_up(self, found: Obligations, turn: Turn) -> None:
+        """Withdraws offers that still stand. Opens commitments whose leases are gone, to save their bonds."""
+        if found.offered_ms:
+            self.promise.withdraw(Millis(found.offered_ms), turn)
+        for due in found.due:
+            is_time = self.node.ports.clock.now_ms() > due.commit_by_ms  # an earlier vote could be copied
+            if due.sealed_opening and is_time and due.agreement not in self.leases.live:
+                opening = decode(open_keepsake(self._seal_key, due.sealed_opening, due.agreement), Opening)
+                reveal = ForceReveal(
+                    network=opening.network, agreement=due.agreement, round=opening.round, opening=opening, result=b""
+                )
+                self._post(due.agreement, Post(reveal), turn)
 
     def met(self, peer: NodeId, turn: Turn) -> None:
         self.promise.show([peer], turn)
@@ -260,6 +289,11 @@ class Provider(Role):
         transaction = effect.transaction
         if isinstance(transaction, ForceReveal):
             turn.after.append(lambda: self._post_result(key, transaction))
+        elif isinstance(transaction, ForceRound | ForceCommit):
+            sealed = seal_keepsake(self._seal_key, encode(claim(self.leases.live[key]).opening), key)
+            self.node.transactions.post(
+                self, key, Post(msgspec.structs.replace(transaction, sealed_opening=sealed)), turn
+            )
         elif isinstance(transaction, Settle) and self.leases.live[key].job.core.call:
             turn.after.append(lambda: self._post_call(key, effect))
         else:
@@ -287,6 +321,8 @@ class Provider(Role):
         now_ms = node.ports.clock.now_ms()
         refusal = "disk full" if node.disk.lack else ""
         refusal = refusal or refusal_of(state, self.promise.offer, node.genesis, node.postbox, now_ms)
+        if not refusal and not self.promise.is_in(state.context.roster):
+            refusal = "its offer is from before a restore, or of a lost store"
         if refusal:
             node.complaints.tell(logging.INFO, state.node.hex()[:8], f"assignment refused: {refusal}", kind=refusal)
         else:

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TypeVar
+from collections.abc import Iterable, Mapping, Sequence
 
 from quorate.cohort.selection import wrapped_members
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
@@ -28,10 +27,8 @@ from quorate.node.roles.requester import views
 from quorate.node.roles.requester.ageing import RESULT_DAYS
 from quorate.node.roles.requester.data import DataDesk
 from quorate.node.roles.requester.role import Requester
-from quorate.node.turn import Turn
+from quorate.node.turn import Turn, in_turn
 from quorate.verify.methods import method_of
-
-T = TypeVar("T")
 
 CANCEL_MS = 60_000
 """The longest that a cancellation waits for the guests to end."""
@@ -74,7 +71,7 @@ class JobDesk:
         if submission.blobs:
             await self.blobs.put_many(submission.blobs)
         await self._require_blobs(jobs, {blob_digest(data) for data in submission.blobs})
-        begun = await self._in_turn(lambda turn: self._begin_all(submission.orders, turn))
+        begun = await in_turn(self._node.put, lambda turn: self._begin_all(submission.orders, turn))
         return Accepted(jobs=tuple(begun), draws=views.NO_DRAWS)
 
     async def _all_admitted(self, submission: Submission) -> list[Job]:
@@ -121,6 +118,7 @@ class JobDesk:
                     raise InvalidField("its bytes are not here", field=field, fix="send the blob first")
 
     def _begin_all(self, orders: Sequence[Order], turn: Turn) -> list[JobId]:
+        self._node.service.require_serving()  # it may have been drained while the orders were checked
         for order in orders:
             self._already(order)  # check all orders first, so that a conflict starts no job
         return [self._already(order) or self._begin(order, turn) for order in orders]
@@ -153,23 +151,6 @@ class JobDesk:
         turn.after.append(saved)
         self._node.calendar.use([("client_key", key)], YEAR_DAYS)
 
-    async def _in_turn(self, work: Callable[[Turn], T]) -> T:
-        """Runs `work` in the next turn. Returns its result after the turn is saved, or raises its exception."""
-        done: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-
-        def inside(turn: Turn) -> None:
-            try:
-                result = work(turn)
-            except Exception as fault:
-                if not done.done():
-                    done.set_exception(fault)
-                raise
-            turn.after.append(lambda: None if done.done() else done.set_result(result))
-            turn.failed.append(lambda fault: None if done.done() else done.set_exception(fault))
-
-        self._node.put(inside)
-        return await done
-
     async def draws(self, ask: JobIds) -> Draws:
         """The draws of jobs that wait for wrapped keys. Waits until there is at least one."""
         live = self._jobs.live
@@ -198,7 +179,7 @@ class JobDesk:
                 given = tuple(Wrap(wrap.member, wrap.sealed) for wrap in entry.wraps)
                 self._jobs.step(entry.job, Wrapped(given), turn)
 
-        await self._in_turn(inside)
+        await in_turn(self._node.put, inside)
 
     # Jobs
 
@@ -233,7 +214,7 @@ class JobDesk:
     async def cancel(self, job: JobId) -> JobState:
         """Cancels the job. Returns when it has ended and none of its guests runs any more."""
         if not self.state(job).ended_ms:
-            await self._in_turn(lambda turn: self._jobs.step(job, CancelAsked(), turn))
+            await in_turn(self._node.put, lambda turn: self._jobs.step(job, CancelAsked(), turn))
         if not self.state(job).ended_ms:
             await self._requester.waiting.until(_ended, (job,), least=1, timeout_ms=CANCEL_MS)
         return self.state(job)

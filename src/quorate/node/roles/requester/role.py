@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any
 
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
-from quorate.jobs.events import Received, Restarted, Settled, TransactionRefused
+from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import (
     JobEvent,
@@ -33,10 +33,11 @@ from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
 from quorate.model.effects import Effect, Fetch, FindOffers, Keep, Post, Send
 from quorate.model.evidence import PARCEL_BYTES_MAX, Proven, Signed
+from quorate.model.leaving import Obligations
 from quorate.model.live import LogPart, Pulse
 from quorate.model.offer import Offer
 from quorate.model.settlement import Settlement
-from quorate.model.transaction import Answer, AskContract, ContractHead, Standing
+from quorate.model.transaction import Answer, AskContract, Cancel, ContractHead, Standing
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after
@@ -71,6 +72,7 @@ class Requester(Role):
             lambda offer: self.offers.kept(offer),
             node.postbox.directory,
         )
+        self.trade.absence = node.presence.absence
         self.offers = Offers(node, self.trade)
         self.contracts = ContractDesk(node)
         self.waiting = Waiting()
@@ -89,10 +91,11 @@ class Requester(Role):
             deadline=lifecycle.deadline,
             must_save=lifecycle.must_save,
             is_over=lambda state: state.stage == "done",
-            tick=lambda: Tick(self.node.heard),
+            tick=lambda: Tick(self.node.heard, self.node.presence.departed),
             restarted=Restarted(),
             ageing=job_ageing(self.trade),
             listings=listing,
+            abandoned=Abandoned(),
         )
 
     def restore(self, turn: Turn) -> None:
@@ -103,6 +106,21 @@ class Requester(Role):
             self.offers.ask_soon()
         for job_id in list(self.jobs.live):
             self.node.attempt(job_id, partial(self.jobs.step, job_id, Returned(peer)), turn)
+
+    def parted(self, peer: NodeId, turn: Turn) -> None:
+        for job_id, state in list(self.jobs.live.items()):
+            if state.rounds and slot_of(state.current, peer):
+                self.node.attempt(job_id, partial(self.jobs.tick, job_id), turn)
+
+    def under_way(self) -> int:
+        return len(self.jobs.live)
+
+    def wind_up(self, found: Obligations, turn: Turn) -> None:
+        """Cancels the jobs that began after the backup. Their members can still have the ledger pay them."""
+        for due in found.due if self.node.service.is_recovering else ():
+            if due.may_cancel and due.agreement not in self.by_agreement:
+                cancel = Cancel(network=self.node.network, agreement=due.agreement, evidence=())
+                self.node.transactions.post(self, due.agreement, Post(cancel), turn)
 
     # Letters
 
@@ -161,6 +179,8 @@ class Requester(Role):
         briefs = [effect for effect in effects if isinstance(effect, Send) and isinstance(effect.value, Brief)]
         if briefs:
             self._send_along(job_id, briefs, turn)
+            if not self.node.presence.departed.isdisjoint(brief.to for brief in briefs):
+                self.node.put(partial(self.jobs.tick, key))  # it said goodbye after the roster was made
         for effect in effects:
             if isinstance(effect, Send):
                 turn.send(effect.to, effect.value, after_save=effect.after_save)

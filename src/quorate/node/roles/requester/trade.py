@@ -58,6 +58,8 @@ class Trade:
         self._weighed = Scores({}, {})
         self._weighed_ms = Millis(0)
         self.height = 0
+        self.absence: Callable[[NodeId], str] = lambda provider: ""
+        """Says why a provider cannot be reached."""
 
     def learn(self, signed: Signed, offer: Offer) -> None:
         self._book.learn(signed, offer)
@@ -86,8 +88,8 @@ class Trade:
 
     @property
     def ask_again_ms(self) -> int:
-        """How soon to ask the ledger for the valid offers again: sooner while a known offer is not valid yet."""
-        return ASK_SOON_MS if len(self._book) > self.standing_offers() or not len(self._book) else ASK_EVERY_MS
+        """How soon to ask the ledger for the valid offers again: sooner while there is none."""
+        return ASK_EVERY_MS if self.standing_offers() else ASK_SOON_MS
 
     def question(self) -> AskStanding:
         return AskStanding(network=self._network)
@@ -154,7 +156,7 @@ class Trade:
         """The scores of providers. The load is updated only a few times a second, so that jobs that arrive together
         share one roster."""
         if now_ms >= self._weighed_ms + WEIGH_EVERY_MS or not self._weighed.reputation:
-            self._weighed = Scores(self._reputation, self._loads(jobs), self._suites())
+            self._weighed = Scores(self._reputation, self._loads(jobs), self._suites(), self.absence)
             self._weighed_ms = now_ms
         return self._weighed
 

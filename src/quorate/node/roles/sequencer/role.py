@@ -32,6 +32,7 @@ from quorate.ledger.blocks import (
 )
 from quorate.ledger.call import KINDS, AuthenticatedTx, read_transaction
 from quorate.ledger.contracts import head_of
+from quorate.ledger.obligations import obligations_of
 from quorate.ledger.panels import is_absent
 from quorate.ledger.roll import RollCalls
 from quorate.ledger.state import NEVER_MS, State
@@ -41,6 +42,7 @@ from quorate.mail.postbox import Letter
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value, decode
 from quorate.model.evidence import Proven, Signed
+from quorate.model.leaving import AskObligations
 from quorate.model.ledger_events import Registered, WindowsOpened
 from quorate.model.settlement import Settlement
 from quorate.model.signature import Stamp
@@ -174,7 +176,12 @@ class Sequencer(Role):
     def letters(self) -> Mapping[type[Value], LetterReader]:
         posted: dict[type[Value], LetterReader] = dict.fromkeys(KINDS.values(), self._brought)
         posted |= self._herald.letters()
-        return {**posted, AskStanding: self._asked_standing, AskContract: self._asked_contract}
+        return {
+            **posted,
+            AskStanding: self._asked_standing,
+            AskContract: self._asked_contract,
+            AskObligations: self._asked_obligations,
+        }
 
     def _brought(self, letter: Letter, turn: Turn) -> None:
         self._posted(read_transaction(letter.evidence), letter.sender, turn)
@@ -182,6 +189,10 @@ class Sequencer(Role):
     def _asked_standing(self, letter: Letter, turn: Turn) -> None:
         decode(letter.body, AskStanding)
         turn.send(letter.sender, self._standing(), after_save=False)
+
+    def _asked_obligations(self, letter: Letter, turn: Turn) -> None:
+        ask = decode(letter.body, AskObligations)
+        turn.send(letter.sender, obligations_of(self.state, letter.sender, ask), after_save=True)
 
     def _asked_contract(self, letter: Letter, turn: Turn) -> None:
         ask = decode(letter.body, AskContract)

@@ -1,0 +1,99 @@
+"""A ZIP file without compression, whose comment has the digest of all names and contents. Files pass through in pieces.
+
+The digest shows damage. It is no signature: whoever can write the archive can change both.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import struct
+import zipfile
+from collections.abc import Iterable
+from pathlib import Path
+from typing import IO
+
+from blake3 import blake3
+
+from quorate.adapters.files import FILE_MODE, create_private_file, make_private_folder, sync_folder
+from quorate.errors import BadBackup, DiskFull
+
+FORM = b"quorate backup 1 "
+PIECE_BYTES = 1 << 20
+_DAMAGE = (zipfile.BadZipFile, EOFError, ValueError, RuntimeError, OverflowError, struct.error)
+
+
+def write_archive(out: IO[bytes], files: Iterable[tuple[str, Path]]) -> int:
+    """Writes the files under their names, and returns their number. A file that was removed meanwhile is left out."""
+    whole = blake3()
+    with zipfile.ZipFile(out, "w") as archive:
+        for name, path in files:
+            entry = zipfile.ZipInfo(name)
+            entry.external_attr = FILE_MODE << 16
+            try:
+                source = path.open("rb")
+            except FileNotFoundError:
+                continue
+            with source, archive.open(entry, "w", force_zip64=True) as target:
+                whole.update(_copied(name, source, target))
+        archive.comment = FORM + whole.hexdigest().encode()
+        return len(archive.infolist())
+
+
+def read_archive(source: IO[bytes], folder: Path, names: re.Pattern[str]) -> int:
+    """Writes all files into the empty `folder`, as plain private files, and returns their number. Raises BadBackup if
+    anything is wrong, or if `names` does not match a name."""
+    try:
+        with zipfile.ZipFile(source) as archive:
+            entries, whole = archive.infolist(), blake3()
+            _check(archive, os.fstat(source.fileno()).st_size, folder, names)
+            for entry in entries:
+                whole.update(_unpacked(archive, entry, folder / entry.filename))
+            if archive.comment != FORM + whole.hexdigest().encode():
+                raise bad_backup("its content does not match its digest")
+    except _DAMAGE:
+        raise bad_backup("it is cut off, damaged, or no backup") from None
+    for parent in {(folder / entry.filename).parent for entry in entries}:
+        sync_folder(parent)
+    return len(entries)
+
+
+def bad_backup(why: str) -> BadBackup:
+    return BadBackup(why, field="backup", fix="name a whole file that quorate node backup wrote")
+
+
+def _check(archive: zipfile.ZipFile, size: int, folder: Path, names: re.Pattern[str]) -> None:
+    if not archive.comment.startswith(FORM):
+        raise bad_backup("it is no backup that this version of quorate can read")
+    for entry in archive.infolist():
+        if not names.fullmatch(entry.filename):
+            raise bad_backup(f"{entry.filename[:80]!a} is no file of a node")
+        if entry.compress_type != zipfile.ZIP_STORED or not 0 <= entry.header_offset < size:
+            raise bad_backup(f"{entry.filename} is compressed or misplaced")
+    if sum(entry.file_size for entry in archive.infolist()) > size:
+        raise bad_backup("its files are larger than it is")
+    if size > shutil.disk_usage(folder).free:
+        raise DiskFull(f"the backup needs {size >> 20} MiB", field="disk", fix="free some space, then try again")
+
+
+def _unpacked(archive: zipfile.ZipFile, entry: zipfile.ZipInfo, path: Path) -> bytes:
+    try:
+        make_private_folder(path.parent)
+        descriptor = create_private_file(path)
+    except (FileExistsError, NotADirectoryError):
+        raise bad_backup(f"it has {entry.filename} twice") from None
+    with os.fdopen(descriptor, "wb") as target, archive.open(entry) as source:
+        found = _copied(entry.filename, source, target)
+        target.flush()
+        os.fsync(descriptor)
+    return found
+
+
+def _copied(name: str, source: IO[bytes], target: IO[bytes]) -> bytes:
+    """Copies a file, and returns the digest of its name and content."""
+    hasher = blake3(name.encode() + b"\0")
+    while piece := source.read(PIECE_BYTES):
+        hasher.update(piece)
+        target.write(piece)
+    return hasher.digest()

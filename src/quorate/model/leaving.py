@@ -1,0 +1,48 @@
+"""The letters of a node that stops, leaves the network, or was restored from a backup (docs/adr/0073)."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import msgspec
+
+from quorate.model.codec import Part, Value
+from quorate.model.transaction import SealedOpening
+from quorate.model.units import Bytes32, Count, Hash
+
+OBLIGATIONS_MAX = 128
+
+
+class Goodbye(Value, frozen=True, tag="goodbye"):
+    """A node says that its process ends now. The time of its clock shows whether a Hello was sent before or after."""
+
+    now_ms: Count
+
+
+class AskObligations(Value, frozen=True, tag="ask_obligations"):
+    """A node asks the ledger what it is still bound to. The answer repeats `nonce`."""
+
+    network: Hash
+    nonce: Bytes32
+
+
+class Obligation(Part, frozen=True):
+    """An open agreement in which the node has to act. `may_cancel`: it made the agreement and has not ended it.
+    `sealed_opening`: it is a member whose bond is at stake, and has not shown this opening yet. It may do so after
+    `commit_by_ms`."""
+
+    agreement: Hash
+    may_cancel: bool
+    sealed_opening: SealedOpening
+    commit_by_ms: Count
+
+
+class Obligations(Value, frozen=True, tag="obligations"):
+    """The ledger's answer. `agreements` counts the open ones that the node has made or was drawn for. `due` has some of
+    them. `offered_ms` is the time of the newest offer of the node that is not withdrawn, or 0."""
+
+    network: Hash
+    nonce: Bytes32
+    offered_ms: Count
+    agreements: Count
+    due: Annotated[tuple[Obligation, ...], msgspec.Meta(max_length=OBLIGATIONS_MAX)]

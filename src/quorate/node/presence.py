@@ -1,0 +1,60 @@
+"""Which peers are there, which have said goodbye, and which cannot be reached (docs/adr/0073)."""
+
+from __future__ import annotations
+
+from quorate.model.units import Millis, NodeId
+
+FLAP_MS = 3_000
+"""A peer may be missing so long and still be drawn. Links are gone for a moment when a session opens again, and a node
+that has just started has none yet."""
+GOODBYE_MS = 10_000
+"""A peer that is still connected so long after its goodbye has started again, and its Hello was lost."""
+
+
+class Presence:
+    """Has no IO: the node passes in what it sees. `now` is of this node's clock, `said_ms` of the peer's."""
+
+    def __init__(self) -> None:
+        self._peers: frozenset[NodeId] = frozenset()
+        self._first_ms: Millis | None = None
+        self._looked_ms = Millis(0)
+        self._missed_ms: dict[NodeId, Millis] = {}
+        self._said_ms: dict[NodeId, int] = {}
+        self._goodbyes: dict[NodeId, Millis] = {}
+
+    def look(self, peers: frozenset[NodeId], now: Millis) -> frozenset[NodeId]:
+        """Takes the peers that are connected now, and returns those that have appeared."""
+        self._first_ms, self._looked_ms = self._first_ms or now, now
+        self._missed_ms |= dict.fromkeys(self._peers - peers, now)
+        fresh, self._peers = peers - self._peers, peers
+        fresh |= {peer for peer, came_ms in self._goodbyes.items() if peer in peers and now > came_ms + GOODBYE_MS}
+        for peer in fresh:
+            self._goodbyes.pop(peer, None)
+        return fresh
+
+    def hello(self, peer: NodeId, said_ms: int) -> None:
+        """Letters may overtake each other, so only a later Hello takes a goodbye back."""
+        if said_ms > self._said_ms.get(peer, 0):
+            self._said_ms[peer] = said_ms
+            self._goodbyes.pop(peer, None)
+
+    def goodbye(self, peer: NodeId, said_ms: int, now: Millis) -> bool:
+        """Returns whether this is news."""
+        if said_ms < self._said_ms.get(peer, 0) or peer in self._goodbyes:
+            return False
+        self._said_ms[peer], self._goodbyes[peer] = said_ms, now
+        return True
+
+    @property
+    def departed(self) -> frozenset[NodeId]:
+        """The peers that have said goodbye and have not come back."""
+        return frozenset(self._goodbyes)
+
+    def absence(self, peer: NodeId) -> str:
+        """Why a peer should not be drawn; the text continues "it ...". Empty if it may be."""
+        if peer in self._goodbyes:
+            return "has said goodbye"
+        if peer in self._peers or self._first_ms is None:
+            return ""
+        missing_ms = self._looked_ms - self._missed_ms.get(peer, self._first_ms)
+        return "cannot be reached from this node" if missing_ms > FLAP_MS else ""

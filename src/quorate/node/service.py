@@ -1,0 +1,128 @@
+"""Whether a node takes new work. Its owner may drain it or let it leave, and after a restore it recovers first.
+
+    serving ◀──resume / drain──▶ drained ──leave──▶ left ──resume──▶ serving
+    a store from a backup: recovering, until the ledger has nothing open for this node; then as its owner wished
+
+A node that does not serve asks the ledger what it is still bound to, and its roles end that (docs/adr/0073).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from functools import partial
+from typing import TYPE_CHECKING, Literal
+
+from quorate.errors import NoNetwork, NotServing
+from quorate.mail.postbox import Letter
+from quorate.model.codec import decode
+from quorate.model.leaving import AskObligations, Obligations
+from quorate.node.turn import Turn, in_turn
+from quorate.ports import Row
+
+if TYPE_CHECKING:
+    from quorate.node.shell import Shell
+
+log = logging.getLogger("quorate.node")
+
+ServiceWish = Literal["serving", "drained", "left"]
+RESTORED = Row("service", b"restored", b"yes")
+"""Marks a store that may lack a part of what its node has done."""
+_WISH = ("service", b"wish")
+_WISHES: dict[bytes | None, ServiceWish] = {b"drained": "drained", b"left": "left"}
+
+ASK_AGAIN_S = 1.0
+ASKS_MAX = 15
+_REFUSALS = {
+    "drained": ("this node is drained and takes no new jobs", "quorate node resume"),
+    "left": ("this node has left the network", "quorate node resume"),
+    "recovering": (
+        "this node was restored, and the ledger still ends the jobs that were open",
+        "wait until quorate node status says serving",
+    ),
+}
+
+
+class Service:
+    """`wish` is what the owner asked for last. It is saved, so it holds after a restart."""
+
+    def __init__(self, node: Shell) -> None:
+        self._node = node
+        self.wish = _WISHES.get(node.ports.store.load(*_WISH), "serving")
+        self.is_recovering = node.ports.store.load(RESTORED.kind, RESTORED.key) is not None
+        self._asked: dict[bytes, asyncio.Future[Obligations]] = {}
+
+    @property
+    def state(self) -> str:
+        return "recovering" if self.is_recovering else self.wish
+
+    @property
+    def takes_work(self) -> bool:
+        return self.state == "serving"
+
+    def require_serving(self) -> None:
+        if not self.takes_work:
+            why, fix = _REFUSALS[self.state]
+            raise NotServing(why, field="node", fix=fix)
+
+    def begin(self, turn: Turn) -> None:
+        if not self.takes_work:
+            self._node.spawn(self._wind_up())
+
+    async def change(self, wish: ServiceWish) -> None:
+        """Returns when the wish is on disk."""
+        await in_turn(self._node.put, partial(self._change, wish))
+
+    def _change(self, wish: ServiceWish, turn: Turn) -> None:
+        took_work, self.wish = self.takes_work, wish
+        turn.save(*_WISH, wish.encode())
+        if self.takes_work != took_work:
+            self._tell_roles(turn)
+
+    def _tell_roles(self, turn: Turn) -> None:
+        log.info("this node is now %s", self.state)
+        for role in self._node.roles:
+            role.service_changed(turn)
+
+    async def _wind_up(self) -> None:
+        """Asks until nothing is left. Each answer lets the roles act."""
+        while not self.takes_work:
+            with contextlib.suppress(NoNetwork):
+                found = await self.obligations()
+                if not found.agreements and not found.offered_ms:
+                    break
+            await asyncio.sleep(ASK_AGAIN_S)
+        if self.is_recovering:
+            self._node.put(self._recovered)
+
+    def _recovered(self, turn: Turn) -> None:
+        self.is_recovering = False
+        turn.save(RESTORED.kind, RESTORED.key, None)
+        self._tell_roles(turn)
+
+    async def obligations(self) -> Obligations:
+        """What the ledger says after this call. Raises NoNetwork if it does not answer."""
+        node = self._node
+        ask = AskObligations(network=node.network, nonce=node.ports.entropy.draw(32))
+        answer = self._asked[ask.nonce] = asyncio.get_running_loop().create_future()
+        try:
+            for _ in range(ASKS_MAX):
+                node.put(lambda turn: turn.send(node.ports.chain.address, ask, after_save=True))
+                await asyncio.wait([answer], timeout=ASK_AGAIN_S)
+                if answer.done():
+                    return answer.result()
+        finally:
+            del self._asked[ask.nonce]
+        fix = "try again when quorate node status shows that it is connected"
+        raise NoNetwork(f"the ledger does not answer; this node is {self.state}", field="ledger", fix=fix)
+
+    def answered(self, letter: Letter, turn: Turn) -> None:
+        found = decode(letter.body, Obligations)
+        answer = self._asked.get(found.nonce)
+        if answer is None or answer.done() or not self._node.ports.chain.speaks(letter.sender):
+            return
+        answer.set_result(found)
+        if not self.takes_work:
+            for role in self._node.roles:
+                role.wind_up(found, turn)
