@@ -23,7 +23,6 @@ from quorate.jobs.requester.state import JobState
 from quorate.ledger import closing, settle
 from quorate.model.effects import Run
 from quorate.node.disk import Disk
-from quorate.node.roles.requester.desk import JobDesk
 from quorate.verify import verdicts
 from quorate.verify.methods.quorum import Quorum
 
@@ -171,12 +170,12 @@ def terminal_state_moves(patch: pytest.MonkeyPatch) -> None:
 def submission_forgotten(patch: pytest.MonkeyPatch) -> None:
     """The door acknowledges a job that is in memory only."""
 
-    async def in_turn(desk: JobDesk, work: Any) -> Any:
+    async def in_turn(put: Any, work: Any) -> Any:
         done = asyncio.get_running_loop().create_future()
-        desk._node.put(lambda turn: done.set_result(work(turn)))
+        put(lambda turn: done.set_result(work(turn)))
         return await done
 
-    patch.setattr(JobDesk, "_in_turn", in_turn)
+    patch.setattr("quorate.node.roles.requester.desk.in_turn", in_turn)
 
 
 class Planted(NamedTuple):
