@@ -77,6 +77,23 @@ def sync_folder(folder: Path) -> None:
         os.close(descriptor)
 
 
+def replace_file(path: Path, data: bytes) -> None:
+    """After a power cut, `path` has all of its old content or all of `data`. Raises DiskFull or WorldError."""
+    fresh = path.with_name(f"{path.name}.new")
+    try:
+        fresh.unlink(missing_ok=True)
+        descriptor = create_private_file(fresh)
+        try:
+            write_all(descriptor, data)
+            sync_descriptor(descriptor)
+        finally:
+            os.close(descriptor)
+        fresh.replace(path)
+        sync_folder(path.parent)
+    except OSError as fault:
+        raise world_error(fault, path, "writing") from None
+
+
 class ProcessLock:
     """A lock on a file with at most one holder, over all processes and also within this one.
 

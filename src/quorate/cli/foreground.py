@@ -11,9 +11,11 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from quorate.client.client import Client
+    from quorate.doors.verbs import Verb
 
 NOTHING_DONE = "interrupted; nothing was changed"
 _farewell = NOTHING_DONE
+Q = TypeVar("Q")
 T = TypeVar("T")
 
 
@@ -52,6 +54,22 @@ def run(work: Callable[[], Awaitable[T]]) -> T:
         return asyncio.run(interruptible())
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
+def ask(verb: Verb[Q, T], question: Q, wait_ms: int = 0) -> T:
+    """Asks the node under QUORATE_HOME one verb. This needs no key of a user, which a provider's machine lacks."""
+    from quorate.client.courier import Courier
+    from quorate.node.config import home_folder
+    from quorate.node.home import DOOR
+
+    async def inside() -> T:
+        courier = Courier(home_folder() / DOOR)
+        try:
+            return await courier.ask(verb, question, wait_ms)
+        finally:
+            await courier.close()
+
+    return run(inside)
 
 
 def with_client(work: Callable[[Client], Awaitable[int]]) -> int:

@@ -19,6 +19,13 @@ from quorate.client.live import Live
 from quorate.client.results import Result
 from quorate.client.sealing import Parties
 from quorate.language.state import EMPTY_STATE
+from quorate.model.admission_views import (
+    USUAL_MINUTES,
+    InvitationView,
+    MemberView,
+    NewInvitation,
+    RemovalView,
+)
 from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
@@ -151,6 +158,33 @@ class Quorate:
 
     def remove_data(self, name: str) -> None:
         self._run(self._client.remove_data(name))
+
+    def invite(
+        self,
+        *,
+        operator: str = "",
+        neighbourhood: str = "",
+        role: str = "",
+        machines: int = 1,
+        minutes: int = USUAL_MINUTES,
+    ) -> NewInvitation:
+        return self._run(
+            self._client.invite(
+                operator=operator, neighbourhood=neighbourhood, role=role, machines=machines, minutes=minutes
+            )
+        )
+
+    def invitations(self) -> tuple[InvitationView, ...]:
+        return self._run(self._client.invitations())
+
+    def revoke_invitation(self, invitation: str) -> InvitationView:
+        return self._run(self._client.revoke_invitation(invitation))
+
+    def members(self) -> tuple[MemberView, ...]:
+        return self._run(self._client.members())
+
+    def remove_member(self, node: str, *, keep_invitation: bool = False) -> RemovalView:
+        return self._run(self._client.remove_member(node, keep_invitation=keep_invitation))
 
     def contract(self, contract: str, *accounts: bytes) -> ContractHead:
         return self._run(self._client.contract(contract, *accounts))

@@ -41,6 +41,15 @@ from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.guard import CONTRACTS
 from quorate.language.state import EMPTY_STATE, ContractState
 from quorate.market.pricing import storage_price
+from quorate.model.admission_views import (
+    USUAL_MINUTES,
+    InvitationOrder,
+    InvitationView,
+    MemberView,
+    NewInvitation,
+    RemovalOrder,
+    RemovalView,
+)
 from quorate.model.codec import decode, encode
 from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
@@ -330,6 +339,32 @@ class Client:
         )
         await self._courier.ask(verbs.deploy, order)
         return key.hex()
+
+    async def invite(
+        self,
+        *,
+        operator: str = "",
+        neighbourhood: str = "",
+        role: str = "",
+        machines: int = 1,
+        minutes: int = USUAL_MINUTES,
+    ) -> NewInvitation:
+        """Makes an invitation; `InvitationOrder` explains the defaults. Only the founder's node can do this."""
+        return await self._courier.ask(verbs.invite, InvitationOrder(operator, neighbourhood, role, machines, minutes))
+
+    async def invitations(self) -> tuple[InvitationView, ...]:
+        return tuple(await self._courier.ask(verbs.invitations, None))
+
+    async def revoke_invitation(self, invitation: str) -> InvitationView:
+        return await self._courier.ask(verbs.revoke_invitation, verbs.invitation_named(invitation))
+
+    async def members(self) -> tuple[MemberView, ...]:
+        """The members, with those that were removed."""
+        return tuple(await self._courier.ask(verbs.members, None))
+
+    async def remove_member(self, node: str, *, keep_invitation: bool = False) -> RemovalView:
+        """Removes the member with this name or id for ever, and revokes its invitation. Raises NotAMember."""
+        return await self._courier.ask(verbs.remove_member, RemovalOrder(node, keep_invitation))
 
     async def explain(self, job: str) -> Explanation:
         """Why the job is in its present state: which rule left which provider out, which clock is running, and its

@@ -17,6 +17,7 @@ from quorate.doors import rest
 from quorate.doors.desks import desks_of
 from quorate.errors import QuorateError
 from quorate.node.config import NodeConfig, load_config
+from quorate.node.starting import start
 from quorate.node.wiring import build
 
 
@@ -31,7 +32,7 @@ async def serve(config: NodeConfig) -> int:
     # There is almost no cyclic garbage here. Searching for it often would cost more than the jobs themselves.
     gc.freeze()
     gc.set_threshold(50_000, 20, 20)
-    await node.start()
+    await start(config, node)
     door = asyncio.ensure_future(rest.serve(desks_of(node), config.folder / "door.sock"))
     waits = [asyncio.ensure_future(stop.wait()), asyncio.ensure_future(node.failed()), door]
     done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)

@@ -9,7 +9,7 @@ import msgspec
 from quorate.model.codec import Value
 from quorate.model.identity import KeyBundle
 from quorate.model.signature import SignatureBytes
-from quorate.model.units import KIB, MIB, Count, Hash, Ms, Node, Word
+from quorate.model.units import KIB, MIB, Count, Hash, Ms, Word
 
 SECRET_BYTES = 16
 MemberRole = Literal["provider", "requester", "validator"]
@@ -51,10 +51,10 @@ class JoinRequest(Value, frozen=True, tag="join_request"):
 class RenewRequest(Value, frozen=True, tag="renew_request"):
     """A member asks for a new certificate for `tls_key`. It needs no old one."""
 
-    size_max = 4 * KIB
+    size_max = 8 * KIB
 
     network: Hash
-    member: Node
+    bundle: KeyBundle
     tls_key: Pem
     now_ms: Ms
 

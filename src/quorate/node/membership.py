@@ -37,6 +37,11 @@ class Member(NamedTuple):
     removed_ms: int = 0
     user: NodeId | None = None
 
+    @property
+    def is_user(self) -> bool:
+        """A user of the genesis has an account, but no machine and no certificate."""
+        return self.role == "requester"
+
 
 class Members:
     """`ids` are the nodes that this one hears. `known` counts the changes that it has taken. The keys of former members

@@ -14,15 +14,18 @@ from quorate.adapters.chain.sequencer import SequencerChain
 from quorate.adapters.chunk_folder import ChunkFolder
 from quorate.adapters.clock import SystemClock
 from quorate.adapters.entropy import SystemEntropy
-from quorate.adapters.files import lack_of_room
+from quorate.adapters.files import lack_of_room, replace_file
 from quorate.adapters.keys import read_secret
 from quorate.adapters.storage.sqlite import SqliteStore
+from quorate.adapters.transport.endpoints import parse_endpoint
+from quorate.adapters.transport.limits import check_room
 from quorate.adapters.transport.mesh_settings import Credentials, MeshSettings
 from quorate.adapters.transport.zenoh import ZenohTransport
+from quorate.crypto.credentials import Authority, TlsKey
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
-from quorate.errors import InvalidField
+from quorate.errors import InvalidField, UnreadableFile
 from quorate.execute.containers.engine import Containers, WithContainers
 from quorate.execute.engine import FULL, Engine
 from quorate.execute.pool.isolate import WorkerPool
@@ -32,8 +35,10 @@ from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer
 from quorate.model.units import NodeId
+from quorate.node.admission.renewal import Papers
 from quorate.node.config import NodeConfig, load_genesis
 from quorate.node.role import Role
+from quorate.node.roles.authority.role import AuthorityRole, Office
 from quorate.node.roles.provider.memory import memory_for_a_guest
 from quorate.node.roles.provider.role import Duty, Provider
 from quorate.node.roles.provider.selftest import measured_offer
@@ -101,7 +106,29 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
     return Provider(node, Duty(engine, seal_key, measure, runtimes))
 
 
+def _authority(config: NodeConfig, node: Shell) -> AuthorityRole:
+    home, desk = Path(config.home), parse_endpoint(config.desk, "desk")
+    certifier = Authority(TlsKey.from_pem(read_secret(home / "authority.key")), _read_pem(home / "authority.pem"))
+    known = (parse_endpoint(text, "connect") for text in (*config.connect, config.listen) if text)
+    connect = tuple(str(one._replace(host=desk.host) if one.is_wildcard else one) for one in known)
+    return AuthorityRole(node, Office(certifier, str(desk), connect, partial(check_room, hubs=node.genesis.hubs)))
+
+
+def papers_of(config: NodeConfig) -> Papers:
+    path, key = config.folder / "tls.pem", TlsKey.from_pem(read_secret(config.folder / "tls.key"))
+    certificate_pem = _read_pem(path) if path.exists() else b""
+    return Papers(_read_pem(Path(config.home) / "authority.pem"), certificate_pem, key, partial(replace_file, path))
+
+
+def _read_pem(path: Path) -> bytes:
+    try:
+        return path.read_bytes()
+    except OSError as fault:
+        raise UnreadableFile(f"{path}: {fault.strerror}", field="certificate", fix="put it back from a copy") from None
+
+
 ROLES: Mapping[str, Callable[[NodeConfig, Shell], Role]] = {
+    "authority": _authority,
     "provider": _provider,
     "requester": lambda config, node: Requester(node),
     "sequencer": lambda config, node: Sequencer(node, USUAL_PACE.keeping(config.keep_days)),

@@ -11,6 +11,14 @@ network = App(
     help="Create a network for many machines; invite and remove members.",
     help_epilogue=epilogue("quorate network create --listen 10.0.0.1:7700", *WORLD),
 )
+for name, purpose in {
+    "invite": "Print a line with which machines join.",
+    "invitations": "Show the invitations.",
+    "revoke": "Take an invitation back.",
+    "members": "Show the members.",
+    "remove": "Remove a member for ever.",
+}.items():
+    network.command(f"quorate.cli.machines.admission:{name}_app", name=name, help=purpose)
 
 node = App(
     name="node",

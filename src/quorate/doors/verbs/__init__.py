@@ -8,6 +8,14 @@ A verb checks the question and whether the job is the caller's. Then the desk do
 package, so it imports the node for annotations only. Each subject has a file, which must be imported here.
 """
 
+from quorate.doors.verbs.admission import (
+    invitation_named,
+    invitations,
+    invite,
+    members,
+    remove_member,
+    revoke_invitation,
+)
 from quorate.doors.verbs.blobs import BlobName, NamedBlob, get_blob, has_blob, missing_blobs, put_blob
 from quorate.doors.verbs.contracts import contract, deploy
 from quorate.doors.verbs.data_sets import (
@@ -72,8 +80,12 @@ __all__ = [
     "has_blob",
     "held_data",
     "hold_data",
+    "invitation_named",
+    "invitations",
+    "invite",
     "listing",
     "live",
+    "members",
     "missing_blobs",
     "network",
     "problems",
@@ -82,8 +94,10 @@ __all__ = [
     "quote",
     "receipt",
     "release_data",
+    "remove_member",
     "require_job_id",
     "result",
+    "revoke_invitation",
     "status",
     "submit",
     "wait",

@@ -67,7 +67,7 @@ class Verb(Generic[Q, A]):
                 f"may not ask {self.name}", field="caller", limit="the owner of the node", fix="ask through its socket"
             )
         if self.role not in desks:
-            fix = f"ask a node that has the role {self.role}"
+            fix = f"ask a node that has the role {self.role}" + ": the founder's" * (self.role == "authority")
             raise PolicyRefused(f"this node cannot answer {self.name}", field="role", limit=self.role, fix=fix)
         return await self._function(desks[self.role], caller, ask)
 

@@ -2,21 +2,11 @@
 
 from __future__ import annotations
 
-import re
-
-from quorate.errors import ClockSkew, InvalidField, InvitationRefused
+from quorate.errors import ClockSkew, InvitationRefused
 
 NEWCOMER_SKEW_MS_MAX = 60_000
 """Well below what members allow each other: two newcomers may err in opposite directions, and clocks drift."""
 ASK_FOR_ONE = "ask the founder for a new invitation: quorate network invite"
-_NAME = re.compile(r"[a-z0-9][a-z0-9._-]{0,62}")
-
-
-def check_name(name: str, field: str) -> None:
-    """Names are shown in terminals and compared by people, so they have few kinds of characters."""
-    if not _NAME.fullmatch(name):
-        limit = "1 to 63 of a-z 0-9 . _ -, a letter or digit first"
-        raise InvalidField(ascii(name[:70]), field=field, limit=limit, fix=f"choose another --{field}")
 
 
 def check_clock(asker_ms: int, desk_ms: int, skew_ms_max: int) -> None:

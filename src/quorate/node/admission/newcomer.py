@@ -14,11 +14,12 @@ from quorate.crypto.signing import Identity
 from quorate.errors import WrongNetwork
 from quorate.model.admission import DeskTerms, JoinRequest, MemberRole, Welcome
 from quorate.model.codec import entry_in
+from quorate.model.members import check_name
 from quorate.model.network import read_genesis, require_spoken
 from quorate.model.units import Millis, NodeId
 from quorate.node.admission import puzzle
 from quorate.node.admission.calling import AskDesk, call_desk
-from quorate.node.admission.checks import ASK_FOR_ONE, NEWCOMER_SKEW_MS_MAX, check_clock, check_name, check_uninvited
+from quorate.node.admission.checks import ASK_FOR_ONE, NEWCOMER_SKEW_MS_MAX, check_clock, check_uninvited
 from quorate.node.admission.forms import read_answer, signed_request
 from quorate.node.admission.invitation import Invitation
 

@@ -1,0 +1,164 @@
+"""`quorate network invite | invitations | revoke | members | remove`."""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING, Literal
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.model.admission_views import USUAL_MINUTES, InvitationOrder, RemovalOrder
+
+if TYPE_CHECKING:
+    from quorate.model.admission_views import InvitationView, NewInvitation
+
+REFUSALS = (errors.InvalidField, errors.PolicyRefused, *WORLD)
+
+invite_app = App(
+    name="invite",
+    help_epilogue=epilogue("quorate network invite\nquorate network invite --operator acme --machines 50", *REFUSALS),
+)
+invitations_app = App(
+    name="invitations", help_epilogue=epilogue("quorate network invitations", errors.PolicyRefused, *WORLD)
+)
+revoke_app = App(name="revoke", help_epilogue=epilogue("quorate network revoke 3fa9c1d27b04", *REFUSALS))
+members_app = App(name="members", help_epilogue=epilogue("quorate network members", *WORLD))
+remove_app = App(name="remove", help_epilogue=epilogue("quorate network remove acme-7", errors.NotAMember, *REFUSALS))
+
+
+@invite_app.default
+def invite(
+    *,
+    operator: str = "",
+    neighbourhood: str = "",
+    role: Literal["provider", "requester"] | None = None,
+    machines: int = 1,
+    minutes: int = USUAL_MINUTES,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Print a line with which machines join this network. Run it on the founder's machine.
+
+    The line has a secret. Whoever reads it can join, so hand it over privately.
+
+    Parameters
+    ----------
+    operator
+        Who runs the machines. All machines of an operator get one vote in a job (default: a new operator).
+    neighbourhood
+        One word for operators who may work together (default: the one it has, else the operator itself).
+    role
+        The only role in which they may join (default: the newcomer chooses).
+    machines
+        How many machines may join with this line.
+    minutes
+        How long the line is good.
+    """
+    from quorate.doors import verbs
+
+    foreground.on_interruption("interrupted; nobody has seen the line of this invitation, so nobody can use it")
+    made = foreground.ask(verbs.invite, InvitationOrder(operator, neighbourhood, role or "", machines, minutes))
+    if output.json:
+        render.say_json(made)
+    else:
+        say_invitation(made, minutes)
+    return 0
+
+
+def say_invitation(made: NewInvitation, minutes: int = USUAL_MINUTES) -> None:
+    command = "ledger" if made.roles == ("validator",) else "node"
+    render.say(f"join with: quorate {command} join {made.line}" + " --role requester" * (made.roles == ("requester",)))
+    uses = "one use" if made.machines == 1 else f"{made.machines} uses"
+    near = f" in {made.neighbourhood}" if made.neighbourhood != made.operator else ""
+    render.say(f"{uses}, {render.plural(minutes, 'minute')}; {' or '.join(made.roles)} of {made.operator}{near}")
+    render.say(f"take it back: quorate network revoke {made.id}")
+
+
+@invitations_app.default
+def invitations(*, output: OutputOptions = PLAIN) -> int:
+    """Show the invitations, without their secrets. Run it on the founder's machine."""
+    from quorate.doors import verbs
+
+    views = foreground.ask(verbs.invitations, None)
+    if output.json:
+        render.say_json({"invitations": views})
+    elif views:
+        render.say_table(("id", "operator", "neighbourhood", "role", "used", "state"), map(_row, views))
+    else:
+        render.say("no invitations; quorate network invite makes one")
+    return 0
+
+
+def _row(view: InvitationView) -> tuple[str, ...]:
+    left = f" for {render.age(view.expires_ms - time.time_ns() // 1_000_000)}" if view.state == "open" else ""
+    used = f"{view.used} of {view.machines}"
+    return view.id, view.operator, view.neighbourhood, " or ".join(view.roles), used, view.state + left
+
+
+@revoke_app.default
+def revoke(invitation: str, /, *, output: OutputOptions = PLAIN) -> int:
+    """Let nobody else join with an invitation. Those who have joined stay.
+
+    Parameters
+    ----------
+    invitation
+        The id that `quorate network invitations` shows.
+    """
+    from quorate.doors import verbs
+
+    foreground.on_interruption("interrupted; quorate network invitations shows whether it is revoked")
+    view = foreground.ask(verbs.revoke_invitation, verbs.invitation_named(invitation))
+    if output.json:
+        render.say_json(view)
+    else:
+        render.say(f"{view.id}: revoked; {render.plural(view.used, 'machine')} had joined with it")
+    return 0
+
+
+@members_app.default
+def members(*, removed: bool = False, output: OutputOptions = PLAIN) -> int:
+    """Show the members, and which of them this machine reaches.
+
+    Parameters
+    ----------
+    removed
+        Show former members too.
+    """
+    from quorate.doors import verbs
+
+    views = [view for view in foreground.ask(verbs.members, None) if removed or view.state != "removed"]
+    if output.json:
+        render.say_json({"members": views})
+    else:
+        rows = [(v.name, render.short(v.id), v.role, v.operator or "-", v.neighbourhood or "-", v.state) for v in views]
+        render.say_table(("name", "id", "role", "operator", "neighbourhood", "state"), rows)
+    return 0
+
+
+@remove_app.default
+def remove(node: str, /, *, keep_invitation: bool = False, output: OutputOptions = PLAIN) -> int:
+    """Remove a member for ever. Run it on the founder's machine.
+
+    Every node cuts it off, and it gets no further certificate. Its jobs go to the reserves.
+
+    Parameters
+    ----------
+    node
+        The name or the id that `quorate network members` shows.
+    keep_invitation
+        Do not revoke the invitation with which it joined, although it could come back with it under new keys.
+    """
+    from quorate.doors import verbs
+
+    foreground.on_interruption("interrupted; the removal may go on: see quorate network members")
+    view = foreground.ask(verbs.remove_member, RemovalOrder(node, keep_invitation))
+    if output.json:
+        render.say_json(view)
+        return 0
+    render.say(f"{view.name} ({render.short(view.id)}): removed; its offers have ended, and every node cuts it off")
+    if view.revoked:
+        render.say(f"it knows invitation {view.revoked}, which is now revoked; quorate network invite makes another")
+    return 0

@@ -1,0 +1,80 @@
+"""What the owner of a node says and sees of invitations and members. It travels as JSON."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+import msgspec
+
+USUAL_MINUTES = 15
+MINUTES_MAX = 366 * 24 * 60
+MACHINES_MAX = 4096
+MemberState = Literal["this node", "reachable", "unreachable", "removed"]
+InvitationState = Literal["open", "used", "expired", "revoked"]
+
+
+def shown_role(ledger_role: str) -> str:
+    """The role of a machine in the word of `--role`."""
+    return "requester" if ledger_role == "node" else ledger_role
+
+
+class InvitationOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Without an `operator`, the invitation gets a new one. Without a `neighbourhood`, an operator keeps what it
+    has, or is its own. `role` is provider, requester or validator; without it, a newcomer chooses one of the first
+    two."""
+
+    operator: str = ""
+    neighbourhood: str = ""
+    role: str = ""
+    machines: int = 1
+    minutes: int = USUAL_MINUTES
+
+
+class InvitationView(msgspec.Struct, frozen=True):
+    """An invitation without its secret. `used` of its `machines` have joined."""
+
+    id: str
+    state: InvitationState
+    roles: tuple[str, ...]
+    operator: str
+    neighbourhood: str
+    machines: int
+    used: int
+    expires_ms: int
+
+
+class NewInvitation(InvitationView, frozen=True):
+    """`line` is what a newcomer pastes. It has the secret, which the node does not keep."""
+
+    line: str
+
+    def __repr__(self) -> str:
+        return f"NewInvitation({self.id})"
+
+
+class MemberView(msgspec.Struct, frozen=True):
+    """A member as one node sees it. Two members that are both behind NAT see each other as `unreachable`."""
+
+    id: str
+    name: str
+    role: str
+    operator: str
+    neighbourhood: str
+    state: MemberState
+    joined_ms: int
+
+
+class RemovalOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """`node` is the name of a member, or at least eight digits of its id. The member knows the secret of its invitation
+    and could come back with new keys. So that invitation is revoked, except with `keep_invitation`."""
+
+    node: str
+    keep_invitation: bool = False
+
+
+class RemovalView(msgspec.Struct, frozen=True):
+    """`revoked` is the id of the invitation that was revoked with the member, if one was."""
+
+    id: str
+    name: str
+    revoked: str

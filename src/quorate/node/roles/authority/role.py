@@ -1,0 +1,255 @@
+"""The authority's role: it keeps invitations, and asks the ledger to register and to remove members.
+
+One save spends the use of an invitation and records the transaction that is owed for it. The transaction is posted
+again after each restart, until the ledger's event has come, or its refusal, which gives the use back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import Generic, NamedTuple, TypeAlias, TypeVar
+
+import msgspec
+
+from quorate.crypto.credentials import Authority, fingerprint_of
+from quorate.crypto.signing import node_id
+from quorate.errors import InvalidField, NoNetwork, NotAMember, PolicyRefused, UserError
+from quorate.ledger.status import Status
+from quorate.model.admission import SECRET_BYTES, JoinRequest
+from quorate.model.admission_views import InvitationOrder, InvitationView, NewInvitation, RemovalOrder, RemovalView
+from quorate.model.codec import Value
+from quorate.model.effects import Post
+from quorate.model.transaction import Answer, Register, Remove
+from quorate.model.units import DAY_MS, NodeId
+from quorate.node.admission.invitation import Invitation
+from quorate.node.membership import Member
+from quorate.node.role import Role
+from quorate.node.roles.authority import rules
+from quorate.node.roles.authority.rules import Grant
+from quorate.node.rows import pack, unpack
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn, in_turn
+from quorate.ports import Store
+
+R = TypeVar("R", bound=msgspec.Struct)
+_End: TypeAlias = asyncio.Future[UserError | None]
+"""How a transaction has ended: with a refusal, or well."""
+
+LEDGER_WAIT_S = 25
+EXPIRED_KEPT_MS = 30 * DAY_MS
+"""So long, a newcomer hears that its invitation has expired, and not that it is unknown."""
+REFUSED_KEPT_MAX = 1024
+
+
+class Office(NamedTuple):
+    """What the authority gets from its machine. `address` is that of its desk, and `connect` has those of the founder's
+    processes on the mesh. `check_room` raises PolicyRefused if a mesh of so many members takes no further one."""
+
+    certifier: Authority
+    address: str
+    connect: tuple[str, ...]
+    check_room: Callable[[int], None]
+
+
+class _Refused(msgspec.Struct, frozen=True):
+    time_ms: int
+
+
+class _Saved(Generic[R]):
+    """A small table that is both in memory and in the store."""
+
+    def __init__(self, store: Store, kind: str, form: type[R]) -> None:
+        self._kind = kind
+        self.rows = {key: unpack(row, form) for key, row in store.scan(kind)}
+
+    def put(self, key: bytes, row: R, turn: Turn) -> None:
+        turn.put(self.rows, key, row)
+        turn.save(self._kind, key, pack(row))
+
+    def drop(self, key: bytes, turn: Turn) -> None:
+        if turn.drop(self.rows, key) is not None:
+            turn.save(self._kind, key, None)
+
+
+class AuthorityRole(Role):
+    name = "authority"
+
+    def __init__(self, node: Shell, office: Office) -> None:
+        if node.node_id != node.genesis.joining.authority:
+            fix = "take it out of config.json"
+            raise InvalidField("the genesis names another node as the authority", field="roles", fix=fix)
+        self.node = node
+        self.office = office
+        self._now = node.ports.clock.now_ms
+        self._grants = _Saved(node.ports.store, "invitation", Grant)
+        self._joining = _Saved(node.ports.store, "owed_register", Register)
+        self._removing = _Saved(node.ports.store, "owed_remove", Remove)
+        self._refused = _Saved(node.ports.store, "refused_newcomer", _Refused)
+        self._ends: dict[Value, _End] = {}
+
+    # Invitations
+
+    async def invite(self, order: InvitationOrder) -> NewInvitation:
+        secret = self.node.ports.entropy.draw(SECRET_BYTES)
+        grant = await in_turn(self.node.put, partial(self._grant, order, secret))
+        line = Invitation(self.office.address, fingerprint_of(self.office.certifier.certificate_pem), secret)
+        return NewInvitation(**msgspec.structs.asdict(self._view(grant)), line=str(line))
+
+    def _grant(self, order: InvitationOrder, secret: bytes, turn: Turn) -> Grant:
+        now = self._now()
+        for old in [grant for grant in self._grants.rows.values() if grant.expires_ms + EXPIRED_KEPT_MS < now]:
+            self._grants.drop(old.key, turn)
+        promised = {one.operator: one.neighbourhood for one in self._grants.rows.values() if one.state(now) == "open"}
+        known = promised | {one.operator: one.neighbourhood for one in self._present()}
+        grant = rules.new_grant(order, secret, known, now)
+        self._grants.put(grant.key, grant, turn)
+        return grant
+
+    def invitations(self) -> list[InvitationView]:
+        return sorted(map(self._view, self._grants.rows.values()), key=lambda view: (view.expires_ms, view.id))
+
+    async def revoke(self, invitation: str) -> InvitationView:
+        return self._view(await in_turn(self.node.put, partial(self._revoke, invitation)))
+
+    def _revoke(self, invitation: str, turn: Turn) -> Grant:
+        grant = next((one for one in self._grants.rows.values() if one.key.hex() == invitation), None)
+        if grant is None:
+            raise InvalidField("none has this id", field="invitation", fix="quorate network invitations lists them")
+        self._grants.put(grant.key, msgspec.structs.replace(grant, revoked=True), turn)
+        return self._grants.rows[grant.key]
+
+    def _view(self, grant: Grant) -> InvitationView:
+        terms = grant.roles, grant.operator, grant.neighbourhood, grant.machines, len(grant.used_by), grant.expires_ms
+        return InvitationView(grant.key.hex(), grant.state(self._now()), *terms)
+
+    def _grant_of(self, account: NodeId) -> Grant | None:
+        return next((grant for grant in self._grants.rows.values() if account in grant.used_by), None)
+
+    # Admission
+
+    def member(self, account: NodeId) -> Member:
+        """The member that may get a certificate. Raises NotAMember, also while its removal waits for the ledger."""
+        member = self.node.members.get(account)
+        if member is None or member.is_user:
+            raise NotAMember("unknown to this network", field="node", fix=rules.NEW_KEYS)
+        if member.removed_ms or account in self._removing.rows:
+            raise NotAMember(f"{member.name} has been removed from this network", field="node", fix=rules.NEW_KEYS)
+        return member
+
+    def knows(self, account: NodeId) -> bool:
+        return account in self._joining.rows or self.node.members.get(account) is not None
+
+    def entitlement(self, request: JoinRequest) -> Grant | None:
+        return rules.entitlement(request, self._grants.rows, self.node.genesis.joining.puzzle_bits, self._now())
+
+    async def admit(self, request: JoinRequest) -> Member:
+        """Returns when the ledger has the newcomer. The caller has checked the signatures of the request."""
+        end = await in_turn(self.node.put, partial(self._begin_admission, request))
+        await _confirmed(end, "run the same command again later; your place is kept")
+        return self.member(node_id(request.bundle))
+
+    def _begin_admission(self, request: JoinRequest, turn: Turn) -> _End | None:
+        account = node_id(request.bundle)
+        if self.knows(account):
+            owed = self._joining.rows.get(account)
+            rules.check_repeat(request, owed or self.member(account))
+            return self._ends[owed] if owed else None
+        grant, present = self.entitlement(request), self._present()
+        register = rules.registration(request, grant, (one.name for one in present))
+        self.office.check_room(len(self.node.members.ids) + len(self._joining.rows))
+        if grant is not None:
+            self._grants.put(grant.key, grant.spent(account), turn)
+        self._refused.drop(account, turn)
+        self._joining.put(account, register, turn)
+        return self._post(account, register, turn)
+
+    def _present(self) -> list[Member | Register]:
+        return [*(one for one in self.node.members.all() if not one.removed_ms), *self._joining.rows.values()]
+
+    def _give_back(self, account: NodeId, turn: Turn) -> None:
+        self._joining.drop(account, turn)
+        if (grant := self._grant_of(account)) is not None:
+            self._grants.put(grant.key, grant.given_back(account), turn)
+        refused = self._refused.rows
+        if len(refused) >= REFUSED_KEPT_MAX:
+            self._refused.drop(min(refused, key=lambda key: refused[key].time_ms), turn)
+        self._refused.put(account, _Refused(self._now()), turn)
+
+    # Removal
+
+    async def remove(self, order: RemovalOrder) -> RemovalView:
+        """Returns when the ledger has removed the member. It may be repeated."""
+        view, end = await in_turn(self.node.put, partial(self._begin_removal, order))
+        await _confirmed(end, "bring the ledger back; the removal is saved, and takes effect then")
+        return view
+
+    def _begin_removal(self, order: RemovalOrder, turn: Turn) -> tuple[RemovalView, _End | None]:
+        member, revoked = rules.member_named(order.node, self.node.members.all()), ""
+        grant = self._grant_of(member.account)
+        if grant is not None and grant.state(self._now()) == "open" and not order.keep_invitation:
+            revoked = self._revoke(grant.key.hex(), turn).key.hex()
+        view = RemovalView(member.account.hex(), member.name, revoked)
+        return view, None if member.removed_ms else self._owe_removal(member.account, turn)
+
+    def _owe_removal(self, account: NodeId, turn: Turn) -> _End:
+        remove = Remove(network=self.node.network, account=account)
+        self._removing.put(account, remove, turn)
+        return self._post(account, remove, turn)
+
+    # The ledger
+
+    def restore(self, turn: Turn) -> None:
+        for owed in (self._joining.rows, self._removing.rows):
+            for account, transaction in owed.items():
+                self._post(account, transaction, turn)
+        self.members_changed(turn)
+
+    def _post(self, account: bytes, transaction: Value, turn: Turn) -> _End:
+        if transaction not in self._ends:
+            turn.put(self._ends, transaction, asyncio.get_running_loop().create_future())
+            self.node.transactions.post(self, account, Post(transaction), turn)
+        return self._ends[transaction]
+
+    def _end(self, transaction: Value, refusal: UserError | None, turn: Turn) -> None:
+        if (end := turn.drop(self._ends, transaction)) is not None:
+            turn.after.append(partial(end.set_result, refusal))
+
+    def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
+        if answer.status == Status.OK or transaction not in self._ends:
+            return
+        if isinstance(transaction, Register):
+            self._give_back(NodeId(key), turn)
+            self._end(transaction, rules.ledger_refusal(answer), turn)
+        else:
+            self._removing.drop(key, turn)
+            message = f"the ledger does not remove it: {answer.status} {answer.detail}"
+            limit, fix = "members that the network can do without", "name another member"
+            self._end(transaction, PolicyRefused(message, field="node", limit=limit, fix=fix), turn)
+
+    def members_changed(self, turn: Turn) -> None:
+        members = self.node.members
+        for account, register in list(self._joining.rows.items()):
+            if members.get(NodeId(account)) is not None:
+                self._joining.drop(account, turn)
+                self._end(register, None, turn)
+        # The ledger may accept a late copy of a transaction that it has refused. That use was given back.
+        for account in [key for key in self._refused.rows if members.get(NodeId(key)) is not None]:
+            self._refused.drop(account, turn)
+            self._owe_removal(NodeId(account), turn)
+        for account, remove in list(self._removing.rows.items()):
+            if (member := members.get(NodeId(account))) is not None and member.removed_ms:
+                self._removing.drop(account, turn)
+                self._end(remove, None, turn)
+
+
+async def _confirmed(end: _End | None, fix: str) -> None:
+    """Several callers may wait for one end, so none of them cancels it."""
+    if end is None:
+        return
+    await asyncio.wait([end], timeout=LEDGER_WAIT_S)
+    if not end.done():
+        raise NoNetwork("has not answered the authority", field="ledger", limit=f"{LEDGER_WAIT_S} s", fix=fix)
+    if (refusal := end.result()) is not None:
+        raise refusal

@@ -1,0 +1,173 @@
+"""The rules of admission: which invitations may be made, and whom they admit. No clock, disk or socket is used here."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from hmac import compare_digest
+
+import msgspec
+
+from quorate.crypto.digests import digest
+from quorate.crypto.signing import node_id
+from quorate.errors import (
+    AlreadyJoined,
+    InvalidField,
+    InvitationRefused,
+    NameTaken,
+    NotAMember,
+    PolicyRefused,
+    UserError,
+)
+from quorate.ledger.status import Status
+from quorate.model.admission import JoinRequest
+from quorate.model.admission_views import MACHINES_MAX, MINUTES_MAX, InvitationOrder, InvitationState, shown_role
+from quorate.model.identity import KeyBundle
+from quorate.model.members import UNINVITED, check_name
+from quorate.model.transaction import Answer, Register
+from quorate.model.units import NodeId
+from quorate.node.admission import puzzle
+from quorate.node.admission.checks import ASK_FOR_ONE, check_uninvited
+from quorate.node.membership import Member
+
+LEDGER_ROLES = {"provider": "provider", "requester": "node", "validator": "validator"}
+"""On the ledger, `requester` is the user, and its machine is a `node`."""
+USUAL_ROLES = ("provider", "requester")
+NEW_KEYS = "join with new keys: quorate node stop --purge, then quorate node join with a new invitation"
+ID_DIGITS_MIN = 8
+_KEY_BYTES = 6
+
+
+class Grant(msgspec.Struct, frozen=True):
+    """What the authority keeps of an invitation. A use is the id in `used_by`, so one identity never spends two."""
+
+    secret_digest: bytes
+    roles: tuple[str, ...]
+    operator: str
+    neighbourhood: str
+    machines: int
+    expires_ms: int
+    used_by: tuple[NodeId, ...] = ()
+    revoked: bool = False
+
+    @property
+    def key(self) -> bytes:
+        return self.secret_digest[:_KEY_BYTES]
+
+    def state(self, now_ms: int) -> InvitationState:
+        if self.revoked:
+            return "revoked"
+        if len(self.used_by) >= self.machines:
+            return "used"
+        return "expired" if now_ms >= self.expires_ms else "open"
+
+    def spent(self, node: NodeId) -> Grant:
+        return msgspec.structs.replace(self, used_by=(*self.given_back(node).used_by, node))
+
+    def given_back(self, node: NodeId) -> Grant:
+        return msgspec.structs.replace(self, used_by=tuple(other for other in self.used_by if other != node))
+
+
+def new_grant(order: InvitationOrder, secret: bytes, neighbourhoods: Mapping[str, str], now_ms: int) -> Grant:
+    """`neighbourhoods` has that of each known operator. An order without an operator gets a new one: whoever holds the
+    line can use all of its places, so its machines must count as one party."""
+    for field, number, most in (("machines", order.machines, MACHINES_MAX), ("minutes", order.minutes, MINUTES_MAX)):
+        if not 1 <= number <= most:
+            raise InvalidField(str(number), field=field, limit=f"1 to {most}", fix="choose a number in this range")
+    if order.role and order.role not in LEDGER_ROLES:
+        raise InvalidField(ascii(order.role[:70]), field="role", limit=", ".join(LEDGER_ROLES), fix="choose one")
+    secret_digest = digest("invitation", secret)
+    operator = order.operator or f"invited-{secret_digest[:_KEY_BYTES].hex()}"
+    neighbourhood = order.neighbourhood or neighbourhoods.get(operator, operator)
+    for field, word in (("operator", operator), ("neighbourhood", neighbourhood)):
+        check_name(word, field)
+        if word == UNINVITED:
+            raise InvalidField(f"{word} names those who join for a puzzle", field=field, fix="choose another word")
+    if neighbourhoods.get(operator, neighbourhood) != neighbourhood:
+        message = f"{operator} belongs to {neighbourhoods[operator]}"
+        raise InvalidField(message, field="neighbourhood", limit="one for each operator", fix="leave it out")
+    roles = (order.role,) if order.role else USUAL_ROLES
+    return Grant(secret_digest, roles, operator, neighbourhood, order.machines, now_ms + order.minutes * 60_000)
+
+
+def entitlement(request: JoinRequest, grants: Mapping[bytes, Grant], puzzle_bits: int, now_ms: int) -> Grant | None:
+    """The invitation that admits this newcomer now, or None if its puzzle does. Raises InvitationRefused."""
+    if not request.secret:
+        check_uninvited(request.role, puzzle_bits)
+        if not puzzle.solves(request.network, node_id(request.bundle), request.solution, puzzle_bits):
+            raise InvitationRefused("not solved", field="puzzle", limit=f"{puzzle_bits} bits", fix=ASK_FOR_ONE)
+        return None
+    secret_digest = digest("invitation", request.secret)
+    grant = grants.get(secret_digest[:_KEY_BYTES])
+    if grant is None or not compare_digest(grant.secret_digest, secret_digest):
+        raise InvitationRefused("unknown to this network", field="invitation", fix=f"paste it again, or {ASK_FOR_ONE}")
+    if (state := grant.state(now_ms)) == "used":
+        limit = "one use" if grant.machines == 1 else f"{grant.machines} uses"
+        raise InvitationRefused("already used", field="invitation", limit=limit, fix=ASK_FOR_ONE)
+    if state != "open":
+        raise InvitationRefused(state, field="invitation", fix=ASK_FOR_ONE)
+    if request.role not in grant.roles:
+        command = "ledger join" if grant.roles[0] == "validator" else f"node join --role {grant.roles[0]}"
+        message, fix = f"the invitation admits no {request.role}", f"quorate {command}, or ask for another invitation"
+        raise InvitationRefused(message, field="role", limit=" or ".join(grant.roles), fix=fix)
+    return grant
+
+
+def registration(request: JoinRequest, grant: Grant | None, names: Iterable[str]) -> Register:
+    """The transaction that admits a newcomer. Operator and neighbourhood never come from the request."""
+    check_name(request.name, "name")
+    if (request.user is not None) != (request.role == "requester"):
+        raise InvalidField("a requester has one, and no other role has", field="user", fix="use quorate node join")
+    if request.name in names:
+        raise _name_taken(request.name)
+    return Register(
+        network=request.network,
+        bundle=request.bundle,
+        role=LEDGER_ROLES[request.role],
+        name=request.name,
+        operator=grant.operator if grant else UNINVITED,
+        neighbourhood=grant.neighbourhood if grant else UNINVITED,
+        user=request.user,
+    )
+
+
+def check_repeat(request: JoinRequest, first: Member | Register) -> None:
+    """Keys that have been admitted may ask again for the same, because the answer may have been lost."""
+    if (request.name, LEDGER_ROLES[request.role]) != (first.name, first.role):
+        role = shown_role(first.role)
+        fix = f"repeat the join with --name {first.name} --role {role}, or use another QUORATE_HOME"
+        raise AlreadyJoined(f"these keys have joined as the {role} {first.name}", field="node", fix=fix)
+    user = node_id(first.user) if isinstance(first.user, KeyBundle) else first.user
+    if user != (node_id(request.user) if request.user else None):
+        raise AlreadyJoined("this node has joined with the key of another user", field="user", fix=NEW_KEYS)
+
+
+def member_named(text: str, members: Iterable[Member]) -> Member:
+    """The member with this name, or whose id begins so. A member may choose another's id as its name, so neither of the
+    two wins, except for a whole id, which is too long for a name."""
+    is_id = len(text) >= ID_DIGITS_MIN
+    machines = (one for one in members if not one.is_user)
+    found = [one for one in machines if one.name == text or (is_id and one.account.hex().startswith(text))]
+    found = [one for one in found if not one.removed_ms] or sorted(found, key=lambda one: one.removed_ms)[-1:]
+    if not found:
+        raise NotAMember(f"no member is called {text[:70]!a}", field="node", fix="quorate network members lists them")
+    if len(found) > 1:
+        fix = "give the whole id, from quorate network members --json"
+        raise InvalidField(f"{text} fits {len(found)} members", field="node", fix=fix)
+    return found[0]
+
+
+def ledger_refusal(answer: Answer) -> UserError:
+    if answer.status == Status.NAME_TAKEN:
+        return _name_taken(answer.detail)
+    if answer.status in (Status.ALREADY_REGISTERED, Status.KEY_SHARED, Status.ID_TAKEN):
+        return AlreadyJoined("one of these keys has an account already", field="node", fix=NEW_KEYS)
+    if answer.status == Status.TREASURY_EMPTY:
+        fix = "ask the founder to send it credits (quorate account send), then use the same invitation"
+        return PolicyRefused(f"cannot pay for a newcomer: {answer.detail}", field="treasury", fix=fix)
+    return PolicyRefused(f"refuses it: {answer.status} {answer.detail}", field="ledger", fix="tell the founder")
+
+
+def _name_taken(name: str) -> NameTaken:
+    return NameTaken(
+        f"another member is called {name}", field="name", fix="use the same invitation with another --name"
+    )

@@ -1,0 +1,30 @@
+"""Starts a node on a real machine: first its certificate, then the node, then the authority's desk if it has one."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+
+from quorate.crypto.credentials import fingerprint_of
+from quorate.node.admission.calling import call_desk
+from quorate.node.admission.listening import DeskListener
+from quorate.node.admission.renewal import Renewal
+from quorate.node.config import NodeConfig
+from quorate.node.roles.authority.desk import answer
+from quorate.node.roles.authority.role import AuthorityRole
+from quorate.node.shell import Shell
+from quorate.node.wiring import papers_of
+
+
+async def start(config: NodeConfig, node: Shell) -> None:
+    """The desk renews without the mesh and the ledger, so a network comes back after all certificates have expired."""
+    papers, desk = papers_of(config), config.desk_listen or config.desk
+    authority = next((role for role in node.roles if isinstance(role, AuthorityRole)), None)
+    ask = partial(answer, authority) if authority else partial(call_desk, desk, fingerprint_of(papers.authority_pem))
+    listener = DeskListener(desk, Path(config.home), ask) if authority else None
+    renewal = Renewal(node, papers, ask)
+    await renewal.before_start()
+    await node.start()
+    node.spawn(renewal.keep_up())
+    if listener is not None:
+        node.spawn(listener.serve())
