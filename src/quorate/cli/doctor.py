@@ -17,7 +17,7 @@ from quorate.cli import render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.doors.problems import exit_code
-from quorate.node.home import DOOR
+from quorate.node.home import DOOR, start_command
 
 if TYPE_CHECKING:
     from quorate.node.roles.provider.selftest import Passed
@@ -132,9 +132,9 @@ def container_facts(home: Path) -> dict[str, str]:
     if lack := foreground.run(lack_of_containers):
         return {"state": "absent", "detail": lack}
     with contextlib.suppress(errors.InvalidField):
-        if any(load_config(path).containers for path in home.glob("provider-*/config.json")):
+        if any(load_config(path).containers for path in home.glob("*/config.json")):
             return {"state": "real", "detail": "turned on"}
-    return {"state": "real", "detail": "turned off; quorate localnet up --containers turns them on"}
+    return {"state": "real", "detail": f"turned off; {start_command(home)} --containers turns them on"}
 
 
 def socket_facts(home: Path) -> dict[str, Any]:
@@ -188,7 +188,7 @@ def _running(found: dict[str, Any]) -> str:
     if not processes:
         return "not running"
     alive = sum(process["alive"] for process in processes)
-    watch = "supervised" if found["supervised"] else "no supervisor: quorate localnet up starts one"
+    watch = "supervised" if found["supervised"] else f"no supervisor: {start_command(found['home'])} starts one"
     return f"{alive} of {render.plural(len(processes), 'process')} running, {watch}"
 
 

@@ -101,9 +101,9 @@ def up(
 
     if nodes is not None and not 1 <= nodes <= PROVIDERS_MAX:
         raise InvalidField(str(nodes), field="nodes", limit=f"1 to {PROVIDERS_MAX}", fix="choose a number in between")
-    founding = _founding(threshold, reputation_gate, draw_blocks)
+    founding = rules_of(threshold, reputation_gate, draw_blocks)
     if kept.containers:
-        _require_containers()
+        require_containers()
     home, switches = home_folder(), Switches(keep_days=kept.keep, containers=kept.containers)
     foreground.on_interruption("interrupted; the processes that were started are stopped again")
     began = time.monotonic()
@@ -118,7 +118,7 @@ def up(
     return 0
 
 
-def _require_containers() -> None:
+def require_containers() -> None:
     from quorate.execute.containers.engine import lack_of_containers
 
     if lack := foreground.run(lack_of_containers):
@@ -149,7 +149,7 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
     render.note(f"next: quorate run script.py --file data.csv{unchecked}")
 
 
-def _founding(threshold: str | None, reputation_gate: int | None, draw_blocks: int | None) -> Founding:
+def rules_of(threshold: str | None, reputation_gate: int | None, draw_blocks: int | None) -> Founding:
     """The rules of a new network: those given, and the defaults for the others."""
     from quorate.model.network import DRAW_BLOCKS_MAX
     from quorate.node.site.founding import Founding
@@ -158,9 +158,9 @@ def _founding(threshold: str | None, reputation_gate: int | None, draw_blocks: i
     if threshold is not None:
         given["threshold"] = _fraction(threshold)
     if reputation_gate is not None:
-        given["reputation_gate"] = _up_to(REPUTATION_MAX, reputation_gate, "reputation_gate")
+        given["reputation_gate"] = up_to(REPUTATION_MAX, reputation_gate, "reputation_gate")
     if draw_blocks is not None:
-        given["draw_blocks"] = _up_to(DRAW_BLOCKS_MAX, draw_blocks, "draw_blocks")
+        given["draw_blocks"] = up_to(DRAW_BLOCKS_MAX, draw_blocks, "draw_blocks")
     return Founding(**given)
 
 
@@ -181,7 +181,7 @@ def _fraction(text: str) -> tuple[int, int]:
     return int(part), int(whole)
 
 
-def _up_to(most: int, number: int, field: str) -> int:
+def up_to(most: int, number: int, field: str) -> int:
     if not 0 <= number <= most:
         raise InvalidField(str(number), field=field, limit=f"0 to {most}", fix="choose a number in this range")
     return number
@@ -199,9 +199,11 @@ def status(*, output: OutputOptions = PLAIN) -> int:
     """Show every process of the network: whether it is alive, its port, its memory, and the id that jobs name it by."""
     from quorate.node.config import home_folder
     from quorate.node.site import control
+    from quorate.node.site.localnet import require_local
     from quorate.node.site.processes import warm_processes
 
     home = home_folder()
+    require_local(home, "quorate node status")
     processes = control.status(home)
     if not processes:
         raise _no_network(home)
@@ -217,7 +219,7 @@ def status(*, output: OutputOptions = PLAIN) -> int:
     else:
         for line in (*_lines(home, seen), *map(_warm_line, warm)):
             render.say(line)
-        rows = [(*_row(item), ids.get(item.name, "")[:8]) for item in processes]
+        rows = [(*process_row(item), ids.get(item.name, "")[:8]) for item in processes]
         render.say_table(("process", "role", "state", "pid", "port", "memory", "node"), rows)
         for line in endings(processes):
             render.say_wrapped(line)
@@ -254,8 +256,10 @@ def down(*, purge: bool = False, output: OutputOptions = PLAIN) -> int:
     """
     from quorate.node.config import home_folder
     from quorate.node.site import control
+    from quorate.node.site.localnet import require_local
 
     home = home_folder()
+    require_local(home, "quorate node stop")
     foreground.on_interruption("interrupted; run quorate localnet down again")
     was_made = (home / "network.cbor").exists()
     stopped = control.down(home, purge=purge)
@@ -312,7 +316,7 @@ def _node_ids(home: Path) -> dict[str, str]:
     return {**names, "sequencer": value_digest(genesis.ledger[0]).hex()}
 
 
-def _row(process: ProcessStatus) -> tuple[object, ...]:
+def process_row(process: ProcessStatus) -> tuple[object, ...]:
     memory = render.size(process.memory_kib << 10) if process.alive else "-"
     return (process.name, process.role, "alive" if process.alive else "stopped", process.pid, process.port, memory)
 

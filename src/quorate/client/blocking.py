@@ -32,7 +32,7 @@ from quorate.model.demands import Proof
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
 from quorate.model.transaction import ContractHead
-from quorate.model.views import DeploymentQuote, Explanation, JobView, NetworkView, Quote
+from quorate.model.views import DeploymentQuote, Explanation, JobView, NetworkView, NodeView, Quote
 
 T = TypeVar("T")
 
@@ -212,6 +212,9 @@ class Quorate:
 
     def list(self, limit: int = 100) -> tuple[JobView, ...]:
         return self._run(self._client.list(limit))
+
+    def node_state(self) -> NodeView:
+        return self._run(self._client.node_state())
 
     def network(self) -> NetworkView:
         return self._run(self._client.network())

@@ -35,7 +35,7 @@ from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.doors import verbs
 from quorate.doors.problems import error_named
 from quorate.doors.verbs import JobName, Newest, digest_named, require_job_id
-from quorate.errors import BadCommitment, InvalidField, NoNetwork, PolicyRefused, QuorateError, WorldError
+from quorate.errors import BadCommitment, InvalidField, MissingKey, NoNetwork, PolicyRefused, QuorateError, WorldError
 from quorate.execute.declared import contract_of
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.guard import CONTRACTS
@@ -59,9 +59,9 @@ from quorate.model.outcome import Outcome, Receipt
 from quorate.model.submission import Await, DeployOrder, QuoteRequest
 from quorate.model.transaction import AskContract, ContractHead
 from quorate.model.units import DIGEST_BYTES, Digest, JobId, Millis, NodeId
-from quorate.model.views import DeploymentQuote, Explanation, JobList, JobView, NetworkView, Quote, Ready
+from quorate.model.views import DeploymentQuote, Explanation, JobList, JobView, NetworkView, NodeView, Quote, Ready
 from quorate.node.config import home_folder, load_genesis
-from quorate.node.home import DOOR
+from quorate.node.home import DOOR, spans_machines
 from quorate.privacy.tier import JobKeys
 from quorate.verify.methods import method_of
 
@@ -75,6 +75,9 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
     NoNetwork, MissingKey, or PolicyRefused if the node belongs to another network."""
     folder = home_folder("" if home is None else str(home))
     genesis = load_genesis(folder)
+    if spans_machines(str(folder)) and not (folder / USER).exists():
+        fix = "under another QUORATE_HOME: quorate node join INVITATION --role requester"
+        raise MissingKey(f"the node under {folder} has not joined as a requester", field="QUORATE_HOME", fix=fix)
     keyring = Keyring(folder / user)
     notary = Notary(keyring.identity(), genesis, secrets.token_bytes)
     courier = Courier(folder / DOOR)
@@ -392,6 +395,10 @@ class Client:
     async def list(self, limit: int = 100) -> tuple[JobView, ...]:
         """Jobs, newest first."""
         return (await self._courier.ask(verbs.listing, Newest(limit))).jobs
+
+    async def node_state(self) -> NodeView:
+        """Who your node is, and whether it does its work."""
+        return await self._courier.ask(verbs.node_state, None)
 
     async def network(self) -> NetworkView:
         return await self._courier.ask(verbs.network, None)

@@ -24,6 +24,7 @@ from quorate.errors import MalformedBytes, NoNetwork, QuorateError, WorldError
 from quorate.model.units import Digest
 from quorate.model.views import JobView
 from quorate.node.config import check_socket_path
+from quorate.node.home import start_command
 
 ANSWER_S = 60.0
 """How long the node may take to answer, beyond the time that it was asked to wait."""
@@ -136,7 +137,9 @@ class Courier:
             self._idle.pop().close()
 
     def _nobody(self) -> NoNetwork:
-        return NoNetwork(f"no node answers on {self._path}", field="QUORATE_HOME", fix="quorate localnet up")
+        return NoNetwork(
+            f"no node answers on {self._path}", field="QUORATE_HOME", fix=start_command(self._path.parent.parent)
+        )
 
 
 def request_of(verb: Verb[Q, Any], question: Q) -> tuple[str, bytes | None]:

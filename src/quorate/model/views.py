@@ -265,6 +265,26 @@ class ChunkCheck(msgspec.Struct, frozen=True):
     is_sound: bool
 
 
+class NodeView(msgspec.Struct, frozen=True):
+    """What a node says about itself. `waits_for` is empty if nothing keeps it from its work. `capabilities` are those
+    of its own standing offer. A requester's node has `offers` of providers, and still lacks `offers_missing` that the
+    ledger lists. `removed_founders` are the names from the genesis that are no members any more."""
+
+    network: str
+    node: str
+    name: str
+    operator: str
+    roles: tuple[str, ...]
+    removed: bool
+    waits_for: str
+    peers: int
+    jobs_open: int
+    capabilities: tuple[str, ...]
+    offers: int
+    offers_missing: int
+    removed_founders: tuple[str, ...]
+
+
 class NetworkView(msgspec.Struct, frozen=True):
     """The network as one node sees it. `lacks` says why the node takes no new work, or is empty. `clocks_off_ms` has
     the peers whose clocks differ too much from the node's."""

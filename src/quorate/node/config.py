@@ -4,8 +4,8 @@ QUORATE_HOME/
   network.cbor              the genesis; its digest is the network id
   authority.pem             the network's certificate authority (its key, authority.key, is needed only to admit nodes)
   client/                   the user's identity key and one key file per job (client-2/ ... of further users)
-  node/                     the requester's node, with its door (door.sock)
-  sequencer/  provider-1/   one folder for each further process: keys, certificate, store, blobs, log
+  node/                     the requester's node, or the only process of a machine that has joined
+  sequencer/  provider-1/   one folder for each further process: keys, certificate, store, blobs, log, door.sock
   artefacts/ artefact.key   the machine code that the providers have compiled, and the key that authenticates it
   warm/                     the sockets of the processes that keep the commands for jobs loaded
 """
@@ -21,7 +21,7 @@ import msgspec
 from quorate.errors import InvalidField, NoNetwork, PathTooLong
 from quorate.model.network import Genesis, read_genesis
 from quorate.model.units import MIB, Count
-from quorate.node.home import home_path
+from quorate.node.home import home_path, spans_machines
 
 SOCKET_PATH_BYTES_MAX = 107
 """`sun_path` holds 108 bytes on Linux, the last one zero."""
@@ -48,6 +48,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """HOST:PORT of the authority's desk, where certificates are renewed. Invitations name it."""
     desk_listen: str = ""
     """Where the authority opens its desk, if that differs from `desk`, as behind a forwarded port."""
+    listen_is_chosen: bool = False
+    """Whether a joined node chooses `listen` at each start: on its route to the desk, with the last port if free."""
     region: str = "local"
     device_class: str = "Gateway"
     slots: int = 2
@@ -79,7 +81,8 @@ def load_config(path: Path) -> NodeConfig:
     try:
         return msgspec.json.decode(path.read_bytes(), type=NodeConfig)
     except (OSError, msgspec.MsgspecError) as fault:
-        fix = "correct it, or remove it: quorate localnet up then writes a new one"
+        local = "correct it, or remove it: quorate localnet up then writes a new one"
+        fix = "correct it" if spans_machines(str(path.parent.parent)) else local
         raise InvalidField(f"{path}: {fault}", field="config", fix=fix) from None
 
 
@@ -89,7 +92,8 @@ def load_genesis(home: Path) -> Genesis:
     try:
         data = (home / "network.cbor").read_bytes()
     except OSError:
-        raise NoNetwork(f"no network under {home}", field="QUORATE_HOME", fix="quorate localnet up") from None
+        fix = "quorate localnet up, or quorate node join INVITATION"
+        raise NoNetwork(f"no network under {home}", field="QUORATE_HOME", fix=fix) from None
     return read_genesis(data)
 
 

@@ -17,6 +17,25 @@ def home_path(given: str = "") -> str:
     return path if os.path.isabs(path) else os.path.join(os.getcwd(), path)
 
 
+def is_local(home: str) -> bool:
+    """Whether `quorate localnet up` has made this site: only then do providers have folders of their own."""
+    return os.path.isdir(os.path.join(home, "provider-1"))
+
+
+def spans_machines(home: str) -> bool:
+    """Whether `quorate network create` or `quorate node join` has made this site."""
+    return os.path.exists(os.path.join(home, "network.cbor")) and not is_local(home)
+
+
+def start_command(home: object) -> str:
+    """The command that starts the site under `home`, for the fix of an error."""
+    return "quorate node start" if spans_machines(str(home)) else "quorate localnet up"
+
+
+def stop_command(home: object) -> str:
+    return "quorate node stop" if spans_machines(str(home)) else "quorate localnet down"
+
+
 def has_door(home: str) -> bool:
     """Whether the user's node has opened its door under `home`."""
     return os.path.exists(os.path.join(home, DOOR))

@@ -110,7 +110,9 @@ def _authority(config: NodeConfig, node: Shell) -> AuthorityRole:
     home, desk = Path(config.home), parse_endpoint(config.desk, "desk")
     certifier = Authority(TlsKey.from_pem(read_secret(home / "authority.key")), _read_pem(home / "authority.pem"))
     known = (parse_endpoint(text, "connect") for text in (*config.connect, config.listen) if text)
-    connect = tuple(str(one._replace(host=desk.host) if one.is_wildcard else one) for one in known)
+    connect = tuple(
+        str(one._replace(host=desk.host) if one.is_wildcard or config.desk_listen else one) for one in known
+    )
     return AuthorityRole(node, Office(certifier, str(desk), connect, partial(check_room, hubs=node.genesis.hubs)))
 
 

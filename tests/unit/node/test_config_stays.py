@@ -9,17 +9,19 @@ import pytest
 
 from quorate.errors import InvalidField
 from quorate.node.config import load_config
-from quorate.node.site import localnet
+from quorate.node.site import control
 from quorate.node.site.configs import Switches
-from quorate.node.site.founding import FOUNDING
+from quorate.node.site.founding import create
 
 
 def prepare(home: Path) -> Path:
-    localnet._prepare(home, 1, print, FOUNDING, Switches())
+    if not (home / "network.cbor").exists():
+        create(home, ["sequencer", "node", "provider-1"])
+    control.prepare(home, Switches())
     return home / "provider-1" / "config.json"
 
 
-def test_roles_and_prices_stay_and_ports_are_new(tmp_path: Path) -> None:
+def test_roles_and_prices_stay_and_a_useless_address_is_replaced(tmp_path: Path) -> None:
     path = prepare(tmp_path)
     edited = msgspec.structs.replace(load_config(path), roles=("provider", "requester"), base_micro=7, listen="old")
     path.write_bytes(msgspec.json.encode(edited))

@@ -10,13 +10,14 @@ from quorate.errors import InvalidField, NetworkRunning
 from quorate.node import wiring
 from quorate.node.config import load_config
 from quorate.node.roles.sequencer.pace import DAY_MS
-from quorate.node.site import configs, localnet
+from quorate.node.site import configs, control, localnet
 from quorate.node.site.configs import Switches
-from quorate.node.site.founding import FOUNDING
+from quorate.node.site.founding import create
 
 
 async def test_a_later_start_remembers_the_days_and_a_running_network_refuses_others(tmp_path: Path) -> None:
-    localnet._prepare(tmp_path, 1, print, FOUNDING, Switches(keep_days=90))
+    create(tmp_path, ["sequencer", "node", "provider-1"])
+    control.prepare(tmp_path, Switches(keep_days=90))
     assert [load_config(path).keep_days for path in tmp_path.glob("*/config.json")] == [90] * 3
     node = wiring.build(load_config(tmp_path / "node" / "config.json"))
     await node.close()

@@ -13,14 +13,14 @@ from quorate.errors import InvalidField, MissingKey, NoNetwork
 from quorate.model.network import Windows
 from quorate.model.units import Millis
 from quorate.node.config import load_genesis
-from quorate.node.site import control, localnet
+from quorate.node.site import control, processes
 from quorate.node.site.founding import CREDITS_MICRO, Founding, create
 
 
 def test_a_member_that_is_restarted_with_its_network_is_back_before_its_bond_is_lost(tmp_path: Path) -> None:
     create(tmp_path / "n", ["sequencer", "node", "provider-1"])
     windows = load_genesis(tmp_path / "n").windows
-    stop_and_start_s = control.STOP_TIMEOUT_S + localnet.START_TIMEOUT_S
+    stop_and_start_s = processes.STOP_TIMEOUT_S + control.START_TIMEOUT_S
     assert windows.reveal_ms > 1000 * stop_and_start_s, "at the slowest that this program allows"
 
 

@@ -19,12 +19,18 @@ for name, purpose in {
     "remove": "Remove a member for ever.",
 }.items():
     network.command(f"quorate.cli.machines.admission:{name}_app", name=name, help=purpose)
+network.command("quorate.cli.machines.founding:create_app", name="create", help="Create a network on this machine.")
 
 node = App(
     name="node",
     help="Join a network with this machine; start, show and stop its node.",
     help_epilogue=epilogue("quorate node status", *WORLD),
 )
+node.command("quorate.cli.machines.joining:join_app", name="join", help="Join a network with an invitation.")
+node.command("quorate.cli.machines.running:start_app", name="start", help="Start the node of this machine.")
+node.command("quorate.cli.machines.running:status_app", name="status", help="Show whether it does its work.")
+node.command("quorate.cli.machines.running:stop_app", name="stop", help="Stop it; it stays a member.")
+node.command("quorate.cli.machines.installing:install_app", name="install", help="Write a systemd unit for it.")
 
 ledger = App(
     name="ledger",

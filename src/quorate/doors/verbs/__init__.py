@@ -48,7 +48,7 @@ from quorate.doors.verbs.jobs import (
     wait,
     wrap,
 )
-from quorate.doors.verbs.overview import genesis, network, problems
+from quorate.doors.verbs.overview import genesis, network, node_state, problems
 from quorate.doors.verbs.table import EVERY_NODE, OWNER, VERBS, Caller, Verb, Who, digest_named
 
 __all__ = [
@@ -88,6 +88,7 @@ __all__ = [
     "members",
     "missing_blobs",
     "network",
+    "node_state",
     "problems",
     "put_blob",
     "put_chunk",

@@ -10,6 +10,7 @@ from quorate.doors.verbs.table import EVERY_NODE, Caller, Who, verb
 from quorate.model.network import Genesis
 from quorate.model.views import (
     NetworkView,
+    NodeView,
 )
 
 if TYPE_CHECKING:
@@ -21,6 +22,14 @@ if TYPE_CHECKING:
 async def network(desk: JobDesk, caller: Caller, ask: None) -> NetworkView:
     """What this node knows of its network."""
     return desk.overview()
+
+
+@verb("GET", "/v1/node", Who.ANYBODY, role=EVERY_NODE)
+async def node_state(desk: Shell, caller: Caller, ask: None) -> NodeView:
+    """Who this node is, and whether it does its work."""
+    from quorate.node.roles.condition import condition_of
+
+    return condition_of(desk)
 
 
 @verb("GET", "/v1/genesis", Who.ANYBODY, role=EVERY_NODE)

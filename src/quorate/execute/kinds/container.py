@@ -57,7 +57,8 @@ class ContainerKind(ProgramKind):
         prefix = f"{CONTAINER}:"
         others = sorted(word.removeprefix(prefix)[:16] for word in offered if word.startswith(prefix))
         if not others:
-            return "no provider runs containers; fix: quorate localnet down, then quorate localnet up --containers"
+            fix = "restart the providers with quorate node start --containers or quorate localnet up --containers"
+            return f"no provider runs containers; fix: {fix}"
         return (
             f"the image is for the processor {program.entry[:16]}, the providers have {others[0]}; "
             f"fix: docker build --platform linux/{others[0]}"

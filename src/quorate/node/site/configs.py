@@ -1,22 +1,27 @@
-"""Writes the configuration of each process of a local network, at each start."""
+"""Writes the configuration of each process of a site, at each start."""
 
 from __future__ import annotations
 
-import socket
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
+from quorate.adapters.files import replace_file
 from quorate.errors import (
     InvalidField,
     NetworkRunning,
-    PortTaken,
 )
 from quorate.node.config import NodeConfig, load_config
+from quorate.node.home import is_local, start_command, stop_command
 from quorate.node.roles.provider.memory import slots_for_each
+from quorate.node.site.addresses import LOOPBACK, host_towards, kept_or_free, require_free
 
 KEEP_DAYS_MAX = 36_500
+LEDGER_FOLDERS = ("sequencer", "validator")
+FOUNDERS_ROLES = ("requester", "authority")
 
 
 class Switches(NamedTuple):
@@ -37,7 +42,7 @@ def checked_switches(home: Path, asked: Switches, *, was_up: bool) -> Switches:
         configs = (load_config(home / name / "config.json") for name in process_names(home))
         if any(config.containers != asked.containers for config in configs if "provider" in config.roles):
             state, option = ("without", "--containers") if asked.containers else ("with", "--no-containers")
-            fix = f"quorate localnet down, then quorate localnet up {option}"
+            fix = f"{stop_command(home)}, then {start_command(home)} {option}"
             raise NetworkRunning(f"the network under {home} is up {state} them", field="containers", fix=fix)
     return asked._replace(keep_days=_keep_days(home, asked.keep_days, was_up=was_up))
 
@@ -55,59 +60,67 @@ def _keep_days(home: Path, asked: int | None, *, was_up: bool) -> int:
         raise NetworkRunning(
             f"the network under {home} is up with --keep {before}, not {asked}",
             field="keep",
-            fix=f"quorate localnet down, then quorate localnet up --keep {asked}",
+            fix=f"{stop_command(home)}, then {start_command(home)} --keep {asked}",
         )
     return before
 
 
 def process_names(home: Path) -> list[str]:
+    """The folders of the processes of a site. Every site has `node`."""
     providers = sorted((path.name for path in home.glob("provider-*")), key=lambda name: int(name.split("-")[1]))
-    return ["sequencer", "node", *providers]
+    return [*(name for name in LEDGER_FOLDERS if (home / name).is_dir()), "node", *providers]
 
 
 def configure(home: Path, switches: Switches) -> list[NodeConfig]:
-    """Gives each process new ports. Its roles, prices and other settings stay as its operator left them."""
-    names = process_names(home)
+    """Prepares a start. Roles, prices and other settings stay as the operator left them. Raises PortTaken for a port
+    that the operator has named."""
     changed = {name: value for name, value in switches._asdict().items() if value is not None}
-    ports = _free_ports(len(names))
-    endpoints = tuple(f"127.0.0.1:{port}" for port in ports)
-    configs, slots = [], slots_for_each(len(names) - 2)
-    for name, endpoint in zip(names, endpoints, strict=True):
-        path = home / name / "config.json"
-        config = msgspec.structs.replace(
-            load_config(path) if path.exists() else _first_config(name, slots),
-            name=name,
-            home=str(home),
-            listen=endpoint,
-            connect=tuple(other for other in endpoints if other != endpoint),
-            providers_here=len(names) - 2,
-            **changed,
-        )
-        fresh = home / name / "config.json.new"  # the next start reads it, so never leave half a file
-        fresh.write_bytes(msgspec.json.encode(config))
-        fresh.replace(path)
-        configs.append(config)
+    if is_local(str(home)):
+        placed = _on_loopback(home)
+    else:
+        placed = [_placed(home / name / "config.json") for name in process_names(home)]
+    configs = [replace(config, home=str(home), **changed) for config in placed]
+    for config in configs:
+        save_config(config)
     return configs
 
 
-def _first_config(name: str, slots: int) -> NodeConfig:
-    role = "sequencer" if name == "sequencer" else "requester" if name == "node" else "provider"
-    return NodeConfig(roles=(role,), name=name, home="", listen="", connect=(), slots=slots)
+def save_config(config: NodeConfig) -> None:
+    replace_file(config.folder / "config.json", msgspec.json.encode(config))
 
 
-def _free_ports(count: int) -> list[int]:
-    """Different free ports on 127.0.0.1. All are kept open until the last one is found."""
-    held = []
-    try:
-        for _ in range(count):
-            probe = socket.socket()
-            probe.bind(("127.0.0.1", 0))
-            held.append(probe)
-        return [probe.getsockname()[1] for probe in held]
-    except OSError as fault:
-        raise PortTaken(
-            f"no free port on 127.0.0.1: {fault.strerror}", field="port", fix="close some programs"
-        ) from None
-    finally:
-        for probe in held:
-            probe.close()
+def first_config(home: Path, name: str, providers: int = 1) -> NodeConfig:
+    """The configuration of a founder's process in the folder `name`, without addresses."""
+    roles = FOUNDERS_ROLES if name == "node" else (name.partition("-")[0],)
+    return NodeConfig(roles=roles, name=name, home=str(home), listen="", connect=(), slots=slots_for_each(providers))
+
+
+def linked(configs: Sequence[NodeConfig], desk: str, listens: Sequence[str], dials: Sequence[str]) -> list[NodeConfig]:
+    """The founder's processes with their addresses. Each listens at one of `listens`, and is reached at its `dials`."""
+    return [
+        replace(config, desk=desk, listen=listen, connect=tuple(other for other in dials if other != own))
+        for config, listen, own in zip(configs, listens, dials, strict=True)
+    ]
+
+
+def _on_loopback(home: Path) -> list[NodeConfig]:
+    """A local network keeps its ports, but for those that another program has taken meanwhile."""
+    names, configs = process_names(home), []
+    for name in names:
+        path = home / name / "config.json"
+        config = load_config(path) if path.exists() else first_config(home, name, len(names) - 2)
+        configs.append(replace(config, name=name, providers_here=len(names) - 2))
+    desk, *listens = kept_or_free(LOOPBACK, [configs[0].desk, *(config.listen for config in configs)])
+    return linked(configs, desk, listens, listens)
+
+
+def _placed(path: Path) -> NodeConfig:
+    config = load_config(path)
+    if config.listen_is_chosen:
+        # At boot there may be no route yet. The node then listens on whatever address the machine gets.
+        host = host_towards(config.desk) or ("::" if config.desk.startswith("[") else "0.0.0.0")
+        return replace(config, listen=kept_or_free(host, [config.listen])[0])
+    desk = (config.desk_listen or config.desk) if "authority" in config.roles else ""
+    for address in filter(None, (config.listen, desk)):
+        require_free(address, f"change the address in {path}")
+    return config

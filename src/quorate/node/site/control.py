@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import json
 import os
 import shutil
@@ -12,32 +13,43 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple, NoReturn
 
 import msgspec
 
 from quorate.errors import (
     DISK_FULL_CODES,
     DiskFull,
+    NetworkRunning,
+    NotAMember,
+    QuorateError,
     WorldError,
 )
-from quorate.node.home import DOOR, WARM
-from quorate.node.site.configs import process_names
+from quorate.model.views import NodeView
+from quorate.node.config import check_socket_path, load_config, load_genesis
+from quorate.node.home import DOOR, WARM, start_command, stop_command
+from quorate.node.site.configs import AS_BEFORE, Switches, checked_switches, configure, process_names
 from quorate.node.site.processes import (
     RECORD,
     Process,
     ProcessEnd,
     is_alive,
+    record,
     recorded,
     start_time,
+    stop,
     warm_processes,
 )
 
-STOP_TIMEOUT_S = 6.0
+START_TIMEOUT_S = 50.0
+ANSWER_S = 20.0
+"""A provider loads its HTTP server at the first question."""
+QUIET_S = 3.0
 SUPERVISOR = "supervisor.json"
 SUPERVISOR_LOG = "supervisor.log"
+SUPERVISOR_ENTRY = ("-m", "quorate.node.site.supervisor")
 
 
 class ProcessStatus(NamedTuple):
@@ -71,6 +83,123 @@ def uninterrupted() -> Iterator[None]:
         signal.raise_signal(late)
 
 
+@contextlib.contextmanager
+def alone(home: Path) -> Iterator[None]:
+    """Lets one command at a time make or start a site. Creates `home` if it is missing."""
+    check_socket_path(home / DOOR)
+    while True:
+        with disk_errors(home):
+            home.mkdir(parents=True, exist_ok=True, mode=0o700)
+            descriptor = os.open(home, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+            if os.fstat(descriptor).st_nlink:  # else the command before has failed, and removed the folder
+                yield
+                return
+        finally:
+            os.close(descriptor)
+
+
+def start(home: Path, switches: Switches = AS_BEFORE) -> bool:
+    """Starts the site, and returns whether it was up already. Waits until its node answers and, in a local network,
+    has an offer of each provider. If that fails or is interrupted, stops what it has started."""
+    load_genesis(home)
+    with contextlib.ExitStack() as undo:
+        with alone(home):
+            was_up = is_up(home)
+            prepare(home, switches)
+            if not was_up:
+                undo.callback(down, home)
+            with uninterrupted():
+                if not is_supervised(home):
+                    supervise(home)
+        _await_start(home, patient=was_up)
+        undo.pop_all()
+    return was_up
+
+
+def serve_here(home: Path, switches: Switches = AS_BEFORE) -> NoReturn:
+    """Turns this process into the supervisor of the site. It stops the site when it is asked to end."""
+    load_genesis(home)
+    with alone(home):
+        if is_up(home):
+            raise NetworkRunning(f"the node under {home} is running", field="QUORATE_HOME", fix=stop_command(home))
+        prepare(home, switches)
+        _record_supervisor(home, os.getpid())
+    os.chdir(home)
+    os.execv(sys.executable, [sys.executable, *SUPERVISOR_ENTRY, str(home), "--foreground"])
+
+
+def prepare(home: Path, switches: Switches) -> None:
+    """Writes a configuration and a record for each process. If the site is up, only checks the switches."""
+    was_up = is_up(home)
+    with disk_errors(home):
+        switches = checked_switches(home, switches, was_up=was_up)
+        if not was_up:
+            configs = configure(home, switches)
+            record(
+                home,
+                [Process(one.name, "+".join(one.roles), int(one.listen.rpartition(":")[2] or 0)) for one in configs],
+            )
+
+
+def _await_start(home: Path, *, patient: bool) -> None:
+    """Gives up if a process ends. With `patient`, it lets the supervisor start the process again."""
+    providers = {name for name in process_names(home) if name.startswith("provider-")}
+    deadline = time.monotonic() + START_TIMEOUT_S
+    while time.monotonic() < deadline:
+        for process in recorded(home):
+            if process.last_end and not patient:
+                why = process.last_end.last_line or "its log is empty"
+                raise WorldError(f"{process.name} ended at its start: {why}", field=process.name)
+        view = node_view(home)
+        if view and view.offers >= len(providers.difference(view.removed_founders)):
+            return
+        time.sleep(0.05)
+    raise WorldError(
+        "the network did not come up in time",
+        limit=f"{START_TIMEOUT_S:.0f} s",
+        fix=f"if this machine is busy, run {start_command(home)} again; otherwise see {home}/*/log.txt",
+    )
+
+
+def await_service(home: Path, progress: Callable[[str], None]) -> NodeView:
+    """Waits until the started node does its work. After an error it keeps running, and trying."""
+    began, said = time.monotonic(), ""
+    while True:
+        view, waited_s = node_view(home), time.monotonic() - began
+        trouble = trouble_of(home, view)
+        if trouble and (isinstance(trouble, NotAMember) or waited_s > START_TIMEOUT_S):
+            raise trouble
+        # Some providers may be away for long, so their offers are worth only a short wait.
+        if view and not trouble and (not view.offers_missing or waited_s > QUIET_S):
+            return view
+        if view and waited_s > QUIET_S and view.waits_for not in ("", said):
+            said = view.waits_for
+            progress(f"waiting for {said}")
+        time.sleep(0.05)
+
+
+def trouble_of(home: Path, view: NodeView | None) -> QuorateError | None:
+    """What keeps a started site from its work. `view` is the answer of its node."""
+    stopped = [process.name for process in recorded(home) if not is_alive(process)]
+    if stopped or view is None:
+        name = stopped[0] if stopped else "node"
+        return WorldError("does not answer", field=name, fix=f"see {home / name / 'log.txt'}")
+    if view.removed:
+        fix = "quorate node stop; to take part again, join under another QUORATE_HOME"
+        return NotAMember(f"{view.name} is no member any more", field="node", fix=fix)
+    if not view.waits_for:
+        return None
+    addresses = ", ".join(load_config(home / "node" / "config.json").connect)
+    fix = (
+        f"see {home / 'node' / 'log.txt'}"
+        if view.peers
+        else f"check that it reaches {addresses}, and is still a member"
+    )
+    return WorldError(f"runs, and keeps waiting for {view.waits_for}", field="node", fix=fix)
+
+
 def is_up(home: Path) -> bool:
     return any(is_alive(process) for process in (*recorded(home), _supervisor(home)))
 
@@ -80,14 +209,18 @@ def supervise(home: Path) -> None:
     have ended."""
     with (home / SUPERVISOR_LOG).open("ab") as log:
         child = subprocess.Popen(
-            [sys.executable, "-m", "quorate.node.site.supervisor", str(home)],
+            [sys.executable, *SUPERVISOR_ENTRY, str(home)],
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,
             cwd=home,
             start_new_session=True,
         )
-    running = Process("supervisor", "supervisor", 0, child.pid, start_time(child.pid))
+    _record_supervisor(home, child.pid)
+
+
+def _record_supervisor(home: Path, pid: int) -> None:
+    running = Process("supervisor", "supervisor", 0, pid, start_time(pid))
     (home / SUPERVISOR).write_bytes(msgspec.json.encode(running))
 
 
@@ -105,22 +238,33 @@ def _supervisor(home: Path) -> Process:
 
 def end_supervisor(home: Path) -> None:
     """Ends the supervisor. Running processes go on, but are not started again if they end."""
-    _stop([_supervisor(home)])
+    stop([_supervisor(home)])
     (home / SUPERVISOR).unlink(missing_ok=True)
 
 
-def overview(door: Path) -> dict[str, int]:
+def overview(door: Path) -> dict[str, Any]:
     """The network as the requester's node reports it. Empty if the node does not answer."""
+    return _asked(door, "/v1/network")
+
+
+def node_view(home: Path) -> NodeView | None:
+    """What the node of a site says about itself. None if it does not answer."""
+    found = _asked(home / DOOR, "/v1/node", ANSWER_S)
+    return msgspec.convert(found, NodeView) if found else None
+
+
+def _asked(door: Path, path: str, patience_s: float = 2) -> dict[str, Any]:
     import http.client
 
     with contextlib.suppress(OSError, ValueError, http.client.HTTPException), socket.socket(socket.AF_UNIX) as plain:
-        plain.settimeout(2)
+        plain.settimeout(patience_s)
         plain.connect(str(door))
-        connection = http.client.HTTPConnection("localhost", timeout=2)
+        connection = http.client.HTTPConnection("localhost")
         connection.sock = plain
-        connection.request("GET", "/v1/network")
-        found = json.loads(connection.getresponse().read())
-        return found if isinstance(found, dict) else {}
+        connection.request("GET", path)
+        answer = connection.getresponse()
+        found = json.loads(answer.read())
+        return found if answer.status == 200 and isinstance(found, dict) else {}
     return {}
 
 
@@ -148,42 +292,23 @@ def down(home: Path, *, purge: bool = False) -> list[str]:
     it also removes the whole network with its keys. It may be called if nothing runs."""
     end_supervisor(home)
     running = [process for process in recorded(home) if is_alive(process)]
-    _stop(running)
+    stop(running)
     (home / RECORD).unlink(missing_ok=True)
     (home / DOOR).unlink(missing_ok=True)
     _end_warm(home)
-    if purge and any((home / name).exists() for name in ("network.cbor", "authority.key")):
+    if purge and any((home / name).exists() for name in ("network.cbor", "authority.key", "node/identity.key")):
         remove_site(home)
     return [process.name for process in running]
 
 
 def _end_warm(home: Path) -> None:
     """Ends the warm processes and removes their files. Without a door, no command starts a new one."""
-    _stop(warm_processes(home))
+    stop(warm_processes(home))
     with contextlib.suppress(OSError):
         for path in (home / WARM).iterdir():
             if path.is_socket() or path.name.startswith(RECORD):
                 path.unlink(missing_ok=True)
         (home / WARM).rmdir()
-
-
-def _stop(running: Sequence[Process]) -> None:
-    """Asks the processes to end, and kills those that do not end in time."""
-    for process in running:
-        _signal(process, signal.SIGTERM)
-    deadline = time.monotonic() + STOP_TIMEOUT_S
-    while any(is_alive(process) for process in running) and time.monotonic() < deadline:
-        time.sleep(0.02)
-    for process in running:
-        _signal(process, signal.SIGKILL)
-    while any(is_alive(process) for process in running) and time.monotonic() < deadline + 2:
-        time.sleep(0.02)
-
-
-def _signal(process: Process, number: signal.Signals) -> None:
-    if is_alive(process):
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(process.pid, number)
 
 
 def remove_site(home: Path) -> None:
@@ -198,7 +323,7 @@ def remove_site(home: Path) -> None:
 
 
 @contextlib.contextmanager
-def disk_errors(home: Path):  # type: ignore[no-untyped-def]
+def disk_errors(home: Path) -> Iterator[None]:
     try:
         yield
     except OSError as fault:

@@ -4,20 +4,30 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
+from quorate.adapters.files import make_private_folder, replace_file
 from quorate.adapters.keys import write_secret
-from quorate.crypto.credentials import Authority, Lifetime, TlsKey
+from quorate.adapters.transport.endpoints import Endpoint, parse_endpoint
+from quorate.crypto.credentials import AUTHORITY_MS, CERTIFICATE_MS, Authority, Lifetime, TlsKey
 from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
+from quorate.errors import AlreadyJoined, InvalidField, PolicyRefused
 from quorate.model.codec import encode
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.network import LIMITS_MAX, PROTOCOL_VERSION, TERM_MS, Caps, Genesis, GenesisAccount, Joining, Windows
-from quorate.model.units import DAY_MS, MIB, MicroCredits, Millis
+from quorate.model.units import MIB, MicroCredits, Millis
+from quorate.node.config import NodeConfig
+from quorate.node.home import start_command
+from quorate.node.site.addresses import LOOPBACK, in_a_row, require_free
+from quorate.node.site.configs import first_config, linked, save_config
+from quorate.node.site.control import alone, disk_errors, remove_site
 
-VALID_MS = 10 * 365 * DAY_MS
 CREDITS_MICRO = 10**12
 TREASURY_MICRO = 10**15
 EPOCH_MS = 60_000
@@ -40,9 +50,62 @@ class Founding(NamedTuple):
     threshold: tuple[int, int] = (7, 10)
     reputation_gate: int = 200
     draw_blocks: int = 0
+    hubs: bool = False
+    puzzle_bits: int = 0
 
 
 FOUNDING = Founding()
+
+
+def found(home: Path, listen: str, public_host: str = "", founding: Founding = FOUNDING) -> list[Endpoint]:
+    """Creates a network that other machines can join, but does not start it. The desk is at `listen`, and the processes
+    have the next ports. Returns these addresses as others dial them: at `public_host`, if that is given."""
+    require_no_network(home)
+    names = ["sequencer", "node"]
+    own = in_a_row(listen, 1 + len(names))
+    public = [parse_endpoint(str(Endpoint(public_host.strip("[]") or host, port)), "public-host") for host, port in own]
+    if public[0].is_wildcard:
+        fix = "listen at one address, or add --public-host with the address or name that others dial"
+        raise InvalidField(f"nobody can dial {public[0]}", field="listen", fix=fix)
+    for address in own:
+        require_free(str(address), f"choose another --listen with {len(own)} free ports in a row")
+    inner_host = {"0.0.0.0": LOOPBACK, "::": "::1"}.get(own[0].host, own[0].host)
+    dials = [str(Endpoint(inner_host, port)) for _, port in own[1:]]
+    desk_listen = str(own[0]) if public_host else ""
+    first = [replace(first_config(home, name), hub=founding.hubs, desk_listen=desk_listen) for name in names]
+    with alone(home):
+        require_no_network(home)
+        create_whole(home, names, founding, linked(first, str(public[0]), [str(one) for one in own[1:]], dials))
+    return public
+
+
+def require_no_network(home: Path) -> None:
+    if (home / "network.cbor").exists():
+        fix = f"{start_command(home)} starts it; for a second one, choose another QUORATE_HOME"
+        raise AlreadyJoined(f"{home} is in a network already", field="QUORATE_HOME", fix=fix)
+
+
+def create_whole(home: Path, names: list[str], founding: Founding, configs: Sequence[NodeConfig] = ()) -> None:
+    """Creates a network. If this is interrupted, removes everything that was created so far."""
+    if any((home / name).exists() for name in ("authority.key", "client", *names[:2])):
+        raise keys_without_network(home)
+    try:
+        with disk_errors(home):
+            for config in configs:
+                make_private_folder(config.folder)
+                save_config(config)
+            create(home, names, founding)
+    except BaseException:
+        remove_site(home)
+        raise
+
+
+def keys_without_network(home: Path) -> PolicyRefused:
+    return PolicyRefused(
+        f"{home} has keys but no network; probably the first start was killed, or a join did not finish",
+        field="QUORATE_HOME",
+        fix="quorate localnet down --purge, or choose another QUORATE_HOME",
+    )
 
 
 def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genesis:
@@ -50,8 +113,8 @@ def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genes
     key: `client`, `client-2` and so on."""
     home.mkdir(parents=True, exist_ok=True, mode=0o700)
     now = Millis(time.time_ns() // 1_000_000)
-    lifetime = Lifetime(now, Millis(VALID_MS))
-    authority = Authority.create(f"quorate {home.name}", lifetime, os.urandom)
+    lifetime = Lifetime(now, CERTIFICATE_MS)
+    authority = Authority.create(f"quorate {home.name}", Lifetime(now, AUTHORITY_MS), os.urandom)
     write_secret(home / "authority.key", authority.key_pem)
     (home / "authority.pem").write_bytes(authority.certificate_pem)
     clients = ["client", *(f"client-{number}" for number in range(2, founding.users + 1))]
@@ -67,7 +130,7 @@ def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genes
             write_secret(home / name / "seal.key", SealKey.generate(os.urandom).to_bytes())
     write_secret(home / "artefact.key", os.urandom(32))
     genesis = _genesis(home.name, identities, now, founding)
-    (home / "network.cbor").write_bytes(encode(genesis))
+    replace_file(home / "network.cbor", encode(genesis))
     return genesis
 
 
@@ -114,9 +177,9 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
             treasury=identities["node"].node_id,
             stake_micro=MicroCredits(STAKE_MICRO),
             credits_micro=MicroCredits(CREDITS_MICRO),
-            puzzle_bits=0,
+            puzzle_bits=founding.puzzle_bits,
         ),
-        hubs=False,
+        hubs=founding.hubs,
         term_ms_max=TERM_MS,
         created_ms=now,
         seed=os.urandom(32),

@@ -1,4 +1,4 @@
-"""The record of a local network's processes: which there are, whether they are alive, and why one ended.
+"""The record of a site's processes: which there are, whether they are alive, and why one ended.
 
 `localnet.json` has the ids and start times of the processes, so that a reused process id is never mistaken for one of
 ours. Only one process writes the file: the supervisor while it runs, else the command that starts or stops the network.
@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import contextlib
 import os
+import signal
 import subprocess
 import sys
+import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -21,6 +23,7 @@ from quorate.node.home import WARM
 RECORD = "localnet.json"
 ENTRY = ("-m", "quorate.doors.process")
 """The arguments with which Python starts a process of the network. The path of its configuration follows."""
+STOP_TIMEOUT_S = 6.0
 LOG_TAIL_BYTES = 4_096
 LINE_CHARACTERS_MAX = 300
 
@@ -86,6 +89,25 @@ def spawn(home: Path, process: Process, entry: Sequence[str] = ENTRY) -> tuple[P
             start_new_session=True,
         )
     return msgspec.structs.replace(process, pid=child.pid, started=start_time(child.pid)), child
+
+
+def stop(running: Sequence[Process]) -> None:
+    """Asks the processes to end, and kills those that do not end in time."""
+    for process in running:
+        _signal(process, signal.SIGTERM)
+    deadline = time.monotonic() + STOP_TIMEOUT_S
+    while any(is_alive(process) for process in running) and time.monotonic() < deadline:
+        time.sleep(0.02)
+    for process in running:
+        _signal(process, signal.SIGKILL)
+    while any(is_alive(process) for process in running) and time.monotonic() < deadline + 2:
+        time.sleep(0.02)
+
+
+def _signal(process: Process, number: signal.Signals) -> None:
+    if is_alive(process):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(process.pid, number)
 
 
 def is_alive(process: Process) -> bool:

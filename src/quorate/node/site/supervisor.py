@@ -1,4 +1,4 @@
-"""Starts a process of a local network again when it has ended: `python -m quorate.node.site.supervisor QUORATE_HOME`.
+"""Starts a process of a site again when it has ended: `python -m quorate.node.site.supervisor QUORATE_HOME`.
 
 One supervisor watches all processes of a network. It is their parent, so it knows how each of them ended. It writes
 this into the record that `quorate localnet status` and `quorate doctor` read. It does nothing else:
@@ -9,21 +9,35 @@ this into the record that `quorate localnet status` and `quorate doctor` read. I
 * Its only state is the record. If a new process cannot be recorded, the supervisor kills it at once and tries again
   later, because `down` would not find it.
 
-systemd and the like can run a node without it: `python -m quorate.doors.process QUORATE_HOME/NAME/config.json`.
+With `--foreground` it serves systemd and containers: it also prints the logs, and stops the processes when it ends.
 """
 
 from __future__ import annotations
 
 import contextlib
+import os
 import signal
 import subprocess
 import sys
 import time
+from collections.abc import Container, Mapping
 from pathlib import Path
+from typing import TextIO
 
 import msgspec
 
-from quorate.node.site.processes import RECORD, Process, ProcessEnd, is_alive, last_line, record, recorded, spawn
+from quorate.node.site.processes import (
+    RECORD,
+    Process,
+    ProcessEnd,
+    is_alive,
+    last_line,
+    record,
+    recorded,
+    spawn,
+    stop,
+    warm_processes,
+)
 
 LOOK_S = 0.2
 PAUSE_S_MIN = 0.5
@@ -73,13 +87,15 @@ class Watched:
         self.is_waiting = False
 
 
-def watch(home: Path) -> None:
+def watch(home: Path, *, foreground: bool = False) -> None:
     """Starts every recorded process that is not running. Repeats this until SIGTERM arrives or the record is
     removed."""
     # SIGTERM is handled only between two checks, never between the start of a process and its record.
     asked: list[int] = []
-    signal.signal(signal.SIGTERM, lambda number, _: asked.append(number))
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP) if foreground else (signal.SIGTERM,):
+        signal.signal(number, lambda number, _: asked.append(number))
     watched = [Watched(home, process) for process in recorded(home)]
+    logs = {one.process.name: _end_of_log(home / one.process.name) for one in watched if foreground}
     while not asked and (home / RECORD).exists():
         for one in watched:
             if one.is_waiting and time.monotonic() >= one.due:
@@ -89,7 +105,32 @@ def watch(home: Path) -> None:
                 # On a full disk the record is written with the next start.
                 with contextlib.suppress(OSError):
                     record(home, [each.process for each in watched])
+        if foreground:
+            _show(logs)
+            _bury_orphans({one.process.pid for one in watched if not one.is_waiting})
         time.sleep(LOOK_S)
+    if foreground:
+        stop([*(one.process for one in watched), *warm_processes(home)])
+        (home / RECORD).unlink(missing_ok=True)
+        _show(logs)
+
+
+def _end_of_log(folder: Path) -> TextIO:
+    return (folder / "log.txt").open("a+", errors="replace")
+
+
+def _show(logs: Mapping[str, TextIO]) -> None:
+    with contextlib.suppress(OSError):  # the site goes on if nobody reads any more
+        for name, log in logs.items():
+            for line in log.readlines():
+                print(f"{name}: {line.rstrip()}", flush=True)
+
+
+def _bury_orphans(watched: Container[int]) -> None:
+    """The first process of a container inherits the workers of a provider that was killed."""
+    with contextlib.suppress(ChildProcessError):
+        while (ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)) and ended.si_pid not in watched:
+            os.waitpid(ended.si_pid, 0)
 
 
 def _start(one: Watched, watched: list[Watched]) -> None:
@@ -127,7 +168,7 @@ def main() -> None:
     # obey them.
     for number in (signal.SIGINT, signal.SIGHUP, signal.SIGQUIT):
         signal.signal(number, signal.SIG_DFL)
-    watch(Path(sys.argv[1]))
+    watch(Path(sys.argv[1]), foreground="--foreground" in sys.argv[2:])
 
 
 if __name__ == "__main__":

@@ -43,6 +43,8 @@ class Promise:
         )
         self._made = [made[start : start + DIGEST_BYTES] for start in range(0, len(made), DIGEST_BYTES)]
         self.offer = still_true(decode(self._saved, Offer), measured) if self._saved else measured
+        self.status = ""
+        """The ledger's last answer to the offer. Empty before the first one, and after a withdrawal."""
         self.renewal = node.alarm("offer", lambda key, turn: self.renew(turn))
 
     def begin(self, turn: Turn) -> None:
@@ -65,6 +67,7 @@ class Promise:
         return bool(self._node.disk.lack) or not self._node.service.takes_work
 
     def withdraw(self, issued_ms: Millis, turn: Turn) -> None:
+        self.status = ""
         self._ask(WithdrawOffer(network=self._node.network, issued_ms=issued_ms), turn)
 
     def _post(self, turn: Turn) -> None:
@@ -122,6 +125,8 @@ class Promise:
     # The ledger
 
     def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
+        if isinstance(transaction, PostOffer):
+            self.status = answer.status
         if answer.status == "offer_withdrawn":
             self.renewal.set(Millis(self._node.now() + WITHDRAWN_PAUSE_MS))
 

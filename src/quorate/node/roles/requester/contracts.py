@@ -97,7 +97,7 @@ class ContractDesk:
                     if done:
                         return waiting.result()
         except TimeoutError:
-            raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate localnet status") from None
+            raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status") from None
         finally:
             self._asking[ask.contract].remove(waiting)
             if not self._asking[ask.contract]:
@@ -165,7 +165,7 @@ class ContractDesk:
             async with asyncio.timeout(ANSWER_S):
                 return await asyncio.shield(waiting)
         except TimeoutError:
-            raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate localnet status") from None
+            raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status") from None
 
     def _post_in(self, turn: Turn, key: bytes, transaction: Deploy | DrawPanel) -> None:
         turn.saves_side_rows = True  # what is held for the transaction is on disk before it is sent

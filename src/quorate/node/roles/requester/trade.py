@@ -58,6 +58,7 @@ class Trade:
         self._weighed = Scores({}, {})
         self._weighed_ms = Millis(0)
         self.height = 0
+        self.has_heard = False
         self.absence: Callable[[NodeId], str] = lambda provider: ""
         """Says why a provider cannot be reached."""
 
@@ -100,7 +101,7 @@ class Trade:
             return
         answer = decode(body, Standing)
         if answer.network == self._network and answer.height >= self.height:
-            self.height = answer.height
+            self.height, self.has_heard = answer.height, True
             self._standing = {entry.offer: entry.operator for entry in answer.entries}
             self._promised_by = {entry.offer: entry.provider for entry in answer.entries}
             self._reputation = {entry.provider: entry.reputation for entry in answer.entries}

@@ -83,7 +83,7 @@ def gone(job: bytes, since_ms: int, days: int) -> ResultGone:
         f"the result and log of job {job.hex()[:12]} were removed on {when:%Y-%m-%d at %H:%M} UTC",
         field="job",
         limit=f"kept for {days} days",
-        fix="run the job again; `quorate localnet up --keep DAYS` keeps results longer",
+        fix="run the job again; `--keep DAYS` of `quorate localnet up` or `quorate node start` keeps results longer",
     )
 
 

@@ -1,0 +1,125 @@
+"""`quorate network create`: a network that other machines can join."""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import epilogue
+from quorate.cli.localnet import (
+    rules_of,
+    up_to,
+)
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+
+create_app = App(
+    name="create",
+    help_epilogue=epilogue(
+        "quorate network create --listen 10.0.0.1:7700\n"
+        "quorate network create --listen 0.0.0.0:7700 --public-host a.example.org",
+        errors.AlreadyJoined,
+        errors.PortTaken,
+        errors.InvalidField,
+        errors.PolicyRefused,
+        errors.WorldError,
+        done="the network runs, and others can join",
+    ),
+)
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class RuleOptions:
+    """The options that go into the genesis, and so can never be changed."""
+
+    threshold: str | None = None
+    """The share of the providers of a job that must agree, if the job does not say (default: 7/10)."""
+    reputation_gate: int | None = None
+    """The lowest reputation, from 0 to 10,000, with which a provider may be drawn (default: 200)."""
+    draw_blocks: int | None = None
+    """The block that draws the providers of a job: 0 is the one that takes the money, 1 the next one."""
+    hubs: bool = False
+    """Let members talk through hubs. Choose it for more than some hundred members."""
+    puzzle_bits: int = 0
+    """Also admit machines without an invitation, for a puzzle of this difficulty (default: 0, nobody)."""
+
+
+USUAL_RULES = RuleOptions()
+
+
+def no_main_network() -> errors.PolicyRefused:
+    return errors.PolicyRefused(
+        "there is no public main network or test network: nobody runs one, the code is not audited, "
+        "and credits are worth nothing outside the network that made them",
+        field="network",
+        fix="quorate localnet up to try things, or quorate network create --listen HOST:PORT for your own",
+    )
+
+
+@create_app.default
+def create(
+    *,
+    listen: str = "",
+    public_host: str = "",
+    mainnet: bool = False,
+    rules: RuleOptions = USUAL_RULES,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Create a network and start it: the ledger, your node and the authority that admits other machines.
+
+    It prints the line with which the first machine joins. This machine runs no jobs itself.
+
+    Parameters
+    ----------
+    listen
+        HOST:PORT of this machine: IPv4, [IPv6] or a name. The next two ports are used too. Required.
+    public_host
+        The address or name that others dial, if it is not that of --listen, as behind forwarded ports.
+    mainnet
+        Always refused: there is no public main network.
+    """
+    from quorate.model.network import PUZZLE_BITS_MAX
+    from quorate.node.config import home_folder
+    from quorate.node.site import control
+    from quorate.node.site.addresses import is_loopback
+    from quorate.node.site.founding import found
+
+    if mainnet:
+        raise no_main_network()
+    if not listen:
+        raise errors.InvalidField(
+            "missing", field="listen", fix="add an address of this machine: --listen 10.0.0.1:7700"
+        )
+    founding = rules_of(rules.threshold, rules.reputation_gate, rules.draw_blocks)._replace(
+        hubs=rules.hubs, puzzle_bits=up_to(PUZZLE_BITS_MAX, rules.puzzle_bits, "puzzle-bits")
+    )
+    home = home_folder()
+    addresses = found(home, listen, public_host, founding)
+    foreground.on_interruption("interrupted; the network exists: quorate node start, then quorate network invite")
+    render.note("made keys and the genesis; starting the ledger, your node and the authority")
+    control.start(home)
+    view = control.await_service(home, render.note)
+
+    async def invite(client: Client) -> int:
+        line = (await client.invite()).line
+        if output.json:
+            where = {"home": str(home), "addresses": [str(address) for address in addresses]}
+            render.say_json({"network": view.network, **where, "invitation": line})
+            return 0
+        render.say(f"network {view.network}")
+        render.say(f"others must reach TCP ports {addresses[0].port} to {addresses[-1].port} of {addresses[0].host}")
+        render.say(f"join with: quorate node join {shlex.quote(line)}")
+        render.note("one use, 15 minutes; quorate network invite makes more")
+        if is_loopback(listen):
+            render.note(f"note: {listen} is a loopback address here, which no other machine reaches")
+        return 0
+
+    return foreground.with_client(invite)

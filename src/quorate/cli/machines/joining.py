@@ -1,0 +1,119 @@
+"""`quorate node join`: makes this machine a member of a network, and starts it."""
+
+from __future__ import annotations
+
+import os
+import sys
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Annotated, Literal
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import epilogue
+from quorate.cli.machines.founding import no_main_network
+from quorate.cli.machines.running import INVITATION_VARIABLE, say_node
+
+if TYPE_CHECKING:
+    from quorate.node.admission.invitation import Invitation
+
+LINE_BYTES_MAX = 4_096
+
+join_app = App(
+    name="join",
+    help_epilogue=epilogue(
+        "quorate node join 10.0.0.1:7700/HASH/SECRET\nquorate node join invitation.txt --role requester --name laptop",
+        errors.InvitationRefused,
+        errors.WrongNetwork,
+        errors.NameTaken,
+        errors.AlreadyJoined,
+        errors.PortTaken,
+        errors.ClockSkew,
+        errors.UnsupportedMachine,
+        errors.WorldError,
+        done="this machine is a member",
+    ),
+)
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class JoinOptions:
+    """The options that describe the newcomer."""
+
+    role: Literal["provider", "requester"] = "provider"
+    """A provider runs the jobs of others. A requester's node takes your jobs."""
+    name: str = ""
+    """Its name in the network (default: the host name and the beginning of its id)."""
+    listen: str | None = None
+    """HOST:PORT at which other members reach it, or none to only dial out (default: a free port)."""
+    hub: bool = False
+    """Carry the letters of others, in a network with hubs. Needs --listen."""
+
+
+USUAL = JoinOptions()
+
+
+@join_app.default
+def join(
+    invitation: Annotated[str, Parameter(allow_leading_hyphen=True)] = "",
+    /,
+    *,
+    options: JoinOptions = USUAL,
+    no_start: bool = False,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Join a network with this machine, and start its node.
+
+    All keys are made here and stay here. A provider gets its first stake, tests itself and posts its offer. If the
+    command is interrupted, run it again: that needs no second invitation.
+
+    Parameters
+    ----------
+    invitation
+        The line from the founder, a file with it, or - for standard input (default: QUORATE_INVITATION). Other users
+        of this machine can see a command line.
+    no_start
+        Only become a member. Then start it with quorate node start, or by systemd.
+    """
+    from quorate.node.config import home_folder
+    from quorate.node.site import control, joining
+
+    home, invited = home_folder(), read_invitation(invitation)
+    wishes = joining.Wishes(options.role, options.name, "" if options.listen == "none" else options.listen, options.hub)
+    foreground.on_interruption("interrupted; the same command finishes the join, with the same invitation")
+    render.note_field("asking", f"{invited.address}, with keys that are made here")
+    welcome = joining.join(home, invited, wishes)
+    foreground.on_interruption("interrupted; this machine is a member: quorate node start")
+    render.note_field("admitted", f"as {welcome.name}, with a certificate and an account on the ledger")
+    if no_start:
+        if output.json:
+            render.say_json({"home": str(home), "name": welcome.name, "operator": welcome.operator})
+        render.note_field("next", "quorate node start, or quorate node install")
+        return 0
+    render.note_field("starting", "self-test, then the offer" if welcome.role == "provider" else "your node")
+    control.start(home)
+    say_node(home, control.await_service(home, render.note), output)
+    return 0
+
+
+def read_invitation(given: str) -> Invitation:
+    """Removes the variable, so that the processes of the node do not inherit the secret."""
+    from quorate.node.admission.invitation import Invitation
+
+    inherited = os.environ.pop(INVITATION_VARIABLE, "")
+    line = given or inherited
+    if line.lower() in ("main", "mainnet", "testnet"):
+        raise no_main_network()
+    if not line:
+        fix = f"give the line of quorate network invite, a file with it, or set {INVITATION_VARIABLE}"
+        raise errors.InvalidField("missing", field="invitation", fix=fix)
+    if line == "-":
+        line = sys.stdin.buffer.readline(LINE_BYTES_MAX).decode(errors="replace")
+    elif os.path.exists(line):
+        with open(line, errors="replace") as file:
+            line = file.readline(LINE_BYTES_MAX)
+    # People paste the whole command too.
+    return Invitation.parse(line.rpartition(" join ")[2].strip().strip("'"))

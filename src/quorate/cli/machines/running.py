@@ -1,0 +1,163 @@
+"""`quorate node start`, `status` and `stop`: the processes that this machine has in a network."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.foreground import on_interruption
+from quorate.cli.help_pages import epilogue
+from quorate.cli.localnet import (
+    NONE_GIVEN,
+    KeptOptions,
+    endings,
+    plain_process,
+    process_row,
+    require_containers,
+)
+from quorate.doors.problems import exit_code
+
+if TYPE_CHECKING:
+    from quorate.model.views import NodeView
+
+INVITATION_VARIABLE = "QUORATE_INVITATION"
+
+start_app = App(
+    name="start",
+    help_epilogue=epilogue(
+        "quorate node start\nquorate node start --foreground   # for systemd and containers",
+        errors.NoNetwork,
+        errors.NetworkRunning,
+        errors.PortTaken,
+        errors.NotAMember,
+        errors.WorldError,
+    ),
+)
+status_app = App(
+    name="status",
+    help_epilogue=epilogue(
+        "quorate node status",
+        errors.NoNetwork,
+        errors.NotAMember,
+        errors.WorldError,
+        done="the node runs and lacks nothing",
+    ),
+)
+stop_app = App(name="stop", help_epilogue=epilogue("quorate node stop", errors.WorldError, done="nothing is running"))
+
+
+@start_app.default
+def start(*, foreground: bool = False, kept: KeptOptions = NONE_GIVEN, output: OutputOptions = PLAIN) -> int:
+    """Start the processes of this machine, with the keys and ports that they had.
+
+    They keep running when you close the terminal. If one ends, it is started again.
+
+    Parameters
+    ----------
+    foreground
+        Stay here and print the logs. Ctrl-C or SIGTERM stops the node.
+    """
+    from quorate.node.config import home_folder
+    from quorate.node.site import control
+    from quorate.node.site.configs import Switches
+
+    if foreground and output.json:
+        raise errors.ContradictoryOptions("logs are not JSON", field="json", fix="ask quorate node status --json")
+    os.environ.pop(INVITATION_VARIABLE, None)
+    if kept.containers:
+        require_containers()
+    home, switches = home_folder(), Switches(keep_days=kept.keep, containers=kept.containers)
+    if foreground:
+        control.serve_here(home, switches)
+    on_interruption("interrupted; the processes that were started are stopped again")
+    if control.start(home, switches):
+        render.note("the node was running already")
+    on_interruption("interrupted; the node keeps trying: quorate node status")
+    say_node(home, control.await_service(home, render.note), output)
+    return 0
+
+
+@status_app.default
+def status(*, output: OutputOptions = PLAIN) -> int:
+    """Show who this machine is in its network, whether it does its work, and its processes."""
+    from quorate.node.config import home_folder, load_genesis
+    from quorate.node.site import control
+
+    home = home_folder()
+    load_genesis(home)
+    if not control.is_up(home):
+        raise errors.NoNetwork(f"the node under {home} is not running", field="QUORATE_HOME", fix="quorate node start")
+    view, processes = control.node_view(home), control.status(home)
+    say_node(home, view, output)
+    if not output.json:
+        render.say_table(("process", "role", "state", "pid", "port", "memory"), map(process_row, processes))
+        for line in endings(processes):
+            render.say_wrapped(line)
+        if not control.is_supervised(home):
+            render.note("no supervisor is running, so a process that ends stays down; fix: quorate node start")
+    error = control.trouble_of(home, view)
+    if error and not output.json:
+        raise error
+    return exit_code(error) if error else 0
+
+
+@stop_app.default
+def stop(*, purge: bool = False, output: OutputOptions = PLAIN) -> int:
+    """Stop the processes of this machine. It stays a member, and keeps its keys and stores.
+
+    Parameters
+    ----------
+    purge
+        Also remove keys, stores and results. Their credits and stake are lost. On the founder, this ends the network.
+    """
+    from quorate.node.config import home_folder
+    from quorate.node.site import control
+
+    home = home_folder()
+    on_interruption("interrupted; run quorate node stop again")
+    was_made = (home / "network.cbor").exists()
+    stopped = control.down(home, purge=purge)
+    if output.json:
+        render.say_json({"stopped": stopped, "purged": purge, "home": str(home)})
+        return 0
+    render.say(f"stopped {', '.join(stopped)}" if stopped else "nothing is running")
+    if was_made:
+        render.note(f"removed keys and stores under {home}" if purge else "quorate node start starts it again")
+    return 0
+
+
+def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:
+    from msgspec import structs
+
+    from quorate.node.config import load_config
+    from quorate.node.site import control
+
+    listen = load_config(home / "node" / "config.json").listen
+    if output.json:
+        processes = [plain_process(process) for process in control.status(home)]
+        site = {"home": str(home), "listen": listen, "supervised": control.is_supervised(home), "processes": processes}
+        render.say_json({**(structs.asdict(view) if view else {}), **site})
+    elif view:
+        operator = f" of operator {view.operator}" if view.operator else ""
+        render.say_field("node", f"{view.name} ({view.node[:8]}), {' and '.join(view.roles)}{operator}")
+        render.say_field("network", view.network)
+        render.say_field("peers", f"{view.peers}; " + (f"listens at {listen}" if listen else "only dials out"))
+        render.say_field("state", f"{_state(view)}; {render.plural(view.jobs_open, 'job')} under way")
+        if view.capabilities and not any(word.startswith("runtime:") for word in view.capabilities):
+            render.note_field("next", "quorate runtime add python: until then it runs no Python scripts")
+
+
+def _state(view: NodeView) -> str:
+    if view.removed:
+        return "no member any more"
+    if view.waits_for:
+        return f"waits for {view.waits_for}"
+    if "requester" in view.roles:
+        return f"serving; knows {render.plural(view.offers, 'standing offer')}"
+    return "serving; its offer stands" if view.capabilities else "serving"

@@ -1,0 +1,45 @@
+"""What a node says about itself, whatever its roles are."""
+
+from __future__ import annotations
+
+from quorate.model.views import NodeView
+from quorate.node.roles.provider.role import Provider
+from quorate.node.roles.requester.role import Requester
+from quorate.node.shell import Shell
+
+
+def condition_of(node: Shell) -> NodeView:
+    own = node.members.get(node.node_id)
+    provider = next((role for role in node.roles if isinstance(role, Provider)), None)
+    requester = next((role for role in node.roles if isinstance(role, Requester)), None)
+    founders = (one for one in node.members.all() if one.joined_ms == node.genesis.created_ms)
+    return NodeView(
+        network=node.network.hex(),
+        node=node.node_id.hex(),
+        name=own.name if own else "",
+        operator=own.operator if own else "",
+        roles=tuple(role.name for role in node.roles),
+        removed=node.members.is_removed,
+        waits_for=_awaited(node, provider, requester),
+        peers=len(node.peers() - {node.node_id}),
+        jobs_open=len(provider.leases.live if provider else ()) + len(requester.jobs.live if requester else ()),
+        capabilities=provider.promise.offer.capabilities if provider and provider.promise.status == "ok" else (),
+        offers=requester.trade.standing_offers() if requester else 0,
+        offers_missing=len(list(requester.trade.unknown())) if requester else 0,
+        removed_founders=tuple(one.name for one in founders if one.removed_ms),
+    )
+
+
+def _awaited(node: Shell, provider: Provider | None, requester: Requester | None) -> str:
+    if node.disk.lack:
+        return f"room: {node.disk.lack}"
+    reached = filter(None, map(node.members.get, node.peers() | {node.node_id}))
+    if not any(one.role in ("sequencer", "validator") for one in reached):
+        return "a connection to the ledger"
+    if node.members.get(node.node_id) is None:
+        return "the ledger's list of members"
+    if requester and not requester.trade.has_heard:
+        return "the ledger's list of offers"
+    if provider and (status := provider.promise.status) != "ok":
+        return "the ledger to take its offer" + (f" (refused: {status})" if status else "")
+    return ""

@@ -1,0 +1,126 @@
+"""Makes the site of a machine that joins a network.
+
+Two steps cannot be one: the ledger registers the newcomer, and the newcomer saves the answer. So the keys are saved
+first and the genesis last. A home with keys and no genesis is a join that the same command finishes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import socket
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from quorate.adapters.files import replace_file
+from quorate.adapters.keys import read_secret, write_secret
+from quorate.adapters.transport.endpoints import parse_endpoint
+from quorate.crypto.credentials import TlsKey
+from quorate.crypto.signing import Identity
+from quorate.crypto.wrapping import SealKey
+from quorate.errors import AlreadyJoined, ClockSkew, ContradictoryOptions, UnsupportedMachine, UserError
+from quorate.execute.report import machine_report
+from quorate.model.admission import MemberRole, Welcome
+from quorate.model.identity import DEFAULT_SUITE
+from quorate.model.network import read_genesis
+from quorate.model.units import Millis
+from quorate.node.admission import newcomer
+from quorate.node.admission.invitation import Invitation
+from quorate.node.config import NodeConfig
+from quorate.node.site.addresses import require_free
+from quorate.node.site.configs import first_config, save_config
+from quorate.node.site.control import alone, disk_errors, remove_site
+from quorate.node.site.founding import keys_without_network, require_no_network
+
+
+class Wishes(NamedTuple):
+    """How a machine wants to join. Without a `name` it takes its host name and the beginning of its id. With `listen`
+    None it chooses an address itself, and with an empty one it only dials out."""
+
+    role: MemberRole = "provider"
+    name: str = ""
+    listen: str | None = None
+    hub: bool = False
+
+
+def join(home: Path, invitation: Invitation, wishes: Wishes) -> Welcome:
+    """Makes this machine a member, but does not start it. A refusal leaves nothing of this call behind."""
+    require_no_network(home)
+    _check_machine(wishes)
+    with alone(home):
+        require_no_network(home)
+        is_first_try = not (home / "node").exists()
+        if (home / "authority.key").exists() or (is_first_try and (home / "client").exists()):
+            raise keys_without_network(home)
+        try:
+            welcome = asyncio.run(newcomer.join(invitation, _with_keys(home, wishes)))
+        except (UserError, ClockSkew) as refusal:
+            # The keys of an earlier try may be registered.
+            if is_first_try and not isinstance(refusal, AlreadyJoined):
+                remove_site(home)
+            raise
+        with disk_errors(home):
+            save_config(_config(home, invitation, wishes, welcome))
+            replace_file(home / "node" / "tls.pem", welcome.certificate_pem)
+            replace_file(home / "authority.pem", welcome.authority_pem)
+            replace_file(home / "network.cbor", welcome.genesis)
+    return welcome
+
+
+def _check_machine(wishes: Wishes) -> None:
+    """Finds what would fail later, before the invitation is spent."""
+    if wishes.hub and not wishes.listen:
+        raise ContradictoryOptions("a hub needs a fixed address", field="hub", fix="add --listen HOST:PORT")
+    if wishes.listen:
+        require_free(wishes.listen, "choose another --listen")
+    if wishes.role == "provider" and not machine_report()["can_execute"]:
+        fix = "quorate doctor says what is missing; --role requester needs no jail"
+        raise UnsupportedMachine("jobs cannot run in a jail on this machine", field="role", fix=fix)
+
+
+def _with_keys(home: Path, wishes: Wishes) -> newcomer.Newcomer:
+    identity = _identity(home / "node")
+    tls_key = TlsKey.from_pem(_key(home / "node" / "tls.key", lambda: TlsKey.generate(os.urandom).to_pem()))
+    user = _identity(home / "client") if wishes.role == "requester" else None
+    if wishes.role == "provider":
+        _key(home / "node" / "seal.key", lambda: SealKey.generate(os.urandom).to_bytes())
+        _key(home / "artefact.key", lambda: os.urandom(32))
+    host = "-".join(re.findall("[a-z0-9]+", socket.gethostname().partition(".")[0].lower()))[:48] or wishes.role
+    name = wishes.name or f"{host}-{identity.node_id.hex()[:6]}"
+    return newcomer.Newcomer(name, wishes.role, identity, tls_key, user)
+
+
+def _identity(folder: Path) -> Identity:
+    now = Millis(time.time_ns() // 1_000_000)
+    key = _key(folder / "identity.key", lambda: Identity.generate(DEFAULT_SUITE, os.urandom, now).to_bytes())
+    return Identity.from_bytes(key)
+
+
+def _key(path: Path, make: Callable[[], bytes]) -> bytes:
+    """The key of an earlier try, or a new one."""
+    if not path.exists():
+        write_secret(path, make())
+    return read_secret(path)
+
+
+def _config(home: Path, invitation: Invitation, wishes: Wishes, welcome: Welcome) -> NodeConfig:
+    hubs, again = read_genesis(welcome.genesis).hubs, "the invitation still holds for this machine: join again"
+    if wishes.hub and not hubs:
+        raise ContradictoryOptions("this network has no hubs", field="hub", fix=f"{again} without --hub")
+    if hubs and wishes.listen and not wishes.hub:
+        fix = f"{again} with --hub or without --listen"
+        raise ContradictoryOptions("only hubs listen in this network", field="listen", fix=fix)
+    return replace(
+        first_config(home, "node"),
+        roles=(welcome.role,),
+        listen=wishes.listen or "",
+        listen_is_chosen=wishes.listen is None and not hubs,
+        hub=wishes.hub,
+        connect=tuple(str(parse_endpoint(address, "connect")) for address in welcome.connect),
+        desk=invitation.address,
+    )
