@@ -276,6 +276,7 @@ class NodeView(msgspec.Struct, frozen=True):
     operator: str
     roles: tuple[str, ...]
     removed: bool
+    service: str
     waits_for: str
     peers: int
     jobs_open: int

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 from typing import TYPE_CHECKING, Literal
 
@@ -70,7 +71,10 @@ def invite(
 
 def say_invitation(made: NewInvitation, minutes: int = USUAL_MINUTES) -> None:
     command = "ledger" if made.roles == ("validator",) else "node"
-    render.say(f"join with: quorate {command} join {made.line}" + " --role requester" * (made.roles == ("requester",)))
+    render.say(
+        f"join with: quorate {command} join {shlex.quote(made.line)}"
+        + " --role requester" * (made.roles == ("requester",))
+    )
     uses = "one use" if made.machines == 1 else f"{made.machines} uses"
     near = f" in {made.neighbourhood}" if made.neighbourhood != made.operator else ""
     render.say(f"{uses}, {render.plural(minutes, 'minute')}; {' or '.join(made.roles)} of {made.operator}{near}")

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from cyclopts import App, Parameter
 
@@ -16,9 +14,6 @@ from quorate.cli.localnet import (
     rules_of,
     up_to,
 )
-
-if TYPE_CHECKING:
-    from quorate.client.client import Client
 
 create_app = App(
     name="create",
@@ -86,6 +81,9 @@ def create(
     mainnet
         Always refused: there is no public main network.
     """
+    from quorate.cli.machines.admission import say_invitation
+    from quorate.doors import verbs
+    from quorate.model.admission_views import InvitationOrder
     from quorate.model.network import PUZZLE_BITS_MAX
     from quorate.node.config import home_folder
     from quorate.node.site import control
@@ -107,19 +105,15 @@ def create(
     render.note("made keys and the genesis; starting the ledger, your node and the authority")
     control.start(home)
     view = control.await_service(home, render.note)
-
-    async def invite(client: Client) -> int:
-        line = (await client.invite()).line
-        if output.json:
-            where = {"home": str(home), "addresses": [str(address) for address in addresses]}
-            render.say_json({"network": view.network, **where, "invitation": line})
-            return 0
-        render.say(f"network {view.network}")
-        render.say(f"others must reach TCP ports {addresses[0].port} to {addresses[-1].port} of {addresses[0].host}")
-        render.say(f"join with: quorate node join {shlex.quote(line)}")
-        render.note("one use, 15 minutes; quorate network invite makes more")
-        if is_loopback(listen):
-            render.note(f"note: {listen} is a loopback address here, which no other machine reaches")
+    made = foreground.ask(verbs.invite, InvitationOrder())
+    if output.json:
+        where = {"home": str(home), "addresses": [str(address) for address in addresses]}
+        render.say_json({"network": view.network, **where, "invitation": made.line})
         return 0
-
-    return foreground.with_client(invite)
+    render.say(f"network {view.network}")
+    render.say(f"others must reach TCP ports {addresses[0].port} to {addresses[-1].port} of {addresses[0].host}")
+    say_invitation(made)
+    render.note("for each further operator: quorate network invite; a vote needs three")
+    if is_loopback(listen):
+        render.note(f"note: {listen} is a loopback address here, which no other machine reaches")
+    return 0

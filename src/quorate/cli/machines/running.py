@@ -145,10 +145,10 @@ def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:
         render.say_json({**(structs.asdict(view) if view else {}), **site})
     elif view:
         operator = f" of operator {view.operator}" if view.operator else ""
-        render.say_field("node", f"{view.name} ({view.node[:8]}), {' and '.join(view.roles)}{operator}")
-        render.say_field("network", view.network)
-        render.say_field("peers", f"{view.peers}; " + (f"listens at {listen}" if listen else "only dials out"))
-        render.say_field("state", f"{_state(view)}; {render.plural(view.jobs_open, 'job')} under way")
+        _say("node", f"{view.name} ({view.node[:8]}), {' and '.join(view.roles)}{operator}")
+        _say("network", view.network)
+        _say("peers", f"{view.peers}; " + (f"listens at {listen}" if listen else "only dials out"))
+        _say("state", f"{_state(view)}; {render.plural(view.jobs_open, 'job')} under way")
         if view.capabilities and not any(word.startswith("runtime:") for word in view.capabilities):
             render.note_field("next", "quorate runtime add python: until then it runs no Python scripts")
 
@@ -158,6 +158,12 @@ def _state(view: NodeView) -> str:
         return "no member any more"
     if view.waits_for:
         return f"waits for {view.waits_for}"
+    if view.service != "serving":
+        return f"{view.service}, so it takes no new jobs"
     if "requester" in view.roles:
         return f"serving; knows {render.plural(view.offers, 'standing offer')}"
     return "serving; its offer stands" if view.capabilities else "serving"
+
+
+def _say(name: str, text: str) -> None:
+    render.say(f"{name:<8} {text}")

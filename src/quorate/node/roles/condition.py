@@ -20,6 +20,7 @@ def condition_of(node: Shell) -> NodeView:
         operator=own.operator if own else "",
         roles=tuple(role.name for role in node.roles),
         removed=node.members.is_removed,
+        service=node.service.state,
         waits_for=_awaited(node, provider, requester),
         peers=len(node.peers() - {node.node_id}),
         jobs_open=len(provider.leases.live if provider else ()) + len(requester.jobs.live if requester else ()),
@@ -40,6 +41,6 @@ def _awaited(node: Shell, provider: Provider | None, requester: Requester | None
         return "the ledger's list of members"
     if requester and not requester.trade.has_heard:
         return "the ledger's list of offers"
-    if provider and (status := provider.promise.status) != "ok":
+    if provider and node.service.takes_work and (status := provider.promise.status) != "ok":
         return "the ledger to take its offer" + (f" (refused: {status})" if status else "")
     return ""

@@ -90,6 +90,8 @@ class Offers:
             return
         check_seal_public(offer.seal_key)
         if self._unposted.get(key) is None:
+            if not self._unposted:  # so that a job right after a join finds the newcomer
+                self.ask_soon()
             stamp = self._shell.stamps.get(letter.evidence.stamp)
             self._unposted.put(letter.sender, key, Unposted(letter.evidence, offer, stamp, self._shell.now()))
 
