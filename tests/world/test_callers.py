@@ -10,6 +10,7 @@ from unittest.mock import patch
 import msgspec
 import pytest
 from tests.support.values import made
+from tests.world.authority import WITH_AUTHORITY, join, newcomer
 from tests.world.customers import InnerDoor, customer
 from tests.world.world import World, play
 
@@ -22,6 +23,7 @@ from quorate.doors.problems import error_of
 from quorate.doors.verbs import OWNER, VERBS, BlobName, Caller, JobName, NamedBlob, Verb, Who
 from quorate.errors import PolicyRefused, UnknownBlob, UnknownData, UnknownJob
 from quorate.language.assembler import assemble
+from quorate.model.admission_views import InvitationOrder, RemovalOrder
 from quorate.model.dataset import ChunkList
 from quorate.model.submission import JobIds
 from quorate.model.units import JobId
@@ -33,6 +35,7 @@ REFUSALS = {
     **dict.fromkeys((*BY_NAME, verbs.draws, verbs.wrap, verbs.wait), UnknownJob),
     **dict.fromkeys((verbs.submit, verbs.deploy, verbs.has_blob), PolicyRefused),
     **dict.fromkeys((verbs.check_chunk, verbs.put_chunk, verbs.get_block), UnknownData),
+    **dict.fromkeys((verbs.invite, verbs.invitations, verbs.revoke_invitation, verbs.remove_member), PolicyRefused),
     verbs.get_blob: UnknownBlob,
 }
 FILTERED = (verbs.held_data, verbs.listing, verbs.missing_blobs)
@@ -63,7 +66,13 @@ async def questions_of(ann: Client, world: World) -> dict[Verb[Any, Any], Any]:
         await ann.list()
     asked = {call.args[1]: call.args[2] for call in heard.call_args_list}
     blob: BlobName = asked[verbs.get_blob]
+    invitation = await world.customers[0].invite()
+    await join(world, invitation.line, newcomer("late"))
     return asked | {
+        **dict.fromkeys((verbs.invitations, verbs.members)),
+        verbs.invite: InvitationOrder(),
+        verbs.revoke_invitation: verbs.invitation_named(invitation.id),
+        verbs.remove_member: RemovalOrder("late"),
         **dict.fromkeys(BY_NAME, JobName(job)),
         **dict.fromkeys((verbs.network, verbs.node_state, verbs.genesis, verbs.problems)),
         verbs.draws: JobIds(jobs=(JobId(bytes.fromhex(job)),), wait_ms=0),
@@ -94,7 +103,7 @@ def answers(tmp_path_factory: pytest.TempPathFactory) -> Answers:
             door = InnerDoor(world.nodes[0], callers[name])
             found[name, verb] = await door._answer(verb.method, *request_of(verb, asked[verb]), 30)
 
-    play(story, providers=4, nodes=2)
+    play(story, providers=4, nodes=2, roles=WITH_AUTHORITY)
     return found
 
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from random import Random
 
+from msgspec.structs import replace
 from tests.world import cheats, liars
 from tests.world.genesis import Promise, genesis_of
 from tests.world.guests import Guests
@@ -40,6 +41,7 @@ class Cast:
     shared: int = 0
     strangers: int = 0
     draw_blocks: int = 0
+    puzzle_bits: int = 0
     pace: HistoryPace = USUAL_PACE
     roles: Mapping[str, Callable[[Shell], Role]] = field(default_factory=dict)
     members: Mapping[str, int] = field(default_factory=dict)
@@ -68,6 +70,7 @@ class Town:
         self.identities = {name: _identity(name) for name in (*self.names, *self.customers, *self.strangers)}
         operators = {name: self._operator(number) for number, name in enumerate(self.offering)}
         self.genesis = genesis_of(self.identities, operators, cast.draw_blocks)
+        self.genesis = replace(self.genesis, joining=replace(self.genesis.joining, puzzle_bits=cast.puzzle_bits))
         self.network = value_digest(self.genesis)
         # The draw does not know about places: the first providers lie, and the last nodes.
         self.ways = dict(zip(self.providers, _each(cast.members), strict=False))

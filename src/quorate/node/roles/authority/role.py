@@ -15,7 +15,7 @@ import msgspec
 
 from quorate.crypto.credentials import Authority, fingerprint_of
 from quorate.crypto.signing import node_id
-from quorate.errors import InvalidField, NoNetwork, NotAMember, PolicyRefused, UserError
+from quorate.errors import InvalidField, NoNetwork, NotAMember, UserError
 from quorate.ledger.status import Status
 from quorate.model.admission import SECRET_BYTES, JoinRequest
 from quorate.model.admission_views import InvitationOrder, InvitationView, NewInvitation, RemovalOrder, RemovalView
@@ -187,6 +187,9 @@ class AuthorityRole(Role):
 
     def _begin_removal(self, order: RemovalOrder, turn: Turn) -> tuple[RemovalView, _End | None]:
         member, revoked = rules.member_named(order.node, self.node.members.all()), ""
+        if member.account == self.node.node_id or member.role == "sequencer":
+            # While the ledger is away, a saved removal would deny them the certificates that bring it back.
+            raise rules.irremovable()
         grant = self._grant_of(member.account)
         if grant is not None and grant.state(self._now()) == "open" and not order.keep_invitation:
             revoked = self._revoke(grant.key.hex(), turn).key.hex()
@@ -221,12 +224,9 @@ class AuthorityRole(Role):
             return
         if isinstance(transaction, Register):
             self._give_back(NodeId(key), turn)
-            self._end(transaction, rules.ledger_refusal(answer), turn)
         else:
             self._removing.drop(key, turn)
-            message = f"the ledger does not remove it: {answer.status} {answer.detail}"
-            limit, fix = "members that the network can do without", "name another member"
-            self._end(transaction, PolicyRefused(message, field="node", limit=limit, fix=fix), turn)
+        self._end(transaction, rules.ledger_refusal(answer), turn)
 
     def members_changed(self, turn: Turn) -> None:
         members = self.node.members

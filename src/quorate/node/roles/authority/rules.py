@@ -161,10 +161,16 @@ def ledger_refusal(answer: Answer) -> UserError:
         return _name_taken(answer.detail)
     if answer.status in (Status.ALREADY_REGISTERED, Status.KEY_SHARED, Status.ID_TAKEN):
         return AlreadyJoined("one of these keys has an account already", field="node", fix=NEW_KEYS)
+    if answer.status == Status.IRREMOVABLE:
+        return irremovable()
     if answer.status == Status.TREASURY_EMPTY:
         fix = "ask the founder to send it credits (quorate account send), then use the same invitation"
         return PolicyRefused(f"cannot pay for a newcomer: {answer.detail}", field="treasury", fix=fix)
     return PolicyRefused(f"refuses it: {answer.status} {answer.detail}", field="ledger", fix="tell the founder")
+
+
+def irremovable() -> PolicyRefused:
+    return PolicyRefused("the network cannot do without this member", field="node", fix="name another one")
 
 
 def _name_taken(name: str) -> NameTaken:
