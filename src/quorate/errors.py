@@ -215,6 +215,18 @@ class CohortTooLarge(UserError):
     pass
 
 
+class UnknownAccount(UserError):
+    pass
+
+
+class TooFewCredits(UserError):
+    pass
+
+
+class StakeLocked(UserError):
+    """The stake is lent, or it backs an offer."""
+
+
 class UnaffordableJob(UserError):
     pass
 

@@ -37,6 +37,7 @@ REFUSALS = {
     **dict.fromkeys((verbs.check_chunk, verbs.put_chunk, verbs.get_block), UnknownData),
     **dict.fromkeys((verbs.invite, verbs.invitations, verbs.revoke_invitation, verbs.remove_member), PolicyRefused),
     verbs.get_blob: UnknownBlob,
+    verbs.move: PolicyRefused,
 }
 FILTERED = (verbs.held_data, verbs.listing, verbs.missing_blobs)
 CHANGING = (verbs.hold_data, verbs.release_data)
@@ -64,6 +65,8 @@ async def questions_of(ann: Client, world: World) -> dict[Verb[Any, Any], Any]:
         await ann.contract(await ann.deploy(CONTRACT))
         await ann.add_data(__file__)
         await ann.list()
+        await ann.add_stake(1)
+        await ann.account()
     asked = {call.args[1]: call.args[2] for call in heard.call_args_list}
     blob: BlobName = asked[verbs.get_blob]
     invitation = await world.customers[0].invite()

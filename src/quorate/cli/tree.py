@@ -110,8 +110,8 @@ app.command(
     help="Join a network with this machine; start, show and stop its node.",
 )
 app.command("quorate.cli.machines.groups:ledger", name="ledger", help="Let several organisations order the ledger.")
-app.command("quorate.cli.machines.groups:account", name="account", help="Show your credits, and send some.")
-app.command("quorate.cli.machines.groups:stake", name="stake", help="Add to your stake, or take some back.")
+app.command("quorate.cli.machines.money:account", name="account", help="Show your credits, and send some.")
+app.command("quorate.cli.machines.money:stake", name="stake", help="Add to your stake, or take some back.")
 app.command("quorate.cli.compute:app", name="compute", help="The verbs of jobs once more: compute run is run.")
 app.command("quorate.cli.runtime:app", name="runtime", help="Install Python for the providers of this machine.")
 app.command("quorate.cli.data:app", name="data", help="Send large files once, for many jobs.")

@@ -29,6 +29,7 @@ from quorate.model.admission_views import (
 from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
+from quorate.model.money import AccountView
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
 from quorate.model.transaction import ContractHead
@@ -200,6 +201,18 @@ class Quorate:
 
     def deploy(self, program: bytes, state: bytes = EMPTY_STATE, proof: Proof | None = None) -> str:
         return self._run(self._client.deploy(program, state, proof))
+
+    def account(self, name: str = "") -> AccountView:
+        return self._run(self._client.account(name))
+
+    def send(self, amount_micro: int, to: str) -> AccountView:
+        return self._run(self._client.send(amount_micro, to))
+
+    def add_stake(self, amount_micro: int) -> AccountView:
+        return self._run(self._client.add_stake(amount_micro))
+
+    def take_stake(self, amount_micro: int) -> AccountView:
+        return self._run(self._client.take_stake(amount_micro))
 
     def explain(self, job: str) -> Explanation:
         return self._run(self._client.explain(job))

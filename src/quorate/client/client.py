@@ -13,7 +13,8 @@ from __future__ import annotations
 
 import secrets
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
+from functools import partial
 from os import PathLike
 from types import TracebackType
 
@@ -28,6 +29,7 @@ from quorate.client.drafting.programs import outline_of
 from quorate.client.draws import Notary
 from quorate.client.keyring import USER, Keyring
 from quorate.client.live import Live, LiveReader
+from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
 from quorate.client.sealing import Parties, quoted_core
 from quorate.client.submitting import Submitter
@@ -54,10 +56,11 @@ from quorate.model.codec import decode, encode
 from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
+from quorate.model.money import AccountView, Move
 from quorate.model.network import Genesis
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.submission import Await, DeployOrder, QuoteRequest
-from quorate.model.transaction import AskContract, ContractHead
+from quorate.model.transaction import AskContract, ContractHead, DepositStake, TakeStake, TransferCredits
 from quorate.model.units import DIGEST_BYTES, Digest, JobId, Millis, NodeId
 from quorate.model.views import DeploymentQuote, Explanation, JobList, JobView, NetworkView, NodeView, Quote, Ready
 from quorate.node.config import home_folder, load_genesis
@@ -75,7 +78,7 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
     NoNetwork, MissingKey, or PolicyRefused if the node belongs to another network."""
     folder = home_folder("" if home is None else str(home))
     genesis = load_genesis(folder)
-    if spans_machines(str(folder)) and not (folder / USER).exists():
+    if user == USER and spans_machines(str(folder)) and not (folder / USER).exists():
         fix = "under another QUORATE_HOME: quorate node join INVITATION --role requester"
         raise MissingKey(f"the node under {folder} has not joined as a requester", field="QUORATE_HOME", fix=fix)
     keyring = Keyring(folder / user)
@@ -90,7 +93,11 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
 
 
 async def _node_behind(courier: Courier, genesis: Genesis) -> NodeId:
-    overview = await courier.ask(verbs.network, None)
+    overview: NetworkView | NodeView
+    try:
+        overview = await courier.ask(verbs.network, None)
+    except PolicyRefused:  # a provider's node takes no jobs, but it moves money
+        overview = await courier.ask(verbs.node_state, None)
     if overview.network != value_digest(genesis).hex():
         raise PolicyRefused(
             "the node serves another network", field="network", fix="restart the network under this QUORATE_HOME"
@@ -368,6 +375,27 @@ class Client:
     async def remove_member(self, node: str, *, keep_invitation: bool = False) -> RemovalView:
         """Removes the member with this name or id for ever, and revokes its invitation. Raises NotAMember."""
         return await self._courier.ask(verbs.remove_member, RemovalOrder(node, keep_invitation))
+
+    async def account(self, name: str = "") -> AccountView:
+        """Your credits and stake, or those of the member or id `name`. Raises UnknownAccount."""
+        key = await account_named(self._courier, name) if name else self.parties.requester
+        return await self._courier.ask(verbs.account, verbs.AccountName(key.hex()))
+
+    async def send(self, amount_micro: int, to: str) -> AccountView:
+        """Sends credits to the name of a member or to an id. Returns your account. Raises TooFewCredits."""
+        return await self._move(partial(TransferCredits, to=await account_named(self._courier, to)), amount_micro)
+
+    async def add_stake(self, amount_micro: int) -> AccountView:
+        return await self._move(DepositStake, amount_micro)
+
+    async def take_stake(self, amount_micro: int) -> AccountView:
+        """Puts stake on its way back. The last entry of `leaving` says when it is free. Raises StakeLocked."""
+        return await self._move(TakeStake, amount_micro)
+
+    async def _move(self, kind: Callable[..., Move], amount_micro: int) -> AccountView:
+        amount, until = checked_amount(amount_micro), time.time_ns() // 1_000_000 + VALID_MS
+        move = kind(network=self.parties.network, amount_micro=amount, expires_ms=until, nonce=self._draw(DIGEST_BYTES))
+        return await self._courier.ask(verbs.move, order_of(self._notary, move))
 
     async def explain(self, job: str) -> Explanation:
         """Why the job is in its present state: which rule left which provider out, which clock is running, and its

@@ -11,6 +11,7 @@ import msgspec
 from quorate.doors import problems
 from quorate.doors.forms import BODY, BYTES, CBOR, EVENTS, JSON, JobChanges, Parameters, form_of
 from quorate.doors.verbs import EVERY_NODE, VERBS, Verb
+from quorate.doors.verbs.table import PURSE
 from quorate.model.codec import VERSION
 from quorate.model.schema import description
 from quorate.model.views import JobView
@@ -49,7 +50,8 @@ def _operation(verb: Verb[Any, Any], schemas: dict[str, Any]) -> dict[str, Any]:
     return {
         "operationId": verb.name,
         "summary": verb.summary,
-        "description": verb.who.value + ("" if verb.role == EVERY_NODE else f" The node needs the role {verb.role}."),
+        "description": verb.who.value
+        + ("" if verb.role in (EVERY_NODE, PURSE) else f" The node needs the role {verb.role}."),
         "parameters": parameters,
         **({} if body is NoneType else {"requestBody": {"required": True, "content": _content(body, schemas)}}),
         "responses": _responses(verb, schemas),

@@ -90,6 +90,8 @@ class Herald:
 
     def _asked_account(self, letter: Letter, turn: Turn) -> None:
         ask = decode(letter.body, AskAccount)
+        if ask.after and ask.account + ask.after not in self._state().answered:
+            return
         holdings = holdings_of(self._state(), ask.account, self._node.ports.clock.now_ms())
         news = AccountNews(network=self._node.network, nonce=ask.nonce, holdings=holdings)
         turn.send(letter.sender, news, after_save=True)

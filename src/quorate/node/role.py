@@ -71,6 +71,9 @@ class Role:
     def spoke(self, key: bytes, beside: Signed) -> None:
         """Called with a statement that was signed together with a transaction that this role has posted for `key`."""
 
+    def staked(self, turn: Turn) -> None:
+        """Called when the owner has added to a stake of this node that was less than one bond."""
+
     def happened(self, event: bytes, proven: Proven, turn: Turn) -> None:
         """Called with a ledger event that concerns this node. Its proof has been checked."""
 

@@ -24,7 +24,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import QuorateError
 from quorate.mail.postbox import Letter, Outgoing, Postbox
-from quorate.model.codec import decode, noun
+from quorate.model.codec import Value, decode, noun
 from quorate.model.evidence import Hello, Proven, Signed
 from quorate.model.leaving import Goodbye, Obligations
 from quorate.model.members import MemberNews
@@ -141,8 +141,11 @@ class Shell:
         """Gives the node one more role."""
         self.roles.append(role)
         for kind, reader in role.letters().items():
-            self._readers.setdefault(noun(kind), []).append(reader)
+            self.read(kind, reader)
         return role
+
+    def read(self, kind: type[Value], reader: LetterReader) -> None:
+        self._readers.setdefault(noun(kind), []).append(reader)
 
     def keep(self, name: str, tick: Callable[[bytes, Turn], None], restore: Work) -> None:
         """Hosts machines: calls `restore` in the first turn, and `tick` for each timer with this name."""

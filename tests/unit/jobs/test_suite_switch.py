@@ -33,10 +33,18 @@ class OpenTown(Town):
 
 
 def register(town: Town, who: Identity, role: str) -> str:
-    """The sequencer admits a provider and names its operator; others register themselves."""
-    operator = f"operator of {who.node_id.hex()[:8]}" if role == "provider" else ""
-    value = made(Register, network=town.network, bundle=who.bundle, role=role, operator=operator)
-    reply, _ = town.post(town.sequencer if operator else who, value)
+    """The authority admits a provider and names its operator; others register themselves."""
+    operator = f"operator-{who.node_id.hex()[:8]}" if role == "provider" else ""
+    value = made(
+        Register,
+        network=town.network,
+        bundle=who.bundle,
+        role=role,
+        name=operator,
+        operator=operator,
+        neighbourhood=operator,
+    )
+    reply, _ = town.post(town.node if operator else who, value)
     return reply.answer.status
 
 

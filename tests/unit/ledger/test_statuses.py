@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 from tests.support.ledger_calls import Calls
+from tests.support.ledger_members import admission, removal, take
 from tests.support.ledger_world import BOND, LIMITS, START_MS, Claim, Deal, World, seeded
 from tests.support.values import made
 
@@ -29,6 +30,7 @@ from quorate.model.codec import Value, decode
 from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle, Suite
+from quorate.model.members import UNINVITED
 from quorate.model.network import TERM_MS_MAX
 from quorate.model.transaction import (
     CloseForced,
@@ -509,8 +511,61 @@ def _endless_offer() -> tuple[World, Identity, Value]:
     return world, world.providers[0], _post_offer(world, expires_ms=world.now + OFFER_TERM_MS_MAX + 1)
 
 
-def admission(world: World, who: Identity) -> Register:
-    return made(Register, network=world.network, bundle=who.bundle, role="provider", operator="somebody")
+@case(Status.NAME_INVALID)
+def _steers_terminals() -> tuple[World, Identity, Value]:
+    world = World()
+    return world, world.node, admission(world, world.stranger, name="a\x1b[2J")
+
+
+def _joined() -> World:
+    world = World()
+    assert world.status(world.node, admission(world, world.stranger, "acme", name="first")) == "ok"
+    return world
+
+
+@case(Status.NAME_TAKEN)
+def _namesake() -> tuple[World, Identity, Value]:
+    world = _joined()
+    return world, world.node, admission(world, seeded("second"), name="first")
+
+
+@case(Status.NEIGHBOURHOOD_MISMATCH)
+def _two_neighbourhoods() -> tuple[World, Identity, Value]:
+    world = _joined()
+    return world, world.node, admission(world, seeded("second"), "acme", neighbourhood="south")
+
+
+@case(Status.TREASURY_EMPTY)
+def _nothing_to_lend() -> tuple[World, Identity, Value]:
+    world = World()
+    world.post(world.node, transfer(world, world.requester, world.balance(world.node)))
+    return world, world.node, admission(world, world.stranger)
+
+
+@case(Status.IRREMOVABLE)
+def _abdicates() -> tuple[World, Identity, Value]:
+    world = World()
+    return world, world.node, removal(world, world.node)
+
+
+@case(Status.REMOVED)
+def _offers_after_removal() -> tuple[World, Identity, Value]:
+    world = World()
+    world.post(world.node, removal(world, world.providers[0]))
+    return world, world.providers[0], _post_offer(world)
+
+
+@case(Status.STAKE_LENT)
+def _takes_the_loan() -> tuple[World, Identity, Value]:
+    world = _joined()
+    return world, world.stranger, take(world, 1)
+
+
+@case(Status.STAKE_IN_USE)
+def _takes_the_bond() -> tuple[World, Identity, Value]:
+    world = World()
+    world.stand(world.providers[0])
+    return world, world.providers[0], take(world, world.stake(world.providers[0]))
 
 
 @case(Status.OPERATOR_SELF_NAMED)
@@ -537,7 +592,7 @@ def _offers_what_it_withdrew() -> tuple[World, Identity, Value]:
 @case(Status.NOT_ADMITTED)
 def _offers_without_an_operator() -> tuple[World, Identity, Value]:
     world = World()
-    itself = msgspec.structs.replace(admission(world, world.stranger), operator="")
+    itself = msgspec.structs.replace(admission(world, world.stranger), name="", operator="", neighbourhood="")
     assert world.status(world.stranger, itself) == "ok"
     offer = world.offer(world.stranger)
     return world, world.stranger, PostOffer(network=world.network, offer=world.signatures.sign(world.stranger, offer))
@@ -546,7 +601,7 @@ def _offers_without_an_operator() -> tuple[World, Identity, Value]:
 @case(Status.STAKE_TOO_LOW)
 def _no_stake() -> tuple[World, Identity, Value]:
     world = World()
-    assert world.status(world.sequencer, admission(world, world.stranger)) == "ok"
+    assert world.status(world.node, admission(world, world.stranger, UNINVITED)) == "ok"
     offer = world.offer(world.stranger)
     return world, world.stranger, PostOffer(network=world.network, offer=world.signatures.sign(world.stranger, offer))
 
@@ -778,7 +833,11 @@ def _one_newcomer_too_many() -> tuple[World, Identity, Value]:
     world = World()
     for _ in range(REGISTRATIONS.most):
         world.state = used(world.state, REGISTRATIONS, world.network)
-    return world, world.stranger, msgspec.structs.replace(admission(world, world.stranger), operator="")
+    return (
+        world,
+        world.stranger,
+        msgspec.structs.replace(admission(world, world.stranger), name="", operator="", neighbourhood=""),
+    )
 
 
 @pytest.mark.parametrize(

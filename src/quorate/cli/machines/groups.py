@@ -37,13 +37,3 @@ ledger = App(
     help="Let several organisations order the ledger.",
     help_epilogue=epilogue("quorate ledger invite", *WORLD),
 )
-
-account = App(
-    name="account", help="Show your credits, and send some.", help_epilogue=epilogue("quorate account", *WORLD)
-)
-
-stake = App(
-    name="stake",
-    help="Add to your stake, or take some back.",
-    help_epilogue=epilogue("quorate stake add 100000", *WORLD),
-)

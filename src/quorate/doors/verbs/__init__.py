@@ -48,6 +48,7 @@ from quorate.doors.verbs.jobs import (
     wait,
     wrap,
 )
+from quorate.doors.verbs.money import AccountName, account, move
 from quorate.doors.verbs.overview import genesis, network, node_state, problems
 from quorate.doors.verbs.table import EVERY_NODE, OWNER, VERBS, Caller, Verb, Who, digest_named
 
@@ -55,6 +56,7 @@ __all__ = [
     "EVERY_NODE",
     "OWNER",
     "VERBS",
+    "AccountName",
     "BlobName",
     "Caller",
     "DataLabel",
@@ -66,6 +68,7 @@ __all__ = [
     "Newest",
     "Verb",
     "Who",
+    "account",
     "cancel",
     "check_chunk",
     "contract",
@@ -87,6 +90,7 @@ __all__ = [
     "live",
     "members",
     "missing_blobs",
+    "move",
     "network",
     "node_state",
     "problems",

@@ -15,6 +15,8 @@ from quorate.model.units import DIGEST_BYTES, Digest, NodeId
 
 EVERY_NODE = "node"
 """The role of a verb that every process answers. Its desk is the node itself."""
+PURSE = "purse"
+"""The role of the verbs for money. Every process has their desk too."""
 HEX = re.compile(r"[0-9a-f]+")
 
 Q = TypeVar("Q")

@@ -24,6 +24,8 @@ from quorate.node.roles.provider.selftest import same_but_dates, still_true
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 
+UNSTAKED_PAUSE_MS = 120_000
+"""How often a provider without a stake offers again. It does so at once if the stake came through its own door."""
 WITHDRAWN_PAUSE_MS = 1_000
 """How long to wait if the ledger refuses an offer because a later one was withdrawn. It accepts a new one then."""
 MADE_MAX = 256
@@ -129,6 +131,8 @@ class Promise:
             self.status = answer.status
         if answer.status == "offer_withdrawn":
             self.renewal.set(Millis(self._node.now() + WITHDRAWN_PAUSE_MS))
+        elif answer.status == "stake_too_low":
+            self.renewal.set(Millis(self._node.now() + UNSTAKED_PAUSE_MS))
 
     def spoke(self, key: bytes, beside: Signed) -> None:
         """Offers are posted alone."""

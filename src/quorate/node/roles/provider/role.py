@@ -149,6 +149,9 @@ class Provider(Role):
             await self.node.ports.store.save([Row(LEASE.noun, key, pack(state)) for key, state in uncounted])
         await self.engine.close()
 
+    def staked(self, turn: Turn) -> None:
+        self.promise.renew(turn)
+
     def room_changed(self, turn: Turn) -> None:
         self.promise.reconsider(turn)
 

@@ -1,0 +1,138 @@
+"""`quorate account` and `quorate stake`: shows and moves the money of a user or of a provider."""
+
+from __future__ import annotations
+
+import os
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from quorate.client.client import Client
+    from quorate.model.money import AccountView
+
+LEAVING_LINES = 3
+Amount = Annotated[int, Parameter(help="How many micro-credits.")]
+Owner = Annotated[
+    str,
+    Parameter(
+        help="The folder with the account's key: a name under QUORATE_HOME, or a path with a slash "
+        "(default: client; on a provider's machine: node)."
+    ),
+]
+
+account = App(
+    name="account",
+    help="Show your credits, and send some.",
+    help_epilogue=epilogue("quorate account\nquorate account --of provider-1", errors.MissingKey, *WORLD),
+)
+stake = App(
+    name="stake",
+    help="Add to your stake, or take some back.",
+    help_epilogue=epilogue("quorate stake add 100000\nquorate stake take 50000", *WORLD),
+)
+
+
+@account.default
+def show(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
+    """Show your credits, and send some."""
+    return _done(of, output, lambda client: client.account())
+
+
+@account.command(
+    help_epilogue=epilogue(
+        "quorate account send 5000 --to provider-1", errors.TooFewCredits, errors.UnknownAccount, *WORLD
+    )
+)
+def send(amount: Amount, /, *, to: str, of: Owner = "", output: OutputOptions = PLAIN) -> int:
+    """Send credits to another account. Nobody can take them back.
+
+    Parameters
+    ----------
+    to
+        The name of a member, or the whole id that `quorate account` shows to the receiver.
+    """
+    return _done(of, output, lambda client: client.send(amount, to), lambda _: f"sent {render.money(amount)} to {to}")
+
+
+@stake.command(help_epilogue=epilogue("quorate stake add 100000", errors.TooFewCredits, *WORLD))
+def add(amount: Amount, /, *, of: Owner = "", output: OutputOptions = PLAIN) -> int:
+    """Move free credits to your stake, which answers for your jobs."""
+    return _done(of, output, lambda client: client.add_stake(amount), lambda _: f"staked {render.money(amount)}")
+
+
+@stake.command(help_epilogue=epilogue("quorate stake take 50000", errors.TooFewCredits, errors.StakeLocked, *WORLD))
+def take(amount: Amount, /, *, of: Owner = "", output: OutputOptions = PLAIN) -> int:
+    """Take stake back. It is free when no job that it backed can be disputed any more, usually after eight days."""
+
+    def headline(view: AccountView) -> str:
+        if not view.leaving:
+            return f"{amount:,} were taken, and lost as a bond at once"
+        due = _local(view.leaving[-1].due_ms)
+        return f"{amount:,} are yours on {due.day} {due:%B}; until then they still answer for your jobs"
+
+    return _done(of, output, lambda client: client.take_stake(amount), headline)
+
+
+def _done(
+    of: str,
+    output: OutputOptions,
+    ask: Callable[[Client], Awaitable[AccountView]],
+    headline: Callable[[AccountView], str] | None = None,
+) -> int:
+    """Asks, and shows the account. A command that moves money has a `headline`."""
+    from quorate.client.client import aconnect
+
+    async def asked() -> AccountView:
+        async with await aconnect(user=_folder(of)) as client:
+            if headline:
+                foreground.on_interruption("interrupted; quorate account shows whether the money has moved")
+            return await ask(client)
+
+    view = foreground.run(asked)
+    if output.json:
+        render.say_json(view)
+        return 0
+    if headline:
+        render.say(headline(view))
+    else:
+        render.say_field("account", view.account)
+    if view.name and not headline:
+        role = f"{view.role} of {view.operator}" if view.operator else view.role
+        render.say_field("name", f"{view.name}, {'former ' * view.removed}{role}")
+    _say_money(view)
+    return 0
+
+
+def _folder(of: str) -> str:
+    from quorate.client.keyring import USER
+    from quorate.node.config import home_folder
+
+    if os.sep in of:
+        return str(Path(of).absolute())
+    return of or (USER if (home_folder() / USER).is_dir() else "node")
+
+
+def _say_money(view: AccountView) -> None:
+    render.say_field("free", render.money(view.balance_micro))
+    render.say_field("stake", render.money(view.stake_micro))
+    for part in view.leaving[:LEAVING_LINES]:
+        due = _local(part.due_ms)
+        render.say_field("leaving", f"{render.money(part.amount_micro)}, until {due.day} {due:%B, %H:%M}")
+    if later := view.leaving[LEAVING_LINES:]:
+        render.say_field("leaving", f"{render.money(sum(part.amount_micro for part in later))} later")
+    if view.lent_micro:
+        render.say_field("lent", f"{view.lent_micro:,} of the stake belong to the treasury")
+
+
+def _local(time_ms: int) -> datetime:
+    return datetime.fromtimestamp(time_ms / 1000, UTC).astimezone()

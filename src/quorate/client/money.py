@@ -1,0 +1,35 @@
+"""Signs what moves money. The key stays with the client, so any member's node can bring the order to the ledger."""
+
+from __future__ import annotations
+
+from quorate.client.courier import Courier
+from quorate.client.draws import Notary
+from quorate.crypto.digests import value_digest
+from quorate.doors import verbs
+from quorate.errors import InvalidField
+from quorate.model.codec import encode, noun
+from quorate.model.members import is_name
+from quorate.model.money import MoneyOrder, Move
+from quorate.model.units import AMOUNT_MAX, CLOCK_SKEW_MS_MAX, MicroCredits, NodeId
+
+VALID_MS = 2 * CLOCK_SKEW_MS_MAX
+"""How long an order is valid. If its answer is lost, the user is in doubt for this long at most."""
+
+
+def checked_amount(amount_micro: int) -> MicroCredits:
+    if type(amount_micro) is not int or not 0 < amount_micro <= AMOUNT_MAX:
+        limit = f"1 to {AMOUNT_MAX:,} micro-credits"
+        raise InvalidField(repr(amount_micro)[:40], field="amount", limit=limit, fix="give a whole number such as 5000")
+    return MicroCredits(amount_micro)
+
+
+async def account_named(courier: Courier, text: str) -> NodeId:
+    """The id of an account. Only for a name does the client believe its node."""
+    if is_name(text):
+        text = (await courier.ask(verbs.account, verbs.AccountName(text))).account
+    return NodeId(verbs.digest_named(text.lower(), "account"))
+
+
+def order_of(notary: Notary, move: Move) -> MoneyOrder:
+    (signed,), stamp = notary.sign(noun(move), [(value_digest(move), encode(move))])
+    return MoneyOrder(transaction=signed, stamp=stamp, bundle=notary.identity.bundle)

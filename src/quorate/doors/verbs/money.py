@@ -1,0 +1,41 @@
+"""The verbs of accounts and stakes. Every node answers them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from quorate.doors.forms import Parameters
+from quorate.doors.verbs.table import PURSE, Caller, Who, require_signer, verb
+from quorate.model.money import AccountView, Holdings, LeavingView, MoneyOrder
+
+if TYPE_CHECKING:
+    from quorate.node.purse import Purse
+
+
+class AccountName(Parameters, frozen=True):
+    """The whole id of an account, or the name of a member."""
+
+    account: str
+
+
+@verb("GET", "/v1/accounts/{account}", Who.ANYBODY, role=PURSE)
+async def account(desk: Purse, caller: Caller, ask: AccountName) -> AccountView:
+    """The credits and the stake of an account. The ledger shows them to every member."""
+    return _view(await desk.holdings(desk.named(ask.account)))
+
+
+@verb("POST", "/v1/moves", Who.OWN, role=PURSE)
+async def move(desk: Purse, caller: Caller, ask: MoneyOrder) -> AccountView:
+    """Sends credits, adds stake or takes stake. The answer comes when the ledger has done it. The same order again
+    moves nothing."""
+    require_signer(caller, ask.transaction, "transaction")
+    return _view(await desk.move(ask))
+
+
+def _view(holdings: Holdings) -> AccountView:
+    fields = msgspec.structs.asdict(holdings)
+    fields["account"] = holdings.account.hex()
+    fields["leaving"] = tuple(LeavingView(part.amount_micro, part.due_ms) for part in holdings.leaving)
+    return AccountView(**fields)
