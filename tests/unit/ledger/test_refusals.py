@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import msgspec
 from tests.support.ledger_calls import Calls
+from tests.support.ledger_members import admission
 from tests.support.ledger_world import Notes, World, seeded
 from tests.support.values import made
 
@@ -136,7 +137,7 @@ def test_only_so_many_register_themselves_in_an_hour() -> None:
         assert world.status(who, registration) == "ok"
     who, registration = newcomer(world, "one more")
     assert world.status(who, registration) == "quota_used"
-    assert world.status(world.sequencer, newcomer(world, "admitted")[1]) == "ok"
+    assert world.status(world.node, admission(world, newcomer(world, "admitted")[0])) == "ok"
     world.wait(HOUR_MS)
     assert world.status(who, registration) == "ok"
 
