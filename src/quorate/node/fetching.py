@@ -1,150 +1,240 @@
-"""Fetches missing blobs from peers, in ranges. An interrupted download continues where it stopped. Jobs that need the
-same blob share one download.
+"""Fetches missing blobs in ranges, from several holders at once (ADR 0076).
 
-A peer may announce a blob and never send it. So a download holds a place only while it asks for one range, it asks its
-sources in turn, and it ends when nobody waits for it any more. Each peer has a share of the places.
+A download begins with the peers that announced the blob. It looks for other holders if the blob is long, or if it does
+not come. The fastest holder with a free hand gets the next range, and a late range is asked of another holder too.
+Ranges go to the disk in order, so an interrupted download continues where it stopped.
+
+Only a whole blob can be checked. After a wrong digest the holders are asked one at a time, which shows who lied.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections import Counter, deque
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
-from typing import NamedTuple, Protocol
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple, Protocol
 
 from quorate.errors import QuorateError
-from quorate.model.units import Digest, Millis, NodeId
+from quorate.model.units import Digest, NodeId
+from quorate.node.ranges import PAUSE_S, PLACES, DownloadPlaces, PeerRanges
 from quorate.ports import Blobs, Downloads, Transport
 
 RANGE_BYTES = 1 << 20
-RANGE_TIMEOUT_MS = Millis(5_000)
-TRIES = 12
-"""A source that fails to answer this often is not asked again."""
-PAUSE_S = 0.25
-PLACES = 8
-"""How many ranges a node asks for at the same time."""
+RANGES_AHEAD = 16
+"""How many ranges may be asked for beyond those on the disk. They wait in memory, so all downloads share this."""
+HOLDERS_ENOUGH = 4
+PROBES_AT_ONCE = 8
+LATE_S = 1.0
+"""When a range is late, as long as nothing is known about the speed of other holders."""
+ABSENCE_S_MAX = 60.0
+"""A holder that gives no answer for this long is not asked again. That is enough for a restart or a short cut."""
+DISK_TRIES = 12
 
 
 class Shelf(Blobs, Downloads, Protocol):
     """A blob store that also accepts blobs in parts."""
 
 
-class DownloadPlaces:
-    """Shares places among peers. A peer gets another place only while more are free than it holds. So one peer alone
-    has half of them at most, and leaves some for others. If there is none, peers are served in rotation."""
-
-    def __init__(self, places: int) -> None:
-        self._free = places
-        self._held: Counter[NodeId] = Counter()
-        self._waiting: dict[NodeId, deque[asyncio.Future[None]]] = {}
-
-    @asynccontextmanager
-    async def of(self, peer: NodeId) -> AsyncIterator[None]:
-        """Waits for a place of `peer`, and holds it."""
-        called = asyncio.get_running_loop().create_future()
-        self._waiting.setdefault(peer, deque()).append(called)
-        self._call()
-        try:
-            await called
-            yield
-        finally:
-            if called.done() and not called.cancelled():
-                self._free += 1
-                self._held[peer] -= 1
-                if peer in self._waiting:  # it had its turn, so the others come first
-                    self._waiting[peer] = self._waiting.pop(peer)
-            self._call()
-
-    def _call(self) -> None:
-        """Gives free places to peers that wait."""
-        for peer, line in list(self._waiting.items()):
-            while line and line[0].cancelled():
-                line.popleft()
-            called = line and self._free > self._held[peer]
-            if called:
-                self._free -= 1
-                self._held[peer] += 1
-                line.popleft().set_result(None)
-            if not line:
-                del self._waiting[peer]
-
-
-class _Download(NamedTuple):
-    """`tries` says how often each source may still fail to answer. `wanted` has a question for each job that waits:
-    does it still need the blob?"""
-
-    tries: dict[NodeId, int]
-    wanted: list[Callable[[], bool]]
-
-    def is_wanted(self) -> bool:
-        return any(ask() for ask in self.wanted)
-
-
 class Fetcher:
-    """Downloads for one node."""
+    """Downloads for one node. Jobs that need the same blob share one. Holders that nobody named have places of their
+    own, so that strangers cannot hold up a job."""
 
     def __init__(self, shelf: Shelf, transport: Transport, size_max: int) -> None:
-        self._shelf = shelf
-        self._transport = transport
-        self._size_max = size_max
-        self._under_way: dict[Digest, tuple[_Download, asyncio.Future[bool]]] = {}
-        self._places = DownloadPlaces(PLACES)
+        self.shelf = shelf
+        self.size_max = size_max
+        self.ranges = PeerRanges(transport)
+        self.places_of_sources, self.places_of_others = DownloadPlaces(PLACES), DownloadPlaces(PLACES)
+        self.under_way: dict[Digest, tuple[_Download, asyncio.Future[bool]]] = {}
 
     async def bring(
-        self, digests: Sequence[Digest], sources: Sequence[NodeId], wanted: Callable[[], bool] = lambda: True
+        self,
+        digests: Sequence[Digest],
+        sources: Sequence[NodeId],
+        others: Iterable[NodeId] = (),
+        wanted: Callable[[], bool] = lambda: True,
     ) -> tuple[Digest, ...]:
-        """Fetches all missing blobs. Returns the digests of those that did not come. Gives up when `wanted` returns
-        False."""
-        lacking = [digest for digest in dict.fromkeys(digests) if not await self._shelf.has(digest)]
-        came = await asyncio.gather(*(self._shared(digest, sources, wanted) for digest in lacking))
+        """Fetches all missing blobs. The `sources` have announced them, and `others` may have them too. Returns the
+        digests of those that did not come. Gives up when `wanted` returns False."""
+        lacking = [digest for digest in dict.fromkeys(digests) if not await self.shelf.has(digest)]
+        in_order = sorted(others)
+        came = await asyncio.gather(*(self._shared(digest, sources, in_order, wanted) for digest in lacking))
         return tuple(digest for digest, here in zip(lacking, came, strict=True) if not here)
 
-    async def _shared(self, digest: Digest, sources: Sequence[NodeId], wanted: Callable[[], bool]) -> bool:
-        if digest not in self._under_way:
-            begun = _Download({}, [])
-            self._under_way[digest] = begun, asyncio.ensure_future(self._from_any(digest, begun))
-        download, task = self._under_way[digest]
-        download.wanted.append(wanted)
-        for source in sources:
-            download.tries.setdefault(source, TRIES)
+    async def _shared(
+        self, digest: Digest, sources: Sequence[NodeId], others: Sequence[NodeId], wanted: Callable[[], bool]
+    ) -> bool:
+        if digest not in self.under_way:
+            begun = _Download(self, digest, [peer for peer in others if peer not in sources])
+            self.under_way[digest] = begun, asyncio.ensure_future(self._run(digest, begun))
+        download, task = self.under_way[digest]
+        download.join(sources, wanted)
         return await asyncio.shield(task)
 
-    async def _from_any(self, digest: Digest, download: _Download) -> bool:
+    async def _run(self, digest: Digest, download: _Download) -> bool:
         try:
-            while download.tries and download.is_wanted():
-                if await self._from_next(digest, download):
-                    return True
+            for _ in range(DISK_TRIES):
+                try:
+                    return await download.run()
+                except QuorateError:  # of this node's own disk
+                    await asyncio.sleep(PAUSE_S)
             return False
         finally:
-            del self._under_way[digest]
+            download.close()
+            del self.under_way[digest]
 
-    async def _from_next(self, digest: Digest, download: _Download) -> bool:
-        """Asks the next source. If it does not answer, it goes to the end of the list: an answer was lost, or the peer
-        is just restarting. The received ranges are kept."""
-        source = next(iter(download.tries))
-        left = download.tries.pop(source) - 1
-        try:
-            return await self._from(digest, source, download)
-        except QuorateError:
-            if left:
-                download.tries[source] = left
-            await asyncio.sleep(PAUSE_S)
-            return False
 
-    async def _from(self, digest: Digest, source: NodeId, download: _Download) -> bool:
-        """Fetches a blob from one source. Returns False if the source does not have it, or if its digest is wrong."""
-        offset = self._shelf.received(digest)
-        while offset <= self._size_max and download.is_wanted():
-            async with self._places.of(source):
-                part = await self._transport.fetch(source, digest, offset, RANGE_BYTES, RANGE_TIMEOUT_MS)
-            if part is None:
+@dataclass(slots=True)
+class _Holder:
+    places: DownloadPlaces
+    absent_since: float | None = None
+    rests_until: float = 0.0
+
+
+class _Question(NamedTuple):
+    holder: NodeId
+    offset: int
+    began: float
+
+
+class _Download:
+    """One blob on its way. `_authors` sent what is on the disk; None stands for those of an earlier download."""
+
+    def __init__(self, fetcher: Fetcher, digest: Digest, others: list[NodeId]) -> None:
+        self._fetcher, self._shelf, self._ranges = fetcher, fetcher.shelf, fetcher.ranges
+        self._digest = digest
+        self._others = others
+        self._now = asyncio.get_running_loop().time
+        self._began = self._now()
+        self._wanted: list[Callable[[], bool]] = []
+        self._holders: dict[NodeId, _Holder] = {}
+        self._probes: dict[asyncio.Future[bool], NodeId] = {}
+        self._asked: dict[asyncio.Future[bytes | QuorateError | None], _Question] = {}
+        self._parts: dict[int, tuple[NodeId, bytes]] = {}
+        self._offset = 0
+        self._authors: set[NodeId | None] = set()
+        self._one_at_a_time = False
+
+    def join(self, sources: Sequence[NodeId], wanted: Callable[[], bool]) -> None:
+        """One more job waits for the blob."""
+        self._wanted.append(wanted)
+        for source in sources:
+            self._holders.setdefault(source, _Holder(self._fetcher.places_of_sources))
+
+    async def run(self) -> bool:
+        self._go_on_from_disk()
+        while any(ask() for ask in self._wanted):
+            self._look_for_holders()
+            if not self._holders and not self._probes:
                 return False
-            if part:
-                offset = await self._shelf.append(digest, offset, part)
-            if not part and offset == 0:
-                return await self._shelf.put(part) == digest
-            if len(part) < RANGE_BYTES:
-                return await self._shelf.finish(digest)
-        await self._shelf.discard(digest)
+            self._ask()
+            awaited: list[asyncio.Future[Any]] = [*self._asked, *self._probes]
+            if awaited:
+                await asyncio.wait(awaited, timeout=PAUSE_S, return_when=asyncio.FIRST_COMPLETED)
+            else:
+                await asyncio.sleep(PAUSE_S)
+            self._take_answers()
+            if await self._store():
+                return True
+        await self._shelf.discard(self._digest)
         return False
+
+    def close(self) -> None:
+        for task in (*self._asked, *self._probes):
+            task.cancel()
+
+    def _go_on_from_disk(self) -> None:
+        for task in self._asked:
+            task.cancel()
+        self._asked, self._parts = {}, {}
+        self._offset = self._shelf.received(self._digest)
+        self._authors = {None} if self._offset else set()
+
+    # Questions
+
+    def _look_for_holders(self) -> None:
+        if self._holders and not self._offset and self._now() < self._began + LATE_S:
+            return
+        present = sum(holder.absent_since is None for holder in self._holders.values())
+        while self._others and present < HOLDERS_ENOUGH and len(self._probes) < PROBES_AT_ONCE:
+            peer = self._others.pop(0)
+            self._probes[asyncio.ensure_future(self._ranges.holds(peer, self._digest))] = peer
+
+    def _ask(self) -> None:
+        """Nobody says how long a blob is. So the first range is asked for alone, and a short range is the last."""
+        ahead = max(1, RANGES_AHEAD // len(self._fetcher.under_way)) if self._offset else 1
+        holders = list(self._holders)[: 1 if self._one_at_a_time else None]
+        holders.sort(key=lambda peer: self._ranges.took_s.get(peer, LATE_S))
+        for offset in range(self._offset, self._offset + ahead * RANGE_BYTES, RANGE_BYTES):
+            if offset in self._parts:
+                if len(self._parts[offset][1]) < RANGE_BYTES:
+                    return
+            elif peer := next((peer for peer in holders if self._may_ask(peer, offset)), None):
+                asked = self._range(peer, self._holders[peer].places, offset)
+                self._asked[asyncio.ensure_future(asked)] = _Question(peer, offset, self._now())
+
+    def _may_ask(self, peer: NodeId, offset: int) -> bool:
+        """Whether the holder has a free hand, and all others that were asked for this range are late."""
+        now, asked = self._now(), self._asked.values()
+        if now < self._holders[peer].rests_until or sum(one.holder == peer for one in asked) >= self._ranges.depth(peer):
+            return False
+        late_s = max(PAUSE_S, 2 * self._ranges.took_s.get(peer, LATE_S / 2))
+        return all(one.holder != peer and now >= one.began + late_s for one in asked if one.offset == offset)
+
+    async def _range(self, peer: NodeId, places: DownloadPlaces, offset: int) -> bytes | QuorateError | None:
+        try:
+            async with places.of(peer):
+                return await self._ranges.fetch(peer, self._digest, offset, RANGE_BYTES)
+        except QuorateError as fault:
+            return fault
+
+    # Answers
+
+    def _take_answers(self) -> None:
+        for probe in [probe for probe in self._probes if probe.done()]:
+            peer = self._probes.pop(probe)
+            if probe.result():
+                self._holders.setdefault(peer, _Holder(self._fetcher.places_of_others))
+        for task in [task for task in self._asked if task.done()]:
+            question, part = self._asked.pop(task), task.result()
+            if part is None or question.holder not in self._holders:
+                self._holders.pop(question.holder, None)
+            elif isinstance(part, QuorateError):
+                self._unanswered(question)
+            else:
+                self._holders[question.holder].absent_since = None
+                if question.offset >= self._offset:
+                    self._parts.setdefault(question.offset, (question.holder, part))
+
+    def _unanswered(self, question: _Question) -> None:
+        """The link may be cut, or the peer may be restarting. It goes to the end of the line."""
+        holder = self._holders.pop(question.holder)
+        if holder.absent_since is None:
+            holder.absent_since = self._now()
+        if self._now() < holder.absent_since + ABSENCE_S_MAX:
+            holder.rests_until = self._now() + PAUSE_S
+            self._holders[question.holder] = holder
+
+    async def _store(self) -> bool:
+        """Writes the ranges whose turn it is. Returns True once the blob is whole and right."""
+        while self._offset in self._parts:
+            author, part = self._parts.pop(self._offset)
+            self._authors.add(author)
+            end = self._offset + len(part)
+            fits = end <= self._fetcher.size_max
+            if fits and await self._shelf.append(self._digest, self._offset, part) != end:
+                self._go_on_from_disk()  # the blob was removed meanwhile
+            elif fits and len(part) == RANGE_BYTES:
+                self._offset = end
+            elif fits and await self._shelf.finish(self._digest):
+                return True
+            else:
+                await self._spoiled(author)
+        return False
+
+    async def _spoiled(self, last: NodeId) -> None:
+        if self._authors == {last}:
+            self._holders.pop(last, None)
+        else:
+            self._one_at_a_time = True
+        await self._shelf.discard(self._digest)
+        self._go_on_from_disk()

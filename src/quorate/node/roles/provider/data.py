@@ -23,12 +23,12 @@ from quorate.model.dataset import (
     sealed_chunk_bytes,
 )
 from quorate.model.units import Digest, NodeId
-from quorate.node.fetching import PLACES, RANGE_TIMEOUT_MS, DownloadPlaces
+from quorate.node.ranges import PAUSE_S, PLACES, DownloadPlaces
 from quorate.node.shell import Shell
 
 RANGE_BYTES = 4 * SEALED_BLOCK_BYTES
-TRIES, PAUSE_S = 60, 1.0
-"""A member waits at least a minute for a node that does not answer. That is enough for a restart."""
+ABSENCE_S_MAX = 300
+"""How long a member waits for a node that does not answer. That is enough for a restart."""
 COPIES_MAX = 2
 """How often a member fetches a chunk that comes with another digest."""
 
@@ -58,7 +58,7 @@ class MemberData:
 
     def __init__(self, node: Shell) -> None:
         self._shelf = node.data
-        self._transport = node.ports.transport
+        self._ranges = node.fetcher.ranges
         self._places = DownloadPlaces(PLACES)
         self._fetching: WeakValueDictionary[tuple[Digest, NodeId], asyncio.Lock] = WeakValueDictionary()
 
@@ -98,18 +98,29 @@ class MemberData:
     async def _sound_chunk(self, wanted: WantedSet, number: int) -> bytes:
         size = sealed_chunk_bytes(wanted.use.size_bytes, number)
         for _ in range(COPIES_MAX):
-            chunk = b"".join([await self._range(wanted, number, at) for at in range(0, size, RANGE_BYTES)])
+            chunk = await self._chunk(wanted, number, size)
             if len(chunk) == size and await asyncio.to_thread(_is_listed, wanted, number, chunk):
                 return chunk
         raise DataUnavailable(f"chunk {number} of a data set is damaged at the node; `quorate data add` mends it")
 
+    async def _chunk(self, wanted: WantedSet, number: int, size: int) -> bytes:
+        """Asks for as many ranges at once as the link to the node bears."""
+        parts: list[bytes] = []
+        while left := range(len(parts) * RANGE_BYTES, size, RANGE_BYTES):
+            asked = (self._range(wanted, number, at) for at in left[: self._ranges.depth(wanted.source)])
+            for part in await asyncio.gather(*asked, return_exceptions=True):
+                if isinstance(part, BaseException):
+                    raise part
+                parts.append(part)
+        return b"".join(parts)
+
     async def _range(self, wanted: WantedSet, number: int, at: int) -> bytes:
         offset = number * SEALED_CHUNK_BYTES + at
-        for _ in range(TRIES):
-            if not wanted.is_wanted():
-                break
+        now = asyncio.get_running_loop().time
+        until = now() + ABSENCE_S_MAX
+        while wanted.is_wanted() and now() < until:
             try:
-                part = await self._transport.fetch(wanted.source, wanted.address, offset, RANGE_BYTES, RANGE_TIMEOUT_MS)
+                part = await self._ranges.fetch(wanted.source, wanted.address, offset, RANGE_BYTES)
             except QuorateError:
                 await asyncio.sleep(PAUSE_S)
                 continue

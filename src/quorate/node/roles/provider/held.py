@@ -54,6 +54,6 @@ class HeldBlobs:
         `source`."""
         data = await self.get(digest)
         if data is None:
-            await self._node.fetcher.bring((digest,), (source, *sorted(self._node.peers())))
+            await self._node.fetcher.bring((digest,), (source,), self._node.peers())
             data = await self.get(digest)
         return data

@@ -343,8 +343,7 @@ class Provider(Role):
             self.leases.step(key, lease.Fetched(()), turn)
 
     async def _bring(self, key: bytes, digests: tuple[Digest, ...], sources: tuple[NodeId, ...]) -> None:
-        others = tuple(peer for peer in sorted(self.node.peers()) if peer not in sources)
-        missing = await self.node.fetcher.bring(digests, (*sources, *others), lambda: key in self.leases.live)
+        missing = await self.node.fetcher.bring(digests, sources, self.node.peers(), lambda: key in self.leases.live)
         self._tell(key, lease.Fetched(missing))
 
     def _tell(self, key: bytes, event: LeaseEvent) -> None:
