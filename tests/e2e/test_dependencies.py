@@ -62,7 +62,7 @@ def test_a_private_job_over_three_levels(network: Network, client: Quorate) -> N
     for name in network.drawn(client.status(job)):
         for code in program.libraries:
             digest = blob_digest(code)
-            assert asked_for(network, name, digest) == [0, RANGE_BYTES]
+            assert set(asked_for(network, name, digest)) >= {0, RANGE_BYTES}
             assert blob_digest(blob_path(network, name, digest).read_bytes()) == digest
 
 

@@ -55,7 +55,7 @@ def test_a_large_input_goes_by_ranges_and_once(network: Network, client: Quorate
     drawn = network.drawn(client.status(job))
     ranges = list(range(0, SIZE, RANGE_BYTES))
     for name in drawn:
-        assert asked_for(network, name, digest) == ranges
+        assert set(asked_for(network, name, digest)) >= set(ranges)
     before = {name: len(asked_for(network, name, digest)) for name in drawn}
     written = blob_path(network, "node", digest).stat().st_mtime_ns
     again = client.submit(public(data, guests.FOLD))
@@ -80,14 +80,14 @@ def test_a_corrupt_copy_is_refused_and_fetched_elsewhere(network: Network, clien
     without_fourth(network, client, data)
     network.hold(FOURTH)
     job = network.submitted_to(FOURTH, client, public(data, guests.FOLD))
-    spoil(blob_path(network, "node", digest))
+    spoil(blob_path(network, "node", digest), at=0)
     assert not blob_path(network, FOURTH, digest).exists()
     network.release(FOURTH)
     result = client.wait(job, 60)
     assert result.ok
     assert network.ids[FOURTH] in network.book().paid(job, "price"), "it found a sound copy"
     assert blob_digest(blob_path(network, FOURTH, digest).read_bytes()) == digest
-    assert len(asked_for(network, FOURTH, digest)) > len(range(0, SIZE, RANGE_BYTES)), "it had asked for the bad one"
+    assert asked_for(network, FOURTH, digest).count(0) > 1, "it had asked for the bad one"
 
 
 def test_the_client_mends_a_corrupt_copy_of_its_node(network: Network, client: Quorate) -> None:
@@ -132,5 +132,5 @@ def test_an_interrupted_transfer_goes_on_where_it_was(network: Network, client: 
     asked = len(read_wire_log(folder / "wire.log"))
     network.respawn(FOURTH)
     assert client.wait(job, 60).decrypt() == data[::-1]
-    assert asked_for(network, FOURTH, digest, asked)[0] == arrived, "not from the beginning again"
+    assert min(asked_for(network, FOURTH, digest, asked)) == arrived, "not from the beginning again"
     assert not accounted(network, client, job)

@@ -19,8 +19,8 @@ def asked_for(network: Network, name: str, digest: bytes, after: int = 0) -> lis
     offsets = []
     for payload in read_wire_log(network.home / name / "wire.log")[after:]:
         if len(payload) == 1 + DIGEST_BYTES + REQUEST.size:
-            wanted, offset, _ = REQUEST.unpack_from(payload, 1 + DIGEST_BYTES)
-            if wanted == digest:
+            wanted, offset, size = REQUEST.unpack_from(payload, 1 + DIGEST_BYTES)
+            if wanted == digest and size > 1:  # a question for one byte only looks for holders
                 offsets.append(offset)
     return offsets
 
@@ -29,7 +29,7 @@ def blob_path(network: Network, name: str, digest: bytes) -> Path:
     return network.home / name / "blobs" / digest.hex()[:2] / digest.hex()[2:]
 
 
-def spoil(path: Path) -> None:
+def spoil(path: Path, at: int | None = None) -> None:
     data = bytearray(path.read_bytes())
-    data[len(data) // 2] ^= 1
+    data[len(data) // 2 if at is None else at] ^= 1
     path.write_bytes(bytes(data))

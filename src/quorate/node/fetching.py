@@ -175,7 +175,8 @@ class _Download:
     def _may_ask(self, peer: NodeId, offset: int) -> bool:
         """Whether the holder has a free hand, and all others that were asked for this range are late."""
         now, asked = self._now(), self._asked.values()
-        if now < self._holders[peer].rests_until or sum(one.holder == peer for one in asked) >= self._ranges.depth(peer):
+        in_hand = sum(one.holder == peer for one in asked)
+        if now < self._holders[peer].rests_until or in_hand >= self._ranges.depth(peer):
             return False
         late_s = max(PAUSE_S, 2 * self._ranges.took_s.get(peer, LATE_S / 2))
         return all(one.holder != peer and now >= one.began + late_s for one in asked if one.offset == offset)

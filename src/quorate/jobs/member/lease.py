@@ -39,7 +39,7 @@ from quorate.jobs.member.state import (
     assignment_of,
     close_of,
 )
-from quorate.jobs.member.statements import ack, cancel_ack, claim, delivery, started, valid_openings
+from quorate.jobs.member.statements import ack, cancel_ack, claim, delivery, opens_its_place, started, valid_openings
 from quorate.model.assignment import Assignment, CancelOrder
 from quorate.model.claim import DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import decode
@@ -263,8 +263,11 @@ def _closed(state: LeaseState, close: RoundClose, signed: Signed, now: Millis) -
 
 
 def _other_opening(state: LeaseState, event: Received, value: Opening, now: Millis) -> LeaseStep:
-    """Takes an opening only from the member that it belongs to, so that a false one cannot replace the true one."""
-    if event.sender != value.member or value.round != state.order.round or value.agreement != state.agreement_id:
+    """Takes an opening from the member that it belongs to. The requester's node may pass one on, but only one that
+    opens its commitment, so that a false one cannot replace the true one."""
+    if event.sender != value.member and not (event.sender == state.node and opens_its_place(state, value)):
+        return state, ()
+    if value.round != state.order.round or value.agreement != state.agreement_id:
         return state, ()
     if any(known.member == value.member for known in state.openings) or len(state.openings) >= OPENINGS_MAX:
         return state, ()

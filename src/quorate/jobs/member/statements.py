@@ -67,6 +67,15 @@ def valid_openings(state: LeaseState) -> dict[NodeId, Opening]:
     return valid
 
 
+def opens_its_place(state: LeaseState, opening: Opening) -> bool:
+    """Whether the round is closed, and this opens the commitment of another member in it."""
+    if state.close is None or opening.member == state.order.member:
+        return False
+    close = close_of(state.close.body)
+    commitment = dict(zip(close.members, close.commits, strict=True)).get(opening.member)
+    return commitment is not None and opens(opening, commitment, state.terms.proof)
+
+
 def delivery(state: LeaseState) -> Delivery:
     """The delivery, which names the result by its digest. The shell adds small results."""
     assert state.body is not None

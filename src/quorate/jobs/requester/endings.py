@@ -177,6 +177,14 @@ def deliver(state: JobState, now: Millis) -> JobStep:
     return _complete(state, arrived, now) if arrived else (state, ())
 
 
+def passed_on(state: JobState, slot: Slot) -> tuple[Effect, ...]:
+    """The openings of the others, for a member that has not delivered. It delivers only after it has counted them, and
+    members behind different NATs do not hear each other."""
+    if state.stage != "delivering" or any(arrival.member == slot.member for arrival in state.arrivals):
+        return ()
+    return tuple(Send(slot.member, shown) for member, shown in openings(state.current).items() if member != slot.member)
+
+
 def delivered(state: JobState, event: Stored, now: Millis) -> JobStep:
     have = set(event.digests)
     arrivals = tuple(

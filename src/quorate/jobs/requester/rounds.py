@@ -437,7 +437,7 @@ def _again(state: JobState, slot: Slot) -> tuple[Effect, ...]:
     if state.stage == "round":
         return _ask(state, slot.member, again=True) if slot.commit is None else ()
     assert state.current.close is not None
-    return (Send(slot.member, state.current.close),) if _awaited(state, slot) else ()
+    return (Send(slot.member, state.current.close), *endings.passed_on(state, slot)) if _awaited(state, slot) else ()
 
 
 def _awaited(state: JobState, slot: Slot) -> bool:

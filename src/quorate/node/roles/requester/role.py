@@ -7,7 +7,7 @@ for comes through `desk.py`.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
@@ -32,7 +32,7 @@ from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
 from quorate.model.effects import Effect, Fetch, FindOffers, Keep, Post, Send
-from quorate.model.evidence import PARCEL_BYTES_MAX, Proven, Signed
+from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import Obligations
 from quorate.model.live import LogPart, Pulse
 from quorate.model.offer import Offer
@@ -47,6 +47,7 @@ from quorate.node.roles.requester.contracts import ContractDesk
 from quorate.node.roles.requester.history import JobHistory, listing
 from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.offers import Offers
+from quorate.node.roles.requester.parcels import Parcels
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.waiting import Waiting
 from quorate.node.shell import Shell
@@ -77,6 +78,7 @@ class Requester(Role):
         self.contracts = ContractDesk(node)
         self.waiting = Waiting()
         self.live = LiveJobs()
+        self._parcels = Parcels(node.ports.blobs)
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self.history = JobHistory(self.jobs, node.ports.store)
         self.by_agreement: dict[bytes, JobId] = {}
@@ -178,7 +180,7 @@ class Requester(Role):
         job_id, kept = JobId(key), {EMPTY_BLOB}
         briefs = [effect for effect in effects if isinstance(effect, Send) and isinstance(effect.value, Brief)]
         if briefs:
-            self._send_along(job_id, briefs, turn)
+            self._parcels.send_along(self.jobs.live[key].value, briefs, turn)
             if not self.node.presence.departed.isdisjoint(brief.to for brief in briefs):
                 self.node.put(partial(self.jobs.tick, key))  # it said goodbye after the roster was made
         for effect in effects:
@@ -205,14 +207,6 @@ class Requester(Role):
         if state is not None:
             filled = await self.contracts.filled(state, wish)
             self.node.put(lambda turn: self.node.transactions.post(self, job_id, filled, turn))
-
-    def _send_along(self, job_id: JobId, briefs: Iterable[Send], turn: Turn) -> None:
-        """Sends a small input along with the brief."""
-        job = self.jobs.live[job_id].value
-        data = self.node.ports.blobs.small(job.input_digest)
-        if data is not None and len(data) <= PARCEL_BYTES_MAX:
-            for brief in briefs:
-                turn.send_along(brief.to, data, after_save=brief.after_save)
 
     def _match(self, job_id: JobId, turn: Turn) -> None:
         state = self.jobs.live[job_id]

@@ -1,0 +1,37 @@
+"""Sends small blobs along with a brief. That saves a member the round trip of asking for them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from quorate.model.effects import Send
+from quorate.model.evidence import PARCEL_BYTES_MAX
+from quorate.model.job import Job
+from quorate.model.units import Digest, NodeId
+from quorate.node.turn import Turn
+from quorate.ports import Blobs
+
+SENT_MAX = 4096
+
+
+class Parcels:
+    """An input goes along each time, and a program the first time. A member that lacks a blob still asks for it."""
+
+    def __init__(self, blobs: Blobs) -> None:
+        self._blobs = blobs
+        self._programs_sent: set[tuple[NodeId, Digest]] = set()
+
+    def send_along(self, job: Job, briefs: Sequence[Send], turn: Turn) -> None:
+        self._send(job.input_digest, briefs, turn)
+        program = job.core.program.digest
+        if first := [brief for brief in briefs if (brief.to, program) not in self._programs_sent]:
+            if len(self._programs_sent) >= SENT_MAX:
+                self._programs_sent.clear()
+            self._programs_sent.update((brief.to, program) for brief in first)
+            self._send(program, first, turn)
+
+    def _send(self, digest: Digest, briefs: Sequence[Send], turn: Turn) -> None:
+        data = self._blobs.small(digest)
+        if data is not None and len(data) <= PARCEL_BYTES_MAX:
+            for brief in briefs:
+                turn.send_along(brief.to, data, after_save=brief.after_save)
