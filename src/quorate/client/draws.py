@@ -23,6 +23,7 @@ from functools import lru_cache
 from threading import Lock
 from typing import NamedTuple
 
+from quorate.crypto.checkpoints import Lineage
 from quorate.cohort.selection import draw_order, draw_seed, reserves_for, rounds_allowed, wrapped_members
 from quorate.crypto.batch import draw_salts, sign_bodies
 from quorate.crypto.checkpoints import trust_of
@@ -72,6 +73,7 @@ class Notary:
         self.identity = identity
         accounts = [account.bundle for account in genesis.accounts]
         directory = Directory([*genesis.ledger, *accounts, identity.bundle])
+        self._lineage = Lineage(genesis)
         self._lock = Lock()
         self._draw = draw
         self._postbox = Postbox(identity, self.network, directory, StampBook(_no_stamp), draw)
@@ -86,8 +88,10 @@ class Notary:
         return sign_bodies(self.identity, self.network, named, draw_salts(self._draw, len(bodies)))
 
     def evidence(self, answer: Draws) -> DrawEvidence:
-        """The evidence in `answer`, not verified yet."""
+        """The evidence in `answer`. Only its handovers are verified yet; a wrong one raises PeerError."""
         with self._lock:
+            for handover in answer.handovers[self._lineage.newest.era :]:
+                self._lineage.add(handover)
             for bundle in answer.bundles:
                 if node_id(bundle) not in self._postbox.directory:
                     self._postbox.directory.add(bundle)
@@ -134,7 +138,7 @@ class Notary:
                 field="ledger_trust",
                 fix=f"use an independent sequencer, or allow {OWN_SEQUENCER} by name",
             )
-        self._postbox.check_proven(draw.escrow, self.genesis)
+        self._postbox.check_proven(draw.escrow, self._lineage)
         opened = decode(draw.escrow.event, EscrowOpened)
         if (opened.network, opened.agreement, opened.job) != (self.network, agreement, terms.job):
             raise BadCommitment("it belongs to another agreement", field="escrow")

@@ -1,47 +1,124 @@
 """Decides whether a checkpoint of the ledger has enough signatures. Receipt, client, node and ledger all use this code.
 
-A network whose genesis names one ledger key has a sequencer, and its signature is enough. With several keys they are
-validators, and more than half of them must have signed the same checkpoint.
+The signature of a sequencer is enough. Validators with more than a third of the power must have signed the same
+checkpoint. They change from era to era, and those of each era sign their successors (docs/adr/0074).
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import Literal
+from collections.abc import Callable, Iterable, Sequence
 
-from quorate.crypto.signing import node_id
+from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import check_bundle, node_id, verify
 from quorate.errors import BadSignature
 from quorate.model.agreement import LedgerTrust
 from quorate.model.codec import decode
-from quorate.model.evidence import Signed
+from quorate.model.evidence import Proven, Signed
 from quorate.model.network import Checkpoint, Genesis
-from quorate.model.units import Digest
+from quorate.model.units import NodeId
+from quorate.model.validators import Handover, ValidatorSeat, ValidatorSet
+
+HANDOVER_DOMAIN = "validator handover"
+POWER_MICRO = 1_000
+"""The stake for one unit of power. With it, all money together stays below the 2^60 units that CometBFT can count."""
 
 
 def trust_of(genesis: Genesis) -> LedgerTrust:
-    """The keys that order the ledger of this network. An agreement with others is refused."""
-    signers = tuple(sorted(node_id(bundle) for bundle in genesis.ledger))
-    kind: Literal["sequencer", "validators"] = "sequencer" if len(signers) == 1 else "validators"
-    return LedgerTrust(kind=kind, signers=signers, threshold=len(signers) // 2 + 1)
+    """The ledger of this network. An agreement with another is refused."""
+    return LedgerTrust(kind=genesis.ledger_kind, signers=tuple(sorted(node_id(bundle) for bundle in genesis.ledger)))
 
 
-def agreed_checkpoint(
-    checkpoints: Sequence[Signed], trust: LedgerTrust, network: Digest, verify: Callable[[Signed], None]
-) -> Checkpoint:
-    """The checkpoint that enough keys of `trust` have signed. Raises BadSignature if there are too few. `verify` checks
-    one signature and raises BadSignature too."""
-    signers = [signed.signer for signed in checkpoints]
-    if not set(signers) <= set(trust.signers):
-        raise BadSignature("not signed by a key of the ledger", field="checkpoint")
-    if len(set(signers)) != len(signers):
-        raise BadSignature("signed twice by one key", field="checkpoint", fix="count each key once")
-    if len(signers) < trust.threshold:
-        raise BadSignature(f"{len(signers)} signature(s)", field="checkpoint", limit=f"at least {trust.threshold}")
+def seat_of(account: NodeId, operator: str, stake_micro: int) -> ValidatorSeat:
+    return ValidatorSeat(account=account, operator=operator, power=max(1, stake_micro // POWER_MICRO))
+
+
+def first_validators(genesis: Genesis) -> ValidatorSet:
+    """The validators of era 0. A sequencer counts as the only one."""
+    stakes = {item.bundle: (item.operator, item.stake_micro) for item in genesis.accounts}
+    bundles = sorted(genesis.ledger[: len(genesis.validators) or 1], key=node_id)
+    seats = tuple(seat_of(node_id(bundle), *stakes.get(bundle, ("", 0))) for bundle in bundles)
+    return ValidatorSet(era=0, seats=seats, time_ms=genesis.created_ms)
+
+
+def faults_tolerated(validators: ValidatorSet) -> int:
+    """How many validators may fail or lie, even if they are the strongest."""
+    strongest = [seat.account for seat in sorted(validators.seats, key=lambda seat: -seat.power)]
+    return sum(validators.carried_by(strongest[gone:]) for gone in range(1, len(strongest)))
+
+
+def tolerance(validators: ValidatorSet) -> str:
+    """One sentence about what these validators survive."""
+    count, faults = len(validators.seats), faults_tolerated(validators)
+    if faults:
+        return f"Any {faults} of the {count} validators may fail or lie."
+    needs = "four or more, each with less than a third of the stake"
+    return f"With {count} validator{'s' * (count > 1)}, no fault is tolerated: that takes {needs}."
+
+
+def last_era(proofs: Iterable[Proven | None]) -> int:
+    """How many handovers a reader of these proofs needs."""
+    bodies = {proven.checkpoints[0].body for proven in proofs if proven}
+    return max((decode(body, Checkpoint).era for body in bodies), default=0)
+
+
+class Lineage:
+    """The validators of all eras, as far as they are proved from the genesis. `keys` has their key bundles."""
+
+    def __init__(self, genesis: Genesis, handovers: Iterable[Handover] = ()) -> None:
+        self.network = value_digest(genesis)
+        self.keys = {node_id(bundle): bundle for bundle in genesis.ledger}
+        self.handovers: list[Handover] = []
+        self._eras = [first_validators(genesis)]
+        self._changes = bool(genesis.validators)
+        for handover in handovers:
+            self.add(handover)
+
+    @property
+    def newest(self) -> ValidatorSet:
+        return self._eras[-1]
+
+    def of(self, era: int) -> ValidatorSet:
+        if era > self.newest.era:
+            raise BadSignature(f"of era {era}", field="checkpoint", limit=f"handovers up to era {self.newest.era}")
+        return self._eras[era]
+
+    def add(self, handover: Handover) -> None:
+        """Begins the next era. Raises PeerError unless the newest validators vouch for it."""
+        before, after = self.newest, handover.validators
+        if not self._changes or after.era != before.era + 1:
+            raise BadSignature(f"era {after.era} does not follow", field="handover")
+        _require_enough([item.account for item in handover.endorsements], before, "handover")
+        signed = value_digest(after)
+        for item in handover.endorsements:
+            verify(item.account, self.keys[item.account], HANDOVER_DOMAIN, self.network, signed, item.signature)
+        new = [account for account in after.accounts if account not in before.accounts]
+        if new != [node_id(bundle) for bundle in handover.bundles]:
+            raise BadSignature("not the keys of the new validators", field="handover")
+        for bundle in handover.bundles:
+            check_bundle(bundle)
+        self.keys.update(zip(new, handover.bundles, strict=True))
+        self.handovers.append(handover)
+        self._eras.append(after)
+
+
+def agreed_checkpoint(checkpoints: Sequence[Signed], lineage: Lineage, check: Callable[[Signed], None]) -> Checkpoint:
+    """The checkpoint that enough keys of its era have signed. Raises PeerError if there are too few. `check` verifies
+    one signature."""
     if {(signed.noun, signed.body) for signed in checkpoints} != {("checkpoint", checkpoints[0].body)}:
         raise BadSignature("the signatures are not over one checkpoint", field="checkpoint")
     for signed in checkpoints:
-        verify(signed)
+        check(signed)
     checkpoint = decode(checkpoints[0].body, Checkpoint)
-    if checkpoint.network != network:
+    _require_enough([signed.signer for signed in checkpoints], lineage.of(checkpoint.era), "checkpoint")
+    if checkpoint.network != lineage.network:
         raise BadSignature("of another network", field="checkpoint")
     return checkpoint
+
+
+def _require_enough(signers: Sequence[NodeId], validators: ValidatorSet, field: str) -> None:
+    if not set(signers) <= set(validators.accounts):
+        raise BadSignature("not signed by a key of the ledger", field=field)
+    if len(set(signers)) != len(signers):
+        raise BadSignature("signed twice by one key", field=field, fix="count each key once")
+    if not validators.vouched_by(signers):
+        raise BadSignature(f"{len(signers)} signature(s)", field=field, limit="more than a third of the power")

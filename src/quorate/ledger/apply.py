@@ -14,6 +14,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from quorate.model.validators import Endorse, TakeSeat
+from quorate.ledger import seats
 from quorate.crypto.digests import digest
 from quorate.ledger import accounts, closing, contracts, drawing, escrow, force, panels, registry, roll, slashing
 from quorate.ledger.ballots import Verify
@@ -68,6 +70,8 @@ RULES: dict[type[Value], Rule[Any]] = {
     DrawPanel: panels.draw_panel,
     CallRoll: roll.call_roll,
     Present: roll.present,
+    TakeSeat: seats.take_seat,
+    Endorse: seats.endorse,
 }
 CLOSED_TO_REMOVED = (DepositStake, Deploy, PostOffer, OpenEscrow, DrawPanel, CallRoll)
 """A removed account begins nothing new. Through a member, it can still send its money away and end its jobs."""
@@ -99,10 +103,12 @@ class Begun(NamedTuple):
 
 def begin(state: State, block: BlockContext) -> Begun | None:
     """The start of `block`, before its transactions. None if nothing waits for it."""
-    if not state.awaits_block:
+    if not state.awaits_block and not block.offenders:
         return None
     now = advanced(state, block.height, block.time_ms)
     after, late = drawing.draw_all(now, block)
+    after, slashed = seats.slash_offenders(after, block)
+    late += tuple(drawing.Late(event, ()) for event in slashed)
     said, place = tuple(item.event for item in late), now.events
     events = tuple(encode(event) for event in said)
     for number, (event, keys) in enumerate(late):

@@ -21,6 +21,8 @@ from typing import Annotated, NamedTuple
 
 import msgspec
 
+from quorate.ledger.seats import reviewed
+from quorate.model.units import Members
 from quorate.errors import MalformedBytes
 from quorate.ledger.apply import Applied, Begun, apply, begin
 from quorate.ledger.archive import Archive, Final, final, put_away
@@ -61,6 +63,7 @@ class Block(Value, frozen=True, tag="block"):
     height: Count
     time_ms: Ms
     entropy: Bytes32
+    offenders: Members
     transactions: Annotated[tuple[Posted, ...], msgspec.Meta(max_length=TRANSACTIONS_MAX)]
     stamps: Annotated[tuple[Stamp, ...], msgspec.Meta(max_length=TRANSACTIONS_MAX)]
     state: Hash
@@ -154,11 +157,13 @@ def produce(
     replies = tuple(_reply(journal, tx, applied) for tx, applied in results)
     if not posted and not begun:
         return Produced(state, None, None, replies, size_before)
+    after = reviewed(after)
     block = Block(
         network=state.network,
         height=context.height,
         time_ms=Millis(context.time_ms),
         entropy=context.entropy32,
+        offenders=context.offenders,
         transactions=posted,
         stamps=(),
         state=after.digest,
@@ -175,6 +180,7 @@ def checkpoint_of(state: State, journal: Journal) -> Checkpoint:
     """The checkpoint to sign after a block. Its `state` is the running digest over the whole history."""
     return Checkpoint(
         network=state.network,
+        era=state.council.era,
         height=state.height,
         size=len(journal),
         root=journal.root(),
@@ -260,7 +266,7 @@ def replay_block(
 def reapply(state: State, block: Block, verify: Verify = _trusted) -> tuple[State, list[Applied]]:
     """Applies one more block. Returns the new state, and the results: first that of the draws, if escrows waited for
     them, then that of each transaction."""
-    context = BlockContext(block.height, block.time_ms, block.entropy)
+    context = BlockContext(block.height, block.time_ms, block.entropy, block.offenders)
     begun = begin(state, context)
     results = [begun.applied] if begun else []
     state = begun.applied.state if begun else state
@@ -275,7 +281,7 @@ def reapply(state: State, block: Block, verify: Verify = _trusted) -> tuple[Stat
         results.append(applied)
     if not results:
         raise MalformedBytes("nothing happens in this block", field="transactions")
-    return state, results
+    return reviewed(state), results
 
 
 class Overdue:

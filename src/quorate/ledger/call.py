@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Generic, NamedTuple, TypeAlias, TypeVar
 
+from quorate.model.validators import Endorse, TakeSeat
 from quorate.crypto.digests import body_digest
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.ledger.ballots import Verify
@@ -61,6 +62,8 @@ Transaction: TypeAlias = (
     | DrawPanel
     | CallRoll
     | Present
+    | TakeSeat
+    | Endorse
 )
 KINDS: dict[str, type[Transaction]] = {noun(kind): kind for kind in Transaction.__args__}
 
@@ -87,11 +90,13 @@ def read_transaction(signed: Signed) -> AuthenticatedTx:
 
 
 class BlockContext(NamedTuple):
-    """The block of a transaction. `entropy32` was drawn when the block was made, so nobody knew it before."""
+    """The block of a transaction. `entropy32` was drawn when the block was made, so nobody knew it before.
+    `offenders` are validators against which the engine has new evidence."""
 
     height: int
     time_ms: int
     entropy32: bytes
+    offenders: tuple[NodeId, ...] = ()
 
 
 T = TypeVar("T", bound=Transaction)

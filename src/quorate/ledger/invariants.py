@@ -17,7 +17,8 @@ def held_micro(state: State) -> int:
     accounts = sum(item.balance_micro + item.stake_micro + item.leaving_micro for item in state.accounts.values())
     contracts = sum(record.balance_micro + record.storage_micro for record in state.contracts.values())
     escrows = sum(escrow.balance_micro + escrow.deposit_micro for escrow in state.escrows.values())
-    return accounts + contracts + escrows + sum(undrawn.held_micro for undrawn in state.undrawn.values())
+    undrawn = sum(undrawn.held_micro for undrawn in state.undrawn.values())
+    return accounts + contracts + escrows + undrawn + state.council.burnt_micro
 
 
 def faults(state: State) -> list[str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from quorate.crypto.batch import Verifier
 from quorate.crypto.digests import value_digest
@@ -43,3 +43,13 @@ class Signers:
             if signed.stamp not in under:
                 raise BadSignature("its stamp is missing", field="stamp", fix="ask for the whole row of the block")
             self._verifier.check_signed(signed, under[Digest(signed.stamp)])
+
+    def check_quoted(self, before: State, stamps: Mapping[bytes, Stamp], signed: Signed) -> None:
+        """Raises BadSignature unless a registered account has signed this statement, which a transaction quotes."""
+        keys, stamp = before.bundle(signed.signer), stamps.get(signed.stamp)
+        if keys is None:
+            raise BadSignature("not a registered signer", field="signer")
+        if stamp is None:
+            raise BadSignature("its stamp is missing", field="stamp")
+        self._keys[signed.signer] = keys
+        self._verifier.check_signed(signed, stamp)

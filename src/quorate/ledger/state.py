@@ -18,6 +18,7 @@ from typing import Any, Literal, Protocol
 
 import msgspec
 
+from quorate.ledger.council import Council, first_council
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import InvalidField
@@ -332,6 +333,7 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
         answered=Table(),
         used=Table(),
         roll=None,
+        council=first_council(genesis),
         events=0,
         swept_hour=genesis.created_ms // HOUR_MS,
         past=past,

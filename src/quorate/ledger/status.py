@@ -94,6 +94,7 @@ class Status(StrEnum):
     STAKE_IN_USE = "stake_in_use"
     REPUTATION_TOO_LOW = "reputation_too_low"
     TOO_MANY_OFFERS = "too_many_offers"
+    NO_SEAT = "no_seat"
 
     # evidence: each statement for itself, then together
     WRONG_AGREEMENT = "wrong_agreement"
@@ -150,6 +151,7 @@ NOT_YET = frozenset(
         Status.ROSTER_UNKNOWN,
         Status.PANEL_TOO_SMALL,
         Status.OFFER_NOT_STANDING,
+        Status.NO_SEAT,
         Status.OPENING_UNLISTED,
         Status.BAD_SIGNATURE,
         Status.QUOTA_USED,

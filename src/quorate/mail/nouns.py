@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import ClassVar
 
+from quorate.model.validators import AskHandovers, Handover, ValidatorPulse
 from quorate.ledger.call import KINDS
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOrder, Started
@@ -60,6 +61,9 @@ _PLAIN: tuple[type[Value], ...] = (
     Pulse,
     Standing,
     Started,
+    AskHandovers,
+    Handover,
+    ValidatorPulse,
 )
 PLAIN: frozenset[str] = frozenset(noun(kind) for kind in _PLAIN)
 """The nouns of statements that are not signed."""

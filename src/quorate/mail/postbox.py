@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import NamedTuple, TypeVar
 
+from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.batch import Verifier, draw_salts, sign_bodies
 from quorate.crypto.checkpoints import agreed_checkpoint, trust_of
 from quorate.crypto.digests import body_digest
@@ -259,12 +260,12 @@ class Postbox:
         self._verifier.check_signed(signed, self.stamps.get(signed.stamp))
         self.stamps.proved(signed.stamp)
 
-    def check_proven(self, proven: Proven, genesis: Genesis) -> Checkpoint:
+    def check_proven(self, proven: Proven, lineage: Lineage) -> Checkpoint:
         """Returns the checkpoint that proves the event. Raises BadSignature unless the event is in a log that the
-        ledger of the genesis has signed. Events of one block share a checkpoint, so valid ones are remembered."""
+        ledger of `lineage` has signed. Events of one block share a checkpoint, so valid ones are remembered."""
         checkpoint = self._checkpoints.get(proven.checkpoints)
         if checkpoint is None:
-            checkpoint = agreed_checkpoint(proven.checkpoints, trust_of(genesis), self.network, self.verify)
+            checkpoint = agreed_checkpoint(proven.checkpoints, lineage, self.verify)
             self._checkpoints[proven.checkpoints] = checkpoint
             if len(self._checkpoints) > CHECKPOINTS_MAX:
                 self._checkpoints.popitem(last=False)

@@ -43,12 +43,10 @@ class Roster(Value, frozen=True, tag="roster"):
 
 
 class LedgerTrust(Part, frozen=True):
-    """The keys that order the ledger: one sequencer or several validators. A checkpoint is valid if at least
-    `threshold` of `signers` have signed it."""
+    """Who orders the ledger: one sequencer, or the validators of the genesis and those to whom they hand over."""
 
     kind: Literal["sequencer", "validators"]
     signers: Annotated[tuple[Node, ...], msgspec.Meta(min_length=1, max_length=LEDGER_KEYS_MAX)]
-    threshold: Annotated[int, msgspec.Meta(ge=1, le=LEDGER_KEYS_MAX)]
 
 
 class Agreement(Value, frozen=True, tag="agreement"):

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 import msgspec
 
+from quorate.model.validators import SeatKeys
 from quorate.errors import AboveCap, InvalidField, OtherVersion, TooLarge
 from quorate.model.codec import Part, Value, decode, entry_in
 from quorate.model.identity import KeyBundle
@@ -87,6 +88,7 @@ class Windows(Part, frozen=True):
 
 class Genesis(Value, frozen=True, tag="genesis"):
     """The rules of a network. `version` is the version of the protocol. `ledger` has the keys that sign checkpoints.
+    If they are validators, `validators` has their other keys, in the same order; it is empty for a sequencer.
     `suites` has the accepted signature suites. `threshold` is the fraction of members that must agree if a job names no
     number, such as (7, 10); the number is rounded up. `reputation_gate` is the lowest reputation, of 10,000, with which
     a provider may be drawn. `kibibyte_micro` is the price of one KiB that the ledger keeps for ever: contracts pay it
@@ -98,6 +100,7 @@ class Genesis(Value, frozen=True, tag="genesis"):
     version: Count
     name: Word
     ledger: Annotated[tuple[KeyBundle, ...], msgspec.Meta(min_length=1, max_length=LEDGER_KEYS_MAX)]
+    validators: Annotated[tuple[SeatKeys, ...], msgspec.Meta(max_length=LEDGER_KEYS_MAX)]
     suites: Annotated[tuple[Word, ...], msgspec.Meta(min_length=1, max_length=8)]
     caps: Caps
     windows: Windows
@@ -122,6 +125,10 @@ class Genesis(Value, frozen=True, tag="genesis"):
                 f"{part}/{whole}", field="threshold", limit="more than half, at most all", fix="choose one such as 7/10"
             )
 
+    @property
+    def ledger_kind(self) -> Literal["sequencer", "validators"]:
+        return "validators" if self.validators else "sequencer"
+
 
 def require_spoken(version: object) -> None:
     """Raises OtherVersion unless `version` is the one that this program speaks."""
@@ -143,9 +150,10 @@ def read_genesis(data: bytes) -> Genesis:
 
 class Checkpoint(Value, frozen=True, tag="checkpoint"):
     """The state of the ledger after `height` blocks: the log has `size` events and the Merkle root `root`, and `state`
-    is the digest of the state. All keys of the ledger sign the same bytes."""
+    is the digest of the state. The validators of `era` all sign the same bytes; a sequencer stays in era 0."""
 
     network: Hash
+    era: Count
     height: Count
     size: Count
     root: Hash

@@ -7,6 +7,7 @@ from typing import Annotated, Literal, get_args
 
 import msgspec
 
+from quorate.model.validators import Handovers
 from quorate.errors import NotFinished
 from quorate.model.agreement import Roster
 from quorate.model.claim import Opening, Vote
@@ -76,12 +77,13 @@ class Receipt(Value, frozen=True, tag="receipt"):
     """The whole chain of a job: offers, agreement, escrow, rounds, verdict and settlement, with the stamps and key
     bundles to verify it. It also lists every trust assumption, and every simulated part (first, so that no reader
     misses it). `outcome` is the agreed output of a contract call. It is empty for other jobs, or if the node has no
-    copy."""
+    copy. `handovers` lead from the genesis to the validators that signed its checkpoints."""
 
     size_max = 16 * MIB
     simulated: Annotated[tuple[Word, ...], Many]
     trust: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=512)], ...], Many]
     genesis: Genesis
+    handovers: Handovers
     job: Signed
     offers: Annotated[tuple[Signed, ...], Many]
     roster: Roster

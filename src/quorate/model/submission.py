@@ -7,6 +7,7 @@ from typing import Annotated
 
 import msgspec
 
+from quorate.model.validators import Handovers
 from quorate.model.agreement import Roster
 from quorate.model.codec import Part, Value
 from quorate.model.evidence import Proven, Signed
@@ -82,6 +83,7 @@ class Draws(Value, frozen=True, tag="draws"):
 
     size_max = 32 * MIB
     draws: Annotated[tuple[Draw, ...], Many]
+    handovers: Handovers
     rosters: Annotated[tuple[Roster, ...], Many]
     offers: Annotated[tuple[Signed, ...], Many]
     bundles: Annotated[tuple[KeyBundle, ...], Many]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from functools import cached_property
 
+from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.batch import Verifier
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import node_id
@@ -59,8 +60,13 @@ class Exam:
         return value_digest(self.receipt.genesis)
 
     @cached_property
+    def lineage(self) -> Lineage:
+        """Who may sign checkpoints. Raises PeerError for a wrong handover."""
+        return Lineage(self.receipt.genesis, self.receipt.handovers)
+
+    @cached_property
     def ledger(self) -> frozenset[NodeId]:
-        """Who may sign checkpoints."""
+        """The keys of the ledger that the genesis names."""
         return frozenset(node_id(bundle) for bundle in self.receipt.genesis.ledger)
 
     @cached_property

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from itertools import pairwise
 
+from quorate.crypto.checkpoints import last_era
 from quorate.cohort.selection import operators
 from quorate.crypto import merkle
 from quorate.crypto.checkpoints import agreed_checkpoint, trust_of
@@ -159,8 +160,7 @@ def _check_offer(exam: Exam, signed: Signed, entry: RosterEntry | None) -> None:
 
 def checkpoint_of(exam: Exam, proven: Proven, pinned: Checkpoint | None) -> Checkpoint:
     """The checkpoint that proves that an event is in the ledger's log. Raises if it does not."""
-    trust = trust_of(exam.receipt.genesis)
-    checkpoint = agreed_checkpoint(proven.checkpoints, trust, exam.network, exam.verify)
+    checkpoint = agreed_checkpoint(proven.checkpoints, exam.lineage, exam.verify)
     merkle.verify(checkpoint.root, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)
     if pinned is not None and pinned.size == checkpoint.size:
         require(pinned.root == checkpoint.root, f"the ledger has shown another log of {pinned.size} events")
@@ -176,6 +176,9 @@ def check_escrow(exam: Exam, pinned: Checkpoint | None) -> str:
     require(
         opened.escrow_micro == escrow_micro(terms) + deposit, "the escrow holds another sum than the agreement asks for"
     )
+    if exam.receipt.handovers:
+        needed = last_era((exam.receipt.escrow, exam.receipt.settlement))
+        require(len(exam.receipt.handovers) == needed, f"its checkpoints need {needed} handover(s)")
     early = opened.height <= checkpoint.height and opened.time_ms <= checkpoint.time_ms
     require(early, "the escrow is dated after its checkpoint")
     require(opened.time_ms < min(exam.job.core.expires_ms, terms.settle_by_ms), "the escrow was opened too late")

@@ -6,6 +6,8 @@ out. The quote uses the same sentences.
 
 from __future__ import annotations
 
+from quorate.crypto.checkpoints import last_era, tolerance
+from quorate.model.validators import ValidatorSet
 from quorate.crypto.checkpoints import trust_of
 from quorate.execute.kinds import kind_of
 from quorate.model.demands import OWN_SEQUENCER
@@ -57,19 +59,19 @@ def data_sets(core: JobCore) -> str:
     return f"Data sets: {named}. Whoever could read the input can read them. Others can see that jobs share a set."
 
 
-def ledger_trusted(core: JobCore, genesis: Genesis) -> str:
+def ledger_trusted(core: JobCore, genesis: Genesis, validators: ValidatorSet | None = None) -> str:
     own = " It belongs to the requester's side, which the job allowed." if OWN_SEQUENCER in core.demands.allow else ""
-    trust = trust_of(genesis)
-    if trust.kind == "validators":
-        who = f"{len(trust.signers)} validators order the ledger of network {genesis.name[:32]} and set its time."
-        they = f"{trust.threshold} of them together"
-    else:
-        name = short(trust.signers[0])
-        who = f"One sequencer, {name}, orders the ledger of network {genesis.name[:32]} and sets its time."
-        they = "It"
+    ledger = f"the ledger of network {genesis.name[:32]}"
+    if genesis.validators:
+        who = f"Validators order {ledger} and set its time. {tolerance(validators) + ' ' if validators else ''}"
+        return (
+            f"{who}One of them can choose among a few draws. Those with over a third of the stake, now or in any "
+            f"earlier era, could sign a false history; the genesis names {len(genesis.ledger)}.{own}"
+        )
     return (
-        f"{who} {they} could refuse transactions, influence the draw, or show two histories. Two different signed "
-        f"checkpoints would prove the latter.{own}"
+        f"One sequencer, {short(trust_of(genesis).signers[0])}, orders {ledger} and sets its time. It could refuse "
+        "transactions, influence the draw, or show two histories. Two different signed checkpoints would prove the "
+        f"latter.{own}"
     )
 
 
@@ -79,7 +81,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
     core = exam.job.core
     words = tier_of(core).words
     lines = [
-        ledger_trusted(core, receipt.genesis),
+        ledger_trusted(core, receipt.genesis, exam.lineage.of(last_era([receipt.escrow]))),
         words.who_sees,
         words.asked.format(asked=len(exam.asked), drawn=len(exam.offers)),
         method_of(exam.agreement.proof).trusted(receipt.verdict),

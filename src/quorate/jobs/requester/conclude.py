@@ -12,6 +12,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from quorate.crypto.checkpoints import last_era
+from quorate.model.validators import Handover
 from quorate.cohort.selection import wrapped_members
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import node_id
@@ -34,10 +36,11 @@ from quorate.verify.verdicts import verdict_of
 
 
 class KeptKeys(NamedTuple):
-    """The keys of signers, and their stamps."""
+    """The keys of signers, their stamps, and the handovers of validators."""
 
     bundles: Sequence[KeyBundle]
     stamps: Sequence[Stamp]
+    handovers: Sequence[Handover] = ()
 
 
 def receipt(
@@ -62,6 +65,7 @@ def receipt(
         simulated=(),
         trust=(),
         genesis=genesis,
+        handovers=tuple(keys.handovers[: last_era((state.escrow, state.settlement))]),
         job=state.job,
         offers=_offers(state, offers),
         roster=state.roster,

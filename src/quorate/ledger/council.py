@@ -1,0 +1,74 @@
+"""What the state of a ledger says about its validators. `ledger.seats` has the rules that change it."""
+
+from __future__ import annotations
+
+from hashlib import sha256
+
+import msgspec
+
+from quorate.crypto.checkpoints import first_validators
+from quorate.crypto.signing import node_id
+from quorate.errors import InvalidField
+from quorate.model.consensus import Voter
+from quorate.model.network import Genesis
+from quorate.model.units import NodeId
+from quorate.model.validators import Endorsement, Handover, SeatKeys, ValidatorSet
+
+VALIDATOR = "validator"
+"""The role of an account that may take a seat."""
+
+
+class Council(msgspec.Struct, frozen=True):
+    """`keys` has everybody who has ever taken a seat, in that order. `chosen` are the validators of the next era, while
+    they lack `endorsements`. `banned` have equivocated, and nobody can spend their stakes, `burnt_micro`."""
+
+    first: ValidatorSet
+    keys: tuple[tuple[NodeId, SeatKeys], ...]
+    handovers: tuple[Handover, ...] = ()
+    chosen: ValidatorSet | None = None
+    endorsements: tuple[Endorsement, ...] = ()
+    banned: tuple[NodeId, ...] = ()
+    burnt_micro: int = 0
+
+    @property
+    def era(self) -> int:
+        return len(self.handovers)
+
+    @property
+    def sitting(self) -> ValidatorSet:
+        return self.of(self.era)
+
+    def of(self, era: int) -> ValidatorSet:
+        return self.handovers[era - 1].validators if era else self.first
+
+    def keys_of(self, account: NodeId) -> SeatKeys | None:
+        return dict(self.keys).get(account)
+
+    def account_at(self, address: bytes) -> NodeId | None:
+        return next((account for account, keys in self.keys if vote_address(keys.vote) == address), None)
+
+    def voters(self, era: int) -> tuple[Voter, ...]:
+        keys = dict(self.keys)
+        return tuple(Voter(keys[seat.account].vote, seat.power) for seat in self.of(era).seats)
+
+    def changes_since(self, era: int) -> tuple[Voter, ...]:
+        """What an engine with the voters of `era` must change."""
+        before, after = dict(self.voters(era)), dict(self.voters(self.era))
+        return tuple(Voter(key, after.get(key, 0)) for key in sorted(before | after) if before.get(key) != after.get(key))
+
+
+def vote_address(key: bytes) -> bytes:
+    """The name of a voter in the engine's votes and evidence."""
+    return sha256(key).digest()[:20]
+
+
+def first_council(genesis: Genesis) -> Council:
+    """Raises InvalidField unless the genesis names one sequencer, or validators that could take their seats."""
+    first, wanted = first_validators(genesis), len(genesis.validators) or 1
+    if len(genesis.ledger) != wanted:
+        raise InvalidField(f"{len(genesis.ledger)} keys", field="ledger", limit="one, or one for each validator")
+    if genesis.validators and not genesis.draw_blocks:
+        raise InvalidField("0", field="draw_blocks", limit="1 under validators")
+    if genesis.validators and len({seat.operator for seat in first.seats} - {""}) != wanted:
+        raise InvalidField("too few operators", field="validators", fix="give each an account with its own operator")
+    return Council(first, tuple(zip(map(node_id, genesis.ledger), genesis.validators, strict=False)))

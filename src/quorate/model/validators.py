@@ -1,0 +1,127 @@
+"""The validators of a ledger: who they are, how they hand over to the next ones, and what they put into blocks."""
+
+from __future__ import annotations
+
+from collections.abc import Container
+from typing import Annotated
+
+import msgspec
+
+from quorate.model.codec import Part, Value
+from quorate.model.evidence import Signed
+from quorate.model.identity import KeyBundle
+from quorate.model.signature import SignatureBytes, Stamp
+from quorate.model.units import LEDGER_KEYS_MAX, Bytes32, Count, Hash, KeyBytes, Micro, Ms, Node, Word
+
+ERAS_MAX = 4096
+_EACH = msgspec.Meta(max_length=LEDGER_KEYS_MAX)
+
+
+class SeatKeys(Part, frozen=True):
+    """The public keys of a validator: its engine votes with `vote`, and `draw` verifies its shares of draws."""
+
+    vote: KeyBytes
+    draw: Bytes32
+
+
+class ValidatorSeat(Part, frozen=True):
+    """One validator. `power` follows from its stake."""
+
+    account: Node
+    operator: Word
+    power: Count
+
+
+class ValidatorSet(Value, frozen=True, tag="validator_set"):
+    """The validators of one era, sorted by account, with their stakes of `time_ms`. The genesis names those of era
+    0."""
+
+    era: Count
+    seats: Annotated[tuple[ValidatorSeat, ...], msgspec.Meta(min_length=1, max_length=LEDGER_KEYS_MAX)]
+    time_ms: Ms
+
+    @property
+    def accounts(self) -> tuple[Node, ...]:
+        return tuple(seat.account for seat in self.seats)
+
+    def vouched_by(self, accounts: Container[bytes]) -> bool:
+        """Whether these have more than a third of the power, so that one of them is honest."""
+        return self._exceeds(accounts, thirds=1)
+
+    def carried_by(self, accounts: Container[bytes]) -> bool:
+        """Whether these have more than two thirds of the power, so that they can decide a block."""
+        return self._exceeds(accounts, thirds=2)
+
+    def _exceeds(self, accounts: Container[bytes], thirds: int) -> bool:
+        theirs = sum(seat.power for seat in self.seats if seat.account in accounts)
+        return 3 * theirs > thirds * sum(seat.power for seat in self.seats)
+
+
+class Endorsement(Part, frozen=True):
+    """The signature of a validator under the validators of the next era."""
+
+    account: Node
+    signature: SignatureBytes
+
+
+class Handover(Value, frozen=True, tag="handover"):
+    """Proves `validators` to whoever knows those of the era before. `bundles` has the keys of the new ones."""
+
+    validators: ValidatorSet
+    bundles: Annotated[tuple[KeyBundle, ...], _EACH]
+    endorsements: Annotated[tuple[Endorsement, ...], _EACH]
+
+
+Handovers = Annotated[tuple[Handover, ...], msgspec.Meta(max_length=ERAS_MAX)]
+
+
+class TakeSeat(Value, frozen=True, tag="take_seat"):
+    """Transaction: an account that was admitted as a validator has all blocks, and is ready to vote."""
+
+    network: Hash
+    keys: SeatKeys
+
+
+class Endorse(Value, frozen=True, tag="endorse"):
+    """Transaction: a validator signs the validators that the ledger has chosen for `era`."""
+
+    network: Hash
+    era: Count
+    signature: SignatureBytes
+
+
+class ValidatorSlashed(Value, frozen=True, tag="validator_slashed"):
+    """Ledger event: `offender` has voted for two blocks at once. Its stake is burnt, and it loses its seat."""
+
+    network: Hash
+    offender: Node
+    burnt_micro: Micro
+    height: Count
+    time_ms: Ms
+
+
+class ValidatorPulse(Value, frozen=True, tag="validator_pulse"):
+    """A validator tells a node its era, and whether it waits for blocks in vain."""
+
+    era: Count
+    stalled: bool
+
+
+class AskHandovers(Value, frozen=True, tag="ask_handovers"):
+    """A node asks a validator for the handovers after `era`."""
+
+    era: Count
+
+
+class BlockEntry(Value, frozen=True, tag="block_entry"):
+    """What the engine orders: transactions with every stamp that they need. `courier` gets the answers."""
+
+    courier: Node
+    transactions: Annotated[tuple[Signed, ...], msgspec.Meta(min_length=1, max_length=4096)]
+    stamps: Annotated[tuple[Stamp, ...], msgspec.Meta(max_length=4096)]
+
+
+class DrawShares(Value, frozen=True, tag="draw_shares"):
+    """The first entry of a block that draws: a VRF proof over the block before, or no bytes, for each seat."""
+
+    proofs: Annotated[tuple[Annotated[bytes, msgspec.Meta(max_length=80)], ...], _EACH]
