@@ -32,8 +32,8 @@ from quorate.model.signature import SALT_BYTES
 from quorate.model.transaction import PostOffer
 from quorate.model.units import Millis, NodeId
 from quorate.node.config import load_genesis
-from quorate.node.roles.sequencer.pace import USUAL_PACE, HistoryPace
-from quorate.node.roles.sequencer.role import Sequencer
+from quorate.node.roles.ledger.pace import USUAL_PACE, HistoryPace
+from quorate.node.roles.sequencer import Sequencer
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 

@@ -70,7 +70,7 @@ def agreement() -> Agreement:
         proof=Proof(method="quorum", replicas=3, threshold=3, one_in=1), rounds=3, reserves=0,
         timeouts=Timeouts(match_ms=30_000, transfer_ms=300_000, run_ms=30_000, verify_ms=60_000),
         price_max_micro=5000, attempt_max_micro=1000, bond_micro=1000, engine="wasmtime 50.0.1",
-        ledger_trust=LedgerTrust(kind="sequencer", signers=(HASH,), threshold=1), audit_commitment=HASH,
+        ledger_trust=LedgerTrust(kind="sequencer", signers=(HASH,)), audit_commitment=HASH,
         settle_by_ms=1_790_000_000_000,
     )  # fmt: skip
 
@@ -83,7 +83,9 @@ def escrow_opened() -> EscrowOpened:
 
 
 def checkpoint() -> bytes:
-    return encode(Checkpoint(network=HASH, height=900, size=80_000, root=HASH, state=HASH, time_ms=1_790_000_000_000))
+    return encode(
+        Checkpoint(network=HASH, era=0, height=900, size=80_000, root=HASH, state=HASH, time_ms=1_790_000_000_000)
+    )
 
 
 def opening() -> Opening:

@@ -27,8 +27,8 @@ from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.ledger.snapshot import packed, signed_head
 from quorate.model.units import DAY_MS, MIB
 from quorate.node.config import NodeConfig, load_genesis
-from quorate.node.roles.sequencer.pace import USUAL_PACE
-from quorate.node.roles.sequencer.records import LedgerRecords
+from quorate.node.roles.ledger.pace import USUAL_PACE
+from quorate.node.roles.ledger.records import LedgerRecords
 from quorate.node.site.founding import create
 from quorate.node.site.processes import Process, last_line, spawn
 

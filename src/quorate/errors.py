@@ -355,6 +355,10 @@ class ClockSkew(WorldError):
     pass
 
 
+class LedgerHalted(WorldError):
+    pass
+
+
 class DiskFull(WorldError):
     pass
 

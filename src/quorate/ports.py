@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import NamedTuple, Protocol
 
+from quorate.model.consensus import Agreed, Extension, Proposal, SnapshotOffer
 from quorate.model.units import Digest, Millis, NodeId
 
 
@@ -74,7 +75,62 @@ class Chain(Protocol):
 
     def speaks(self, peer: NodeId) -> bool: ...
 
+    def set_validators(self, validators: Sequence[NodeId]) -> None: ...
+
     async def send(self, envelope: bytes) -> None: ...
+
+
+class Application(Protocol):
+    """The ledger, as a consensus engine sees it (ABCI 2.0). Call it on the node's loop, and the methods from `prepare`
+    to `commit` one at a time. No bytes from outside make a method raise; if one does, the node must end."""
+
+    async def info(self) -> Agreed:
+        """The last committed block. At height 0, `changes` has the first voters."""
+
+    async def check(self, entry: bytes) -> str:
+        """Why an entry may not wait for a block, or an empty text."""
+
+    async def prepare(self, entries: Sequence[bytes], votes: Sequence[Extension], bytes_max: int) -> list[bytes]:
+        """The entries to propose. `votes` are those for the last block."""
+
+    async def process(self, proposal: Proposal) -> bool: ...
+
+    async def extend_vote(self, height: int, block: bytes) -> bytes: ...
+
+    async def verify_vote(self, height: int, block: bytes, vote: Extension) -> bool: ...
+
+    async def finalize(self, decided: Proposal) -> Agreed:
+        """An engine that was restarted before `commit` may repeat this."""
+
+    async def commit(self) -> int:
+        """Returns when the block is on disk, with the lowest height that the engine must keep; 0 keeps all."""
+
+    async def snapshots(self) -> list[SnapshotOffer]: ...
+
+    async def load_chunk(self, height: int, number: int) -> bytes: ...
+
+    async def offer_snapshot(self, offer: SnapshotOffer, agreed_hash: bytes) -> bool:
+        """`agreed_hash` is what the voters have signed for this height, checked by the engine."""
+
+    async def apply_chunk(self, number: int, chunk: bytes) -> bool:
+        """Chunks come in order. False: fetch this one again, from another peer."""
+
+
+class Consensus(Protocol):
+    """An engine that orders entries together with those of other validators. `key` is the public key of its votes.
+
+    `run` drives the application until it is cancelled. It makes a block at least every ten seconds, and at once after
+    a block that has changed the hash. `broadcast` does not wait, and may lose the entry; several validators broadcast
+    the same bytes. `caught_up` says whether the engine has all blocks, so that it could vote.
+    """
+
+    key: bytes
+
+    async def run(self, application: Application) -> None: ...
+
+    def broadcast(self, entry: bytes) -> None: ...
+
+    async def caught_up(self) -> bool: ...
 
 
 class Row(NamedTuple):

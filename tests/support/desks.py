@@ -87,6 +87,7 @@ def together(draws: Iterable[Draw]) -> Draws:
     """As they travel: what several share is there once."""
     found = tuple(draws)
     return Draws(
+        handovers=(),
         draws=tuple(draw.alone for draw in found),
         rosters=tuple(dict.fromkeys(draw.roster for draw in found)),
         offers=tuple(dict.fromkeys(offer for draw in found for offer in draw.offers)),
@@ -328,6 +329,7 @@ class BoxedDesk:
         signer = signer or self.box.ledger
         place = len(self.journal) - 1
         checkpoint = Checkpoint(
+            era=0,
             network=self.network,
             height=1,
             size=len(self.journal),

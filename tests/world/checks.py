@@ -69,6 +69,11 @@ class Money:
         if row.kind == "block" and row.value is not None:
             self._block(decode(row.value, Block))
 
+    def replicated(self, row: Row) -> None:
+        """Each validator saves each block. Their engines compare them."""
+        if row.kind == "block" and int.from_bytes(row.key, "big") > self.state.height:
+            self.durable(row)
+
     def _block(self, block: Block) -> None:
         must(block.height == self.state.height + 1, "blocks follow one another", f"{block.height}")
         self.state, results = reapply(self.state, block)

@@ -13,6 +13,7 @@ from tests.world.weather import Weather
 from tests.world.wire import Wire
 
 from quorate.adapters.chain.sequencer import SequencerChain
+from quorate.adapters.chain.validators import ValidatorsChain
 from quorate.crypto.signing import Identity
 from quorate.doors.desks import desks_of
 from quorate.model.network import Genesis
@@ -60,7 +61,7 @@ class Computer:
 
     async def _start(self) -> None:
         end = self._wire.end(self.node_id)
-        chain = SequencerChain(self._genesis, end)
+        chain = (ValidatorsChain if self._genesis.validators else SequencerChain)(self._genesis, end)
         disk = self.disk
         self.node = self._make(Ports(self.clock, self.entropy, end, chain, disk.store, disk.blobs, disk.chunks))
         self.role = self.node.roles[0]

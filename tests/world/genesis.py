@@ -11,10 +11,12 @@ from tests.world.guests import ENGINE, LAYERS, SLOTS
 
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity
+from quorate.crypto.vrf_proving import public_key
 from quorate.model.job import JobLimits
 from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Joining, Windows
 from quorate.model.offer import Offer, Prices
 from quorate.model.units import DAY_MS, MIB, Digest, Fuel, MicroCredits, Millis, NodeId
+from quorate.model.validators import SeatKeys
 
 BOND_MICRO = 1_000
 KIBIBYTE_MICRO = 1_000
@@ -31,12 +33,15 @@ LIMITS = JobLimits(memory_bytes=256 * MIB, fuel=Fuel(10**13), run_ms=Millis(DAY_
 def genesis_of(identities: Mapping[str, Identity], operators: Mapping[str, str], draw_blocks: int) -> Genesis:
     """Roles by name: `sequencer`, `node0`, `p00`, `customer0`; `operators` of those that offer to run jobs."""
     founder = identities[FOUNDER].node_id
+    validators = {name: name for name in identities if name.startswith("v")}
+    operators = {**operators, **validators}
     return made(
         Genesis,
         version=PROTOCOL_VERSION,
         epoch_ms=3_600_000,
         name="world",
-        ledger=(identities["sequencer"].bundle,),
+        ledger=tuple(identities[name].bundle for name in validators or ["sequencer"]),
+        validators=tuple(map(seat_keys, validators)),
         suites=("ed25519",),
         caps=Caps(limits=LIMITS, input_bytes=4 * MIB, program_bytes=MIB, replicas=15),
         windows=Windows(commit_ms=Millis(WINDOW_MS), reveal_ms=Millis(WINDOW_MS), cancel_ms=Millis(WINDOW_MS)),
@@ -44,7 +49,7 @@ def genesis_of(identities: Mapping[str, Identity], operators: Mapping[str, str],
         kibibyte_micro=MicroCredits(KIBIBYTE_MICRO),
         threshold=(7, 10),
         reputation_gate=0,
-        draw_blocks=draw_blocks,
+        draw_blocks=1 if validators else draw_blocks,
         accounts=tuple(
             _account(name, identity, operators.get(name))
             for name, identity in identities.items()
@@ -56,8 +61,16 @@ def genesis_of(identities: Mapping[str, Identity], operators: Mapping[str, str],
     )
 
 
+def draw_seed(name: str) -> bytes:
+    return digest("draw seed", name.encode())
+
+
+def seat_keys(name: str) -> SeatKeys:
+    return SeatKeys(vote=digest("vote key", name.encode()), draw=public_key(draw_seed(name)))
+
+
 def _account(name: str, identity: Identity, operator: str | None) -> GenesisAccount:
-    role = {"n": "node", "p": "provider", "c": "requester"}[name[0]]
+    role = {"n": "node", "p": "provider", "c": "requester", "v": "validator"}[name[0]]
     stake = STAKE_MICRO if operator is not None else 0
     balance = BALANCE_MICRO if role == "requester" else TREASURY_MICRO * (name == FOUNDER)
     return GenesisAccount(

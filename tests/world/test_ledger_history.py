@@ -31,9 +31,9 @@ from quorate.model.codec import decode
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import DAY_MS
 from quorate.node.retention import calendar
-from quorate.node.roles.sequencer.pace import HistoryPace
-from quorate.node.roles.sequencer.records import BLOCK, HEAD, MARKS, PART, height_key
-from quorate.node.roles.sequencer.role import Sequencer
+from quorate.node.roles.ledger.pace import HistoryPace
+from quorate.node.roles.ledger.records import BLOCK, HEAD, MARKS, PART, height_key
+from quorate.node.roles.sequencer import Sequencer
 from quorate.receipt.verify import check
 
 OFTEN = HistoryPace(snapshot_work=6, keep_ms=3 * DAY_MS, look_ms=500)

@@ -9,7 +9,8 @@ from random import Random
 
 from msgspec.structs import replace
 from tests.world import cheats, liars
-from tests.world.genesis import Promise, genesis_of
+from tests.world.engines import Engines, WorldEngine
+from tests.world.genesis import Promise, draw_seed, genesis_of, seat_keys
 from tests.world.guests import Guests
 from tests.world.weather import Weather
 
@@ -21,10 +22,11 @@ from quorate.model.identity import Suite
 from quorate.model.offer import Offer
 from quorate.model.units import NodeId
 from quorate.node.role import Role
+from quorate.node.roles.ledger.pace import USUAL_PACE, HistoryPace
 from quorate.node.roles.provider.role import Duty, Provider
 from quorate.node.roles.requester.role import Requester
-from quorate.node.roles.sequencer.pace import USUAL_PACE, HistoryPace
-from quorate.node.roles.sequencer.role import Sequencer
+from quorate.node.roles.sequencer import Sequencer
+from quorate.node.roles.validator.role import Validator
 from quorate.node.shell import Ports, Shell
 
 
@@ -33,7 +35,8 @@ class Cast:
     """`members` and `requesters` say how many are liars of which kind (`liars.KINDS`, `cheats.KINDS`); the others are
     honest. Every `shared`-th provider has the operator of the one before it (0: none). `strangers` have an account
     and a certificate, and no node. `draw_blocks` is a rule of the genesis. The first `both` nodes of requesters are
-    providers too. `pace` is that of the sequencer. `roles` gives nodes one more role, by their names."""
+    providers too. `pace` is that of the sequencer. `roles` gives nodes one more role, by their names. With
+    `validators`, the genesis names so many (`v0`) in place of the sequencer."""
 
     providers: int = 6
     nodes: int = 1
@@ -42,6 +45,7 @@ class Cast:
     strangers: int = 0
     draw_blocks: int = 0
     puzzle_bits: int = 0
+    validators: int = 0
     pace: HistoryPace = USUAL_PACE
     roles: Mapping[str, Callable[[Shell], Role]] = field(default_factory=dict)
     members: Mapping[str, int] = field(default_factory=dict)
@@ -64,7 +68,9 @@ class Town:
         self.nodes = [f"node{number}" for number in range(cast.nodes)]
         self.providers = [f"p{number:02}" for number in range(cast.providers)]
         self.customers = [f"customer{number}" for number in range(cast.nodes)]
-        self.names = ["sequencer", *self.nodes, *self.providers]
+        self.engines = Engines()
+        keepers = [f"v{number}" for number in range(cast.validators)] or ["sequencer"]
+        self.names = [*keepers, *self.nodes, *self.providers]
         self.offering = [*self.providers, *self.nodes[: cast.both]]
         self.strangers = [f"customer{cast.nodes + number}" for number in range(cast.strangers)]
         self.identities = {name: _identity(name) for name in (*self.names, *self.customers, *self.strangers)}
@@ -105,6 +111,9 @@ class Town:
         way = self.ways.get(name, "")
         if name == "sequencer":
             node.take(Sequencer(node, self.cast.pace))
+        if name.startswith("v"):
+            engine_of_ledger = WorldEngine(self.engines, node, seat_keys(name).vote)
+            node.take(Validator(node, engine_of_ledger, draw_seed(name), self.cast.pace))
         if name in self.nodes:
             node.take(cheats.KINDS.get(way, Requester)(node))
         if name in self.offering:

@@ -23,10 +23,9 @@ from functools import lru_cache
 from threading import Lock
 from typing import NamedTuple
 
-from quorate.crypto.checkpoints import Lineage
 from quorate.cohort.selection import draw_order, draw_seed, reserves_for, rounds_allowed, wrapped_members
 from quorate.crypto.batch import draw_salts, sign_bodies
-from quorate.crypto.checkpoints import trust_of
+from quorate.crypto.checkpoints import Lineage, trust_of
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import Identity, node_id
 from quorate.errors import BadCommitment, BadSignature, PolicyRefused

@@ -14,10 +14,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from quorate.model.validators import Endorse, TakeSeat
-from quorate.ledger import seats
 from quorate.crypto.digests import digest
-from quorate.ledger import accounts, closing, contracts, drawing, escrow, force, panels, registry, roll, slashing
+from quorate.ledger import accounts, closing, contracts, drawing, escrow, force, panels, registry, roll, seats, slashing
 from quorate.ledger.ballots import Verify
 from quorate.ledger.call import AuthenticatedTx, BlockContext, Done, Incoming, Rule
 from quorate.ledger.quotas import REFUSALS, UNRUN_JOBS, given_back, used, used_up
@@ -48,6 +46,7 @@ from quorate.model.transaction import (
     TransferCredits,
     WithdrawOffer,
 )
+from quorate.model.validators import Endorse, TakeSeat
 
 RULES: dict[type[Value], Rule[Any]] = {
     Register: registry.register,

@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from quorate.crypto.vrf import PROOF_BYTES
 from quorate.crypto.digests import digest
+from quorate.crypto.vrf import PROOF_BYTES
 from quorate.crypto.vrf_proving import prove, proved_output
 from quorate.errors import BadSignature
 from quorate.ledger.council import Council

@@ -21,14 +21,13 @@ from typing import Annotated, NamedTuple
 
 import msgspec
 
-from quorate.ledger.seats import reviewed
-from quorate.model.units import Members
 from quorate.errors import MalformedBytes
 from quorate.ledger.apply import Applied, Begun, apply, begin
 from quorate.ledger.archive import Archive, Final, final, put_away
 from quorate.ledger.ballots import Verify
 from quorate.ledger.call import AuthenticatedTx, BlockContext, read_transaction
 from quorate.ledger.journal import Journal
+from quorate.ledger.seats import reviewed
 from quorate.ledger.signers import Signers
 from quorate.ledger.state import State, genesis_state
 from quorate.model.agreement import EscrowOpened
@@ -39,7 +38,7 @@ from quorate.model.network import Checkpoint, Genesis
 from quorate.model.settlement import Settlement
 from quorate.model.signature import Stamp
 from quorate.model.transaction import Answer, CloseForced, Expire
-from quorate.model.units import DIGEST_BYTES, MIB, Bytes32, Count, Digest, Hash, Millis, Ms, NodeId, Word
+from quorate.model.units import DIGEST_BYTES, MIB, Bytes32, Count, Digest, Hash, Members, Millis, Ms, NodeId, Word
 
 TRANSACTIONS_MAX = 1 << 16
 BATCH_BYTES_MAX = 12 * MIB

@@ -6,7 +6,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Generic, NamedTuple, TypeAlias, TypeVar
 
-from quorate.model.validators import Endorse, TakeSeat
 from quorate.crypto.digests import body_digest
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.ledger.ballots import Verify
@@ -38,6 +37,7 @@ from quorate.model.transaction import (
     WithdrawOffer,
 )
 from quorate.model.units import Digest, NodeId
+from quorate.model.validators import Endorse, TakeSeat
 from quorate.verify.method import Method
 from quorate.verify.methods import method_of
 

@@ -54,7 +54,9 @@ class Council(msgspec.Struct, frozen=True):
     def changes_since(self, era: int) -> tuple[Voter, ...]:
         """What an engine with the voters of `era` must change."""
         before, after = dict(self.voters(era)), dict(self.voters(self.era))
-        return tuple(Voter(key, after.get(key, 0)) for key in sorted(before | after) if before.get(key) != after.get(key))
+        return tuple(
+            Voter(key, after.get(key, 0)) for key in sorted(before | after) if before.get(key) != after.get(key)
+        )
 
 
 def vote_address(key: bytes) -> bytes:

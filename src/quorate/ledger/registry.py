@@ -10,6 +10,7 @@ from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import PeerError
 from quorate.ledger.call import Done, Incoming
 from quorate.ledger.quotas import REGISTRATIONS, used
+from quorate.ledger.seats import is_indispensable
 from quorate.ledger.stakes import sent_back, stake_due_ms
 from quorate.ledger.state import Account, KeptEvent, State, credited, key_parts, replace, with_account, withdrawn
 from quorate.ledger.status import Refusal, Status, refuse_if
@@ -112,7 +113,7 @@ def _check_words(state: State, value: Register) -> None:
 def remove(state: State, call: Incoming[Remove]) -> Done:
     """Ends a membership for ever. The account keeps its money, and is still paid or slashed for its open jobs."""
     key, rule = call.value.account, state.genesis.joining
-    refuse_if(key in (rule.authority, rule.treasury) or key in state.sequencers, Status.IRREMOVABLE)
+    refuse_if(key in (rule.authority, rule.treasury) or is_indispensable(state, key), Status.IRREMOVABLE)
     account = state.accounts.get(key)
     if account is None or not account.name:
         raise Refusal(Status.ACCOUNT_UNKNOWN, "no member has this id")

@@ -18,9 +18,10 @@ from quorate.crypto.signing import verify
 from quorate.errors import PeerError
 from quorate.ledger.call import BlockContext, Done, Incoming
 from quorate.ledger.council import VALIDATOR
-from quorate.ledger.state import State, replace, with_account
+from quorate.ledger.stakes import forfeited
+from quorate.ledger.state import State, replace
 from quorate.ledger.status import Refusal, Status, refuse_if
-from quorate.model.units import DAY_MS, LEDGER_KEYS_MAX, MicroCredits, Millis, NodeId
+from quorate.model.units import AMOUNT_MAX, DAY_MS, LEDGER_KEYS_MAX, MicroCredits, Millis, NodeId
 from quorate.model.validators import (
     Endorse,
     Endorsement,
@@ -45,7 +46,7 @@ def take_seat(state: State, call: Incoming[TakeSeat]) -> Done:
     refuse_if(len(keys.vote) != len(council.keys[0][1].vote), Status.WEAK_KEY, "vote")
     refuse_if(council.keys_of(call.signer) is not None, Status.ALREADY_REGISTERED, "with other keys")
     refuse_if(any(keys.vote == other.vote or keys.draw == other.draw for _, other in council.keys), Status.KEY_SHARED)
-    refuse_if(account.role != VALIDATOR or not account.operator, Status.NOT_ADMITTED, "as a validator")
+    refuse_if(account.role != VALIDATOR or account.removed, Status.NOT_ADMITTED, "as a validator")
     seats = _deserved(state)
     refuse_if(any(seat.operator == account.operator for seat in seats), Status.NO_SEAT, "its operator has one")
     refuse_if(len(seats) == LEDGER_KEYS_MAX, Status.NO_SEAT, f"all {LEDGER_KEYS_MAX} are taken")
@@ -77,7 +78,14 @@ def _deserved(state: State) -> tuple[ValidatorSeat, ...]:
 
 def _may_sit(state: State, key: NodeId) -> bool:
     account = state.accounts[key]
-    return key not in state.council.banned and account.stake_micro >= state.genesis.bond_micro
+    return not account.removed and key not in state.council.banned and account.stake_micro >= state.genesis.bond_micro
+
+
+def is_indispensable(state: State, key: NodeId) -> bool:
+    """Whether the others could not hand over without this sequencer or validator."""
+    others = {other for other, _ in state.council.keys if other != key and not state.accounts[other].removed}
+    sets = filter(None, (state.council.sitting, state.council.chosen))
+    return any(key in validators.accounts and not validators.vouched_by(others) for validators in sets)
 
 
 def awaits_endorsement(state: State, account: NodeId) -> bool:
@@ -114,8 +122,8 @@ def slash_offenders(state: State, block: BlockContext) -> Done:
     """Burns the stakes of the block's offenders. If the treasury got them, the founder could equivocate for nothing."""
     events = []
     for offender in block.offenders:
-        council, burnt = state.council, MicroCredits(state.accounts[offender].stake_micro)
-        state = with_account(state, offender, stake_micro=0)
+        state, lost = forfeited(state, offender, AMOUNT_MAX)
+        council, burnt = state.council, MicroCredits(lost)
         state = _with(state, banned=(*council.banned, offender), burnt_micro=council.burnt_micro + burnt)
         events.append(ValidatorSlashed(state.network, offender, burnt, block.height, Millis(block.time_ms)))
     return Done(state, tuple(events))

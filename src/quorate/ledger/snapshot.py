@@ -23,6 +23,7 @@ from quorate.ledger.archive import Archive
 from quorate.ledger.journal import Journal
 from quorate.ledger.state import Escrow, RosterRecord, State, Undrawn, genesis_state, replace
 from quorate.ledger.table import Table
+from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
 from quorate.model.units import KIB, Count, Digest, Hash, Node
 
@@ -94,12 +95,12 @@ def _statement(head: SnapshotHead) -> Digest:
     return digest(DOMAIN, _encode(msgspec.structs.replace(head, signature=b"")))
 
 
-def read_head(data: bytes, genesis: Genesis) -> SnapshotHead:
-    """Raises MalformedBytes or BadSignature unless a key of this ledger has signed the head for this network."""
+def read_head(data: bytes, genesis: Genesis, *own: KeyBundle) -> SnapshotHead:
+    """Raises MalformedBytes or BadSignature unless a ledger key of the genesis, or `own`, signed for this network."""
     if len(data) > HEAD_BYTES_MAX:
         raise MalformedBytes(f"{len(data)} bytes", field="head", limit=f"{HEAD_BYTES_MAX} bytes")
     head: SnapshotHead = _decoded(data, SnapshotHead, "head")
-    bundle = next((bundle for bundle in genesis.ledger if node_id(bundle) == head.signer), None)
+    bundle = next((bundle for bundle in (*genesis.ledger, *own) if node_id(bundle) == head.signer), None)
     if bundle is None:
         raise BadSignature("not a key of this ledger", field="signer")
     verify(head.signer, bundle, DOMAIN, value_digest(genesis), _statement(head), head.signature)
@@ -114,6 +115,11 @@ def check_content(head: SnapshotHead, content: bytes) -> None:
 def opened(head: SnapshotHead, content: bytes, genesis: Genesis, archive: Archive) -> tuple[State, Journal]:
     """The state and the log of a snapshot. `head` comes from `read_head`. Raises MalformedBytes."""
     check_content(head, content)
+    return unpacked(content, genesis, archive)
+
+
+def unpacked(content: bytes, genesis: Genesis, archive: Archive) -> tuple[State, Journal]:
+    """Like `opened`, for content that the caller has checked."""
     fields, edge = _decoded(content, tuple[dict[str, msgspec.Raw], tuple[bytes, ...]], "content")
     if fields.keys() != _FIELDS.keys():
         raise MalformedBytes("another version of Quorate wrote it", field="content")

@@ -18,11 +18,11 @@ from typing import Any, Literal, Protocol
 
 import msgspec
 
-from quorate.ledger.council import Council, first_council
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import InvalidField
 from quorate.ledger.ballots import Ballots, JudgedTerms
+from quorate.ledger.council import Council, first_council
 from quorate.ledger.status import Status
 from quorate.ledger.table import K, Table, V
 from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers, Roster
@@ -243,6 +243,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     answered: Table[bytes, Answered]
     used: Table[tuple[bytes, str], int]
     roll: KeptEvent | None
+    council: Council
     events: int
     swept_hour: int
     past: Past | None

@@ -140,6 +140,7 @@ NOT_YET = frozenset(
         Status.SIGNER_UNREGISTERED,
         Status.NAME_TAKEN,
         Status.TREASURY_EMPTY,
+        Status.IRREMOVABLE,
         Status.UNKNOWN_AGREEMENT,
         Status.ALREADY_SETTLED,
         Status.REQUESTER_UNREGISTERED,

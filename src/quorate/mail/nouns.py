@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from quorate.model.validators import AskHandovers, Handover, ValidatorPulse
 from quorate.ledger.call import KINDS
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOrder, Started
@@ -22,6 +21,7 @@ from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer, AskContract, AskOffer, AskStanding, ContractHead, Standing
+from quorate.model.validators import AskHandovers, Handover, ValidatorPulse
 
 _LETTERS: tuple[type[Value], ...] = (
     Ack,
@@ -67,6 +67,8 @@ _PLAIN: tuple[type[Value], ...] = (
 )
 PLAIN: frozenset[str] = frozenset(noun(kind) for kind in _PLAIN)
 """The nouns of statements that are not signed."""
+LEDGER_ANSWERS: frozenset[str] = frozenset(map(noun, (AccountNews, Answer, ContractHead, Obligations, Standing)))
+"""The nouns of what the ledger says without a proof. Enough validators must send the same bytes."""
 TRANSACTIONS: frozenset[str] = frozenset(KINDS)
 """The nouns of statements that anybody may pass on. Their signature shows who made them."""
 

@@ -14,9 +14,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import NamedTuple, TypeVar
 
-from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.batch import Verifier, draw_salts, sign_bodies
-from quorate.crypto.checkpoints import agreed_checkpoint, trust_of
+from quorate.crypto.checkpoints import Lineage, agreed_checkpoint
 from quorate.crypto.digests import body_digest
 from quorate.crypto.merkle import KnownNodes, top, verify_known
 from quorate.crypto.signing import Identity, check_bundle, node_id
@@ -27,7 +26,7 @@ from quorate.mail.stamps import StampBook
 from quorate.model.codec import Value, decode, encode, noun
 from quorate.model.evidence import Envelope, Hello, Leaf, Plain, Proven, Signed, quoted
 from quorate.model.identity import KeyBundle
-from quorate.model.network import Checkpoint, Genesis
+from quorate.model.network import Checkpoint
 from quorate.model.signature import BATCH_MAX, Signature, Stamp
 from quorate.model.transaction import Register
 from quorate.model.units import Digest, NodeId

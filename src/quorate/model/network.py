@@ -6,7 +6,6 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from quorate.model.validators import SeatKeys
 from quorate.errors import AboveCap, InvalidField, OtherVersion, TooLarge
 from quorate.model.codec import Part, Value, decode, entry_in
 from quorate.model.identity import KeyBundle
@@ -26,6 +25,7 @@ from quorate.model.units import (
     Node,
     Word,
 )
+from quorate.model.validators import SeatKeys
 
 PROTOCOL_VERSION = 2
 """The version of the protocol that this program speaks. Raise it with every change of a value or of a rule."""

@@ -7,7 +7,6 @@ from typing import Annotated, Literal, get_args
 
 import msgspec
 
-from quorate.model.validators import Handovers
 from quorate.errors import NotFinished
 from quorate.model.agreement import Roster
 from quorate.model.claim import Opening, Vote
@@ -19,6 +18,7 @@ from quorate.model.signature import Stamp
 from quorate.model.transaction import POSTED_RESULT_BYTES_MAX
 from quorate.model.trap import RunStatus
 from quorate.model.units import DIGEST_BYTES, MIB, Count, Hash, Job32, Micro, Node, Word
+from quorate.model.validators import Handovers
 from quorate.model.verdict import Verdict
 
 Many = msgspec.Meta(max_length=4096)

@@ -7,7 +7,6 @@ from typing import Annotated
 
 import msgspec
 
-from quorate.model.validators import Handovers
 from quorate.model.agreement import Roster
 from quorate.model.codec import Part, Value
 from quorate.model.evidence import Proven, Signed
@@ -15,6 +14,7 @@ from quorate.model.identity import KeyBundle
 from quorate.model.job import JobCore
 from quorate.model.signature import Stamp
 from quorate.model.units import MIB, Count, Job32, KeyBytes, Node
+from quorate.model.validators import Handovers
 
 Many = msgspec.Meta(max_length=4096)
 ClientKey = Annotated[str, msgspec.Meta(max_length=128)]

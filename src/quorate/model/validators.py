@@ -14,6 +14,7 @@ from quorate.model.signature import SignatureBytes, Stamp
 from quorate.model.units import LEDGER_KEYS_MAX, Bytes32, Count, Hash, KeyBytes, Micro, Ms, Node, Word
 
 ERAS_MAX = 4096
+ENTRY_TRANSACTIONS_MAX = 4096
 _EACH = msgspec.Meta(max_length=LEDGER_KEYS_MAX)
 
 
@@ -117,7 +118,7 @@ class BlockEntry(Value, frozen=True, tag="block_entry"):
     """What the engine orders: transactions with every stamp that they need. `courier` gets the answers."""
 
     courier: Node
-    transactions: Annotated[tuple[Signed, ...], msgspec.Meta(min_length=1, max_length=4096)]
+    transactions: Annotated[tuple[Signed, ...], msgspec.Meta(min_length=1, max_length=ENTRY_TRANSACTIONS_MAX)]
     stamps: Annotated[tuple[Stamp, ...], msgspec.Meta(max_length=4096)]
 
 

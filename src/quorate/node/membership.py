@@ -7,9 +7,10 @@ So it knows members and keys after a restart, also while the ledger is away. `no
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.signing import node_id
 from quorate.mail.postbox import Letter, Postbox
 from quorate.model.codec import decode, noun, noun_in
@@ -47,8 +48,9 @@ class Members:
     """`ids` are the nodes that this one hears. `known` counts the changes that it has taken. The keys of former members
     stay, because receipts quote them."""
 
-    def __init__(self, genesis: Genesis, store: Store, postbox: Postbox) -> None:
-        self._genesis = genesis
+    def __init__(self, genesis: Genesis, store: Store, postbox: Postbox, lineage: Lineage) -> None:
+        self._lineage = lineage
+        self._validators: frozenset[NodeId] = frozenset()
         self._postbox = postbox
         self._own = postbox.identity.node_id
         self._members = {member.account: member for member in _founders(genesis)}
@@ -75,9 +77,19 @@ class Members:
         """Takes the changes that come next, and tells the sender how many are saved. Anybody may bring them."""
         for proven in decode(letter.body, MemberNews).changes:
             if _change_in(proven.event).number == self.known + 1:
-                self._postbox.check_proven(proven, self._genesis)
+                self._postbox.check_proven(proven, self._lineage)
                 self.follow(proven.event, turn)
-        turn.send(letter.sender, AskMembers(network=self._postbox.network, known=self.known), after_save=True)
+        self._acknowledge(letter.sender, turn)
+
+    def believe(self, events: Iterable[bytes], sender: NodeId, turn: Turn) -> None:
+        """Like `heard`, for changes that enough validators have told."""
+        for event in events:
+            if _change_in(event).number == self.known + 1:
+                self.follow(event, turn)
+        self._acknowledge(sender, turn)
+
+    def _acknowledge(self, sender: NodeId, turn: Turn) -> None:
+        turn.send(sender, AskMembers(network=self._postbox.network, known=self.known), after_save=True)
 
     def follow(self, event: bytes, turn: Turn) -> Joined | Removed:
         """Takes the next change. The caller knows that it is the ledger's."""
@@ -92,6 +104,11 @@ class Members:
     def keep_hearing(self, parting: frozenset[NodeId]) -> None:
         """Keeps these former members among `ids`, in place of those of the last call."""
         self._parting = parting
+        self.ids = self._present()
+
+    def hear_validators(self, validators: frozenset[NodeId]) -> None:
+        """Counts these among `ids` before their admission is known, because only they can tell of it."""
+        self._validators = validators
         self.ids = self._present()
 
     def _take(self, change: Joined | Removed, turn: Turn) -> None:
@@ -110,7 +127,8 @@ class Members:
         """A newcomer counts itself before it has heard of its own admission."""
         if self.is_removed:
             return frozenset()
-        return self._parting.union((key for key, one in self._members.items() if not one.removed_ms), [self._own])
+        unknown = (self._own, *self._validators.difference(self._members))
+        return self._parting.union((key for key, one in self._members.items() if not one.removed_ms), unknown)
 
 
 def _founders(genesis: Genesis) -> Iterator[Member]:

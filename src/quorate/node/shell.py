@@ -16,16 +16,17 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import NamedTuple, TypeVar
 
+from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import QuorateError
 from quorate.mail.postbox import Letter, Outgoing, Postbox
 from quorate.model.codec import Value, decode, noun
-from quorate.model.evidence import Hello, Proven, Signed
+from quorate.model.evidence import Hello, Proven
 from quorate.model.leaving import Goodbye, Obligations
 from quorate.model.members import MemberNews
 from quorate.model.network import Genesis
@@ -38,6 +39,7 @@ from quorate.node.fetching import Fetcher, Shelf
 from quorate.node.inbox import Inbox, Message, Work
 from quorate.node.kept import KeptEvidence
 from quorate.node.membership import Members
+from quorate.node.outbox import Outbox
 from quorate.node.presence import Presence
 from quorate.node.retention.blobs import DatedBlobs
 from quorate.node.retention.calendar import Calendar, blob_things
@@ -48,6 +50,7 @@ from quorate.node.service import Service
 from quorate.node.timers import Alarm, SteadyClock, TimerKey, Timers
 from quorate.node.transactions import Transactions, signed_first
 from quorate.node.turn import Turn
+from quorate.node.voices import Voices
 from quorate.ports import Chain, Chunks, Clock, Entropy, Store, Transport
 
 log = logging.getLogger("quorate.node")
@@ -107,14 +110,16 @@ class Shell:
         self.kept = KeptEvidence(self.calendar, pinned)
         self.stamps = self.kept.stamps
         self.postbox = Postbox(identity, network, self.kept.directory, self.stamps, ports.entropy.draw)
-        self.members = Members(genesis, ports.store, self.postbox)
+        self.lineage = Lineage(genesis)
+        self.members = Members(genesis, ports.store, self.postbox, self.lineage)
         self._members_told = self.members.ids
         self.complaints = Complaints(self.now)
         self._ticks: dict[str, Callable[[bytes, Turn], None]] = {}
         self.service = Service(self)
         self._restores: list[Work] = [self.service.begin]
+        self.voices = Voices(self, ports.chain, ports.store)
         self.transactions = Transactions(
-            genesis, ports.chain, self.postbox, self.kept, self.now, self.alarm("transactions", self._resend)
+            self.lineage, ports.chain, self.postbox, self.kept, self.now, self.alarm("transactions", self._resend)
         )
         self.sweeper.needs.append(self.transactions.needs)
         self._next_sweep = self.alarm("sweep", self._begin_sweep)
@@ -128,6 +133,7 @@ class Shell:
             noun(Proven): [self._proven],
         }
         self._inbox = Inbox()
+        self._outbox = Outbox(self.postbox, ports.transport, ports.chain, self.lineage, self.complaints, self._arrived)
         self._idle_saves = asyncio.Semaphore(SAVES_IN_FLIGHT_MAX)
         self._background: set[asyncio.Task[None]] = set()
         self.presence = Presence()
@@ -159,9 +165,10 @@ class Shell:
         return Alarm(name, self.timers)
 
     def require_room(self) -> None:
-        """Raises DiskFull or NotServing while this node or the ledger takes no new work."""
+        """Raises DiskFull, NotServing or LedgerHalted while this node or the ledger takes no new work."""
         self.service.require_serving()
         self.disk.require_room()
+        self.voices.require_quorum()
         self.transactions.require_room()
 
     def _restore(self, turn: Turn) -> None:
@@ -229,7 +236,7 @@ class Shell:
             task.cancel()
         await asyncio.gather(*self._background, return_exceptions=True)
         goodbye = Goodbye(now_ms=self.ports.clock.now_ms())
-        await self._deliver(self.postbox.seal([Outgoing(peer, goodbye) for peer in sorted(self.peers())], {}))
+        await self._outbox.deliver(self.postbox.seal([Outgoing(peer, goodbye) for peer in sorted(self.peers())], {}))
         for role in self.roles:
             await role.close()
         await self.ports.transport.close()
@@ -336,22 +343,7 @@ class Shell:
     def _post_now(self, turn: Turn) -> None:
         if turn.now:
             signed = self.postbox.sign_evidence(letter.value for letter in turn.now)
-            self.spawn(self._deliver(self._sealed(turn.now, signed, turn.parcels_now)))
-
-    def _sealed(
-        self, letters: Sequence[Outgoing], signed: dict[int, Signed], parcels: dict[NodeId, list[bytes]]
-    ) -> list[tuple[NodeId, bytes]]:
-        """The envelopes of a turn. If one letter cannot be packed, the others are still sent."""
-        try:
-            return self.postbox.seal(letters, signed, parcels)
-        except Exception as fault:
-            if ends_node(fault):
-                raise
-            if len(letters) == 1:
-                self.complaints.note(letters[0].to, fault)
-                return []
-        alone = [envelope for letter in letters for envelope in self._sealed([letter], signed, {})]
-        return [*self.postbox.seal((), {}, parcels), *alone]
+            self.spawn(self._outbox.deliver(self._outbox.sealed(turn.now, signed, turn.parcels_now)))
 
     async def _finish(self, turn: Turn) -> None:
         try:
@@ -372,23 +364,11 @@ class Shell:
             for listener in turn.signed:
                 listener(signed)
             letters = (*turn.later, *self.transactions.letters(turn.posts, signed))
-            await self._deliver(self._sealed(letters, signed, turn.parcels_later))
+            await self._outbox.deliver(self._outbox.sealed(letters, signed, turn.parcels_later))
         for work in turn.after:
             pending = work()
             if pending is not None:
                 self.errand(self.node_id, pending)
-
-    async def _deliver(self, envelopes: Iterable[tuple[NodeId, bytes]]) -> None:
-        for peer, envelope in envelopes:
-            try:
-                if peer == self.node_id:
-                    await self._arrived(peer, envelope)  # between two roles of this node
-                elif peer == self.ports.chain.address:
-                    await self.ports.chain.send(envelope)
-                else:
-                    await self.ports.transport.send(peer, envelope)
-            except QuorateError as fault:
-                log.warning("to %s: %s", peer.hex()[:8], fault)
 
     async def _clockwork(self) -> None:
         """Sends due ticks to machines, and notices peers that come and go."""
@@ -417,7 +397,9 @@ class Shell:
         awaiting = frozenset[NodeId]().union(*(role.awaiting() for role in self.roles))
         if awaiting:
             hello = self.hello()
-            self.spawn(self._deliver(self.postbox.seal([Outgoing(peer, hello) for peer in sorted(awaiting)], {})))
+            self.spawn(
+                self._outbox.deliver(self.postbox.seal([Outgoing(peer, hello) for peer in sorted(awaiting)], {}))
+            )
 
     def _tick_all(self, keys: Iterable[TimerKey], turn: Turn) -> None:
         for name, key in keys:
@@ -474,8 +456,14 @@ class Shell:
             for role in self.roles:
                 role.parcel(parcel)
         for letter in mail.letters:
-            for reader in self._readers.get(letter.noun, ()):
-                self.attempt(sender, partial(reader, letter), turn)
+            if counter := self.voices.readers.get(letter.noun):
+                self.attempt(sender, partial(counter, letter), turn)
+            else:
+                self.read(letter, turn)
+
+    def read(self, letter: Letter, turn: Turn) -> None:
+        for reader in self._readers.get(letter.noun, ()):
+            self.attempt(letter.sender, partial(reader, letter), turn)
 
     def _greeted(self, letter: Letter, turn: Turn) -> None:
         """Checks the clock of a peer. Offers and jobs have dates, so the clocks of nodes must roughly agree."""

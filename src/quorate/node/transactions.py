@@ -8,13 +8,13 @@ from typing import NamedTuple
 
 import msgspec
 
+from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.digests import body_digest
 from quorate.errors import DiskFull, QuorateError
 from quorate.mail.postbox import Letter, Outgoing, Postbox
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
 from quorate.model.evidence import Proven, Signed, quoted
-from quorate.model.network import Genesis
 from quorate.model.transaction import NOT_NOW, Answer, Cancel, Equivocation, Settle
 from quorate.model.units import Digest, Millis
 from quorate.node.kept import KeptEvidence
@@ -45,7 +45,7 @@ class Transactions:
 
     def __init__(
         self,
-        genesis: Genesis,
+        lineage: Lineage,
         chain: Chain,
         postbox: Postbox,
         kept: KeptEvidence,
@@ -53,7 +53,7 @@ class Transactions:
         again: Alarm,
     ) -> None:
         self.pending: dict[Digest, Pending] = {}
-        self._genesis = genesis
+        self._lineage = lineage
         self._chain = chain
         self._postbox = postbox
         self._kept = kept
@@ -140,7 +140,7 @@ class Transactions:
         """The event in a letter. None unless its proof is valid; anybody may send it."""
         event = decode(letter.body, Proven)
         try:
-            self._postbox.check_proven(event, self._genesis)
+            self._postbox.check_proven(event, self._lineage)
         except QuorateError as fault:
             log.warning("an event without a valid proof: %s", fault)
             return None

@@ -11,6 +11,7 @@ import msgspec
 
 from quorate.adapters.blobs import FileBlobs
 from quorate.adapters.chain.sequencer import SequencerChain
+from quorate.adapters.chain.validators import ValidatorsChain
 from quorate.adapters.chunk_folder import ChunkFolder
 from quorate.adapters.clock import SystemClock
 from quorate.adapters.entropy import SystemEntropy
@@ -39,12 +40,12 @@ from quorate.node.admission.renewal import Papers
 from quorate.node.config import NodeConfig, load_genesis
 from quorate.node.role import Role
 from quorate.node.roles.authority.role import AuthorityRole, Office
+from quorate.node.roles.ledger.pace import USUAL_PACE
 from quorate.node.roles.provider.memory import memory_for_a_guest
 from quorate.node.roles.provider.role import Duty, Provider
 from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
-from quorate.node.roles.sequencer.pace import USUAL_PACE
-from quorate.node.roles.sequencer.role import Sequencer
+from quorate.node.roles.sequencer import Sequencer
 from quorate.node.shell import Ports, Shell
 
 
@@ -79,7 +80,7 @@ def _ports(config: NodeConfig, genesis: Genesis, node: NodeId) -> Ports:
     chunks = ChunkFolder(folder / "data", config.data_bytes_max, 2 * config.free_bytes_min)
     lacking = partial(lack_of_room, folder, config.free_bytes_min)
     transport = ZenohTransport(settings)
-    chain = SequencerChain(genesis, transport)
+    chain = (ValidatorsChain if genesis.validators else SequencerChain)(genesis, transport)
     return Ports(SystemClock(), SystemEntropy(), transport, chain, store, blobs, chunks, lacking)
 
 

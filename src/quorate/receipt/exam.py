@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from functools import cached_property
 
-from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.batch import Verifier
+from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import node_id
 from quorate.errors import BadSignature

@@ -8,10 +8,9 @@ from __future__ import annotations
 
 from itertools import pairwise
 
-from quorate.crypto.checkpoints import last_era
 from quorate.cohort.selection import operators
 from quorate.crypto import merkle
-from quorate.crypto.checkpoints import agreed_checkpoint, trust_of
+from quorate.crypto.checkpoints import agreed_checkpoint, last_era, trust_of
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.execute.kinds import agreed_engine, kind_of

@@ -6,15 +6,14 @@ out. The quote uses the same sentences.
 
 from __future__ import annotations
 
-from quorate.crypto.checkpoints import last_era, tolerance
-from quorate.model.validators import ValidatorSet
-from quorate.crypto.checkpoints import trust_of
+from quorate.crypto.checkpoints import last_era, tolerance, trust_of
 from quorate.execute.kinds import kind_of
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.job import JobCore
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
 from quorate.model.resources import PLAIN
+from quorate.model.validators import ValidatorSet
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.exam import Exam, short
 from quorate.verify.methods import method_of

@@ -1,4 +1,4 @@
-"""Who must have signed a checkpoint of the ledger: the one sequencer, or more than half of the validators."""
+"""Who must have signed a checkpoint of the ledger: the one sequencer, or more than a third of the validators."""
 
 from __future__ import annotations
 
@@ -7,21 +7,31 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 from tests.support.ledger_world import World
+from tests.support.values import made
 
-from quorate.crypto.checkpoints import agreed_checkpoint, trust_of
-from quorate.crypto.digests import digest
+from quorate.crypto.checkpoints import Lineage, agreed_checkpoint, trust_of
+from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature
 from quorate.model.codec import encode
 from quorate.model.evidence import Signed
 from quorate.model.network import Checkpoint
 from quorate.model.units import Millis
+from quorate.model.validators import SeatKeys
 
 WORLD = World(providers=4)
 VALIDATORS = WORLD.providers
-VALIDATED = msgspec.structs.replace(WORLD.genesis, ledger=tuple(who.bundle for who in VALIDATORS))
+VALIDATED = msgspec.structs.replace(
+    WORLD.genesis, ledger=tuple(who.bundle for who in VALIDATORS), validators=(made(SeatKeys),) * 4
+)
 CHECKPOINT = Checkpoint(
-    network=WORLD.network, height=7, size=3, root=digest("root"), state=digest("state"), time_ms=Millis(9)
+    network=value_digest(VALIDATED),
+    era=0,
+    height=7,
+    size=3,
+    root=digest("root"),
+    state=digest("state"),
+    time_ms=Millis(9),
 )
 
 
@@ -30,30 +40,24 @@ def signed(who: Sequence[Identity], checkpoint: Checkpoint = CHECKPOINT) -> tupl
 
 
 def agreed(checkpoints: tuple[Signed, ...], *, validators: bool = True) -> Checkpoint:
-    trust = trust_of(VALIDATED if validators else WORLD.genesis)
-    return agreed_checkpoint(checkpoints, trust, WORLD.network, WORLD.signatures.verify)
+    lineage = Lineage(VALIDATED if validators else WORLD.genesis)
+    return agreed_checkpoint(checkpoints, lineage, WORLD.signatures.verify)
 
 
-def test_one_key_is_a_sequencer_and_several_are_validators() -> None:
+def test_the_genesis_says_which_kind_of_ledger() -> None:
     alone, several = trust_of(WORLD.genesis), trust_of(VALIDATED)
-    assert (alone.kind, alone.signers, alone.threshold) == ("sequencer", (WORLD.sequencer.node_id,), 1)
-    assert (several.kind, several.threshold) == ("validators", 3)
+    assert (alone.kind, alone.signers) == ("sequencer", (WORLD.sequencer.node_id,))
+    assert several.kind == "validators"
     assert several.signers == tuple(sorted(who.node_id for who in VALIDATORS))
 
 
-@pytest.mark.parametrize("keys", [2, 3])
-def test_one_key_of_two_or_three_proves_nothing(keys: int) -> None:
-    genesis = msgspec.structs.replace(VALIDATED, ledger=VALIDATED.ledger[:keys])
-    with pytest.raises(BadSignature, match="at least 2"):
-        agreed_checkpoint(signed(VALIDATORS[:1]), trust_of(genesis), WORLD.network, WORLD.signatures.verify)
-
-
 def test_the_sequencer_alone_is_enough_where_there_is_one() -> None:
-    assert agreed(signed([WORLD.sequencer]), validators=False) == CHECKPOINT
+    own = msgspec.structs.replace(CHECKPOINT, network=WORLD.network)
+    assert agreed(signed([WORLD.sequencer], own), validators=False) == own
 
 
-def test_more_than_half_of_the_validators_are_enough() -> None:
-    assert agreed(signed(VALIDATORS[:3])) == CHECKPOINT
+def test_more_than_a_third_of_the_validators_are_enough() -> None:
+    assert agreed(signed(VALIDATORS[:2])) == CHECKPOINT
     assert agreed(signed(VALIDATORS)) == CHECKPOINT
 
 
@@ -67,7 +71,8 @@ def moved(other: Signed) -> Signed:
 
 
 REFUSED = {
-    "two validators of four": (signed(VALIDATORS[:2]), "at least 3"),
+    "one validator of four": (signed(VALIDATORS[:1]), "more than a third"),
+    "an era without handover": (signed(VALIDATORS, msgspec.structs.replace(CHECKPOINT, era=1)), "of era 1"),
     "one validator twice": (signed([VALIDATORS[0], VALIDATORS[0]]), "twice"),
     "a stranger beside a validator": (signed([VALIDATORS[0], WORLD.stranger]), "key of the ledger"),
     "two checkpoints": ((*signed(VALIDATORS[2:]), *signed(VALIDATORS[1:2], OTHER)), "one checkpoint"),

@@ -43,6 +43,7 @@ from quorate.model.transaction import (
     WithdrawOffer,
 )
 from quorate.model.units import Digest
+from quorate.model.validators import SeatKeys, TakeSeat
 
 Case = Callable[[], tuple[World, Identity, Value]]
 CASES: dict[Status, list[Case]] = {}
@@ -125,7 +126,7 @@ def plant(order: Order, status: Status) -> None:
     elif status is Status.AGREEMENT_EXPIRED:
         order.terms["settle_by_ms"] = START_MS
     elif status is Status.LEDGER_TRUST_REFUSED:
-        order.terms["ledger_trust"] = LedgerTrust(kind="sequencer", signers=(world.requester.node_id,), threshold=1)
+        order.terms["ledger_trust"] = LedgerTrust(kind="sequencer", signers=(world.requester.node_id,))
     elif status is Status.ABOVE_CAP:
         order.job["limits"] = msgspec.structs.replace(LIMITS, fuel=LIMITS.fuel + 1)
     elif status is Status.TERMS_MISMATCH:
@@ -838,6 +839,16 @@ def _one_newcomer_too_many() -> tuple[World, Identity, Value]:
         world.stranger,
         msgspec.structs.replace(admission(world, world.stranger), name="", operator="", neighbourhood=""),
     )
+
+
+@case(Status.NO_SEAT)
+def second_seat_of_an_operator() -> tuple[World, Identity, Value]:
+    world = World()
+    first, second = world.providers[:2]
+    council = msgspec.structs.replace(world.state.council, keys=((first.node_id, SeatKeys(b"1", bytes(32))),))
+    state = msgspec.structs.replace(world.state, council=council)
+    world.state = with_account(state, second.node_id, role="validator", operator=state.accounts[first.node_id].operator)
+    return world, second, TakeSeat(world.network, SeatKeys(b"2", NONCE))
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import pytest
 from quorate.errors import InvalidField, NetworkRunning
 from quorate.node import wiring
 from quorate.node.config import load_config
-from quorate.node.roles.sequencer.pace import DAY_MS
+from quorate.node.roles.ledger.pace import DAY_MS
 from quorate.node.site import configs, control, localnet
 from quorate.node.site.configs import Switches
 from quorate.node.site.founding import create

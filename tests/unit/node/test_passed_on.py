@@ -19,7 +19,7 @@ from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Envelope, Plain
 from quorate.model.transaction import Answer, TransferCredits
 from quorate.model.units import NodeId
-from quorate.node.roles.sequencer.role import Sequencer
+from quorate.node.roles.sequencer import Sequencer
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 

@@ -249,7 +249,7 @@ def the_agreement_exceeds_the_budget(forge: Forge, some: Receipts) -> Receipt:
 
 @caught_by("agreement")
 def the_agreement_trusts_a_stranger_with_the_ledger(forge: Forge, some: Receipts) -> Receipt:
-    trust = LedgerTrust(kind="sequencer", signers=(forge.town.stranger.node_id,), threshold=1)
+    trust = LedgerTrust(kind="sequencer", signers=(forge.town.stranger.node_id,))
     return with_terms(forge, some["plain"], ledger_trust=trust)
 
 

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from quorate.crypto.signing import node_id
 from quorate.model.network import Genesis
+from quorate.model.units import NodeId
 from quorate.ports import Transport
 
 
@@ -16,6 +19,9 @@ class SequencerChain:
 
     def speaks(self, peer: bytes) -> bool:
         return peer == self.address
+
+    def set_validators(self, validators: Sequence[NodeId]) -> None:
+        """A sequencer never hands over."""
 
     async def send(self, envelope: bytes) -> None:
         await self._transport.send(self.address, envelope)

@@ -12,9 +12,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from quorate.crypto.checkpoints import last_era
-from quorate.model.validators import Handover
 from quorate.cohort.selection import wrapped_members
+from quorate.crypto.checkpoints import last_era
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import node_id
 from quorate.errors import NotFinished
@@ -29,6 +28,7 @@ from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt, RoundRecord
 from quorate.model.signature import Stamp
 from quorate.model.units import NodeId
+from quorate.model.validators import Handover
 from quorate.receipt.exam import Exam, signed_parts
 from quorate.receipt.trust import simulated_list, trust_list
 from quorate.verify.methods import method_of

@@ -158,6 +158,7 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
         epoch_ms=founding.epoch_ms,
         name=name[:64] or "quorate",
         ledger=(identities["sequencer"].bundle,),
+        validators=(),
         suites=(str(DEFAULT_SUITE),),
         caps=Caps(
             limits=LIMITS_MAX,

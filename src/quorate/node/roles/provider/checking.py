@@ -4,6 +4,7 @@ protocol."""
 from __future__ import annotations
 
 from quorate.cohort.selection import draw_order, draw_seed, wrapped_members
+from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import QuorateError
 from quorate.execute.kinds import agreed_engine
@@ -12,17 +13,16 @@ from quorate.mail.postbox import Postbox
 from quorate.market.fitting import misfit
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import decode
-from quorate.model.network import Genesis
 from quorate.model.offer import Offer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Millis
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
 
-def refusal_of(state: LeaseState, offer: Offer, genesis: Genesis, postbox: Postbox, now_ms: Millis) -> str:
+def refusal_of(state: LeaseState, offer: Offer, lineage: Lineage, postbox: Postbox, now_ms: Millis) -> str:
     """The first check that the assignment fails, in a few words. Empty if it passes all checks."""
     try:
-        return _signatures(state, postbox) or _escrow(state, offer, genesis, postbox) or _job(state, offer, now_ms)
+        return _signatures(state, postbox) or _escrow(state, offer, lineage, postbox) or _job(state, offer, now_ms)
     except QuorateError as fault:
         return f"{type(fault).__name__} {fault.field}"[:120]
 
@@ -42,9 +42,9 @@ def _signatures(state: LeaseState, postbox: Postbox) -> str:
     return ""
 
 
-def _escrow(state: LeaseState, offer: Offer, genesis: Genesis, postbox: Postbox) -> str:
+def _escrow(state: LeaseState, offer: Offer, lineage: Lineage, postbox: Postbox) -> str:
     brief, terms = state.context, state.terms
-    postbox.check_proven(brief.escrow, genesis)
+    postbox.check_proven(brief.escrow, lineage)
     event = decode(brief.escrow.event, EscrowOpened)
     if event.agreement != state.agreement_id:
         return "escrow of another agreement"

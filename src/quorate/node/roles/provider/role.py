@@ -323,7 +323,7 @@ class Provider(Role):
         state, node = self.leases.live[key], self.node
         now_ms = node.ports.clock.now_ms()
         refusal = "disk full" if node.disk.lack else ""
-        refusal = refusal or refusal_of(state, self.promise.offer, node.genesis, node.postbox, now_ms)
+        refusal = refusal or refusal_of(state, self.promise.offer, node.lineage, node.postbox, now_ms)
         if not refusal and not self.promise.is_in(state.context.roster):
             refusal = "its offer is from before a restore, or of a lost store"
         if refusal:

@@ -158,7 +158,7 @@ class JobDesk:
         if len(early) == len(ask.jobs):
             await self._requester.waiting.until(_past_draw, early, least=1, timeout_ms=ask.wait_ms)
         found = [live[job] for job in ask.jobs if job in live and live[job].stage == "wraps"]
-        return views.draws(found, self._node.postbox, self._requester.trade)
+        return views.draws(found, self._node, self._requester.trade)
 
     async def wrap(self, wraps: Wraps) -> None:
         """Takes the client's wrapped keys. They must be for exactly the members that may be asked."""
@@ -222,7 +222,7 @@ class JobDesk:
     async def receipt(self, job: JobId) -> Receipt:
         state = self.state(job)
         outcome = await self._requester.contracts.agreed_output(state) if state.value.core.call else b""
-        return views.receipt(state, self.genesis, self._node.postbox, self._requester.trade, outcome)
+        return views.receipt(state, self._node, self._requester.trade, outcome)
 
     def result(self, job: JobId) -> Outcome:
         outcome = views.result(self.state(job))

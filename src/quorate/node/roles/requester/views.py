@@ -15,10 +15,8 @@ from quorate.jobs.requester.conclude import KeptKeys
 from quorate.jobs.requester.conclude import receipt as concluded
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.statements import own_statements
-from quorate.mail.postbox import Postbox
 from quorate.model.agreement import Agreement
 from quorate.model.evidence import Signed
-from quorate.model.network import Genesis
 from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
 from quorate.model.submission import Draw, Draws
 from quorate.model.units import Digest, MicroCredits, Millis
@@ -26,13 +24,13 @@ from quorate.model.views import VERIFYING, JobView, NetworkView, NoteView
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.shell import Shell
 
-NO_DRAWS = Draws(draws=(), rosters=(), offers=(), bundles=(), stamps=())
+NO_DRAWS = Draws(draws=(), handovers=(), rosters=(), offers=(), bundles=(), stamps=())
 
 
-def draws(states: Sequence[JobState], postbox: Postbox, trade: Trade) -> Draws:
+def draws(states: Sequence[JobState], node: Shell, trade: Trade) -> Draws:
     """The draws of jobs that wait for wrapped keys, with their evidence. Each roster, offer, key bundle and stamp is
     included once."""
-    drawn, rosters = [], {}
+    postbox, drawn, rosters = node.postbox, [], {}
     for state in states:
         assert state.agreement_signed is not None
         assert state.escrow is not None
@@ -45,6 +43,7 @@ def draws(states: Sequence[JobState], postbox: Postbox, trade: Trade) -> Draws:
     evidence = (*(draw.agreement for draw in drawn), *checkpoints, *offers)
     return Draws(
         draws=tuple(drawn),
+        handovers=tuple(node.lineage.handovers),
         rosters=tuple(rosters.values()),
         offers=offers,
         bundles=tuple(postbox.directory[signer] for signer in dict.fromkeys(item.signer for item in evidence)),
@@ -95,7 +94,7 @@ def error_of(state: JobState) -> QuorateError:
     return kind(state.detail or state.state, field="job", fix=ADVICE.get(state.error, ""))
 
 
-def receipt(state: JobState, genesis: Genesis, postbox: Postbox, trade: Trade, outcome: bytes) -> Receipt:
+def receipt(state: JobState, node: Shell, trade: Trade, outcome: bytes) -> Receipt:
     """The receipt of the job: all signed statements, the keys and stamps to verify them, and the outcome of a call."""
     if state.agreement_signed is None or state.roster is None or state.escrow is None or not state.ended_ms:
         raise NotFinished(
@@ -103,17 +102,19 @@ def receipt(state: JobState, genesis: Genesis, postbox: Postbox, trade: Trade, o
             field="job",
             fix=f"quorate status {state.job_id.hex()[:12]} --watch",
         )
+    postbox = node.postbox
     own = tuple(postbox.sign(own_statements(state)))
     offers = tuple(trade.signed_offer(entry.offer) for entry in state.roster.entries)
     quoted = (*quoted_by(state), *own, *offers)
     return concluded(
         state,
-        genesis=genesis,
+        genesis=node.genesis,
         offers=offers,
         own=own,
         keys=KeptKeys(
             tuple(postbox.directory[signer] for signer in dict.fromkeys(item.signer for item in quoted)),
             postbox.stamps.of(quoted),
+            node.lineage.handovers,
         ),
         outcome=outcome,
     )

@@ -18,8 +18,8 @@ from quorate.ledger.archive import ROW_KINDS, ignored_from_ms
 from quorate.ledger.blocks import Block
 from quorate.model.codec import decode
 from quorate.model.units import MIB
-from quorate.node.roles.sequencer.pace import HistoryPace
-from quorate.node.roles.sequencer.records import BLOCK, LedgerRecords, height_key, log_refused
+from quorate.node.roles.ledger.pace import HistoryPace
+from quorate.node.roles.ledger.records import BLOCK, LedgerRecords, height_key, log_refused
 from quorate.node.rows import own_row
 from quorate.ports import Row
 

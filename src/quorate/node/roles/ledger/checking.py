@@ -16,8 +16,8 @@ from quorate.ledger.blocks import Replayed, replay_block
 from quorate.ledger.journal import Journal
 from quorate.ledger.snapshot import SnapshotHead, content_digest, packed
 from quorate.ledger.state import State
-from quorate.node.roles.sequencer.pace import HistoryPace
-from quorate.node.roles.sequencer.records import LedgerRecords, broken, log_refused
+from quorate.node.roles.ledger.pace import HistoryPace
+from quorate.node.roles.ledger.records import LedgerRecords, broken, log_refused
 
 
 def replay_stored(state: State, journal: Journal, row: bytes, archive: Archive) -> Replayed:

@@ -1,22 +1,23 @@
-"""The sequencer orders the embedded ledger. It makes a block from the transactions of each turn, saves it, and only
-then answers.
+"""Keeps the ledger on one node: saves its blocks, signs their checkpoints, and answers transactions and questions.
 
-`quorate.ledger` has the rules of the ledger. This file adds its disk, clock, randomness and key. If a block cannot be
-saved, the process ends. Nobody has been told about the state of this block, so nothing is lost.
+`quorate.ledger` has the rules of the ledger. This file adds its disk and key. Order, time and entropy of blocks are up
+to the two subclasses, the sequencer and the validator. If a block cannot be saved, the process ends.
 
-The sequencer starts from a snapshot (`snapshots`). Beside its loop it checks older blocks (`checking`) and removes them
+A keeper starts from a snapshot (`snapshots`). Beside its loop it checks older blocks (`checking`) and removes them
 after some days (`pruning`).
 """
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
+from abc import ABC, abstractmethod
 from collections import defaultdict
-from collections.abc import Mapping
-from functools import partial
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
-from quorate.errors import BadSignature, DiskFull
+from quorate.errors import DiskFull
 from quorate.ledger.archive import Final, put_away, rows
 from quorate.ledger.blocks import (
     Block,
@@ -24,11 +25,8 @@ from quorate.ledger.blocks import (
     Overdue,
     Produced,
     Reply,
-    batches,
     checkpoint_of,
     encode_block,
-    next_context,
-    produce,
 )
 from quorate.ledger.call import KINDS, AuthenticatedTx, read_transaction
 from quorate.ledger.contracts import head_of
@@ -65,46 +63,57 @@ from quorate.model.transaction import (
 from quorate.model.units import Millis, NodeId
 from quorate.node.herald import Herald
 from quorate.node.role import LetterReader, Role
-from quorate.node.roles.sequencer.checking import HistoryCheck
-from quorate.node.roles.sequencer.pace import USUAL_PACE, HistoryPace
-from quorate.node.roles.sequencer.pruning import Pruner
-from quorate.node.roles.sequencer.records import BLOCK, LedgerRecords, height_key
-from quorate.node.roles.sequencer.snapshots import Snapshots, replay_work
+from quorate.node.roles.ledger.checking import HistoryCheck
+from quorate.node.roles.ledger.pace import HistoryPace
+from quorate.node.roles.ledger.pruning import Pruner
+from quorate.node.roles.ledger.records import BLOCK, LedgerRecords, height_key
+from quorate.node.roles.ledger.snapshots import Snapshots, replay_work
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
+from quorate.ports import Row
 
 ROLL_AGAIN_MS = 1_000
 NEW_WORK = (Register, TransferCredits, DepositStake, TakeStake, Deploy, PostOffer, OpenEscrow)
 
 
-class Sequencer(Role):
-    """One key, one log, one order."""
+class Brought(NamedTuple):
+    """Transactions for blocks, and their stamps by digest. `couriers` has the nodes that brought each one, by signer
+    and id. They get the answers."""
 
-    name = "sequencer"
+    transactions: list[AuthenticatedTx]
+    stamps: dict[bytes, Stamp]
+    couriers: defaultdict[bytes, set[NodeId]]
 
-    def __init__(self, node: Shell, pace: HistoryPace = USUAL_PACE) -> None:
+    def add(self, tx: AuthenticatedTx, *couriers: NodeId) -> None:
+        """Adds a transaction once, even if several nodes bring it."""
+        if tx.signer + tx.id not in self.couriers:
+            self.transactions.append(tx)
+        self.couriers[tx.signer + tx.id].update(couriers)
+
+
+class LedgerKeeper(Role, ABC):
+    def __init__(self, node: Shell, pace: HistoryPace) -> None:
         self.node = node
-        self._batch: list[AuthenticatedTx] = []
-        self._stamps: dict[bytes, Stamp] = {}
-        """The stamps of this turn's transactions, by digest."""
-        self._couriers: defaultdict[bytes, set[NodeId]] = defaultdict(set)
-        """The nodes that brought the transactions of this turn, by signer and id. They get the answers."""
         self._unsaved: dict[int, tuple[Final, ...]] = {}
         """The rows for the archive that are still in the state, by the height of their block."""
-        self._pace = pace
-        self.records = LedgerRecords(node.ports.store, node.genesis)
+        self.pace = pace
+        self.records = LedgerRecords(node.ports.store, node.genesis, node.identity.bundle)
         self.snapshots = Snapshots(self.records, node.identity, pace)
-        self.state, self.journal = self.snapshots.resume()
-        self._check = HistoryCheck(self.records, pace)
+        self._history = asyncio.Lock()
         self._pruner = Pruner(self.records, pace, lambda: self.state.height)
-        self._resumed_ms = self.state.time_ms
-        self.overdue = Overdue(self.state)
-        self.rolls = RollCalls(self.state)
         self._checkpoint: Signed | None = None
         self._herald = Herald(node, lambda: self.state, self._prove)
         self._close_overdue = node.alarm("overdue", self._overdue)
         self._call_roll = node.alarm("roll", self._call_again)
         self._next_look = node.alarm("history", self._look_back)
+        self._resume()
+
+    def _resume(self) -> None:
+        self.state, self.journal = self.snapshots.resume()
+        self._check = HistoryCheck(self.records, self.pace)
+        self._resumed_ms = self.state.time_ms
+        self.overdue = Overdue(self.state)
+        self.rolls = RollCalls(self.state)
         for key, account in self.state.accounts.items():
             self.node.postbox.directory.hold(key, account.bundle)
 
@@ -113,9 +122,12 @@ class Sequencer(Role):
             pass
 
     def restore(self, turn: Turn) -> None:
+        self._next_look.set(Millis(self.node.now() + self.pace.look_ms))
+        self._speak_up()
+
+    def _speak_up(self) -> None:
         if self.state.height:
             self._checkpoint = self.node.postbox.sign([checkpoint_of(self.state, self.journal)])[0]
-        self._next_look.set(Millis(self.node.now() + self._pace.look_ms))
         self._schedule()
         self._call_roll.set(Millis(self.node.now() + ROLL_AGAIN_MS) if self.rolls else None)
 
@@ -128,9 +140,7 @@ class Sequencer(Role):
 
     def _overdue(self, key: bytes, turn: Turn) -> None:
         """Closes agreements that nobody else has closed in time."""
-        due = self.overdue.take(self.state, self.node.ports.clock.now_ms())
-        for signed in self.node.postbox.sign(due):
-            self._take(read_transaction(signed))
+        self._close(self.overdue.take(self.state, self.node.ports.clock.now_ms()), turn)
         self._schedule()
 
     def _call_again(self, key: bytes, turn: Turn) -> None:
@@ -156,10 +166,11 @@ class Sequencer(Role):
         """Checks and removes old blocks. Those from before this start are checked however young they are."""
         now_ms = self.node.ports.clock.now_ms
         with contextlib.suppress(DiskFull):  # the next look tries again
-            await self._pruner.prune(self._believed_ms())
-            while await self._check.step(max(self._resumed_ms, now_ms() - self._pace.check_after_ms)):
+            async with self._history:
                 await self._pruner.prune(self._believed_ms())
-        self._next_look.set(Millis(self.node.now() + self._pace.look_ms))
+                while await self._check.step(max(self._resumed_ms, now_ms() - self.pace.check_after_ms)):
+                    await self._pruner.prune(self._believed_ms())
+        self._next_look.set(Millis(self.node.now() + self.pace.look_ms))
 
     def _believed_ms(self) -> int:
         """Removal cannot be undone, so it follows the calendar, which distrusts a wall clock that leaps ahead."""
@@ -168,8 +179,18 @@ class Sequencer(Role):
 
     def _snapshot_if_due(self, turn: Turn) -> None:
         if self.snapshots.is_due(self.state, self.node.ports.clock.now_ms()):
-            state = put_away(self.state, (row for final in self._unsaved.values() for row in final))
-            self.snapshots.take(state, self.journal.edge(), turn)
+            self.snapshots.take(self.state_to_pack(), self.journal.edge(), turn)
+
+    def state_to_pack(self) -> State:
+        """The state without the rows of the archive, saved or not."""
+        return put_away(self.state, (row for final in self._unsaved.values() for row in final))
+
+    async def adopt(self, content: bytes, beside: Sequence[Row]) -> None:
+        """Goes on from the snapshot of another node, which the caller has checked. Saves it together with `beside`."""
+        async with self._history:
+            await self.snapshots.adopt(content, beside)
+            self._resume()
+        self._speak_up()
 
     # Letters --------
 
@@ -200,27 +221,19 @@ class Sequencer(Role):
         turn.send(letter.sender, head, after_save=True)  # only after the block with this head is saved
 
     def _posted(self, tx: AuthenticatedTx, courier: NodeId, turn: Turn) -> None:
-        """Adds a transaction to the next block, once, even if several nodes bring it. If the disk is nearly full, it
-        accepts only transactions that end running agreements."""
+        """If the disk is nearly full, the ledger accepts only transactions that end running agreements."""
         if self.node.disk.lack and isinstance(tx.value, NEW_WORK) and tx.signer + tx.id not in self.state.answered:
-            later = Answer(
-                network=self.node.network,
-                transaction=tx.id,
-                status=NOT_NOW,
-                detail=self.node.disk.lack,
-                account=tx.signer,
-            )
-            turn.send(courier, later, after_save=False)
+            turn.send(courier, answer_to(tx, NOT_NOW, self.node.disk.lack), after_save=False)
             return
-        if tx.signer + tx.id not in self._couriers:
-            self._take(tx)
-        self._couriers[tx.signer + tx.id].add(courier)
+        self._order(tx, courier, turn)
 
-    def _take(self, tx: AuthenticatedTx) -> None:
-        """Takes a transaction with its stamp. The stamp is looked up now, because later letters may replace it in the
-        book."""
-        self._stamps[tx.signed.stamp] = self.node.stamps.get(tx.signed.stamp)
-        self._batch.append(tx)
+    @abstractmethod
+    def _order(self, tx: AuthenticatedTx, courier: NodeId, turn: Turn) -> None:
+        """Puts a transaction on its way into a block."""
+
+    @abstractmethod
+    def _close(self, due: Sequence[Value], turn: Turn) -> None:
+        """Signs transactions that close overdue agreements, and puts them on their way."""
 
     def _standing(self) -> Standing:
         now = self.node.ports.clock.now_ms()
@@ -233,63 +246,35 @@ class Sequencer(Role):
         ]
         return Standing(network=self.node.network, height=self.state.height, entries=tuple(entries[:4096]))
 
-    def _verify(self, signed: Signed) -> None:
-        """Checks the signature of quoted evidence. Its signer must be registered."""
-        if self.state.bundle(signed.signer) is None:
-            raise BadSignature("not a registered signer", field="signer")
-        self.node.postbox.verify(signed)
-
     # Blocks --------
 
     def end_of_turn(self, turn: Turn) -> None:
-        self._snapshot_if_due(turn)  # a period ends before the first block of the next one
-        pending, self._batch = self._batch, []
-        only_draws: list[list[AuthenticatedTx]] = [[]] if self.state.awaits_block else []
-        for batch in [*batches(pending)] or only_draws:
-            if not self.node.attempt(self.node.node_id, partial(self._make_block, batch), turn):
-                self._one_by_one(batch, turn)
         self._herald.end_of_turn(turn)
-        self._couriers.clear()
-        self._stamps.clear()
         self._snapshot_if_due(turn)
 
-    def _one_by_one(self, batch: list[AuthenticatedTx], turn: Turn) -> None:
-        """Applies the transactions one by one, because one of them caused an unforeseen error. That one is refused."""
-        for tx in batch:
-            if not self.node.attempt(tx.signer, partial(self._make_block, [tx]), turn):
-                for courier in sorted(self._couriers[tx.signer + tx.id]):
-                    turn.send(courier, _unforeseen(tx), after_save=False)
-
-    def _make_block(self, batch: list[AuthenticatedTx], turn: Turn) -> None:
-        turn.undoing.append(
-            partial(self._go_back, self.state, self._checkpoint, len(self.journal), self.snapshots.work)
-        )
-        now_ms = max(self.node.ports.clock.now_ms(), self.records.marks.floor_ms)
-        context = next_context(self.state, now_ms, self.node.ports.entropy.draw(32))
-        produced = produce(self.state, self.journal, batch, context, self._verify)
+    def record(self, produced: Produced, batch: Sequence[AuthenticatedTx], brought: Brought, turn: Turn) -> None:
+        """Takes the state after `batch`, saves its block, and answers."""
         self.state = produced.state
         if produced.block is not None:
             assert produced.checkpoint is not None
-            self._save_block(produced, produced.block, turn)
+            self._save_block(produced, produced.block, brought, turn)
             self._checkpoint = self.node.postbox.sign([produced.checkpoint])[0]
         for reply in produced.drawn:
             self._tell(reply, {NodeId(reply.answer.account)}, turn)
         for reply, tx in zip(produced.replies, batch, strict=True):
-            self._answer(reply, tx, turn)
+            self._answer(reply, tx, brought.couriers[tx.signer + tx.id], turn)
         self._note(produced)
-        if self.state.awaits_block:
-            self.node.put(_at_once)
 
-    def _go_back(self, state: State, checkpoint: Signed | None, events: int, work: int) -> None:
-        """Undoes a failed block. Nobody has been told about it."""
-        self.state, self._checkpoint, self.snapshots.work = state, checkpoint, work
-        self.journal.truncate(events)
+    def refuse_unforeseen(self, tx: AuthenticatedTx, brought: Brought, turn: Turn) -> None:
+        """Answers a transaction that caused an unforeseen error. No block records it."""
+        for courier in sorted(brought.couriers[tx.signer + tx.id]):
+            turn.send(courier, answer_to(tx, Status.MALFORMED, "the ledger cannot apply it"), after_save=False)
 
-    def _save_block(self, produced: Produced, block: Block, turn: Turn) -> None:
+    def _save_block(self, produced: Produced, block: Block, brought: Brought, turn: Turn) -> None:
         """Saves the block and the rows that will never change again. These rows are removed from memory after the
         save."""
-        stamps = [self._stamps[key] for key in dict.fromkeys(posted.transaction.stamp for posted in block.transactions)]
-        stored = encode_block(block, stamps)
+        keys = dict.fromkeys(posted.transaction.stamp for posted in block.transactions)
+        stored = encode_block(block, (brought.stamps[key] for key in keys))
         turn.save(BLOCK, height_key(block.height), stored)
         self.snapshots.work += replay_work(block, stored)
         for kind, key, row in rows(produced.final, block.height, self.journal.full_tiles()):
@@ -314,13 +299,13 @@ class Sequencer(Role):
         if self.rolls and not known:
             self._call_roll.set(Millis(self.node.now() + ROLL_AGAIN_MS))
 
-    def _answer(self, reply: Reply, tx: AuthenticatedTx, turn: Turn) -> None:
+    def _answer(self, reply: Reply, tx: AuthenticatedTx, couriers: set[NodeId], turn: Turn) -> None:
         if isinstance(tx.value, OpenEscrow | DrawPanel) and reply.answer.status == "ok" and not reply.events:
             return  # the next block draws the members, and brings answer and event together
         if reply.answer.status != "ok":
             text = f"{tx.signed.noun} refused: {reply.answer.status} {reply.answer.detail}"
             self.node.complaints.tell(logging.INFO, tx.signer.hex()[:8], text, kind=reply.answer.status)
-        self._tell(reply, self._couriers[tx.signer + tx.id], turn)
+        self._tell(reply, couriers, turn)
 
     def _tell(self, reply: Reply, couriers: set[NodeId], turn: Turn) -> None:
         for courier in sorted(couriers):
@@ -356,16 +341,5 @@ class Sequencer(Role):
         return {node, *(took_part - {requester})}
 
 
-def _at_once(turn: Turn) -> None:
-    """Does nothing: the turn in which this is done makes the next block at its end."""
-
-
-def _unforeseen(tx: AuthenticatedTx) -> Answer:
-    """The answer for a transaction that caused an unforeseen error. No block records it."""
-    return Answer(
-        network=tx.value.network,
-        transaction=tx.id,
-        status=Status.MALFORMED,
-        detail="the ledger cannot apply it",
-        account=tx.signer,
-    )
+def answer_to(tx: AuthenticatedTx, status: str, detail: str) -> Answer:
+    return Answer(network=tx.value.network, transaction=tx.id, status=status, detail=detail, account=tx.signer)

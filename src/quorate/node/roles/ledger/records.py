@@ -1,4 +1,4 @@
-"""What the sequencer keeps in its store: blocks, snapshots, and how far it has checked and removed them.
+"""What a keeper has in its store: blocks, snapshots, and how far it has checked and removed them.
 
 removed │ checked, and kept for some days │ not checked yet │ replayed at a start │
       base                             checked        newest snapshot         last block
@@ -15,8 +15,9 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, PeerError, WorldError
 from quorate.ledger.archive import Archive
 from quorate.ledger.journal import Journal
-from quorate.ledger.snapshot import SnapshotHead, check_content, opened, read_head
+from quorate.ledger.snapshot import SnapshotHead, check_content, opened, read_head, unpacked
 from quorate.ledger.state import State, genesis_state
+from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
 from quorate.model.units import DIGEST_BYTES, MIB
 from quorate.ports import Row, Store
@@ -50,9 +51,10 @@ def broken(what: str) -> WorldError:
 
 
 class LedgerRecords:
-    """Reads and writes the rows of one ledger."""
+    """Reads and writes the rows of one ledger. `own` signs its snapshots, if the genesis does not name this node."""
 
-    def __init__(self, store: Store, genesis: Genesis) -> None:
+    def __init__(self, store: Store, genesis: Genesis, *own: KeyBundle) -> None:
+        self._own = own
         self.store = store
         self.archive = Archive(store.load)
         self.marks = _read_marks(store.load(*MARKS))
@@ -76,7 +78,7 @@ class LedgerRecords:
 
     def head(self, height: int) -> SnapshotHead:
         """Raises PeerError unless this ledger has signed it for this height."""
-        head = read_head(self.store.load(HEAD, height_key(height)) or b"", self._genesis)
+        head = read_head(self.store.load(HEAD, height_key(height)) or b"", self._genesis, *self._own)
         if head.height != height:
             raise MalformedBytes(str(head.height), field="height", limit=str(height))
         return head
@@ -108,9 +110,10 @@ class LedgerRecords:
 
     async def add(self, height: int, head: bytes, content: bytes) -> None:
         """Saves a snapshot completely or not at all."""
-        starts = range(0, len(content), PART_BYTES)
-        parts = (Row(PART, _part_key(height, start), content[start : start + PART_BYTES]) for start in starts)
-        await self.store.save([Row(HEAD, height_key(height), head), *parts])
+        await self.store.save(snapshot_rows(height, head, content))
+
+    def state_in(self, content: bytes) -> State:
+        return unpacked(content, self._genesis, self.archive)[0]
 
     def removal(self, height: int) -> Iterator[Row]:
         """The rows that remove a snapshot."""
@@ -119,6 +122,12 @@ class LedgerRecords:
             if not key.startswith(height_key(height)):
                 return
             yield Row(PART, key, None)
+
+
+def snapshot_rows(height: int, head: bytes, content: bytes) -> list[Row]:
+    starts = range(0, len(content), PART_BYTES)
+    parts = (Row(PART, _part_key(height, start), content[start : start + PART_BYTES]) for start in starts)
+    return [Row(HEAD, height_key(height), head), *parts]
 
 
 def log_refused(height: int, fault: PeerError) -> None:

@@ -16,10 +16,11 @@ from quorate.ledger.journal import Journal
 from quorate.ledger.snapshot import packed, signed_head
 from quorate.ledger.state import State
 from quorate.model.units import KIB
-from quorate.node.roles.sequencer.checking import replay_stored
-from quorate.node.roles.sequencer.pace import HistoryPace
-from quorate.node.roles.sequencer.records import BLOCK, LedgerRecords, broken, height_key
+from quorate.node.roles.ledger.checking import replay_stored
+from quorate.node.roles.ledger.pace import HistoryPace
+from quorate.node.roles.ledger.records import BLOCK, LedgerRecords, broken, height_key, snapshot_rows
 from quorate.node.turn import Turn
+from quorate.ports import Row
 
 WORK_BYTES = 4 * KIB
 
@@ -51,6 +52,12 @@ class Snapshots:
         if state.height < reached:
             raise broken(f"the blocks end at {state.height}, but there was a snapshot after block {reached}")
         return state, journal
+
+    async def adopt(self, content: bytes, beside: Sequence[Row]) -> None:
+        """Makes the snapshot of another node the beginning of this history, which has no block at its height."""
+        state = self._records.state_in(content)
+        rows = snapshot_rows(state.height, signed_head(state, content, blob_digest(b""), self._identity), content)
+        await self._records.mark([*rows, *beside], base=state.height, checked=state.height)
 
     def is_due(self, state: State, now_ms: int) -> bool:
         period_is_over = now_ms // self._pace.period_ms > state.time_ms // self._pace.period_ms

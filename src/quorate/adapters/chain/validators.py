@@ -1,0 +1,33 @@
+"""The way to a ledger of validators. Everything goes to all of them, so nobody waits for one that is dead or drops it.
+`node/voices.py` counts their answers."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+
+from quorate.crypto.digests import digest, value_digest
+from quorate.errors import WorldError
+from quorate.model.network import Genesis
+from quorate.model.units import NodeId
+from quorate.ports import Transport
+
+
+class ValidatorsChain:
+    """No node has the `address`, so none speaks for the ledger alone."""
+
+    def __init__(self, genesis: Genesis, transport: Transport) -> None:
+        self.address = NodeId(digest("validators together", value_digest(genesis)))
+        self._transport = transport
+        self._validators: Sequence[NodeId] = ()
+
+    def speaks(self, peer: bytes) -> bool:
+        return peer == self.address
+
+    def set_validators(self, validators: Sequence[NodeId]) -> None:
+        self._validators = validators
+
+    async def send(self, envelope: bytes) -> None:
+        for validator in self._validators:
+            with contextlib.suppress(WorldError):  # like a lost message
+                await self._transport.send(validator, envelope)

@@ -1,0 +1,58 @@
+"""Packs the letters of a turn, and takes the envelopes to peers, to the ledger, or back to the node itself."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from quorate.crypto.checkpoints import Lineage
+from quorate.errors import QuorateError
+from quorate.mail.postbox import Outgoing, Postbox
+from quorate.model.evidence import Signed
+from quorate.model.units import NodeId
+from quorate.node.complaints import Complaints, ends_node
+from quorate.ports import Chain, Handler, Transport
+
+log = logging.getLogger("quorate.node")
+
+
+class Outbox(NamedTuple):
+    """`arrived` takes the envelopes for this node."""
+
+    postbox: Postbox
+    transport: Transport
+    chain: Chain
+    lineage: Lineage
+    complaints: Complaints
+    arrived: Handler
+
+    def sealed(
+        self, letters: Sequence[Outgoing], signed: dict[int, Signed], parcels: dict[NodeId, list[bytes]]
+    ) -> list[tuple[NodeId, bytes]]:
+        """The envelopes of a turn. If one letter cannot be packed, the others are still sent."""
+        try:
+            return self.postbox.seal(letters, signed, parcels)
+        except Exception as fault:
+            if ends_node(fault):
+                raise
+            if len(letters) == 1:
+                self.complaints.note(letters[0].to, fault)
+                return []
+        alone = [envelope for letter in letters for envelope in self.sealed([letter], signed, {})]
+        return [*self.postbox.seal((), {}, parcels), *alone]
+
+    async def deliver(self, envelopes: Iterable[tuple[NodeId, bytes]]) -> None:
+        own = self.postbox.identity.node_id
+        for peer, envelope in envelopes:
+            try:
+                if peer == own:
+                    await self.arrived(peer, envelope)  # between two roles of this node
+                elif peer == self.chain.address:
+                    await self.chain.send(envelope)
+                    if own in self.lineage.newest.accounts:
+                        await self.arrived(own, envelope)
+                else:
+                    await self.transport.send(peer, envelope)
+            except QuorateError as fault:
+                log.warning("to %s: %s", peer.hex()[:8], fault)

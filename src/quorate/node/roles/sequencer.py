@@ -1,0 +1,86 @@
+"""The sequencer orders the embedded ledger, with its own clock and randomness. It makes a block from the transactions
+of each turn, saves it, and only then answers. So nothing is lost with a block that cannot be saved."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from functools import partial
+
+from quorate.errors import BadSignature
+from quorate.ledger.blocks import (
+    batches,
+    next_context,
+    produce,
+)
+from quorate.ledger.call import AuthenticatedTx, read_transaction
+from quorate.ledger.state import State
+from quorate.model.codec import Value
+from quorate.model.evidence import Signed
+from quorate.model.units import NodeId
+from quorate.node.roles.ledger.keeper import Brought, LedgerKeeper
+from quorate.node.roles.ledger.pace import USUAL_PACE, HistoryPace
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+
+
+class Sequencer(LedgerKeeper):
+    """One key, one log, one order."""
+
+    name = "sequencer"
+
+    def __init__(self, node: Shell, pace: HistoryPace = USUAL_PACE) -> None:
+        super().__init__(node, pace)
+        self._next = Brought([], {}, defaultdict(set))
+
+    def _order(self, tx: AuthenticatedTx, courier: NodeId, turn: Turn) -> None:
+        self._take(tx, courier)
+
+    def _close(self, due: Sequence[Value], turn: Turn) -> None:
+        for signed in self.node.postbox.sign(due):
+            self._take(read_transaction(signed))
+
+    def _take(self, tx: AuthenticatedTx, *couriers: NodeId) -> None:
+        """The stamp is looked up now, because later letters may replace it in the book."""
+        self._next.stamps[tx.signed.stamp] = self.node.stamps.get(tx.signed.stamp)
+        self._next.add(tx, *couriers)
+
+    def _verify(self, signed: Signed) -> None:
+        """Checks the signature of quoted evidence. Its signer must be registered."""
+        if self.state.bundle(signed.signer) is None:
+            raise BadSignature("not a registered signer", field="signer")
+        self.node.postbox.verify(signed)
+
+    def end_of_turn(self, turn: Turn) -> None:
+        self._snapshot_if_due(turn)  # a period ends before the first block of the next one
+        only_draws: list[list[AuthenticatedTx]] = [[]] if self.state.awaits_block else []
+        for batch in [*batches(self._next.transactions)] or only_draws:
+            if not self.node.attempt(self.node.node_id, partial(self._make_block, batch), turn):
+                self._one_by_one(batch, turn)
+        self._next = Brought([], {}, defaultdict(set))
+        super().end_of_turn(turn)
+
+    def _one_by_one(self, batch: list[AuthenticatedTx], turn: Turn) -> None:
+        """Applies the transactions one by one, because one of them caused an unforeseen error. That one is refused."""
+        for tx in batch:
+            if not self.node.attempt(tx.signer, partial(self._make_block, [tx]), turn):
+                self.refuse_unforeseen(tx, self._next, turn)
+
+    def _make_block(self, batch: list[AuthenticatedTx], turn: Turn) -> None:
+        turn.undoing.append(
+            partial(self._go_back, self.state, self._checkpoint, len(self.journal), self.snapshots.work)
+        )
+        now_ms = max(self.node.ports.clock.now_ms(), self.records.marks.floor_ms)
+        context = next_context(self.state, now_ms, self.node.ports.entropy.draw(32))
+        self.record(produce(self.state, self.journal, batch, context, self._verify), batch, self._next, turn)
+        if self.state.awaits_block:
+            self.node.put(_at_once)
+
+    def _go_back(self, state: State, checkpoint: Signed | None, events: int, work: int) -> None:
+        """Undoes a failed block. Nobody has been told about it."""
+        self.state, self._checkpoint, self.snapshots.work = state, checkpoint, work
+        self.journal.truncate(events)
+
+
+def _at_once(turn: Turn) -> None:
+    """Does nothing: the turn in which this is done makes the next block at its end."""

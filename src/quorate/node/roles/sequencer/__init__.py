@@ -1,1 +1,0 @@
-"""The sequencer: orders the embedded ledger."""

@@ -1,0 +1,245 @@
+"""The ledger as the application of a consensus engine (`ports.Application`).
+
+The ledger counts its own blocks: one of the engine in which nothing happens makes none. `finalize` changes the state in
+memory and collects rows and letters in a turn, and `commit` gives that turn to the node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from quorate.errors import PeerError
+from quorate.ledger.apply import apply, begin
+from quorate.ledger.ballots import Verify
+from quorate.ledger.beacon import VotedBlock
+from quorate.ledger.blocks import Produced, next_context, produce
+from quorate.ledger.call import AuthenticatedTx, BlockContext
+from quorate.ledger.council import VALIDATOR
+from quorate.ledger.entries import EntryReader
+from quorate.ledger.snapshot import packed
+from quorate.model.consensus import Agreed, Extension, Proposal, SnapshotOffer
+from quorate.model.transaction import Register
+from quorate.model.units import CLOCK_SKEW_MS_MAX, DAY_MS, MIB
+from quorate.node.complaints import ends_node
+from quorate.node.roles.ledger.keeper import Brought, LedgerKeeper
+from quorate.node.roles.validator.standpoint import Standpoint, agreed_hash, saved_standpoint
+from quorate.node.roles.validator.transfer import ArrivingSnapshot, OfferedSnapshots
+from quorate.node.rows import pack, unpack
+from quorate.node.turn import Turn
+
+log = logging.getLogger("quorate.node")
+
+BLOCK_BYTES_MAX = 8 * MIB
+"""Entries of this size always fit into a stored block."""
+ENTRY_FRAME_BYTES = 8
+"""What the engine adds to each entry."""
+
+
+class LedgerApplication:
+    """`height` is the engine's last committed block. `committed` is called in the turn that saves a block."""
+
+    def __init__(self, keeper: LedgerKeeper, draw_seed: bytes, committed: Callable[[Turn], None]) -> None:
+        self._keeper = keeper
+        self._node = keeper.node
+        self._seed = draw_seed
+        self._committed = committed
+        self._reader = EntryReader(self._node.network)
+        self._store = self._node.ports.store
+        self._offered = OfferedSnapshots(self._store)
+        self._arriving: ArrivingSnapshot | None = None
+        self._decided: asyncio.Future[tuple[Agreed, Standpoint, Turn]] | None = None
+        self._saving: asyncio.Future[None] | None = None
+        self.height, self._point = saved_standpoint(self._store) or (0, Standpoint(keeper.state.digest))
+
+    @property
+    def is_saved(self) -> bool:
+        """Whether the node has the rows of the present state."""
+        return self._decided is None
+
+    async def info(self) -> Agreed:
+        if self._saving:
+            await asyncio.shield(self._saving)
+        first = () if self.height else self._keeper.state.council.voters(0)
+        return Agreed(self.height, agreed_hash(pack(self._point)), first)
+
+    async def check(self, entry: bytes) -> str:
+        try:
+            self._reader.check(self._keeper.state, entry)
+        except Exception as fault:
+            return _reason(fault)
+        return ""
+
+    # Votes
+
+    def _voted(self, height: int, block: bytes) -> VotedBlock:
+        era = self._point.eras[height > self.height]
+        return VotedBlock(self._node.network, self._keeper.state.council, era, height, block)
+
+    def _entropy(self, proposal: Proposal) -> bytes:
+        """Raises PeerError if a block that must draw does not begin with the shares for it."""
+        if not self._point.block:
+            return bytes(32)
+        return self._voted(self.height, self._point.block).entropy(b"".join(proposal.entries[:1]))
+
+    async def prepare(self, entries: Sequence[bytes], votes: Sequence[Extension], bytes_max: int) -> list[bytes]:
+        shares = [self._voted(self.height, self._point.block).entry(votes)] if self._point.block else []
+        chosen, room = [], min(bytes_max, BLOCK_BYTES_MAX)
+        for entry in (*shares, *entries):
+            room -= len(entry) + ENTRY_FRAME_BYTES
+            if room < 0:
+                break
+            chosen.append(entry)
+        return chosen
+
+    async def process(self, proposal: Proposal) -> bool:
+        """A bad entry is no reason to refuse a block: `finalize` leaves it out."""
+        try:
+            self._entropy(proposal)
+        except PeerError as fault:
+            log.warning("the proposal for block %d is refused: %s", proposal.height, fault)
+            return False
+        return sum(map(len, proposal.entries)) <= BLOCK_BYTES_MAX
+
+    async def extend_vote(self, height: int, block: bytes) -> bytes:
+        return self._voted(height, block).share(self._seed)
+
+    async def verify_vote(self, height: int, block: bytes, vote: Extension) -> bool:
+        return self._voted(height, block).accepts(vote)
+
+    # Blocks
+
+    async def finalize(self, decided: Proposal) -> Agreed:
+        """The work goes on if the engine ends meanwhile, so a block is applied once."""
+        self._decided = self._decided or asyncio.ensure_future(self._finalize(decided))
+        return (await asyncio.shield(self._decided))[0]
+
+    async def _finalize(self, decided: Proposal) -> tuple[Agreed, Standpoint, Turn]:
+        keeper, turn, (_, *eras) = self._keeper, Turn(), self._point.eras
+        day = keeper.state.time_ms // DAY_MS
+        brought = self._brought(decided.entries[bool(self._point.block) :])
+        produced = self._produce(brought, self._context(decided), turn)
+        keeper.record(produced, brought.transactions, brought, turn)
+        if decided.time_ms < self._node.ports.clock.now_ms() - 2 * CLOCK_SKEW_MS_MAX:
+            turn.later.clear()  # this node catches up, and nobody waits for these answers
+        state, offered = keeper.state, self._point.offered
+        if state.time_ms // DAY_MS > day or _admits_validator(produced, brought):
+            content = await asyncio.to_thread(packed, keeper.state_to_pack(), keeper.journal.edge())
+            offered = await self._offered.write(decided.height, state.time_ms, content, turn.rows)
+        block = decided.hash if state.awaits_block else b""
+        point = Standpoint(state.digest, (eras[0], eras[1], state.council.era), block, offered)
+        return Agreed(decided.height, agreed_hash(pack(point)), state.council.changes_since(eras[1])), point, turn
+
+    def _context(self, decided: Proposal) -> BlockContext:
+        state = self._keeper.state
+        accused = set(filter(None, map(state.council.account_at, decided.offenders)))
+        offenders = tuple(sorted(accused.difference(state.council.banned)))
+        for offender in offenders:
+            log.warning("validator %s has voted twice, and loses its stake", offender.hex()[:8])
+        return next_context(state, decided.time_ms, self._entropy(decided))._replace(offenders=offenders)
+
+    def _brought(self, entries: Sequence[bytes]) -> Brought:
+        brought = Brought([], {}, defaultdict(set))
+        for data in entries:
+            try:
+                entry = self._reader.take(self._keeper.state, data)
+            except Exception as fault:
+                self._node.complaints.tell(logging.INFO, "proposer", _reason(fault), kind="bad entry")
+                continue
+            brought.stamps.update(entry.stamps)
+            for tx in entry.transactions:
+                brought.add(tx, entry.courier)
+        return brought
+
+    def _produce(self, brought: Brought, context: BlockContext, turn: Turn) -> Produced:
+        state, journal = self._keeper.state, self._keeper.journal
+        verify = partial(self._reader.signers.check_quoted, state, brought.stamps)
+        with contextlib.suppress(Exception):  # the search for its cause meets the error again
+            return produce(state, journal, brought.transactions, context, verify)
+        journal.truncate(state.events)
+        brought.transactions[:] = self._harmless(brought, context, verify, turn)
+        return produce(state, journal, brought.transactions, context, verify)
+
+    def _harmless(self, brought: Brought, context: BlockContext, verify: Verify, turn: Turn) -> list[AuthenticatedTx]:
+        """Refuses the transactions that cause an unforeseen error, which would otherwise end all validators."""
+        begun, harmless = begin(self._keeper.state, context), []
+        state = begun.applied.state if begun else self._keeper.state
+        for tx in brought.transactions:
+            try:
+                state = apply(state, tx, context, verify).state
+                harmless.append(tx)
+            except Exception as fault:
+                self._node.complaints.tell(logging.ERROR, tx.signer.hex()[:8], _reason(fault), kind="unforeseen")
+                self._keeper.refuse_unforeseen(tx, brought, turn)
+        return harmless
+
+    async def commit(self) -> int:
+        self._saving = asyncio.get_running_loop().create_future()
+        self._node.put(partial(self._save, self._saving))
+        await asyncio.shield(self._saving)
+        return self._offered.height_before(self._keeper.state.time_ms - self._keeper.pace.keep_ms)
+
+    def _save(self, saved: asyncio.Future[None], turn: Turn) -> None:
+        assert self._decided is not None
+        (agreed, point, collected), self._decided = self._decided.result(), None
+        offer = self._offered.add(point) if point.offered.height == agreed.height else []
+        self.height, self._point = agreed.height, point
+        self._node.attempt(self._node.node_id, self._committed, turn)
+        # The engines have decided, so the answers are true even if this node loses the block.
+        collected.now, collected.later = collected.now + collected.later, []
+        turn.take(collected)
+        for row in (point.row(agreed.height), *offer):
+            turn.save(*row)
+        turn.after.append(partial(saved.set_result, None))
+
+    # Snapshots
+
+    async def snapshots(self) -> list[SnapshotOffer]:
+        return self._offered.offers()
+
+    async def load_chunk(self, height: int, number: int) -> bytes:
+        return self._offered.chunk(height, number)
+
+    async def offer_snapshot(self, offer: SnapshotOffer, agreed_hash: bytes) -> bool:
+        point = _standpoint_in(offer, agreed_hash) if offer.height > self.height and self.is_saved else None
+        self._arriving = ArrivingSnapshot(self._store, point) if point else None
+        return point is not None
+
+    async def apply_chunk(self, number: int, chunk: bytes) -> bool:
+        arriving = self._arriving
+        if arriving is None or not await arriving.take(number, chunk):
+            return False
+        if arriving.is_complete:
+            self._arriving, self._saving = None, asyncio.ensure_future(self._adopt(arriving))
+            await asyncio.shield(self._saving)
+        return True
+
+    async def _adopt(self, arrived: ArrivingSnapshot) -> None:
+        point, height = arrived.point, arrived.point.offered.height
+        await self._keeper.adopt(bytes(arrived.content), [point.row(height), *self._offered.add(point)])
+        self.height, self._point = height, point
+        log.info("this validator begins with the snapshot after block %d", height)
+
+
+def _standpoint_in(offer: SnapshotOffer, signed_hash: bytes) -> Standpoint | None:
+    if agreed_hash(offer.metadata) != signed_hash:
+        return None
+    point = unpack(offer.metadata, Standpoint)
+    return point if (point.offered.height, point.offered.chunks, point.offered.index) == offer[:3] else None
+
+
+def _admits_validator(produced: Produced, brought: Brought) -> bool:
+    pairs = zip(brought.transactions, produced.replies, strict=True)
+    done = (tx.value for tx, reply in pairs if reply.fresh and reply.events)
+    return any(isinstance(value, Register) and value.role == VALIDATOR for value in done)
+
+
+def _reason(fault: Exception) -> str:
+    """Raises the error again if it comes from this node's disk, and not from the bytes."""
+    if ends_node(fault):
+        raise fault
+    return f"{type(fault).__name__}: {fault}"[:200]

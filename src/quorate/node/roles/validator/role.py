@@ -1,0 +1,167 @@
+"""A validator passes the transactions of nodes to its engine, and answers when the engines have ordered them. It also
+takes its seat, signs its successors, and tells the nodes whether the ledger goes on."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections import defaultdict
+from collections.abc import Sequence
+from functools import partial
+
+from quorate.crypto.checkpoints import HANDOVER_DOMAIN
+from quorate.crypto.digests import value_digest
+from quorate.crypto.vrf_proving import public_key
+from quorate.errors import InvalidField, MalformedBytes
+from quorate.ledger.blocks import Overdue
+from quorate.ledger.call import AuthenticatedTx, read_transaction
+from quorate.ledger.entries import entry_of
+from quorate.ledger.seats import awaits_endorsement
+from quorate.ledger.status import Status
+from quorate.model.codec import Value
+from quorate.model.effects import Post
+from quorate.model.evidence import quoted
+from quorate.model.transaction import Answer
+from quorate.model.units import Millis, NodeId
+from quorate.model.validators import ENTRY_TRANSACTIONS_MAX, Endorse, SeatKeys, TakeSeat, ValidatorPulse
+from quorate.node.roles.ledger.keeper import ROLL_AGAIN_MS, LedgerKeeper, answer_to
+from quorate.node.roles.ledger.pace import USUAL_PACE, HistoryPace
+from quorate.node.roles.validator.application import LedgerApplication
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+from quorate.ports import Consensus
+
+log = logging.getLogger("quorate.node")
+
+PULSE_MS = 2_000
+ALONE_MS = 5_000
+"""A validator calls the ledger stalled if it has had neither a block nor enough other validators for so long."""
+NO_BLOCK_MS = 45_000
+"""It also does if it has had no block for so long, whomever it reaches."""
+CAUGHT_UP_S = 0.25
+ASK_AGAIN_MS = 30_000
+CLOSE_AGAIN_MS = 15_000
+
+
+class Validator(LedgerKeeper):
+    """`draw_seed` is the secret of its shares of draws. `refusal` says why the ledger gives it no seat."""
+
+    name = "validator"
+
+    def __init__(self, node: Shell, consensus: Consensus, draw_seed: bytes, pace: HistoryPace = USUAL_PACE) -> None:
+        if not node.genesis.validators:
+            raise InvalidField("validator", field="roles", fix="a sequencer orders this ledger: take another role")
+        super().__init__(node, pace)
+        self.consensus = consensus
+        self.application = LedgerApplication(self, draw_seed, self._committed)
+        self.refusal = ""
+        self._keys = SeatKeys(vote=consensus.key, draw=public_key(draw_seed))
+        self._waiting: defaultdict[tuple[NodeId, bytes], list[AuthenticatedTx]] = defaultdict(list)
+        self._era_told = self.state.council.era
+        self._era_endorsed = self._roll_period = 0
+        self._block_ms = self._company_ms = node.now()
+        self._next_pulse = node.alarm("validator pulse", self._pulse)
+        self._next_ask = node.alarm("seat", self._ask_for_seat)
+        self._next_close = node.alarm("overdue again", self._close_again)
+
+    def restore(self, turn: Turn) -> None:
+        super().restore(turn)
+        self._next_pulse.set(self.node.now())
+        self.node.spawn(self.consensus.run(self.application))
+        self.node.spawn(self._catch_up())
+
+    # Transactions
+
+    def _order(self, tx: AuthenticatedTx, courier: NodeId, turn: Turn) -> None:
+        """Transactions under one stamp make one entry, so all validators make the same entry of an envelope."""
+        if all(self.node.stamps.find(signed.stamp) for signed in quoted(tx.value)):
+            self._waiting[courier, tx.signed.stamp].append(tx)
+        else:
+            turn.send(courier, answer_to(tx, Status.BAD_SIGNATURE, "a stamp is missing"), after_save=False)
+
+    def end_of_turn(self, turn: Turn) -> None:
+        waiting, self._waiting = self._waiting, defaultdict(list)
+        for (courier, _), batch in waiting.items():
+            self.node.attempt(courier, partial(self._broadcast, courier, batch), turn)
+        if self.application.is_saved:
+            super().end_of_turn(turn)
+
+    def _broadcast(self, courier: NodeId, batch: list[AuthenticatedTx], turn: Turn) -> None:
+        stamps = self.node.stamps.of(signed for tx in batch for signed in (tx.signed, *quoted(tx.value)))
+        with contextlib.suppress(MalformedBytes):
+            if len(batch) <= ENTRY_TRANSACTIONS_MAX:
+                self.consensus.broadcast(entry_of(courier, (tx.signed for tx in batch), stamps))
+                return
+        if len(batch) == 1:
+            turn.send(courier, answer_to(batch[0], Status.MALFORMED, "too large for a block"), after_save=False)
+        else:
+            self._broadcast(courier, batch[: len(batch) // 2], turn)
+            self._broadcast(courier, batch[len(batch) // 2 :], turn)
+
+    def _close(self, due: Sequence[Value], turn: Turn) -> None:
+        """The engine may lose these, or date their block too early. So the validator looks again later."""
+        for signed in self.node.postbox.sign(due):
+            self._order(read_transaction(signed), self.node.node_id, turn)
+        if due and not self._next_close.is_set:
+            self._next_close.set(Millis(self.node.now() + CLOSE_AGAIN_MS))
+
+    def _close_again(self, key: bytes, turn: Turn) -> None:
+        self.overdue = Overdue(self.state)
+        self._schedule()
+
+    def _believed_ms(self) -> int:
+        """The clock of one validator must not remove a row that still counts for the others."""
+        return min(super()._believed_ms(), self.state.time_ms)
+
+    # Blocks
+
+    def _committed(self, turn: Turn) -> None:
+        node, council = self.node, self.state.council
+        self._block_ms = self._company_ms = node.now()
+        for handover in council.handovers[self._era_told :]:
+            node.voices.hand_over(handover, turn)
+            for peer in sorted(node.peers()):
+                turn.send(peer, handover, after_save=False)
+        self._era_told = council.era
+        if council.chosen and council.chosen.era > self._era_endorsed and awaits_endorsement(self.state, node.node_id):
+            self._era_endorsed = council.chosen.era
+            signature = node.identity.sign(HANDOVER_DOMAIN, node.network, value_digest(council.chosen))
+            node.transactions.post(self, b"", Post(Endorse(node.network, council.chosen.era, signature)), turn)
+        period, self._roll_period = self._roll_period, self.state.time_ms // ROLL_AGAIN_MS
+        if self.rolls and period != self._roll_period:
+            self._call_again(b"", turn)  # on a busy ledger, their alarms find the validators at different checkpoints
+
+    def met(self, peer: NodeId, turn: Turn) -> None:
+        if peer != self.node.ports.chain.address:
+            turn.send(peer, self._own_pulse(), after_save=False)
+
+    def _pulse(self, key: bytes, turn: Turn) -> None:
+        pulse = self._own_pulse()
+        for peer in sorted(self.node.peers() | {self.node.node_id}):
+            turn.send(peer, pulse, after_save=False)
+        self._next_pulse.set(Millis(self.node.now() + PULSE_MS))
+
+    def _own_pulse(self) -> ValidatorPulse:
+        now, newest = self.node.now(), self.node.lineage.newest
+        if newest.carried_by(self.node.peers() | {self.node.node_id}):
+            self._company_ms = now
+        return ValidatorPulse(newest.era, stalled=now > min(self._company_ms + ALONE_MS, self._block_ms + NO_BLOCK_MS))
+
+    # Its seat
+
+    async def _catch_up(self) -> None:
+        while self.node.node_id not in self.state.accounts or not await self.consensus.caught_up():
+            await asyncio.sleep(CAUGHT_UP_S)
+        self.node.put(partial(self._ask_for_seat, b""))
+
+    def _ask_for_seat(self, key: bytes, turn: Turn) -> None:
+        if self.state.council.keys_of(self.node.node_id) != self._keys:
+            self.node.transactions.post(self, b"", Post(TakeSeat(self.node.network, self._keys)), turn)
+
+    def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
+        if isinstance(transaction, TakeSeat):
+            self.refusal = "" if answer.status == Status.OK else f"{answer.status}: {answer.detail}"
+            if self.refusal:
+                log.error("this validator gets no seat (%s); see quorate ledger status", self.refusal)
+                self._next_ask.set(Millis(self.node.now() + ASK_AGAIN_MS))

@@ -1,0 +1,148 @@
+"""Seats, handovers and draws of validators."""
+
+from __future__ import annotations
+
+from itertools import permutations
+from random import Random
+
+import pytest
+from msgspec.structs import replace
+from tests.support import vrf_prover
+from tests.support.values import made
+from tests.world.genesis import FOUNDER, STAKE_MICRO, draw_seed, genesis_of, seat_keys
+
+from quorate.crypto import vrf_proving
+from quorate.crypto.checkpoints import HANDOVER_DOMAIN, Lineage, faults_tolerated
+from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import Identity
+from quorate.crypto.vrf import verify_vrf
+from quorate.errors import BadSignature, InvalidField
+from quorate.ledger.beacon import VotedBlock
+from quorate.ledger.blocks import next_context, produce
+from quorate.ledger.call import read_transaction
+from quorate.ledger.council import vote_address
+from quorate.ledger.journal import Journal
+from quorate.ledger.state import genesis_state
+from quorate.model.codec import Value, encode, noun
+from quorate.model.consensus import Extension, Voter
+from quorate.model.evidence import Signed
+from quorate.model.identity import Suite
+from quorate.model.transaction import Register, Remove, TakeStake
+from quorate.model.units import DAY_MS
+from quorate.model.validators import Endorse, SeatKeys, TakeSeat
+
+FOUR = ("v0", "v1", "v2", "v3")
+WHO = {name: Identity.generate(Suite.ED25519, Random(name).randbytes) for name in (FOUNDER, *FOUR, "v4")}
+GENESIS = genesis_of({name: WHO[name] for name in (FOUNDER, *FOUR)}, {}, 1)
+NETWORK = value_digest(GENESIS)
+
+
+class Ledger:
+    def __init__(self) -> None:
+        self.state, self.now, self._journal = genesis_state(GENESIS), GENESIS.created_ms, Journal()
+
+    def post(self, name: str, value: Value) -> str:
+        tx = read_transaction(made(Signed, noun=noun(value), body=encode(value), signer=WHO[name].node_id))
+        context = next_context(self.state, self.now, bytes(32))
+        produced = produce(self.state, self._journal, [tx], context, lambda signed: None)
+        self.state = produced.state
+        return produced.replies[0].answer.status
+
+    def seat(self, keys: SeatKeys | None = None, role: str = "validator", operator: str = "new") -> str:
+        words = {"role": role, "name": "v4", "operator": operator, "neighbourhood": operator}
+        assert self.post(FOUNDER, made(Register, network=NETWORK, bundle=WHO["v4"].bundle, **words)) == "ok"
+        assert self.state.council.chosen is None, "admission alone gives no vote"
+        return self.post("v4", TakeSeat(NETWORK, keys or seat_keys("v4")))
+
+    def endorse(self, name: str, signer: str = "") -> str:
+        chosen = self.state.council.chosen
+        assert chosen
+        signature = WHO[signer or name].sign(HANDOVER_DOMAIN, NETWORK, value_digest(chosen))
+        return self.post(name, Endorse(NETWORK, chosen.era, signature))
+
+    def take(self, name: str, amount_micro: int) -> None:
+        wish = made(TakeStake, network=NETWORK, amount_micro=amount_micro, expires_ms=self.now + 1)
+        assert self.post(name, wish) == "ok"
+
+
+def test_who_gets_no_seat() -> None:
+    assert Ledger().seat(role="provider") == "not_admitted"
+    assert Ledger().seat(operator="v1") == "no_seat"
+    assert Ledger().seat(replace(seat_keys("v4"), vote=b"short")) == "weak_key"
+    assert Ledger().seat(replace(seat_keys("v4"), vote=seat_keys("v0").vote)) == "key_shared"
+    assert Ledger().post("v0", TakeSeat(NETWORK, seat_keys("v4"))) == "already_registered"
+
+
+def test_an_era_begins_when_more_than_a_third_have_signed_it_and_nobody_can_forge_that() -> None:
+    ledger = Ledger()
+    assert ledger.seat() == "ok"
+    assert (ledger.endorse("v4"), ledger.endorse("v1", signer="v0")) == ("not_authorised", "bad_signature")
+    assert (ledger.endorse("v0"), ledger.state.council.era) == ("ok", 0)
+    assert ledger.endorse("v1") == "ok"
+    assert ledger.state.council.changes_since(0) == (Voter(seat_keys("v4").vote, 1_000),)
+    (good,) = ledger.state.council.handovers
+    assert len(Lineage(GENESIS, [good]).newest.seats) == 5
+    for forged in (
+        [good, good],
+        [replace(good, endorsements=good.endorsements[:1])],
+        [replace(good, endorsements=good.endorsements[:1] * 2)],
+        [replace(good, bundles=(WHO[FOUNDER].bundle,))],
+        [replace(good, validators=replace(good.validators, time_ms=1))],
+    ):
+        with pytest.raises(BadSignature):
+            Lineage(GENESIS, forged)
+
+
+def test_power_follows_stake_once_a_day_and_ends_with_it_at_once() -> None:
+    ledger = Ledger()
+    ledger.take("v0", STAKE_MICRO // 2)
+    assert ledger.state.council.chosen is None
+    ledger.now += DAY_MS
+    ledger.take("v1", STAKE_MICRO // 2)
+    assert ledger.endorse("v0") == ledger.endorse("v1") == "ok"
+    council = ledger.state.council
+    assert sorted(seat.power for seat in council.sitting.seats) == [500, 500, 1_000, 1_000]
+    assert (faults_tolerated(council.first), faults_tolerated(council.sitting)) == (1, 0)
+    ledger.take("v2", STAKE_MICRO)
+    assert (ledger.endorse("v0"), ledger.endorse("v1"), ledger.state.council.era) == ("ok", "ok", 1), "just a third"
+    assert ledger.endorse("v3") == "ok"
+    assert ledger.state.council.changes_since(1) == (Voter(seat_keys("v2").vote, 0),)
+
+
+def test_enough_validators_stay_to_hand_over() -> None:
+    ledger = Ledger()
+    answers = [ledger.post(FOUNDER, Remove(NETWORK, WHO[name].node_id)) for name in FOUR]
+    assert answers == ["ok", "ok", "irremovable", "irremovable"]
+
+
+@pytest.mark.parametrize("change", [{"draw_blocks": 0}, {"validators": ()}, {"accounts": GENESIS.accounts[:-1]}])
+def test_a_genesis_whose_validators_could_not_work_is_refused(change: dict[str, object]) -> None:
+    with pytest.raises(InvalidField):
+        genesis_state(replace(GENESIS, **change))
+
+
+def test_a_proposer_of_four_chooses_among_three_draws_and_no_more() -> None:
+    def shares(block: VotedBlock) -> list[Extension]:
+        return [Extension(vote_address(seat_keys(name).vote), block.share(draw_seed(name))) for name in FOUR]
+
+    def draws(block: VotedBlock) -> set[bytes]:
+        return {block.entropy(block.entry(some)) for size in (3, 4) for some in permutations(shares(block), size)}
+
+    block = VotedBlock(NETWORK, genesis_state(GENESIS).council, 0, 7, b"hash")
+    other = block._replace(hash=b"other")
+    assert len(draws(block)) == 3
+    assert draws(block).isdisjoint(draws(other))
+    assert not block.accepts(shares(other)[0])
+    for entry in (block.entry(shares(block)[:2] * 2), other.entry(shares(other))):
+        with pytest.raises(BadSignature, match="two thirds"):
+            block.entropy(entry)
+
+
+def test_the_fast_vrf_equals_the_one_that_has_the_vectors_of_the_rfc() -> None:
+    for seed in map(draw_seed, FOUR):
+        key, proof = vrf_proving.public_key(seed), vrf_proving.prove(seed, b"alpha")
+        assert (key, proof) == (vrf_prover.public_key(seed), vrf_prover.prove(seed, b"alpha"))
+        assert vrf_proving.proved_output(key, b"alpha", proof) == verify_vrf(key, b"alpha", proof) is not None
+    flipped = (proof[:at] + bytes([proof[at] ^ 1]) + proof[at + 1 :] for at in range(len(proof)))
+    assert not any(vrf_proving.proved_output(key, b"alpha", bad) for bad in (b"", bytes(80), *flipped))
+    assert vrf_proving.proved_output(bytes(32), b"alpha", vrf_prover.forge(bytes(32), b"alpha")) is None
