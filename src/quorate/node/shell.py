@@ -459,9 +459,9 @@ class Shell:
             if counter := self.voices.readers.get(letter.noun):
                 self.attempt(sender, partial(counter, letter), turn)
             else:
-                self.read(letter, turn)
+                self.hand_on(letter, turn)
 
-    def read(self, letter: Letter, turn: Turn) -> None:
+    def hand_on(self, letter: Letter, turn: Turn) -> None:
         for reader in self._readers.get(letter.noun, ()):
             self.attempt(letter.sender, partial(reader, letter), turn)
 

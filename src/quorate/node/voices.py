@@ -57,7 +57,7 @@ class Listener(Protocol):
 
     def alarm(self, name: str, tick: Callable[[bytes, Turn], None]) -> Alarm: ...
 
-    def read(self, letter: Letter, turn: Turn) -> None: ...
+    def hand_on(self, letter: Letter, turn: Turn) -> None: ...
 
 
 @dataclass
@@ -117,7 +117,7 @@ class Voices:
         poll = self._count(letter.sender, letter.noun.encode(), letter.body)
         if not poll.is_passed and self._lineage.newest.vouched_by(poll.senders):
             poll.is_passed = True
-            self._node.read(letter._replace(sender=self._chain.address), turn)
+            self._node.hand_on(letter._replace(sender=self._chain.address), turn)
 
     def _proved(self, letter: Letter, turn: Turn) -> None:
         proven = decode(letter.body, Proven)
@@ -135,7 +135,7 @@ class Voices:
             checkpoints = tuple(poll.checkpoints.pop(signer) for signer in sorted(poll.checkpoints))
             poll.is_passed = True
             body = encode(msgspec.structs.replace(proven, checkpoints=checkpoints))
-            self._node.read(Letter(self._chain.address, letter.noun, body), turn)
+            self._node.hand_on(Letter(self._chain.address, letter.noun, body), turn)
 
     def _told_members(self, letter: Letter, turn: Turn) -> None:
         """Validators tell of a change at different heights, so only the events are compared."""
@@ -172,7 +172,7 @@ class Voices:
 
     def _greeted(self, letter: Letter, turn: Turn) -> None:
         node, address = self._node, self._chain.address
-        node.read(letter, turn)
+        node.hand_on(letter, turn)
         if letter.sender not in self._lineage.newest.accounts:
             return
         if not self._lineage.newest.vouched_by(node.skewed):
