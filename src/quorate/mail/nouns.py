@@ -67,7 +67,8 @@ _PLAIN: tuple[type[Value], ...] = (
 )
 PLAIN: frozenset[str] = frozenset(noun(kind) for kind in _PLAIN)
 """The nouns of statements that are not signed."""
-LEDGER_ANSWERS: frozenset[str] = frozenset(map(noun, (AccountNews, Answer, ContractHead, Obligations, Standing)))
+_ANSWERS: tuple[type[Value], ...] = (AccountNews, Answer, ContractHead, Obligations, Standing)
+LEDGER_ANSWERS: frozenset[str] = frozenset(noun(kind) for kind in _ANSWERS)
 """The nouns of what the ledger says without a proof. Enough validators must send the same bytes."""
 TRANSACTIONS: frozenset[str] = frozenset(KINDS)
 """The nouns of statements that anybody may pass on. Their signature shows who made them."""
