@@ -4,8 +4,9 @@ A signature covers domain, network, suite, NodeId and digest. Both components of
 nobody can cut out one component and use it for another suite, identity, network or noun. The library adds randomness to
 ML-DSA signatures, so two signatures of one statement differ: never compare their bytes.
 
-Public keys are checked once and cached: `cryptography` accepts Ed25519 keys of small order, under which anyone can sign
-anything, so every Ed25519 key must also be a point of the prime-order group.
+Public keys are checked once and cached. Anyone can sign anything under an Ed25519 key of small order, so every Ed25519
+key must be a point of the prime-order group. libsodium verifies Ed25519, in half the time of OpenSSL. It also refuses
+a signature whose R has small order, which no honest signer makes.
 """
 
 from __future__ import annotations
@@ -13,11 +14,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import lru_cache
 from hmac import compare_digest
-from typing import NamedTuple
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric import ed25519, mldsa
-from nacl.bindings import crypto_core_ed25519_is_valid_point
+from nacl.bindings import crypto_core_ed25519_is_valid_point, crypto_sign_open
+from nacl.exceptions import BadSignatureError
 
 from quorate.crypto.digests import KEY_BYTES, digest, value_digest
 from quorate.errors import BadSignature, InvalidField, MalformedBytes
@@ -41,11 +42,6 @@ _ML_DSA: dict[Suite, tuple[Callable[[bytes], MlDsaPublic], Callable[[bytes], MlD
 }
 
 
-class _PublicKeys(NamedTuple):
-    ed25519: ed25519.Ed25519PublicKey | None
-    ml_dsa: MlDsaPublic | None
-
-
 class _SecretKeys(Value, frozen=True, tag="secret_keys"):
     """The content of an identity file: the seeds of the components and a digest over everything. Without the digest, a
     damaged seed would give a valid but different identity.
@@ -64,20 +60,20 @@ class _SecretKeys(Value, frozen=True, tag="secret_keys"):
 
 
 @lru_cache(maxsize=8192)
-def _public_keys(bundle: KeyBundle) -> _PublicKeys:
+def _checked_keys(bundle: KeyBundle) -> MlDsaPublic | None:
+    """Checks both keys, and returns the one that has to be loaded."""
     try:
-        classical = ed25519.Ed25519PublicKey.from_public_bytes(bundle.ed25519) if bundle.ed25519 else None
         quantum = _ML_DSA[bundle.suite][0](bundle.ml_dsa) if bundle.ml_dsa else None
     except ValueError:
         raise BadSignature("not a public key", field="bundle", evidence=encode(bundle)) from None
     if bundle.ed25519 and not crypto_core_ed25519_is_valid_point(bundle.ed25519):
         raise BadSignature("not in the prime-order group", field="ed25519", evidence=bundle.ed25519)
-    return _PublicKeys(classical, quantum)
+    return quantum
 
 
 def check_bundle(bundle: KeyBundle) -> None:
     """Raises BadSignature if a key of the bundle is invalid, or if an Ed25519 key has small or mixed order."""
-    _public_keys(bundle)
+    _checked_keys(bundle)
 
 
 @lru_cache(maxsize=8192)
@@ -165,7 +161,7 @@ class Identity:
 def verify(signer: NodeId, bundle: KeyBundle, domain: str, network: bytes, signed: Digest, signature: bytes) -> None:
     """Raises BadSignature unless every component of the bundle's suite has signed `signed` as a `domain` of `network`.
     `bundle` are the keys that account `signer` holds now."""
-    keys = _public_keys(bundle)
+    quantum = _checked_keys(bundle)
     classical_size, quantum_size = SIGNATURE_BYTES[bundle.suite]
     if len(signature) != classical_size + quantum_size:
         raise BadSignature(
@@ -175,9 +171,9 @@ def verify(signer: NodeId, bundle: KeyBundle, domain: str, network: bytes, signe
         )
     statement = _statement(domain, network, bundle.suite, signer, signed)
     try:
-        if keys.ed25519 is not None:
-            keys.ed25519.verify(signature[:classical_size], statement)
-        if keys.ml_dsa is not None:
-            keys.ml_dsa.verify(signature[classical_size:], statement)
-    except InvalidSignature:
+        if classical_size:
+            crypto_sign_open(signature[:classical_size] + statement, bundle.ed25519)
+        if quantum is not None:
+            quantum.verify(signature[classical_size:], statement)
+    except (BadSignatureError, InvalidSignature):
         raise BadSignature("does not verify", field="signature", evidence=statement + signature) from None
