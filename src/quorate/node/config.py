@@ -93,6 +93,8 @@ def load_genesis(home: Path) -> Genesis:
         data = (home / "network.cbor").read_bytes()
     except OSError:
         fix = "quorate localnet up, or quorate node join INVITATION"
+        if os.path.exists(home / "node" / "tls.key") and not os.path.exists(home / "authority.key"):
+            fix = "a join has not finished; run the same quorate node join again"
         raise NoNetwork(f"no network under {home}", field="QUORATE_HOME", fix=fix) from None
     return read_genesis(data)
 
