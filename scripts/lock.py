@@ -2,7 +2,7 @@
 
     requirements.lock          what a user needs: the base install and the build backend
     requirements-dev.lock      the above and what the tests and checks need
-    requirements-guests.lock   large, so apart: compilers for the example guests, and native libraries to compare with
+    requirements-guests.lock   large, so apart: compilers for guests, native libraries to compare with, schemas
 
 The lock files name no package index, so they work behind any mirror. They are universal: one file serves
 every operating system and Python version that `pyproject.toml` allows. Versions that are already locked stay;

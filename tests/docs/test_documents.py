@@ -29,6 +29,7 @@ from tests.support.documents import (
 from tests.support.images import require_containers
 from tests.support.repository import ROOT, name_of, repository_files
 from tests.support.runtimes import runtimes_visible
+from tests.support.sites import homes
 
 from quorate.errors import NoNetwork
 from quorate.node.site import control
@@ -64,7 +65,10 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dic
     monkeypatch.setenv("COLUMNS", "120")
     monkeypatch.delenv("CI", raising=False)
     (tmp_path / "home").mkdir()
-    yield dict(os.environ)
+    with homes() as folder:
+        folder.chmod(0o755)
+        monkeypatch.setenv("TMPDIR", str(folder))
+        yield dict(os.environ)
     with suppress(NoNetwork):
         control.down(tmp_path / "q", purge=True)
 

@@ -19,9 +19,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import kubernetes_validate
 import pytest
-import yaml
 from tests.support.network import children, until
 from tests.support.repository import ROOT
 from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_address
@@ -31,6 +29,9 @@ from quorate.execute.report import machine_report
 from quorate.model.codec import decode
 from quorate.model.offer import Offer
 from quorate.node.site import control
+
+kubernetes_validate = pytest.importorskip("kubernetes_validate", reason="needs make guests")
+yaml = pytest.importorskip("yaml", reason="needs make guests")
 
 MANIFEST = yaml.safe_load((ROOT / "deploy" / "kubernetes.yaml").read_text())
 SYSTEMD = "/lib/systemd/systemd"

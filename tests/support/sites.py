@@ -43,6 +43,6 @@ def homes() -> Iterator[Path]:
     try:
         yield folder
     finally:
-        for home in filter(Path.is_dir, folder.iterdir()):
-            control.down(home)
+        for genesis in (*folder.glob("*/network.cbor"), *folder.glob("*/*/network.cbor")):
+            control.down(genesis.parent)
         shutil.rmtree(folder, ignore_errors=True)
