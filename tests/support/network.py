@@ -158,6 +158,8 @@ class Network:
         wanted = len(self.providers) if count is None else count
         door = self.home / "node" / "door.sock"
         until(lambda: control.overview(door).get("standing_offers", 0) >= wanted, 20)
+        # Offers stand while their providers start again, but only those that are connected are drawn.
+        until(lambda: control.overview(door).get("peers", 0) > sum(map(self.alive, self.providers)), 60)
 
     # Traces
 

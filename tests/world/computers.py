@@ -19,7 +19,9 @@ from quorate.doors.desks import desks_of
 from quorate.model.network import Genesis
 from quorate.model.units import NodeId
 from quorate.node.roles.requester.desk import JobDesk
+from quorate.node.service import RESTORED
 from quorate.node.shell import Ports, Shell
+from quorate.ports import Row
 
 Make = Callable[[Ports], Shell]
 
@@ -77,6 +79,24 @@ class Computer:
             await self._wire.leave(self.node_id)
             self.disk.crash()
             await self.life.end()
+
+    async def stop(self) -> None:
+        """As by SIGTERM. The operating system still delivers what the process has sent."""
+        await self.life.begin(self.node.close())
+        self.life.over = True
+        self.disk.crash()
+        await self.life.end()
+
+    def backup(self) -> list[Row]:
+        """The rows of the store as a backup has them."""
+        kinds = self.disk.store._kinds
+        return [*(Row(kind, key, value) for kind, rows in kinds.items() for key, value in rows.items()), RESTORED]
+
+    def replace_disk(self, rows: list[Row]) -> None:
+        """Gives a computer that is off a new disk with these rows."""
+        old = self.disk.store
+        self.disk = Disk(old._weather, old._dice, old._seen)
+        self.disk.store.apply(rows)
 
     def faults(self) -> list[BaseException]:
         """What tasks of the node ended by."""

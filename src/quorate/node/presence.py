@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from quorate.model.units import Millis, NodeId
 
 FLAP_MS = 3_000
@@ -12,9 +14,10 @@ GOODBYE_MS = 10_000
 
 
 class Presence:
-    """Has no IO: the node passes in what it sees. `now` is of this node's clock, `said_ms` of the peer's."""
+    """`connected` returns the present peers. `now` is of this node's clock, `said_ms` of the peer's."""
 
-    def __init__(self) -> None:
+    def __init__(self, connected: Callable[[], frozenset[NodeId]]) -> None:
+        self._connected = connected
         self._peers: frozenset[NodeId] = frozenset()
         self._first_ms: Millis | None = None
         self._looked_ms = Millis(0)
@@ -22,8 +25,9 @@ class Presence:
         self._said_ms: dict[NodeId, int] = {}
         self._goodbyes: dict[NodeId, Millis] = {}
 
-    def look(self, peers: frozenset[NodeId], now: Millis) -> frozenset[NodeId]:
-        """Takes the peers that are connected now, and returns those that have appeared."""
+    def look(self, now: Millis) -> frozenset[NodeId]:
+        """Returns the peers that have appeared since the last look."""
+        peers = self._connected()
         self._first_ms, self._looked_ms = self._first_ms or now, now
         self._missed_ms |= dict.fromkeys(self._peers - peers, now)
         fresh, self._peers = peers - self._peers, peers
@@ -57,4 +61,4 @@ class Presence:
         if peer in self._peers or self._first_ms is None:
             return ""
         missing_ms = self._looked_ms - self._missed_ms.get(peer, self._first_ms)
-        return "cannot be reached from this node" if missing_ms > FLAP_MS else ""
+        return "cannot be reached from this node" if missing_ms > FLAP_MS and peer not in self._connected() else ""

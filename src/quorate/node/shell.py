@@ -136,7 +136,7 @@ class Shell:
         self._outbox = Outbox(self.postbox, ports.transport, ports.chain, self.lineage, self.complaints, self._arrived)
         self._idle_saves = asyncio.Semaphore(SAVES_IN_FLIGHT_MAX)
         self._background: set[asyncio.Task[None]] = set()
-        self.presence = Presence()
+        self.presence = Presence(self.peers)
         self._batch_until = 0
         self._closing = False
         self._failed: BaseException | None = None
@@ -413,7 +413,7 @@ class Shell:
         return self.ports.transport.peers() & self.members.ids | itself
 
     def _watch_peers(self) -> None:
-        if fresh := self.presence.look(self.peers(), self.now()):
+        if fresh := self.presence.look(self.now()):
             # Sort the peers, as everywhere when a node sends to a set, so that simulations can be repeated.
             self.put(lambda turn: self._greet(sorted(fresh), turn))
 
