@@ -29,6 +29,7 @@ from quorate.model.admission_views import (
 from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
+from quorate.model.leaving import DepartureView, ServiceView
 from quorate.model.money import AccountView
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
@@ -180,6 +181,15 @@ class Quorate:
 
     def revoke_invitation(self, invitation: str) -> InvitationView:
         return self._run(self._client.revoke_invitation(invitation))
+
+    def drain(self) -> ServiceView:
+        return self._run(self._client.drain())
+
+    def resume(self) -> ServiceView:
+        return self._run(self._client.resume())
+
+    def leave(self) -> DepartureView:
+        return self._run(self._client.leave())
 
     def members(self) -> tuple[MemberView, ...]:
         return self._run(self._client.members())

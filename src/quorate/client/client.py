@@ -56,6 +56,7 @@ from quorate.model.codec import decode, encode
 from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
+from quorate.model.leaving import DepartureView, ServiceView
 from quorate.model.money import AccountView, Move
 from quorate.model.network import Genesis
 from quorate.model.outcome import Outcome, Receipt
@@ -367,6 +368,18 @@ class Client:
 
     async def revoke_invitation(self, invitation: str) -> InvitationView:
         return await self._courier.ask(verbs.revoke_invitation, verbs.invitation_named(invitation))
+
+    async def drain(self) -> ServiceView:
+        """Lets the node take no new jobs until `resume`. Jobs under way go on."""
+        return await self._courier.ask(verbs.drain, None)
+
+    async def resume(self) -> ServiceView:
+        """Lets a drained node take jobs again."""
+        return await self._courier.ask(verbs.resume, None)
+
+    async def leave(self) -> DepartureView:
+        """Lets the node leave the network; its process keeps running. Raises JobsUnderWay."""
+        return await self._courier.ask(verbs.leave, None)
 
     async def members(self) -> tuple[MemberView, ...]:
         """The members, with those that were removed."""

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from quorate.doors.verbs.table import EVERY_NODE, PURSE, Desks
+from quorate.doors.verbs.table import EVERY_NODE, LEAVING, PURSE, Desks
+from quorate.node.leaving import LeavingDesk
 from quorate.node.purse import Purse
 from quorate.node.roles.requester.desk import JobDesk
 from quorate.node.roles.requester.role import Requester
@@ -12,4 +13,5 @@ from quorate.node.shell import Shell
 def desks_of(node: Shell) -> Desks:
     """A role is its own desk, except the requester's."""
     desks = {role.name: JobDesk(role) if isinstance(role, Requester) else role for role in node.roles}
-    return {EVERY_NODE: node, PURSE: Purse(node), **desks}
+    purse = Purse(node)
+    return {EVERY_NODE: node, PURSE: purse, LEAVING: LeavingDesk(node, purse), **desks}

@@ -46,3 +46,20 @@ class Obligations(Value, frozen=True, tag="obligations"):
     offered_ms: Count
     agreements: Count
     due: Annotated[tuple[Obligation, ...], msgspec.Meta(max_length=OBLIGATIONS_MAX)]
+
+
+class ServiceView(msgspec.Struct, frozen=True):
+    """`service` is serving, drained, recovering or left. `jobs_open` also counts jobs that hold the node in reserve."""
+
+    service: str
+    jobs_open: int
+
+
+class DepartureView(msgspec.Struct, frozen=True):
+    """A node that has left stays a `member` while it or its user has money. `free_micro` can be sent now.
+    `stake_micro` is their own stake; what is on its way back is free at `due_ms`."""
+
+    member: bool
+    free_micro: int
+    stake_micro: int
+    due_ms: int

@@ -31,6 +31,14 @@ node.command("quorate.cli.machines.running:start_app", name="start", help="Start
 node.command("quorate.cli.machines.running:status_app", name="status", help="Show whether it does its work.")
 node.command("quorate.cli.machines.running:stop_app", name="stop", help="Stop it; it stays a member.")
 node.command("quorate.cli.machines.installing:install_app", name="install", help="Write a systemd unit for it.")
+for name, purpose in {
+    "drain": "Take no new jobs.",
+    "resume": "Take jobs again.",
+    "leave": "Leave the network, and take the stake back.",
+    "backup": "Write its keys and stores into a file.",
+    "restore": "Make the node of a backup, and start it.",
+}.items():
+    node.command(f"quorate.cli.machines.leaving:{name}_app", name=name, help=purpose)
 
 ledger = App(
     name="ledger",

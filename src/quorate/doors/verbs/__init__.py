@@ -48,6 +48,7 @@ from quorate.doors.verbs.jobs import (
     wait,
     wrap,
 )
+from quorate.doors.verbs.leaving import drain, leave, resume
 from quorate.doors.verbs.money import AccountName, account, move
 from quorate.doors.verbs.overview import genesis, network, node_state, problems
 from quorate.doors.verbs.table import EVERY_NODE, OWNER, VERBS, Caller, Verb, Who, digest_named
@@ -74,6 +75,7 @@ __all__ = [
     "contract",
     "deploy",
     "digest_named",
+    "drain",
     "draws",
     "events",
     "explain",
@@ -86,6 +88,7 @@ __all__ = [
     "invitation_named",
     "invitations",
     "invite",
+    "leave",
     "listing",
     "live",
     "members",
@@ -102,6 +105,7 @@ __all__ = [
     "remove_member",
     "require_job_id",
     "result",
+    "resume",
     "revoke_invitation",
     "status",
     "submit",

@@ -17,6 +17,8 @@ EVERY_NODE = "node"
 """The role of a verb that every process answers. Its desk is the node itself."""
 PURSE = "purse"
 """The role of the verbs for money. Every process has their desk too."""
+LEAVING = "leaving"
+"""The same for verbs that take a node out of service."""
 HEX = re.compile(r"[0-9a-f]+")
 
 Q = TypeVar("Q")

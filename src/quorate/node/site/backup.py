@@ -14,7 +14,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.adapters.files import create_private_file, make_private_folder, sync_folder, world_error
+from msgspec.structs import replace
+
+from quorate.adapters.files import create_private_file, sync_folder, world_error
 from quorate.adapters.keys import read_secret
 from quorate.adapters.storage.sqlite import SqliteStore, copy_store
 from quorate.adapters.zip_archive import bad_backup, read_archive, write_archive
@@ -30,6 +32,9 @@ from quorate.errors import (
 )
 from quorate.node.config import load_config, load_genesis
 from quorate.node.service import RESTORED
+from quorate.node.site.addresses import require_free
+from quorate.node.site.configs import save_config
+from quorate.node.site.control import alone
 
 STORE, GENESIS = "node/store.db", "network.cbor"
 _NAME = r"\w[\w.-]{0,79}"
@@ -110,19 +115,22 @@ def _node_id(home: Path) -> str:
     return Identity.from_bytes(read_secret(home / "node" / "identity.key")).node_id.hex()
 
 
-def restore_backup(home: Path, source: Path) -> Backup:
-    """Makes a site under `home`, which must have none, and does not start it. After an error, nothing is left."""
-    if any(os.path.lexists(home / name) for name in (GENESIS, "node", "client")):
-        fix = f"quorate node stop, then move {home} away or choose another QUORATE_HOME"
-        raise AlreadyJoined(f"{home} has a node, and a restore replaces nothing", field="QUORATE_HOME", fix=fix)
+def restore_backup(home: Path, source: Path, listen: str | None = None) -> Backup:
+    """Makes a site under `home`, which must have none, and does not start it. After an error, nothing is left.
+    `listen` replaces the address in the backup."""
     if not source.is_file():
         raise UnreadableFile(f"{source} is no file", field="backup", fix="name a file that quorate node backup wrote")
     is_new = not home.exists()
     try:
-        make_private_folder(home)
-        with source.open("rb") as file, tempfile.TemporaryDirectory(prefix=".restore-", dir=home) as folder:
+        with (
+            alone(home),
+            source.open("rb") as file,
+            tempfile.TemporaryDirectory(prefix=".restore-", dir=home) as folder,
+        ):
+            _require_no_node(home)
             files = read_archive(file, Path(folder), KEPT)
             node, network = _checked(Path(folder))
+            _place(Path(folder), listen)
             _move_in(Path(folder), home)
     except OSError as fault:
         raise world_error(fault, source, "restoring") from None
@@ -131,6 +139,23 @@ def restore_backup(home: Path, source: Path) -> Backup:
             with contextlib.suppress(OSError):
                 home.rmdir()
     return Backup(node, network, files, source.stat().st_size)
+
+
+def _require_no_node(home: Path) -> None:
+    if any(os.path.lexists(home / name) for name in (GENESIS, "node", "client")):
+        fix = f"quorate node stop, then move {home} away or choose another QUORATE_HOME"
+        raise AlreadyJoined(f"{home} has a node, and a restore replaces nothing", field="QUORATE_HOME", fix=fix)
+
+
+def _place(folder: Path, listen: str | None) -> None:
+    config = replace(load_config(folder / "node" / "config.json"), home=str(folder))  # a start sets the true home
+    if listen is not None:
+        if not config.listen and not config.listen_is_chosen:
+            raise InvalidField("this node only dials out", field="listen", fix="leave --listen out")
+        config = replace(config, listen=listen, listen_is_chosen=False)
+        save_config(config)
+    if config.listen and not config.listen_is_chosen:
+        require_free(config.listen, "restore with --listen HOST:PORT")
 
 
 def _checked(folder: Path) -> tuple[str, str]:

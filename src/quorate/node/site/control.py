@@ -153,9 +153,12 @@ def _await_start(home: Path, *, patient: bool) -> None:
                 why = process.last_end.last_line or "its log is empty"
                 raise WorldError(f"{process.name} ended at its start: {why}", field=process.name)
         view = node_view(home)
-        if view and view.offers >= len(providers.difference(view.removed_founders)):
+        # Offers stand over a restart, but only providers that are connected are drawn. One peer is the sequencer.
+        if view and min(view.offers, max(0, view.peers - 1)) >= len(providers.difference(view.removed_founders)):
             return
         time.sleep(0.05)
+    if any(_asked(home / name / "door.sock", "/v1/node").get("service", "serving") != "serving" for name in providers):
+        return  # its offer will not come
     raise WorldError(
         "the network did not come up in time",
         limit=f"{START_TIMEOUT_S:.0f} s",
