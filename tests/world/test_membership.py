@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 
 import msgspec
+import pytest
 from tests.support.values import made
 from tests.world.weather import Weather
 from tests.world.world import Habits, World, play
 
+from quorate.errors import NotAMember
 from quorate.model.codec import decode, encode
 from quorate.model.evidence import Envelope
 from quorate.model.members import NEWS_MAX, MemberNews, Removed
@@ -65,7 +67,8 @@ def test_a_late_user_runs_a_private_job_on_late_providers_after_all_have_restart
     play(story, providers=0)
 
 
-def test_a_node_that_was_away_catches_up_and_then_nothing_is_sent() -> None:
+@pytest.mark.parametrize("validators", [0, 4])
+def test_a_node_that_was_away_catches_up_and_then_nothing_is_sent(validators: int) -> None:
     async def story(world: World) -> None:
         away = world.computers["p00"]
         await away.kill()
@@ -76,15 +79,16 @@ def test_a_node_that_was_away_catches_up_and_then_nothing_is_sent() -> None:
         await away.start()
         await asyncio.sleep(20)
         assert away.node.members.known > NEWS_MAX
-        assert away.node.members.all() == world.computers["sequencer"].node.members.all()
+        assert away.node.members.all() == world.nodes[0].node.members.all()
         news, asked = watch(world, "member_news"), watch(world, "ask_members")
         await asyncio.sleep(20)
         assert news == asked == []
 
-    play(story, providers=1, weather=Weather(drop_per_mille=200))
+    play(story, validators=validators, providers=1, weather=Weather(drop_per_mille=200))
 
 
-def test_a_removed_member_that_tries_on_is_not_heard_although_the_news_was_lost() -> None:
+@pytest.mark.parametrize("validators", [0, 4])
+def test_a_removed_member_that_tries_on_is_not_heard_although_the_news_was_lost(validators: int) -> None:
     async def story(world: World) -> None:
         stubborn, node = world.computers["p00"], world.nodes[0].node
         deaf = {stubborn.node_id, node.node_id}
@@ -100,7 +104,7 @@ def test_a_removed_member_that_tries_on_is_not_heard_although_the_news_was_lost(
         await asyncio.sleep(1)
         assert node.heard[stubborn.node_id] == last
 
-    play(story, providers=1)
+    play(story, validators=validators, providers=1)
 
 
 def test_the_providers_of_a_removed_requester_are_paid() -> None:
@@ -108,6 +112,9 @@ def test_the_providers_of_a_removed_requester_are_paid() -> None:
         await world.submit(world.draft(b"abc"), 1)
         await asyncio.sleep(1)
         await world.remove("node1")
+        await asyncio.sleep(1)
+        with pytest.raises(NotAMember):
+            await world.submit(world.draft(b"more"), 1)
 
     world = play(story, providers=3, nodes=2, weather=Weather(run_ms_min=2_000, run_ms_max=2_000))
     (settled,) = world.money.settlements.values()

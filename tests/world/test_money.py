@@ -27,7 +27,8 @@ def owner(world: World, name: str, folder: Path, door: str = "") -> Client:
     return customer(world.computers[door or name], town.identities[name], town.genesis, folder, town.dice(name + door))
 
 
-def test_money_moves_once_although_letters_are_lost_and_doubled(tmp_path: Path) -> None:
+@pytest.mark.parametrize("validators", [0, 4])
+def test_money_moves_once_although_letters_are_lost_and_doubled(tmp_path: Path, validators: int) -> None:
     async def story(world: World) -> None:
         await world.join("p01")
         user, provider = world.customers[0], owner(world, "p01", tmp_path)
@@ -43,7 +44,7 @@ def test_money_moves_once_although_letters_are_lost_and_doubled(tmp_path: Path) 
         with pytest.raises(errors.TooFewCredits, match="leaving stake"):
             await provider.send(101, "customer0")
 
-    play(story, providers=1, weather=Weather(drop_per_mille=150, duplicate_per_mille=300))
+    play(story, validators=validators, providers=1, weather=Weather(drop_per_mille=150, duplicate_per_mille=300))
 
 
 def test_a_removed_member_gets_its_stake_through_another_door(tmp_path: Path) -> None:

@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.signing import node_id
+from quorate.errors import NotAMember
 from quorate.mail.postbox import Letter, Postbox
 from quorate.model.codec import decode, noun, noun_in
 from quorate.model.members import AskMembers, Joined, MemberNews, Removed
@@ -26,7 +27,7 @@ log = logging.getLogger("quorate.node")
 CHANGE = "member_change"
 
 
-class Member(NamedTuple):
+class KnownMember(NamedTuple):
     """A member, or a former one if `removed_ms` is not 0. `user` is the account that joined with a node."""
 
     account: NodeId
@@ -44,7 +45,7 @@ class Member(NamedTuple):
         return self.role == "requester"
 
 
-class Members:
+class Membership:
     """`ids` are the nodes that this one hears. `known` counts the changes that it has taken. The keys of former members
     stay, because receipts quote them."""
 
@@ -60,10 +61,10 @@ class Members:
             self._take(own_row(lambda row=row: _change_in(row)), Turn())  # type: ignore[misc]
         self.ids = self._present()
 
-    def get(self, account: NodeId) -> Member | None:
+    def get(self, account: NodeId) -> KnownMember | None:
         return self._members.get(account)
 
-    def all(self) -> list[Member]:
+    def all(self) -> list[KnownMember]:
         """Members and former members, in the order in which they joined."""
         return list(self._members.values())
 
@@ -72,6 +73,10 @@ class Members:
         """Whether this node has learned that it is no member any more."""
         own = self._members.get(self._own)
         return own is not None and bool(own.removed_ms)
+
+    def require_own(self, fix: str) -> None:
+        if self.is_removed:
+            raise NotAMember("this node is no member any more", field="node", fix=fix)
 
     def heard(self, letter: Letter, turn: Turn) -> None:
         """Takes the changes that come next, and tells the sender how many are saved. Anybody may bring them."""
@@ -119,7 +124,7 @@ class Members:
             for bundle in filter(None, (change.bundle, change.user)):
                 self._postbox.directory.hold(node_id(bundle), bundle)
             words = change.role, change.name, change.operator, change.neighbourhood
-            member = Member(key, *words, change.time_ms, user=node_id(change.user) if change.user else None)
+            member = KnownMember(key, *words, change.time_ms, user=node_id(change.user) if change.user else None)
         turn.put(self._members, key, member)
         self.known = change.number
 
@@ -131,12 +136,12 @@ class Members:
         return self._parting.union((key for key, one in self._members.items() if not one.removed_ms), unknown)
 
 
-def _founders(genesis: Genesis) -> Iterator[Member]:
+def _founders(genesis: Genesis) -> Iterator[KnownMember]:
     """A key of the ledger that has an account comes twice, and the account counts."""
     for bundle in genesis.ledger:
-        yield Member(node_id(bundle), "sequencer", "sequencer", "", "", genesis.created_ms)
+        yield KnownMember(node_id(bundle), "sequencer", "sequencer", "", "", genesis.created_ms)
     for one in genesis.accounts:
-        yield Member(node_id(one.bundle), one.role, one.name, one.operator, one.neighbourhood, genesis.created_ms)
+        yield KnownMember(node_id(one.bundle), one.role, one.name, one.operator, one.neighbourhood, genesis.created_ms)
 
 
 def _change_in(event: bytes) -> Joined | Removed:

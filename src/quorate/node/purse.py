@@ -83,9 +83,8 @@ class Purse:
         return await self.holdings(tx.signer, tx.id)
 
     async def _ask(self, letter: Outgoing, key: bytes, kind: type[Said]) -> Said | None:
-        if self._node.members.is_removed:
-            fix = "copy the folder with your identity.key to a member's machine; there: quorate account --of FOLDER"
-            raise errors.NotAMember("this node is no member any more", field="node", fix=fix)
+        fix = "copy the folder with your identity.key to a member that you trust; there: quorate account --of ./FOLDER"
+        self._node.members.require_own(fix)
         waiting: asyncio.Future[Value] = asyncio.get_running_loop().create_future()
         self._waiting[waiting] = key
         try:

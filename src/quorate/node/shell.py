@@ -38,7 +38,7 @@ from quorate.node.disk import Disk
 from quorate.node.fetching import Fetcher, Shelf
 from quorate.node.inbox import Inbox, Message, Work
 from quorate.node.kept import KeptEvidence
-from quorate.node.membership import Members
+from quorate.node.membership import Membership
 from quorate.node.outbox import Outbox
 from quorate.node.presence import Presence
 from quorate.node.retention.blobs import DatedBlobs
@@ -111,7 +111,7 @@ class Shell:
         self.stamps = self.kept.stamps
         self.postbox = Postbox(identity, network, self.kept.directory, self.stamps, ports.entropy.draw)
         self.lineage = Lineage(genesis)
-        self.members = Members(genesis, ports.store, self.postbox, self.lineage)
+        self.members = Membership(genesis, ports.store, self.postbox, self.lineage)
         self._members_told = self.members.ids
         self.complaints = Complaints(self.now)
         self._ticks: dict[str, Callable[[bytes, Turn], None]] = {}
@@ -165,7 +165,8 @@ class Shell:
         return Alarm(name, self.timers)
 
     def require_room(self) -> None:
-        """Raises DiskFull, NotServing or LedgerHalted while this node or the ledger takes no new work."""
+        """Raises NotAMember, DiskFull, NotServing or LedgerHalted while this node or the ledger takes no new work."""
+        self.members.require_own("join again with a new invitation, under another QUORATE_HOME")
         self.service.require_serving()
         self.disk.require_room()
         self.voices.require_quorum()

@@ -25,7 +25,7 @@ from quorate.model.members import MemberNews
 from quorate.model.network import Checkpoint, Genesis
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.validators import AskHandovers, Handover, ValidatorPulse
-from quorate.node.membership import Members
+from quorate.node.membership import Membership
 from quorate.node.role import LetterReader, Role
 from quorate.node.rows import own_row
 from quorate.node.timers import Alarm
@@ -46,7 +46,7 @@ class Listener(Protocol):
     node_id: NodeId
     lineage: Lineage
     postbox: Postbox
-    members: Members
+    members: Membership
     roles: list[Role]
     heard: dict[NodeId, Millis]
     skewed: dict[NodeId, int]

@@ -67,6 +67,7 @@ def test_each_user_has_a_key_and_credits_of_its_own(tmp_path: Path) -> None:
     genesis = load_genesis(tmp_path / "n")
     users = [Keyring(tmp_path / "n" / name).identity().node_id for name in ("client", "client-2", "client-3")]
     funds = {node_id(account.bundle): account.balance_micro for account in genesis.accounts if account.balance_micro}
+    assert funds.pop(genesis.joining.treasury) > CREDITS_MICRO
     assert funds == dict.fromkeys(users, CREDITS_MICRO)
     assert (len(funds), genesis.epoch_ms) == (3, 1_500)
     with pytest.raises(MissingKey):

@@ -24,7 +24,7 @@ from quorate.model.effects import Post
 from quorate.model.transaction import Answer, Register, Remove
 from quorate.model.units import DAY_MS, NodeId
 from quorate.node.admission.invitation import Invitation
-from quorate.node.membership import Member
+from quorate.node.membership import KnownMember
 from quorate.node.role import Role
 from quorate.node.roles.authority import rules
 from quorate.node.roles.authority.rules import Grant
@@ -129,7 +129,7 @@ class AuthorityRole(Role):
 
     # Admission
 
-    def member(self, account: NodeId) -> Member:
+    def member(self, account: NodeId) -> KnownMember:
         """The member that may get a certificate. Raises NotAMember, also while its removal waits for the ledger."""
         member = self.node.members.get(account)
         if member is None or member.is_user:
@@ -144,7 +144,7 @@ class AuthorityRole(Role):
     def entitlement(self, request: JoinRequest) -> Grant | None:
         return rules.entitlement(request, self._grants.rows, self.node.genesis.joining.puzzle_bits, self._now())
 
-    async def admit(self, request: JoinRequest) -> Member:
+    async def admit(self, request: JoinRequest) -> KnownMember:
         """Returns when the ledger has the newcomer. The caller has checked the signatures of the request."""
         end = await in_turn(self.node.put, partial(self._begin_admission, request))
         await _confirmed(end, "run the same command again later; your place is kept")
@@ -165,7 +165,7 @@ class AuthorityRole(Role):
         self._joining.put(account, register, turn)
         return self._post(account, register, turn)
 
-    def _present(self) -> list[Member | Register]:
+    def _present(self) -> list[KnownMember | Register]:
         return [*(one for one in self.node.members.all() if not one.removed_ms), *self._joining.rows.values()]
 
     def _give_back(self, account: NodeId, turn: Turn) -> None:

@@ -27,7 +27,7 @@ from quorate.model.transaction import Answer, Register
 from quorate.model.units import NodeId
 from quorate.node.admission import puzzle
 from quorate.node.admission.checks import ASK_FOR_ONE, check_uninvited
-from quorate.node.membership import Member
+from quorate.node.membership import KnownMember
 
 LEDGER_ROLES = {"provider": "provider", "requester": "node", "validator": "validator"}
 """On the ledger, `requester` is the user, and its machine is a `node`."""
@@ -130,7 +130,7 @@ def registration(request: JoinRequest, grant: Grant | None, names: Iterable[str]
     )
 
 
-def check_repeat(request: JoinRequest, first: Member | Register) -> None:
+def check_repeat(request: JoinRequest, first: KnownMember | Register) -> None:
     """Keys that have been admitted may ask again for the same, because the answer may have been lost."""
     if (request.name, LEDGER_ROLES[request.role]) != (first.name, first.role):
         role = shown_role(first.role)
@@ -141,7 +141,7 @@ def check_repeat(request: JoinRequest, first: Member | Register) -> None:
         raise AlreadyJoined("this node has joined with the key of another user", field="user", fix=NEW_KEYS)
 
 
-def member_named(text: str, members: Iterable[Member]) -> Member:
+def member_named(text: str, members: Iterable[KnownMember]) -> KnownMember:
     """The member with this name, or whose id begins so. A member may choose another's id as its name, so neither of the
     two wins, except for a whole id, which is too long for a name."""
     is_id = len(text) >= ID_DIGITS_MIN
