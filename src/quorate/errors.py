@@ -17,6 +17,7 @@
     │   ├── InvalidField          a field out of its domain, unknown or missing
     │   ├── BadScript             a script has a syntax error, or does what no job can: names file and line
     │   ├── MissingCompiler       this machine cannot build Go or Rust for WebAssembly
+    │   ├── MissingEngine         this machine lacks CometBFT, which a validator needs
     │   ├── MissingPackage        a script needs a package that the runtime lacks and that cannot travel along
     │   ├── BadContract           a contract's bytes are refused: `fault` names why, `at` the place in its code
     │   ├── CompileError          a contract, Go or Rust does not compile: names file, line and column
@@ -147,6 +148,10 @@ class BadScript(UserError):
 
 
 class MissingCompiler(UserError):
+    pass
+
+
+class MissingEngine(UserError):
     pass
 
 

@@ -133,6 +133,19 @@ class Consensus(Protocol):
     async def caught_up(self) -> bool: ...
 
 
+class Colleagues(Protocol):
+    """The other validators, as an engine reaches them over the mesh."""
+
+    def known(self) -> frozenset[NodeId]:
+        """Those that are members now, also if they have no seat yet."""
+
+    def vouch(self, who: frozenset[NodeId]) -> bool:
+        """Whether these have so much power that one of them is honest."""
+
+    async def ask(self, colleague: NodeId, question: bytes) -> bytes:
+        """The answer of the colleague's engine. Empty if none comes within seconds."""
+
+
 class Row(NamedTuple):
     """One record: `kind` is a noun of the domain, `key` its id, `value` its bytes (None deletes)."""
 

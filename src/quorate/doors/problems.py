@@ -90,6 +90,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.BadBackup: ErrorCodes(111, 422),
     errors.BadScript: ErrorCodes(95, 422),
     errors.MissingPackage: ErrorCodes(96, 422),
+    errors.MissingEngine: ErrorCodes(116, 422),
     errors.MissingCompiler: ErrorCodes(94, 422),
     errors.JobError: ErrorCodes(50, 410),
     errors.JobFailed: ErrorCodes(51, 410),

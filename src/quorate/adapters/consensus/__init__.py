@@ -1,0 +1,1 @@
+"""Engines by which validators agree on blocks."""

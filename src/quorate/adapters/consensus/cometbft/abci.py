@@ -1,0 +1,139 @@
+"""Answers the calls of CometBFT with an `Application`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from typing import TypeAlias
+
+from quorate.adapters.consensus.cometbft.files import EngineFiles, key_kind
+from quorate.adapters.consensus.cometbft.protobuf import AbciMessage, read_request, response_bytes
+from quorate.model.consensus import Extension, Proposal, SnapshotOffer
+from quorate.ports import Application
+
+AbciAnswer: TypeAlias = dict[str, object]
+ACCEPT, REJECT = 1, 2
+REJECT_SNAPSHOT, RETRY_CHUNK = 3, 3
+SNAPSHOT_FORMAT = 1
+PRUNED_AT_ONCE = 100
+FRAMING_BYTES = 6
+"""The engine counts this much for each entry, beside its bytes."""
+
+
+class AbciServer:
+    """Serves the four connections of one run of the engine. `admits` says whether an engine may connect, by its id.
+
+    `height` and `time_ms` are those of the last block of this run. `chunks` counts accepted parts of snapshots."""
+
+    def __init__(self, application: Application, files: EngineFiles, admits: Callable[[str], bool]) -> None:
+        self._application = application
+        self._files = files
+        self._admits = admits
+        self.height = self.time_ms = self.chunks = 0
+        self._calls: dict[str, Callable[[AbciMessage], Awaitable[AbciAnswer]]] = {
+            "echo": self._echo,
+            "info": self._info,
+            "init_chain": self._init_chain,
+            "query": self._filter_peer,
+            "check_tx": self._check,
+            "prepare_proposal": self._prepare,
+            "process_proposal": self._process,
+            "extend_vote": self._extend_vote,
+            "verify_vote_extension": self._verify_vote,
+            "finalize_block": self._finalize,
+            "commit": self._commit,
+            "list_snapshots": self._snapshots,
+            "load_snapshot_chunk": self._load_chunk,
+            "offer_snapshot": self._offer_snapshot,
+            "apply_snapshot_chunk": self._apply_chunk,
+        }
+
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Returns when the engine has gone. Raises what the application raises."""
+        with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
+            while True:
+                call, request = await read_request(reader)
+                answer = {} if call == "flush" else await self._calls[call](request)
+                if writer.is_closing():
+                    return
+                writer.write(response_bytes(call, answer))
+
+    async def _echo(self, request: AbciMessage) -> AbciAnswer:
+        return {"message": request.message}
+
+    async def _info(self, request: AbciMessage) -> AbciAnswer:
+        last = await self._application.info()
+        return {"last_block_height": last.height, "last_block_app_hash": last.hash}
+
+    async def _init_chain(self, request: AbciMessage) -> AbciAnswer:
+        return {"app_hash": (await self._application.info()).hash}
+
+    async def _filter_peer(self, request: AbciMessage) -> AbciAnswer:
+        """The engine asks about an address first, and about the id after the peer has proved it."""
+        what, _, peer = request.path.rpartition("/")
+        admitted = what == "/p2p/filter/addr" or (what == "/p2p/filter/id" and self._admits(peer))
+        return {"code": int(not admitted)}
+
+    # Blocks
+
+    async def _check(self, request: AbciMessage) -> AbciAnswer:
+        return {"code": int(bool(await self._application.check(request.tx)))}
+
+    async def _prepare(self, request: AbciMessage) -> AbciAnswer:
+        votes = [Extension(vote.validator.address, vote.vote_extension) for vote in request.local_last_commit.votes]
+        entries = list(request.txs)
+        room = request.max_tx_bytes - FRAMING_BYTES * (len(entries) + 1)
+        return {"txs": await self._application.prepare(entries, [vote for vote in votes if vote.data], room)}
+
+    async def _process(self, request: AbciMessage) -> AbciAnswer:
+        return {"status": ACCEPT if await self._application.process(_proposal(request)) else REJECT}
+
+    async def _extend_vote(self, request: AbciMessage) -> AbciAnswer:
+        return {"vote_extension": await self._application.extend_vote(request.height, request.hash)}
+
+    async def _verify_vote(self, request: AbciMessage) -> AbciAnswer:
+        vote = Extension(request.validator_address, request.vote_extension)
+        return {"status": ACCEPT if await self._application.verify_vote(request.height, request.hash, vote) else REJECT}
+
+    async def _finalize(self, request: AbciMessage) -> AbciAnswer:
+        decided = _proposal(request)
+        agreed = await self._application.finalize(decided)
+        self.height, self.time_ms = decided.height, decided.time_ms
+        updates = [{"pub_key": {key_kind(voter.key): voter.key}, "power": voter.power} for voter in agreed.changes]
+        return {"tx_results": [{}] * len(request.txs), "validator_updates": updates, "app_hash": agreed.hash}
+
+    async def _commit(self, request: AbciMessage) -> AbciAnswer:
+        lowest = await self._application.commit() // PRUNED_AT_ONCE * PRUNED_AT_ONCE
+        self._files.note_first_block(max(self._files.first_block or self.height, lowest))
+        return {"retain_height": lowest}
+
+    # Snapshots
+
+    async def _snapshots(self, request: AbciMessage) -> AbciAnswer:
+        offers = await self._application.snapshots()
+        return {"snapshots": [{**offer._asdict(), "format": SNAPSHOT_FORMAT} for offer in offers]}
+
+    async def _load_chunk(self, request: AbciMessage) -> AbciAnswer:
+        return {"chunk": await self._application.load_chunk(request.height, request.chunk)}
+
+    async def _offer_snapshot(self, request: AbciMessage) -> AbciAnswer:
+        said = request.snapshot
+        offer = SnapshotOffer(said.height, said.chunks, said.hash, said.metadata)
+        taken = said.format == SNAPSHOT_FORMAT and await self._application.offer_snapshot(offer, request.app_hash)
+        return {"result": ACCEPT if taken else REJECT_SNAPSHOT}
+
+    async def _apply_chunk(self, request: AbciMessage) -> AbciAnswer:
+        if not await self._application.apply_chunk(request.index, request.chunk):
+            return {"result": RETRY_CHUNK, "refetch_chunks": [request.index], "reject_senders": [request.sender]}
+        self.chunks += 1
+        return {"result": ACCEPT}
+
+
+def _proposal(request: AbciMessage) -> Proposal:
+    offenders = tuple(evidence.validator.address for evidence in request.misbehavior)
+    return Proposal(request.height, _ms(request.time), request.hash, tuple(request.txs), offenders)
+
+
+def _ms(time: AbciMessage) -> int:
+    return int(time.seconds * 1000 + time.nanos // 1_000_000)

@@ -1,0 +1,193 @@
+"""The `Consensus` port by CometBFT. It starts the engine, connects it to the others, and decides when it may vote.
+
+An engine without blocks first only listens: it takes a snapshot and catches up. So does an engine that has lost the
+record of its last vote. That one votes again only at heights that began after its start, so it never signs twice.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import time
+from collections.abc import Callable, Coroutine
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from quorate.adapters.consensus.cometbft.abci import AbciServer
+from quorate.adapters.consensus.cometbft.files import EngineFiles, key_address, key_kind, public_part
+from quorate.adapters.consensus.cometbft.introductions import Introduction, Introductions
+from quorate.adapters.consensus.cometbft.process import EngineProcess, find_engine
+from quorate.adapters.consensus.cometbft.rpc import HeaderQuestion, call_engine, relay, result_of
+from quorate.adapters.consensus.cometbft.settings import EngineSettings, TrustedBlock, write_settings
+from quorate.errors import WorldError
+from quorate.model.units import MIB, NodeId
+from quorate.ports import Application, Colleagues
+
+log = logging.getLogger("quorate.cometbft")
+LOOK_S, CALM_LOOK_S = 0.5, 2.0
+SNAPSHOT_S = 60.0
+"""The engine gives up on a snapshot without ending. After so long without progress it begins again."""
+FRESH_BLOCKS = 3
+WAITING_BYTES_MAX = 64 * MIB
+
+
+class CometEngine:
+    """Raises MissingEngine if the program is not installed."""
+
+    def __init__(self, settings: EngineSettings, colleagues: Colleagues) -> None:
+        self._settings = settings
+        self._files = EngineFiles(settings.folder)
+        self.key = self._files.public_key()
+        self._program = find_engine(key_kind(self.key), settings.program)
+        self._peer = key_address(public_part(self._files.peer_key_file()))
+        self._colleagues = colleagues
+        self._others = Introductions(colleagues)
+        self._application: Application | None = None
+        self._waiting: asyncio.Queue[bytes] = asyncio.Queue()
+        self._waiting_bytes = 0
+        self._votes = False
+        self._started_ms = time.time_ns() // 1_000_000
+
+    def broadcast(self, entry: bytes) -> None:
+        if self._waiting_bytes + len(entry) <= WAITING_BYTES_MAX:
+            self._waiting_bytes += len(entry)
+            self._waiting.put_nowait(entry)
+
+    async def caught_up(self) -> bool:
+        return self._votes and await self._follows()
+
+    async def answer(self, colleague: NodeId, question: bytes) -> bytes:
+        """Answers an introduction with ours, and a question for a header with the header. Empty for anything else."""
+        if self._others.hear(colleague, question):
+            return await self._introduction()
+        try:
+            asked = msgspec.json.decode(question, type=HeaderQuestion)
+            return await call_engine(self._files.rpc, asked.method, asked.params, asked.id)
+        except (msgspec.MsgspecError, WorldError):
+            return b""
+
+    async def run(self, application: Application) -> None:
+        """Raises WorldError if the engine ends by itself. The node then ends too, and both are started again."""
+        self._application = application
+        try:
+            while True:
+                await self._run_once(application, await self._start_of_snapshot(application))
+        except ExceptionGroup as faults:
+            raise faults.exceptions[0] from None
+
+    async def _start_of_snapshot(self, application: Application) -> TrustedBlock | None:
+        """None if the blocks that the ledger needs next can be had."""
+        needed = (await application.info()).height + 1
+        if 0 < self._files.first_block <= needed and not self._others.lack_block(needed):
+            return None
+        log.info("block %d is not here: asking the other validators for a snapshot", needed)
+        while (trusted := await self._others.trusted_block()) is None:
+            await asyncio.gather(asyncio.sleep(LOOK_S), *map(self._meet, self._colleagues.known()))
+        self._files.forget_blocks()
+        return trusted
+
+    async def _run_once(self, application: Application, trusted: TrustedBlock | None) -> None:
+        files = self._files
+        self._votes = trusted is None and files.signed.exists()
+        write_settings(self._settings, files, trusted, votes=self._votes)
+        files.rpc.unlink(missing_ok=True)
+        abci = AbciServer(application, files, self._others.admits)
+        async with asyncio.TaskGroup() as tasks, contextlib.AsyncExitStack() as ending:
+            ending.callback((await _listen(files.abci, abci.serve, tasks)).close)
+            ending.callback((await _listen(files.relay, partial(relay, self._others.header), tasks)).close)
+            process = await EngineProcess.start(self._program, files.home, files.log)
+            ending.push_async_callback(process.stop)
+            duties = [self._pass_entries(), self._keep_peers(application)]
+            running = [tasks.create_task(duty) for duty in duties + ([] if self._votes else [self._catch_up(abci)])]
+            await asyncio.wait([process.ended, *running], return_when=asyncio.FIRST_COMPLETED)
+            for duty in running:
+                duty.cancel()
+            if process.ended.done():
+                status = process.ended.result()
+                raise WorldError(f"ended with status {status}", field="cometbft", fix=f"read {files.log}")
+
+    async def _pass_entries(self) -> None:
+        while True:
+            entry = await self._waiting.get()
+            self._waiting_bytes -= len(entry)
+            with contextlib.suppress(WorldError):  # its sender repeats it
+                await call_engine(self._files.rpc, "broadcast_tx_async", {"tx": entry})
+
+    # Catching up
+
+    async def _follows(self) -> bool:
+        try:
+            return not (await result_of(self._files.rpc, "status"))["sync_info"]["catching_up"]
+        except WorldError:
+            return False
+
+    async def _catch_up(self, abci: AbciServer) -> None:
+        """Returns when the engine may start with its key, or if it has to try another snapshot."""
+        chunks, since = 0, time.monotonic()
+        while not (self._files.first_block and await self._follows()):
+            if abci.chunks != chunks or self._files.first_block:
+                chunks, since = abci.chunks, time.monotonic()
+            if time.monotonic() > since + SNAPSHOT_S:
+                return
+            await asyncio.sleep(LOOK_S)
+        if not self._files.signed.exists():
+            log.warning("%s is lost: no vote until the others have made new blocks", self._files.signed)
+            await self._outlive_old_votes(abci)
+
+    async def _outlive_old_votes(self, abci: AbciServer) -> None:
+        """A peer can pretend that old blocks are the newest, but it cannot change their time."""
+        while abci.time_ms <= self._started_ms:
+            await asyncio.sleep(LOOK_S)
+        fresh = abci.height + FRESH_BLOCKS
+        while abci.height < fresh:
+            await asyncio.sleep(LOOK_S)
+        self._files.sign_from(abci.height + 1)
+        log.info("votes again from block %d", abci.height + 1)
+
+    # Peers
+
+    async def _keep_peers(self, application: Application) -> None:
+        """Dials colleagues. Returns if the engine has to start again: only that ends its connection to a removed
+        validator, or lets it take a snapshot."""
+        while True:
+            try:
+                peers = {peer["node_info"]["id"] for peer in (await result_of(self._files.rpc, "net_info"))["peers"]}
+            except WorldError:
+                await asyncio.sleep(LOOK_S)
+                continue
+            left_behind = self._files.first_block and self._others.lack_block((await application.info()).height + 1)
+            if left_behind or not all(map(self._others.admits, peers)):
+                return
+            connected = {colleague for colleague, said in self._others.current().items() if said.peer in peers}
+            await asyncio.gather(*map(self._dial, self._colleagues.known() - connected))
+            self._files.trim_journal()
+            await asyncio.sleep(CALM_LOOK_S if peers else LOOK_S)
+
+    async def _dial(self, colleague: NodeId) -> None:
+        if said := await self._meet(colleague):
+            with contextlib.suppress(WorldError):
+                await call_engine(self._files.rpc, "dial_peers", {"peers": [f"{said.peer}@{said.address}"]})
+
+    async def _meet(self, colleague: NodeId) -> Introduction | None:
+        return self._others.hear(colleague, await self._colleagues.ask(colleague, await self._introduction()))
+
+    async def _introduction(self) -> bytes:
+        offers = await self._application.snapshots() if self._application else []
+        newest = max((offer.height for offer in offers), default=0)
+        return msgspec.json.encode(Introduction(self._peer, self._settings.address, self._files.first_block, newest))
+
+
+async def _listen(
+    path: Path, serve: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Coroutine[None, None, None]], tasks: asyncio.TaskGroup
+) -> asyncio.Server:
+    """Serves each connection in `tasks`, so that an error ends the run."""
+
+    def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        tasks.create_task(serve(reader, writer))
+
+    server = await asyncio.start_unix_server(connected, path, limit=MIB)
+    path.chmod(0o600)
+    return server

@@ -1,0 +1,110 @@
+"""The files of the engine, in the private folder of its node.
+
+consensus.key      signs votes
+consensus.signed   the last vote that this key has signed. It must never be put back from a copy
+cometbft/          blocks and configuration. The others can replace all of it
+cometbft.log       what the engine has complained about
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shutil
+from base64 import b64encode
+from pathlib import Path
+
+import msgspec
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from quorate.adapters.files import make_private_folder, replace_file
+from quorate.adapters.keys import read_secret, write_secret
+from quorate.errors import InvalidField
+
+_KINDS = {32: "ed25519", 1952: "ml_dsa_65"}
+_TYPES = {"ed25519": "tendermint/PubKeyEd25519", "ml_dsa_65": "cometbft/PubKeyMlDsa65"}
+JOURNAL_FILES_KEPT = 8
+
+
+class _Key(msgspec.Struct):
+    type: str
+    value: bytes
+
+
+class _KeyFile(msgspec.Struct):
+    pub_key: _Key
+    priv_key: _Key
+
+
+def key_kind(public: bytes) -> str:
+    return _KINDS[len(public)]
+
+
+def key_json(public: bytes) -> dict[str, str]:
+    return {"type": _TYPES[key_kind(public)], "value": b64encode(public).decode()}
+
+
+def key_address(public: bytes) -> str:
+    return hashlib.sha256(public).hexdigest()[:40]
+
+
+def ed25519_key_file(seed: bytes) -> bytes:
+    public = Ed25519PrivateKey.from_private_bytes(seed).public_key().public_bytes_raw()
+    pair = _KeyFile(_Key(_TYPES["ed25519"], public), _Key("tendermint/PrivKeyEd25519", seed + public))
+    return msgspec.json.encode(pair)
+
+
+def public_part(key_file: bytes) -> bytes:
+    """The public key in a key file of CometBFT. Raises InvalidField."""
+    try:
+        key = msgspec.json.decode(key_file, type=_KeyFile).pub_key
+        if _TYPES[key_kind(key.value)] == key.type:
+            return key.value
+    except (msgspec.MsgspecError, KeyError):
+        pass
+    fix = "use a file in the form of priv_validator_key.json"
+    raise InvalidField("no key of CometBFT", field="consensus-key", limit="Ed25519 or ML-DSA-65", fix=fix)
+
+
+class EngineFiles:
+    """`first_block` is the height from which the engine has all blocks, or 0 if it has none."""
+
+    def __init__(self, folder: Path) -> None:
+        self.key, self.signed = folder / "consensus.key", folder / "consensus.signed"
+        self.home, self.log = folder / "cometbft", folder / "cometbft.log"
+        # No name is longer than door.sock, whose path was checked.
+        self.abci, self.rpc, self.relay = folder / "abci.sock", folder / "rpc.sock", folder / "ask.sock"
+        self._first = self.home / "data" / "first_block"
+        self.first_block = int(self._first.read_text()) if self._first.exists() else 0
+
+    def create(self, key_file: bytes = b"") -> None:
+        """Saves a key that has never voted in this network."""
+        write_secret(self.key, key_file or ed25519_key_file(os.urandom(32)))
+        self.sign_from(0)
+
+    def public_key(self) -> bytes:
+        return public_part(read_secret(self.key))
+
+    def peer_key_file(self) -> bytes:
+        """The key of the engine's connections. It follows from the other one, so it stays when the blocks are lost."""
+        return ed25519_key_file(hashlib.sha256(b"quorate cometbft peer" + read_secret(self.key)).digest())
+
+    def sign_from(self, height: int) -> None:
+        """The engine refuses to sign anything below this height."""
+        replace_file(self.signed, msgspec.json.encode({"height": str(height), "round": 0, "step": 0}))
+
+    def note_first_block(self, height: int) -> None:
+        if height != self.first_block:
+            make_private_folder(self._first.parent)
+            replace_file(self._first, b"%d" % height)
+            self.first_block = height
+
+    def forget_blocks(self) -> None:
+        self.note_first_block(0)
+        shutil.rmtree(self.home, ignore_errors=True)
+
+    def trim_journal(self) -> None:
+        """The engine keeps 1 GB of its messages in files of 10 MB, and reads only those of the last block again."""
+        old = sorted(self.home.glob("data/cs.wal/wal.[0-9]*"), key=lambda path: int(path.suffix[1:]))
+        for path in old[:-JOURNAL_FILES_KEPT]:
+            path.unlink(missing_ok=True)

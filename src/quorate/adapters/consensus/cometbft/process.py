@@ -1,0 +1,89 @@
+"""Finds the program `cometbft`, and runs it as a child that cannot outlive its node."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from quorate.errors import MissingEngine
+
+VERSIONS = {"ed25519": "0.38.25", "ml_dsa_65": "0.40.0"}
+"""The version to install, by the kind of the validators' keys."""
+_REPORTED = {"ed25519": ("0.38.",), "ml_dsa_65": ("0.39.", "0.40.")}  # 0.40.0 calls itself 0.39.0
+PACKAGE = "github.com/cometbft/cometbft/cmd/cometbft"
+LOG_BYTES_MAX = 1 << 20
+STOP_S = 3.0
+# A fork of the node must run no Python, because the node has threads. So a new Python asks the kernel for SIGKILL at
+# the end of its parent (PR_SET_PDEATHSIG), and then becomes the engine.
+_LAUNCHER = """import ctypes, os, sys
+os.umask(0o077)
+if ctypes.CDLL(None).prctl(1, 9, 0, 0, 0) == 0 and os.getppid() == int(sys.argv[1]):
+    os.execv(sys.argv[2], sys.argv[2:])
+"""
+
+
+def find_engine(key_kind: str = "ed25519", path: str = "") -> Path:
+    """The program at `path` or QUORATE_COMETBFT. Without both, the first of the right version beside Python, in PATH
+    or where Go installs. Raises MissingEngine."""
+    named = path or os.environ.get("QUORATE_COMETBFT")
+    go = os.environ.get("GOBIN") or f"{os.environ.get('GOPATH') or os.path.expanduser('~/go')}/bin"
+    places = [named] if named else [f"{Path(sys.executable).parent}/cometbft", "cometbft", f"{go}/cometbft"]
+    problem = f"{named} is no program" if named else "is not installed"
+    for found in filter(None, map(shutil.which, places)):
+        version = _version(found)
+        if version.startswith(_REPORTED[key_kind]):
+            return Path(found).absolute()
+        problem = f"{found} has version {version or 'unknown'}"
+    raise MissingEngine(problem, field="cometbft", fix=f"go install {PACKAGE}@v{VERSIONS[key_kind]}")
+
+
+def _version(program: str) -> str:
+    try:
+        said = subprocess.run([program, "version"], capture_output=True, timeout=60, stdin=subprocess.DEVNULL)
+    except (OSError, subprocess.TimeoutExpired):
+        return ""
+    return said.stdout[:40].decode(errors="replace").strip()
+
+
+class EngineProcess:
+    """One run of the engine. `ended` gives its exit status."""
+
+    def __init__(self, child: asyncio.subprocess.Process, log: Path) -> None:
+        self._child = child
+        self.ended = asyncio.ensure_future(self._keep_log(log))
+
+    @classmethod
+    async def start(cls, program: Path, home: Path, log: Path) -> EngineProcess:
+        launcher = (sys.executable, "-I", "-S", "-c", _LAUNCHER, str(os.getpid()))
+        child = await asyncio.create_subprocess_exec(
+            *(*launcher, str(program), "start", "--home", str(home)),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            cwd=home,
+            env={},  # variables would override its configuration
+            start_new_session=True,
+        )
+        return cls(child, log)
+
+    async def _keep_log(self, log: Path) -> int:
+        """Strangers can make the engine write lines, so only the newest two files are kept."""
+        assert self._child.stdout is not None
+        while text := await self._child.stdout.read(1 << 16):
+            with contextlib.suppress(OSError), log.open("ab") as file:
+                file.write(text)
+                if file.tell() > LOG_BYTES_MAX:
+                    log.replace(log.with_suffix(".old"))
+        return await self._child.wait()
+
+    async def stop(self) -> None:
+        with contextlib.suppress(ProcessLookupError):
+            self._child.terminate()
+            await asyncio.wait([self.ended], timeout=STOP_S)
+            self._child.kill()
+        await asyncio.shield(self.ended)

@@ -1,0 +1,69 @@
+"""The JSON-RPC of CometBFT. It listens only on a Unix socket in the private folder of its node.
+
+An engine that starts from a snapshot has to ask other engines for block headers. It asks a relay on another such
+socket, and the question travels over the mesh. So no machine has an open RPC port.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any, Literal
+
+import h11
+import msgspec
+
+from quorate.errors import WorldError
+
+CALL_S = 10.0
+QUESTION_BYTES_MAX = 1_024
+
+
+class HeaderQuestion(msgspec.Struct, frozen=True):
+    """All that another validator may ask. None of these calls changes anything."""
+
+    method: Literal["commit", "validators", "consensus_params"]
+    params: dict[str, str | None] = {}
+    id: int = 0
+
+
+async def call_engine(socket: Path, method: str, params: object = None, number: int = 0) -> bytes:
+    """The engine's answer as JSON. Raises WorldError if there is none."""
+    body = msgspec.json.encode({"jsonrpc": "2.0", "id": number, "method": method, "params": params or {}})
+    try:
+        async with asyncio.timeout(CALL_S):
+            reader, writer = await asyncio.open_unix_connection(socket)
+            with contextlib.closing(writer):
+                # In HTTP/1.0 the answer ends with the connection.
+                writer.write(b"POST / HTTP/1.0\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
+                return (await reader.read()).partition(b"\r\n\r\n")[2]
+    except OSError as fault:
+        raise WorldError(f"no answer to {method}: {fault.strerror or 'timed out'}", field="cometbft") from None
+
+
+async def result_of(socket: Path, method: str, params: object = None) -> Any:
+    """The result of a call. Raises WorldError if the engine refuses it."""
+    answer = await call_engine(socket, method, params)
+    try:
+        return msgspec.json.decode(answer)["result"]
+    except (msgspec.DecodeError, KeyError):
+        raise WorldError(f"{method} failed: {answer[:300].decode(errors='replace')}", field="cometbft") from None
+
+
+async def relay(
+    ask: Callable[[bytes], Awaitable[bytes]], reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> None:
+    """Answers one HTTP request of our own engine with what `ask` brings."""
+    http, question = h11.Connection(h11.SERVER), b""
+    with contextlib.closing(writer), contextlib.suppress(OSError, h11.ProtocolError):
+        while not isinstance(event := http.next_event(), h11.EndOfMessage):
+            if event is h11.NEED_DATA:
+                http.receive_data(await reader.read(QUESTION_BYTES_MAX))
+            elif isinstance(event, h11.Data):
+                question += event.data
+            if isinstance(event, h11.ConnectionClosed) or len(question) > QUESTION_BYTES_MAX:
+                return
+        writer.write(b"HTTP/1.0 200 OK\r\n\r\n" + await ask(question))
+        await writer.drain()
