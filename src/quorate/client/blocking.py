@@ -34,7 +34,7 @@ from quorate.model.money import AccountView
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
 from quorate.model.transaction import ContractHead
-from quorate.model.views import DeploymentQuote, Explanation, JobView, NetworkView, NodeView, Quote
+from quorate.model.views import DeploymentQuote, Explanation, JobView, LedgerView, NetworkView, NodeView, Quote
 
 T = TypeVar("T")
 
@@ -235,6 +235,9 @@ class Quorate:
 
     def list(self, limit: int = 100) -> tuple[JobView, ...]:
         return self._run(self._client.list(limit))
+
+    def ledger_state(self) -> LedgerView:
+        return self._run(self._client.ledger_state())
 
     def node_state(self) -> NodeView:
         return self._run(self._client.node_state())

@@ -63,7 +63,17 @@ from quorate.model.outcome import Outcome, Receipt
 from quorate.model.submission import Await, DeployOrder, QuoteRequest
 from quorate.model.transaction import AskContract, ContractHead, DepositStake, TakeStake, TransferCredits
 from quorate.model.units import DIGEST_BYTES, Digest, JobId, Millis, NodeId
-from quorate.model.views import DeploymentQuote, Explanation, JobList, JobView, NetworkView, NodeView, Quote, Ready
+from quorate.model.views import (
+    DeploymentQuote,
+    Explanation,
+    JobList,
+    JobView,
+    LedgerView,
+    NetworkView,
+    NodeView,
+    Quote,
+    Ready,
+)
 from quorate.node.config import home_folder, load_genesis
 from quorate.node.home import DOOR, spans_machines
 from quorate.privacy.tier import JobKeys
@@ -436,6 +446,10 @@ class Client:
     async def list(self, limit: int = 100) -> tuple[JobView, ...]:
         """Jobs, newest first."""
         return (await self._courier.ask(verbs.listing, Newest(limit))).jobs
+
+    async def ledger_state(self) -> LedgerView:
+        """Who orders the ledger, and whether it goes on."""
+        return await self._courier.ask(verbs.ledger_state, None)
 
     async def node_state(self) -> NodeView:
         """Who your node is, and whether it does its work."""

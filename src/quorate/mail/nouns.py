@@ -21,7 +21,7 @@ from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer, AskContract, AskOffer, AskStanding, ContractHead, Standing
-from quorate.model.validators import AskHandovers, Handover, ValidatorPulse
+from quorate.model.validators import AskEngine, AskHandovers, EngineAnswer, Handover, ValidatorPulse
 
 _LETTERS: tuple[type[Value], ...] = (
     Ack,
@@ -43,6 +43,7 @@ _PLAIN: tuple[type[Value], ...] = (
     Answer,
     AskAccount,
     AskContract,
+    AskEngine,
     AskLog,
     AskMembers,
     AskObligations,
@@ -51,6 +52,7 @@ _PLAIN: tuple[type[Value], ...] = (
     Brief,
     ContractHead,
     Delivery,
+    EngineAnswer,
     Goodbye,
     Hello,
     LogPart,

@@ -126,3 +126,17 @@ class DrawShares(Value, frozen=True, tag="draw_shares"):
     """The first entry of a block that draws: a VRF proof over the block before, or no bytes, for each seat."""
 
     proofs: Annotated[tuple[Annotated[bytes, msgspec.Meta(max_length=80)], ...], _EACH]
+
+
+class AskEngine(Value, frozen=True, tag="ask_engine"):
+    """The consensus engine of one validator asks that of another, in their own language."""
+
+    nonce: Bytes32
+    question: Annotated[bytes, msgspec.Meta(max_length=1024)]
+
+
+class EngineAnswer(Value, frozen=True, tag="engine_answer"):
+    """The answer to `AskEngine`. It is empty if the engine has none."""
+
+    nonce: Bytes32
+    answer: Annotated[bytes, msgspec.Meta(max_length=1 << 19)]

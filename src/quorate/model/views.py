@@ -286,6 +286,29 @@ class NodeView(msgspec.Struct, frozen=True):
     removed_founders: tuple[str, ...]
 
 
+class ValidatorView(msgspec.Struct, frozen=True):
+    """A validator. Without a seat its `power` is 0. `reached` says whether this node has a connection to it."""
+
+    id: str
+    name: str
+    operator: str
+    power: int
+    reached: bool
+
+
+class LedgerView(msgspec.Struct, frozen=True):
+    """Who orders the ledger, as one node sees it. `halted` says why it does not go on, or is empty. Only a validator
+    knows `height`, the last block of its engine."""
+
+    kind: str
+    era: int
+    validators: tuple[ValidatorView, ...]
+    faults_tolerated: int
+    tolerance: str
+    halted: str
+    height: int
+
+
 class NetworkView(msgspec.Struct, frozen=True):
     """The network as one node sees it. `lacks` says why the node takes no new work, or is empty. `clocks_off_ms` has
     the peers whose clocks differ too much from the node's."""

@@ -65,6 +65,10 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     keep_days: Count = 0
     containers: bool = False
     """Whether a provider runs containers. Only its kernel stands between them and the machine."""
+    engine_listen: str = ""
+    """HOST:PORT at which the CometBFT of a validator hears those of the others."""
+    engine_program: str = ""
+    """Where `cometbft` was found. A service has another PATH than the shell in which the machine joined."""
     wire_log: bool = False
 
     @property

@@ -24,7 +24,7 @@ from quorate.adapters.transport.mesh_settings import Credentials, MeshSettings
 from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.crypto.credentials import Authority, TlsKey
 from quorate.crypto.digests import value_digest
-from quorate.crypto.signing import Identity
+from quorate.crypto.signing import Identity, node_id
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import InvalidField, UnreadableFile
 from quorate.execute.containers.engine import Containers, WithContainers
@@ -33,6 +33,7 @@ from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.model.consensus import Voter
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer
 from quorate.model.units import NodeId
@@ -47,6 +48,7 @@ from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer import Sequencer
 from quorate.node.shell import Ports, Shell
+from quorate.node.site.addresses import host_towards
 
 
 def build(config: NodeConfig) -> Shell:
@@ -117,6 +119,37 @@ def _authority(config: NodeConfig, node: Shell) -> AuthorityRole:
     return AuthorityRole(node, Office(certifier, str(desk), connect, partial(check_room, hubs=node.genesis.hubs)))
 
 
+def _validator(config: NodeConfig, node: Shell) -> Role:
+    # Other processes do not pay for these imports.
+    from quorate.adapters.consensus.cometbft.engine import CometEngine
+    from quorate.adapters.consensus.cometbft.settings import EngineSettings
+    from quorate.node.roles.validator.engine_link import EngineLink
+    from quorate.node.roles.validator.role import Validator
+
+    genesis, link = node.genesis, EngineLink(node)
+    powers = {seat.account: seat.power for seat in node.lineage.of(0).seats}
+    founders = zip(genesis.validators, genesis.ledger, strict=False)
+    settings = EngineSettings(
+        folder=config.folder,
+        network=node.network,
+        created_ms=genesis.created_ms,
+        founders=tuple(Voter(keys.vote, powers[node_id(bundle)]) for keys, bundle in founders),
+        listen=config.engine_listen,
+        address=_engine_address(config),
+        program=config.engine_program,
+    )
+    engine = CometEngine(settings, link)
+    link.answer_with(engine.answer)
+    return Validator(node, engine, read_secret(config.folder / "draw.key"), USUAL_PACE.keeping(config.keep_days))
+
+
+def _engine_address(config: NodeConfig) -> str:
+    own = parse_endpoint(config.engine_listen, "engine_listen")
+    if config.desk_listen:
+        return str(own._replace(host=parse_endpoint(config.desk, "desk").host))
+    return str(own._replace(host=host_towards(config.desk) or own.host) if own.is_wildcard else own)
+
+
 def papers_of(config: NodeConfig) -> Papers:
     path, key = config.folder / "tls.pem", TlsKey.from_pem(read_secret(config.folder / "tls.key"))
     certificate_pem = _read_pem(path) if path.exists() else b""
@@ -135,5 +168,6 @@ ROLES: Mapping[str, Callable[[NodeConfig, Shell], Role]] = {
     "provider": _provider,
     "requester": lambda config, node: Requester(node),
     "sequencer": lambda config, node: Sequencer(node, USUAL_PACE.keeping(config.keep_days)),
+    "validator": _validator,
 }
 """The registry of roles: how each one is made."""

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
 
 from cyclopts import App, Parameter
 
@@ -22,6 +24,7 @@ create_app = App(
         "quorate network create --listen 0.0.0.0:7700 --public-host a.example.org",
         errors.AlreadyJoined,
         errors.PortTaken,
+        errors.MissingEngine,
         errors.InvalidField,
         errors.PolicyRefused,
         errors.WorldError,
@@ -45,6 +48,10 @@ class RuleOptions:
     """Let members talk through hubs. Choose it for more than some hundred members."""
     puzzle_bits: int = 0
     """Also admit machines without an invitation, for a puzzle of this difficulty (default: 0, nobody)."""
+    ledger: Literal["sequencer", "cometbft"] = "sequencer"
+    """Who orders the ledger: this machine alone, or validators under CometBFT, which takes one more port."""
+    consensus_key: Path | None = None
+    """A key file for the votes of this validator. All others need the same kind (default: Ed25519, made here)."""
 
 
 USUAL_RULES = RuleOptions()
@@ -97,7 +104,10 @@ def create(
             "missing", field="listen", fix="add an address of this machine: --listen 10.0.0.1:7700"
         )
     founding = rules_of(rules.threshold, rules.reputation_gate, rules.draw_blocks)._replace(
-        hubs=rules.hubs, puzzle_bits=up_to(PUZZLE_BITS_MAX, rules.puzzle_bits, "puzzle-bits")
+        validators=_has_validators(rules),
+        consensus_key=rules.consensus_key,
+        hubs=rules.hubs,
+        puzzle_bits=up_to(PUZZLE_BITS_MAX, rules.puzzle_bits, "puzzle-bits"),
     )
     home = home_folder()
     addresses = found(home, listen, public_host, founding)
@@ -114,6 +124,16 @@ def create(
     render.say(f"others must reach TCP ports {addresses[0].port} to {addresses[-1].port} of {addresses[0].host}")
     say_invitation(made)
     render.note("for each further operator: quorate network invite; a vote needs three")
+    if founding.validators:
+        render.note("for each further validator: quorate ledger invite; with four, one may fail")
     if is_loopback(listen):
         render.note(f"note: {listen} is a loopback address here, which no other machine reaches")
     return 0
+
+
+def _has_validators(rules: RuleOptions) -> bool:
+    if rules.ledger == "sequencer" and rules.consensus_key:
+        raise errors.ContradictoryOptions("a sequencer has none", field="consensus-key", fix="add --ledger cometbft")
+    if rules.ledger == "cometbft" and rules.draw_blocks == 0:
+        raise errors.ContradictoryOptions("validators draw in the next block", field="draw-blocks", fix="leave it out")
+    return rules.ledger == "cometbft"

@@ -45,3 +45,6 @@ ledger = App(
     help="Let several organisations order the ledger.",
     help_epilogue=epilogue("quorate ledger invite", *WORLD),
 )
+ledger.command("quorate.cli.machines.ledger:invite_app", name="invite", help="Print a line for one more validator.")
+ledger.command("quorate.cli.machines.ledger:join_app", name="join", help="Become a validator with this machine.")
+ledger.command("quorate.cli.machines.ledger:status_app", name="status", help="Show who orders the ledger.")

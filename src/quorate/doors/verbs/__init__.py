@@ -50,7 +50,7 @@ from quorate.doors.verbs.jobs import (
 )
 from quorate.doors.verbs.leaving import drain, leave, resume
 from quorate.doors.verbs.money import AccountName, account, move
-from quorate.doors.verbs.overview import genesis, network, node_state, problems
+from quorate.doors.verbs.overview import genesis, ledger_state, network, node_state, problems
 from quorate.doors.verbs.table import EVERY_NODE, OWNER, VERBS, Caller, Verb, Who, digest_named
 
 __all__ = [
@@ -89,6 +89,7 @@ __all__ = [
     "invitations",
     "invite",
     "leave",
+    "ledger_state",
     "listing",
     "live",
     "members",

@@ -9,6 +9,7 @@ from quorate.doors.problems import listing as listed_errors
 from quorate.doors.verbs.table import EVERY_NODE, Caller, Who, verb
 from quorate.model.network import Genesis
 from quorate.model.views import (
+    LedgerView,
     NetworkView,
     NodeView,
 )
@@ -30,6 +31,14 @@ async def node_state(desk: Shell, caller: Caller, ask: None) -> NodeView:
     from quorate.node.roles.condition import condition_of
 
     return condition_of(desk)
+
+
+@verb("GET", "/v1/ledger", Who.ANYBODY, role=EVERY_NODE)
+async def ledger_state(desk: Shell, caller: Caller, ask: None) -> LedgerView:
+    """Who orders the ledger, and whether it goes on."""
+    from quorate.node.roles.condition import ledger_of
+
+    return ledger_of(desk)
 
 
 @verb("GET", "/v1/genesis", Who.ANYBODY, role=EVERY_NODE)

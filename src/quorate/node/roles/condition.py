@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from quorate.model.views import NodeView
+from quorate.crypto.checkpoints import faults_tolerated, tolerance
+from quorate.errors import LedgerHalted
+from quorate.model.views import LedgerView, NodeView, ValidatorView
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.requester.role import Requester
+from quorate.node.roles.validator.role import Validator
 from quorate.node.shell import Shell
 
 
@@ -39,8 +42,44 @@ def _awaited(node: Shell, provider: Provider | None, requester: Requester | None
         return "a connection to the ledger"
     if node.members.get(node.node_id) is None:
         return "the ledger's list of members"
+    if (validator := _validator(node)) and (lack := _awaited_by(validator)):
+        return lack
     if requester and not requester.trade.has_heard:
         return "the ledger's list of offers"
     if provider and node.service.takes_work and (status := provider.promise.status) != "ok":
         return "the ledger to take its offer" + (f" (refused: {status})" if status else "")
     return ""
+
+
+def _validator(node: Shell) -> Validator | None:
+    return next((role for role in node.roles if isinstance(role, Validator)), None)
+
+
+def _awaited_by(validator: Validator) -> str:
+    own, council = validator.node.node_id, validator.state.council
+    if own in council.banned:
+        return "its removal: it has voted twice, and has lost its seat and its stake"
+    if not validator.has_caught_up:
+        return "the newest blocks" if validator.application.height else "a snapshot or the first block"
+    if own not in validator.node.lineage.newest.accounts:
+        return "a seat" + (f" (refused: {validator.refusal})" if validator.refusal else "")
+    return ""
+
+
+def ledger_of(node: Shell) -> LedgerView:
+    if not node.genesis.validators:
+        return LedgerView("sequencer", 0, (), 0, "One sequencer orders this ledger, and everybody trusts it.", "", 0)
+    newest, reached, own = node.lineage.newest, node.peers() | {node.node_id}, _validator(node)
+    admitted = {one.account: one for one in node.members.all() if one.role == Validator.name}
+    seats = {key: (one.operator, 0) for key, one in admitted.items() if not one.removed_ms}
+    seats |= {seat.account: (seat.operator, seat.power) for seat in newest.seats}
+    validators = tuple(
+        ValidatorView(key.hex(), admitted[key].name if key in admitted else "", *seat, key in reached)
+        for key, seat in seats.items()
+    )
+    halted, height = "", own.application.height if own else 0
+    try:
+        node.voices.require_quorum()
+    except LedgerHalted as halt:
+        halted = str(halt)
+    return LedgerView("validators", newest.era, validators, faults_tolerated(newest), tolerance(newest), halted, height)

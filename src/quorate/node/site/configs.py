@@ -119,8 +119,9 @@ def _placed(path: Path) -> NodeConfig:
     if config.listen_is_chosen:
         # At boot there may be no route yet. The node then listens on whatever address the machine gets.
         host = host_towards(config.desk) or ("::" if config.desk.startswith("[") else "0.0.0.0")
-        return replace(config, listen=kept_or_free(host, [config.listen])[0])
+        listen, engine = kept_or_free(host, [config.listen, config.engine_listen])
+        return replace(config, listen=listen, engine_listen=config.engine_listen and engine)
     desk = (config.desk_listen or config.desk) if "authority" in config.roles else ""
-    for address in filter(None, (config.listen, desk)):
+    for address in filter(None, (config.listen, desk, config.engine_listen)):
         require_free(address, f"change the address in {path}")
     return config

@@ -166,13 +166,13 @@ def _await_start(home: Path, *, patient: bool) -> None:
     )
 
 
-def await_service(home: Path, progress: Callable[[str], None]) -> NodeView:
+def await_service(home: Path, progress: Callable[[str], None], patience_s: float = START_TIMEOUT_S) -> NodeView:
     """Waits until the started node does its work. After an error it keeps running, and trying."""
     began, said = time.monotonic(), ""
     while True:
         view, waited_s = node_view(home), time.monotonic() - began
         trouble = trouble_of(home, view)
-        if trouble and (isinstance(trouble, NotAMember) or waited_s > START_TIMEOUT_S):
+        if trouble and (isinstance(trouble, NotAMember) or waited_s > patience_s):
             raise trouble
         # Some providers may be away for long, so their offers are worth only a short wait.
         if view and not trouble and (not view.offers_missing or waited_s > QUIET_S):

@@ -22,11 +22,13 @@ from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.network import LIMITS_MAX, PROTOCOL_VERSION, TERM_MS, Caps, Genesis, GenesisAccount, Joining, Windows
 from quorate.model.units import MIB, MicroCredits, Millis
+from quorate.model.validators import SeatKeys
 from quorate.node.config import NodeConfig
 from quorate.node.home import start_command
 from quorate.node.site.addresses import LOOPBACK, in_a_row, require_free
-from quorate.node.site.configs import first_config, linked, save_config
+from quorate.node.site.configs import LEDGER_FOLDERS, first_config, linked, save_config
 from quorate.node.site.control import alone, disk_errors, remove_site
+from quorate.node.site.seat_keys import engine_for, make_seat_keys
 
 CREDITS_MICRO = 10**12
 TREASURY_MICRO = 10**15
@@ -52,6 +54,8 @@ class Founding(NamedTuple):
     draw_blocks: int = 0
     hubs: bool = False
     puzzle_bits: int = 0
+    validators: bool = False
+    consensus_key: Path | None = None
 
 
 FOUNDING = Founding()
@@ -61,8 +65,9 @@ def found(home: Path, listen: str, public_host: str = "", founding: Founding = F
     """Creates a network that other machines can join, but does not start it. The desk is at `listen`, and the processes
     have the next ports. Returns these addresses as others dial them: at `public_host`, if that is given."""
     require_no_network(home)
-    names = ["sequencer", "node"]
-    own = in_a_row(listen, 1 + len(names))
+    names = ["validator" if founding.validators else "sequencer", "node"]
+    own = in_a_row(listen, 1 + len(names) + founding.validators)
+    mesh = own[1 : 1 + len(names)]
     public = [parse_endpoint(str(Endpoint(public_host.strip("[]") or host, port)), "public-host") for host, port in own]
     if public[0].is_wildcard:
         fix = "listen at one address, or add --public-host with the address or name that others dial"
@@ -70,12 +75,14 @@ def found(home: Path, listen: str, public_host: str = "", founding: Founding = F
     for address in own:
         require_free(str(address), f"choose another --listen with {len(own)} free ports in a row")
     inner_host = {"0.0.0.0": LOOPBACK, "::": "::1"}.get(own[0].host, own[0].host)
-    dials = [str(Endpoint(inner_host, port)) for _, port in own[1:]]
+    dials = [str(Endpoint(inner_host, port)) for _, port in mesh]
     desk_listen = str(own[0]) if public_host else ""
     first = [replace(first_config(home, name), hub=founding.hubs, desk_listen=desk_listen) for name in names]
+    if founding.validators:
+        first[0] = replace(first[0], engine_listen=str(own[-1]), engine_program=engine_for(founding.consensus_key))
     with alone(home):
         require_no_network(home)
-        create_whole(home, names, founding, linked(first, str(public[0]), [str(one) for one in own[1:]], dials))
+        create_whole(home, names, founding, linked(first, str(public[0]), [str(one) for one in mesh], dials))
     return public
 
 
@@ -130,14 +137,31 @@ def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genes
             write_secret(home / name / "seal.key", SealKey.generate(os.urandom).to_bytes())
     write_secret(home / "artefact.key", os.urandom(32))
     genesis = _genesis(home.name, identities, now, founding)
+    if founding.validators:
+        keys = make_seat_keys(home / "validator", founding.consensus_key, founds=True)
+        genesis = _with_validator(genesis, keys)
     replace_file(home / "network.cbor", encode(genesis))
     return genesis
+
+
+def _with_validator(genesis: Genesis, keys: SeatKeys) -> Genesis:
+    """The founder is the first validator, with the stake that each later one gets."""
+    account = GenesisAccount(
+        bundle=genesis.ledger[0],
+        role="validator",
+        name="validator",
+        operator="founder",
+        neighbourhood="founder",
+        balance_micro=MicroCredits(0),
+        stake_micro=genesis.joining.stake_micro,
+    )
+    return replace(genesis, validators=(keys,), draw_blocks=1, accounts=(*genesis.accounts, account))
 
 
 def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: Founding) -> Genesis:
     accounts = []
     for role, identity in identities.items():
-        if role == "sequencer":
+        if role in LEDGER_FOLDERS:
             continue
         provider = role.startswith("provider")
         accounts.append(
@@ -157,7 +181,7 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
         version=PROTOCOL_VERSION,
         epoch_ms=founding.epoch_ms,
         name=name[:64] or "quorate",
-        ledger=(identities["sequencer"].bundle,),
+        ledger=tuple(identities[name].bundle for name in LEDGER_FOLDERS if name in identities),
         validators=(),
         suites=(str(DEFAULT_SUITE),),
         caps=Caps(

@@ -32,10 +32,13 @@ from quorate.model.units import Millis
 from quorate.node.admission import newcomer
 from quorate.node.admission.invitation import Invitation
 from quorate.node.config import NodeConfig
-from quorate.node.site.addresses import require_free
+from quorate.node.site.addresses import LOOPBACK, host_towards, in_a_row, kept_or_free, require_free
 from quorate.node.site.configs import first_config, save_config
 from quorate.node.site.control import alone, disk_errors, remove_site
 from quorate.node.site.founding import keys_without_network, require_no_network
+from quorate.node.site.seat_keys import engine_for, make_seat_keys, require_same_kind
+
+AGAIN = "the invitation still holds for this machine: join again"
 
 
 class Wishes(NamedTuple):
@@ -46,6 +49,7 @@ class Wishes(NamedTuple):
     name: str = ""
     listen: str | None = None
     hub: bool = False
+    consensus_key: Path | None = None
 
 
 def join(home: Path, invitation: Invitation, wishes: Wishes) -> Welcome:
@@ -65,7 +69,8 @@ def join(home: Path, invitation: Invitation, wishes: Wishes) -> Welcome:
                 remove_site(home)
             raise
         with disk_errors(home):
-            save_config(_config(home, invitation, wishes, welcome))
+            make = _validator_config if welcome.role == "validator" else _config
+            save_config(make(home, invitation, wishes, welcome))
             replace_file(home / "node" / "tls.pem", welcome.certificate_pem)
             replace_file(home / "authority.pem", welcome.authority_pem)
             replace_file(home / "network.cbor", welcome.genesis)
@@ -78,6 +83,10 @@ def _check_machine(wishes: Wishes) -> None:
         raise ContradictoryOptions("a hub needs a fixed address", field="hub", fix="add --listen HOST:PORT")
     if wishes.listen:
         require_free(wishes.listen, "choose another --listen")
+    if wishes.role == "validator":
+        engine_for(wishes.consensus_key)
+        if wishes.listen:
+            require_free(str(in_a_row(wishes.listen, 2)[1]), "choose another --listen with 2 free ports in a row")
     if wishes.role == "provider" and not machine_report()["can_execute"]:
         fix = "quorate doctor says what is missing; --role requester needs no jail"
         raise UnsupportedMachine("jobs cannot run in a jail on this machine", field="role", fix=fix)
@@ -109,11 +118,11 @@ def _key(path: Path, make: Callable[[], bytes]) -> bytes:
 
 
 def _config(home: Path, invitation: Invitation, wishes: Wishes, welcome: Welcome) -> NodeConfig:
-    hubs, again = read_genesis(welcome.genesis).hubs, "the invitation still holds for this machine: join again"
+    hubs = read_genesis(welcome.genesis).hubs
     if wishes.hub and not hubs:
-        raise ContradictoryOptions("this network has no hubs", field="hub", fix=f"{again} without --hub")
+        raise ContradictoryOptions("this network has no hubs", field="hub", fix=f"{AGAIN} without --hub")
     if hubs and wishes.listen and not wishes.hub:
-        fix = f"{again} with --hub or without --listen"
+        fix = f"{AGAIN} with --hub or without --listen"
         raise ContradictoryOptions("only hubs listen in this network", field="listen", fix=fix)
     return replace(
         first_config(home, "node"),
@@ -124,3 +133,14 @@ def _config(home: Path, invitation: Invitation, wishes: Wishes, welcome: Welcome
         connect=tuple(str(parse_endpoint(address, "connect")) for address in welcome.connect),
         desk=invitation.address,
     )
+
+
+def _validator_config(home: Path, invitation: Invitation, wishes: Wishes, welcome: Welcome) -> NodeConfig:
+    """Also makes its keys. In a network with hubs, a validator with a fixed address is one."""
+    genesis = read_genesis(welcome.genesis)
+    require_same_kind(genesis, wishes.consensus_key, AGAIN)
+    make_seat_keys(home / "node", wishes.consensus_key, founds=False)
+    config = _config(home, invitation, wishes._replace(hub=genesis.hubs and bool(wishes.listen)), welcome)
+    host = host_towards(config.desk) or LOOPBACK
+    listen = str(in_a_row(wishes.listen, 2)[1]) if wishes.listen else kept_or_free(host, [""])[0]
+    return replace(config, engine_listen=listen, engine_program=engine_for(wishes.consensus_key))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
@@ -17,8 +18,8 @@ ACCEPT, REJECT = 1, 2
 REJECT_SNAPSHOT, RETRY_CHUNK = 3, 3
 SNAPSHOT_FORMAT = 1
 PRUNED_AT_ONCE = 100
-FRAMING_BYTES = 6
-"""The engine counts this much for each entry, beside its bytes."""
+STALE_S = 2.0
+"""A block has the time of the votes for the block before. After a longer pause, an empty block comes first."""
 
 
 class AbciServer:
@@ -31,6 +32,8 @@ class AbciServer:
         self._files = files
         self._admits = admits
         self.height = self.time_ms = self.chunks = 0
+        self._committed_s = 0.0
+        self._has_entries = self._is_stale = False
         self._calls: dict[str, Callable[[AbciMessage], Awaitable[AbciAnswer]]] = {
             "echo": self._echo,
             "info": self._info,
@@ -78,12 +81,15 @@ class AbciServer:
     # Blocks
 
     async def _check(self, request: AbciMessage) -> AbciAnswer:
-        return {"code": int(bool(await self._application.check(request.tx)))}
+        if await self._application.check(request.tx):
+            return {"code": 1}
+        if not self._has_entries:  # only the first entry counts, or slow blocks would stay empty for ever
+            self._has_entries, self._is_stale = True, time.monotonic() > self._committed_s + STALE_S
+        return {}
 
     async def _prepare(self, request: AbciMessage) -> AbciAnswer:
         votes = [Extension(vote.validator.address, vote.vote_extension) for vote in request.local_last_commit.votes]
-        entries = list(request.txs)
-        room = request.max_tx_bytes - FRAMING_BYTES * (len(entries) + 1)
+        entries, room = [] if self._is_stale else list(request.txs), request.max_tx_bytes
         return {"txs": await self._application.prepare(entries, [vote for vote in votes if vote.data], room)}
 
     async def _process(self, request: AbciMessage) -> AbciAnswer:
@@ -100,12 +106,14 @@ class AbciServer:
         decided = _proposal(request)
         agreed = await self._application.finalize(decided)
         self.height, self.time_ms = decided.height, decided.time_ms
+        self._has_entries &= not decided.entries
         updates = [{"pub_key": {key_kind(voter.key): voter.key}, "power": voter.power} for voter in agreed.changes]
         return {"tx_results": [{}] * len(request.txs), "validator_updates": updates, "app_hash": agreed.hash}
 
     async def _commit(self, request: AbciMessage) -> AbciAnswer:
         lowest = await self._application.commit() // PRUNED_AT_ONCE * PRUNED_AT_ONCE
         self._files.note_first_block(max(self._files.first_block or self.height, lowest))
+        self._committed_s, self._is_stale = time.monotonic(), False
         return {"retain_height": lowest}
 
     # Snapshots
@@ -135,5 +143,5 @@ def _proposal(request: AbciMessage) -> Proposal:
     return Proposal(request.height, _ms(request.time), request.hash, tuple(request.txs), offenders)
 
 
-def _ms(time: AbciMessage) -> int:
-    return int(time.seconds * 1000 + time.nanos // 1_000_000)
+def _ms(at: AbciMessage) -> int:
+    return int(at.seconds * 1000 + at.nanos // 1_000_000)

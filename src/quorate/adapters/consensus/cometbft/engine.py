@@ -30,7 +30,9 @@ log = logging.getLogger("quorate.cometbft")
 LOOK_S, CALM_LOOK_S = 0.5, 2.0
 SNAPSHOT_S = 60.0
 """The engine gives up on a snapshot without ending. After so long without progress it begins again."""
-FRESH_BLOCKS = 3
+FRESH_BLOCKS = 2
+PARTING_BLOCKS = 3
+"""The engine counts the votes of a removed validator for two blocks after its handover."""
 WAITING_BYTES_MAX = 64 * MIB
 
 
@@ -152,14 +154,19 @@ class CometEngine:
     async def _keep_peers(self, application: Application) -> None:
         """Dials colleagues. Returns if the engine has to start again: only that ends its connection to a removed
         validator, or lets it take a snapshot."""
+        parted: int | None = None
         while True:
             try:
                 peers = {peer["node_info"]["id"] for peer in (await result_of(self._files.rpc, "net_info"))["peers"]}
             except WorldError:
                 await asyncio.sleep(LOOK_S)
                 continue
-            left_behind = self._files.first_block and self._others.lack_block((await application.info()).height + 1)
-            if left_behind or not all(map(self._others.admits, peers)):
+            height = (await application.info()).height
+            if all(map(self._others.admits, peers)):
+                parted = None
+            elif parted is None:
+                parted = height + PARTING_BLOCKS
+            if (parted and height >= parted) or (self._files.first_block and self._others.lack_block(height + 1)):
                 return
             connected = {colleague for colleague, said in self._others.current().items() if said.peer in peers}
             await asyncio.gather(*map(self._dial, self._colleagues.known() - connected))
@@ -181,7 +188,9 @@ class CometEngine:
 
 
 async def _listen(
-    path: Path, serve: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Coroutine[None, None, None]], tasks: asyncio.TaskGroup
+    path: Path,
+    serve: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Coroutine[None, None, None]],
+    tasks: asyncio.TaskGroup,
 ) -> asyncio.Server:
     """Serves each connection in `tasks`, so that an error ends the run."""
 

@@ -28,11 +28,11 @@ if ctypes.CDLL(None).prctl(1, 9, 0, 0, 0) == 0 and os.getppid() == int(sys.argv[
 
 
 def find_engine(key_kind: str = "ed25519", path: str = "") -> Path:
-    """The program at `path` or QUORATE_COMETBFT. Without both, the first of the right version beside Python, in PATH
-    or where Go installs. Raises MissingEngine."""
-    named = path or os.environ.get("QUORATE_COMETBFT")
+    """The program that QUORATE_COMETBFT names. Without that, the first of the right version at `path`, beside Python,
+    in PATH or where Go installs. Raises MissingEngine."""
+    named = os.environ.get("QUORATE_COMETBFT")
     go = os.environ.get("GOBIN") or f"{os.environ.get('GOPATH') or os.path.expanduser('~/go')}/bin"
-    places = [named] if named else [f"{Path(sys.executable).parent}/cometbft", "cometbft", f"{go}/cometbft"]
+    places = [named] if named else [path, f"{Path(sys.executable).parent}/cometbft", "cometbft", f"{go}/cometbft"]
     problem = f"{named} is no program" if named else "is not installed"
     for found in filter(None, map(shutil.which, places)):
         version = _version(found)

@@ -40,7 +40,11 @@ _CALLS = {  # the number of the request, its fields, the fields of the response
     "list_snapshots": (12, "", "1 snapshots *Snapshot"),
     "offer_snapshot": (13, "1 snapshot Snapshot, 2 app_hash bytes", "1 result int32"),
     "load_snapshot_chunk": (14, "1 height uint64, 3 chunk uint32", "1 chunk bytes"),
-    "apply_snapshot_chunk": (15, "1 index uint32, 2 chunk bytes, 3 sender string", "1 result int32, 2 refetch_chunks *uint32, 3 reject_senders *string"),
+    "apply_snapshot_chunk": (
+        15,
+        "1 index uint32, 2 chunk bytes, 3 sender string",
+        "1 result int32, 2 refetch_chunks *uint32, 3 reject_senders *string",
+    ),
     "prepare_proposal": (
         16,
         "1 max_tx_bytes int64, 2 txs *bytes, 3 local_last_commit Votes, 5 height int64, 6 time Time",

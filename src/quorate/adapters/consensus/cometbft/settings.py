@@ -12,7 +12,7 @@ from quorate.adapters.files import make_private_folder, replace_file
 from quorate.model.consensus import Voter
 from quorate.model.units import DAY_MS, MIB
 
-IDLE_S = 1
+IDLE_S = 5
 EVIDENCE_MS = DAY_MS // 2
 """Stake that leaves can be slashed for longer than this."""
 

@@ -56,6 +56,7 @@ class Validator(LedgerKeeper):
         self.consensus = consensus
         self.application = LedgerApplication(self, draw_seed, self._committed)
         self.refusal = ""
+        self.has_caught_up = False
         self._keys = SeatKeys(vote=consensus.key, draw=public_key(draw_seed))
         self._waiting: defaultdict[tuple[NodeId, bytes], list[AuthenticatedTx]] = defaultdict(list)
         self._era_told = self.state.council.era
@@ -153,6 +154,7 @@ class Validator(LedgerKeeper):
     async def _catch_up(self) -> None:
         while self.node.node_id not in self.state.accounts or not await self.consensus.caught_up():
             await asyncio.sleep(CAUGHT_UP_S)
+        self.has_caught_up = True
         self.node.put(partial(self._ask_for_seat, b""))
 
     def _ask_for_seat(self, key: bytes, turn: Turn) -> None:

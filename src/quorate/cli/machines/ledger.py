@@ -1,0 +1,132 @@
+"""`quorate ledger invite | join | status`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.machines.admission import REFUSALS, say_invitation
+from quorate.cli.machines.joining import read_invitation
+from quorate.model.admission_views import USUAL_MINUTES, InvitationOrder
+
+if TYPE_CHECKING:
+    from quorate.model.views import LedgerView
+
+SEAT_S = 300.0
+
+invite_app = App(name="invite", help_epilogue=epilogue("quorate ledger invite --operator acme", *REFUSALS))
+join_app = App(
+    name="join",
+    help_epilogue=epilogue(
+        "quorate ledger join 10.0.0.1:7700/HASH/SECRET --listen 10.0.0.4:7700",
+        errors.MissingEngine,
+        errors.InvitationRefused,
+        errors.WrongNetwork,
+        errors.NameTaken,
+        errors.AlreadyJoined,
+        errors.PortTaken,
+        errors.WorldError,
+        done="this machine votes",
+    ),
+)
+status_app = App(name="status", help_epilogue=epilogue("quorate ledger status", errors.LedgerHalted, *WORLD))
+
+
+@invite_app.default
+def invite(*, operator: str = "", minutes: int = USUAL_MINUTES, output: OutputOptions = PLAIN) -> int:
+    """Print a line with which one more validator joins. Run it on the founder's machine.
+
+    The line has a secret. Whoever reads it gets a vote on the ledger, so hand it over privately.
+
+    Parameters
+    ----------
+    operator
+        The organisation that runs the validator. Each may have one (default: a new operator).
+    minutes
+        How long the line is good.
+    """
+    from quorate.doors import verbs
+
+    made = foreground.ask(verbs.invite, InvitationOrder(operator=operator, role="validator", minutes=minutes))
+    if output.json:
+        render.say_json(made)
+    else:
+        say_invitation(made, minutes)
+    return 0
+
+
+@join_app.default
+def join(
+    invitation: Annotated[str, Parameter(allow_leading_hyphen=True)] = "",
+    /,
+    *,
+    name: str = "",
+    listen: str | None = None,
+    consensus_key: Path | None = None,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Become a validator with this machine: take a snapshot of the ledger, catch up, then vote.
+
+    It needs the program cometbft, and says how to install it. quorate node start, stop and install work as for any
+    other node.
+
+    Parameters
+    ----------
+    invitation
+        The line of quorate ledger invite, a file with it, or - for standard input (default: QUORATE_INVITATION).
+    name
+        Its name in the network (default: the host name and the beginning of its id).
+    listen
+        HOST:PORT at which others reach it. CometBFT takes the next port (default: two free ports).
+    consensus_key
+        A file with a new key for its votes, if the network uses ML-DSA (default: an Ed25519 key is made).
+    """
+    from quorate.doors import verbs
+    from quorate.node.config import home_folder
+    from quorate.node.site import control, joining
+
+    home, invited = home_folder(), read_invitation(invitation)
+    foreground.on_interruption("interrupted; the same command finishes the join, with the same invitation")
+    welcome = joining.join(home, invited, joining.Wishes("validator", name, listen, consensus_key=consensus_key))
+    foreground.on_interruption("interrupted; this machine is a member: quorate node start")
+    render.note_field("admitted", f"as {welcome.name}; it votes when it has caught up")
+    control.start(home)
+    control.await_service(home, render.note, SEAT_S)
+    _say(foreground.ask(verbs.ledger_state, None), output)
+    return 0
+
+
+@status_app.default
+def status(*, output: OutputOptions = PLAIN) -> int:
+    """Show who orders the ledger, and whether it goes on, as the node of this machine sees it."""
+    from quorate.doors import verbs
+
+    view = foreground.ask(verbs.ledger_state, None)
+    _say(view, output)
+    if view.halted and not output.json:
+        raise errors.LedgerHalted(view.halted)
+    return 0
+
+
+def _say(view: LedgerView, output: OutputOptions) -> None:
+    if output.json:
+        render.say_json(view)
+        return
+    if total := sum(one.power for one in view.validators):
+        rows = [
+            (
+                one.name or one.id[:8],
+                one.operator,
+                f"{one.power / total:.0%}" if one.power else "no seat",
+                "yes" if one.reached else "no",
+            )
+            for one in view.validators
+        ]
+        render.say_table(("validator", "operator", "votes", "reached"), rows)
+    render.say(view.tolerance + (f" This one is at block {view.height:,}." if view.height else ""))
