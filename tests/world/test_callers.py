@@ -77,7 +77,7 @@ async def questions_of(ann: Client, world: World) -> dict[Verb[Any, Any], Any]:
         verbs.revoke_invitation: verbs.invitation_named(invitation.id),
         verbs.remove_member: RemovalOrder("late"),
         **dict.fromkeys(BY_NAME, JobName(job)),
-        **dict.fromkeys((verbs.network, verbs.node_state, verbs.genesis, verbs.problems)),
+        **dict.fromkeys((verbs.network, verbs.node_state, verbs.ledger_state, verbs.genesis, verbs.problems)),
         verbs.draws: JobIds(jobs=(JobId(bytes.fromhex(job)),), wait_ms=0),
         verbs.held_data: None,
         verbs.get_block: asked[verbs.check_chunk],

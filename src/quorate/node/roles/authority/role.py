@@ -15,7 +15,7 @@ import msgspec
 
 from quorate.crypto.credentials import Authority, fingerprint_of
 from quorate.crypto.signing import node_id
-from quorate.errors import InvalidField, NoNetwork, NotAMember, UserError
+from quorate.errors import InvalidField, NoNetwork, NotAMember, PolicyRefused, UserError
 from quorate.ledger.status import Status
 from quorate.model.admission import SECRET_BYTES, JoinRequest
 from quorate.model.admission_views import InvitationOrder, InvitationView, NewInvitation, RemovalOrder, RemovalView
@@ -92,6 +92,9 @@ class AuthorityRole(Role):
     # Invitations
 
     async def invite(self, order: InvitationOrder) -> NewInvitation:
+        if order.role == "validator" and not self.node.genesis.validators:
+            fix = "validators need a new network: quorate network create --ledger cometbft"
+            raise PolicyRefused("a sequencer orders this ledger, as its genesis says", field="ledger", fix=fix)
         secret = self.node.ports.entropy.draw(SECRET_BYTES)
         grant = await in_turn(self.node.put, partial(self._grant, order, secret))
         line = Invitation(self.office.address, fingerprint_of(self.office.certifier.certificate_pem), secret)
