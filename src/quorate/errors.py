@@ -197,7 +197,7 @@ class UnknownData(UserError):
 
 
 class ResultGone(UserError):
-    """The node has removed an old result. The state and the receipt of its job are still there."""
+    """The node has removed an old result, or has lost the evidence of a job in a restore. The job's state is there."""
 
 
 class WrongKey(UserError):

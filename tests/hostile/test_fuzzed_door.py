@@ -52,7 +52,7 @@ class Asker:
             return None
 
     def _path(self, path: str) -> str:
-        other = self._dice.choice(VERBS).path
+        other = self._dice.choice([verb for verb in VERBS if verb.name != "drain"]).path  # it takes no question
         at = self._dice.randrange(len(path))
         return self._dice.choice((other, path[:at], path[:at] + "%00" + path[at:], f"{path}?limit=-1", path + "/" * 9))
 

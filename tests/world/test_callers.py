@@ -31,7 +31,10 @@ from quorate.model.views import Ids
 
 CONTRACT = assemble(".memory 64\n.cycles 100\n.state 64\n.func one() -> 1\n PUSH 1\n RET\n")
 BY_NAME = (verbs.status, verbs.events, verbs.live, verbs.explain, verbs.cancel, verbs.result, verbs.receipt)
+SERVICE = (verbs.drain, verbs.resume, verbs.leave)
+"""These go to a provider, because the founder cannot leave."""
 REFUSALS = {
+    **dict.fromkeys(SERVICE, PolicyRefused),
     **dict.fromkeys((*BY_NAME, verbs.draws, verbs.wrap, verbs.wait), UnknownJob),
     **dict.fromkeys((verbs.submit, verbs.deploy, verbs.has_blob), PolicyRefused),
     **dict.fromkeys((verbs.check_chunk, verbs.put_chunk, verbs.get_block), UnknownData),
@@ -100,11 +103,14 @@ def answers(tmp_path_factory: pytest.TempPathFactory) -> Answers:
         callers = {"ben": Caller(ben.parties.requester), "ann": Caller(ann.parties.requester), "owner": OWNER}
         for name, caller in callers.items():
             door = InnerDoor(world.nodes[0], caller)
-            for verb in (verb for verb in VERBS if name == "ben" or verb not in CHANGING):
+            for verb in (verb for verb in VERBS if verb not in SERVICE and (name == "ben" or verb not in CHANGING)):
                 found[name, verb] = await door._answer(verb.method, *request_of(verb, asked[verb]), 30)
         for name, verb in product(("ann", "owner"), CHANGING):
             door = InnerDoor(world.nodes[0], callers[name])
             found[name, verb] = await door._answer(verb.method, *request_of(verb, asked[verb]), 30)
+        for name, verb in product(callers, SERVICE):
+            door = InnerDoor(world.computers["p00"], callers[name])
+            found[name, verb] = await door._answer(verb.method, *request_of(verb, None), 30)
 
     play(story, providers=4, nodes=2, roles=WITH_AUTHORITY)
     return found

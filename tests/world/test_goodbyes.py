@@ -111,7 +111,7 @@ def test_a_job_that_needs_the_member_survives_its_restart() -> None:
         job = await world.submit(world.draft(b"abc"))
         await until(lambda: state_of(world, job).begun)
         await world.computers["p00"].stop()
-        await asyncio.sleep(8)
+        await asyncio.sleep(4)
         await world.computers["p00"].start()
         assert await world.result(job) == b"cba"
 

@@ -10,12 +10,13 @@ import asyncio
 import contextlib
 
 import pytest
+from tests.support.long_mode import LONG
 from tests.world.computers import Computer
 from tests.world.test_goodbyes import RUNS, state_of, until
 from tests.world.weather import Weather
 from tests.world.world import Habits, World, play
 
-from quorate.errors import JobError, NotServing
+from quorate.errors import JobError, NotServing, ResultGone
 from quorate.ports import Row
 from quorate.receipt.verify import check
 
@@ -33,9 +34,8 @@ async def restore(world: World, computer: Computer, rows: list[Row]) -> None:
     await computer.start()
 
 
-@pytest.mark.parametrize(
-    ("names", "seed"), [("p00", 1), ("p00", 2), ("node0", 3), ("node0", 4), ("node0 p00 p01", 5), ("p00 node0", 6)]
-)
+@pytest.mark.parametrize("seed", range(1, 2 * LONG + 1))
+@pytest.mark.parametrize("names", ["p00", "node0", "node0 p00 p01"])
 def test_restored_from_a_backup_with_50_jobs_under_way(names: str, seed: int) -> None:
     async def story(world: World) -> None:
         dice, unlucky = world.town.dice("restore"), [world.computers[name] for name in names.split()]
@@ -131,7 +131,7 @@ def test_a_job_that_was_paid_after_the_backup_fails_and_shows_what_it_cost() -> 
         view = await client.wait_settled(job)
         assert (view.state, view.paid_micro) == ("failed", paid)
         assert "restored from a backup" in view.detail
-        report = check(await client.receipt(job), network=world.town.network)
-        assert report.outcome == "valid", report.line
+        with pytest.raises(ResultGone, match="restored"):
+            await client.receipt(job)
 
     assert len(play(story, weather=RUNS).money.settlements) == 1

@@ -105,7 +105,8 @@ class Service:
         """What the ledger says after this call. Raises NoNetwork if it does not answer."""
         node = self._node
         ask = AskObligations(network=node.network, nonce=node.ports.entropy.draw(32))
-        answer = self._asked[ask.nonce] = asyncio.get_running_loop().create_future()
+        answer: asyncio.Future[Obligations] = asyncio.get_running_loop().create_future()
+        self._asked[ask.nonce] = answer
         try:
             for _ in range(ASKS_MAX):
                 node.put(lambda turn: turn.send(node.ports.chain.address, ask, after_save=True))

@@ -326,7 +326,7 @@ def _take_over(connection: SqlConnection, path: Path) -> None:
         raise WorldError(
             f"{path} has schema version {found}",
             field="store",
-            limit=f"version {min(UPGRADES)} to {SCHEMA_VERSION}",
+            limit=f"version {min(UPGRADES, default=SCHEMA_VERSION)} to {SCHEMA_VERSION}",
             fix="upgrade quorate" if newer else "use the version of quorate that made it, or another QUORATE_HOME",
         )
 

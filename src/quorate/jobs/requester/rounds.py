@@ -200,7 +200,8 @@ def _abort(state: JobState, now: Millis) -> JobStep:
 
 
 def lose(state: JobState, slot: Slot, why: str, now: Millis) -> JobStep:
-    state, stop = _without(state, slot, why, now)
+    """Replaces a member. Its commitment goes with it, because a closing lists all commitments of its round."""
+    state, stop = _without(state, msgspec.structs.replace(slot, commit=None, commitment=b""), why, now)
     if slot.commit is not None:
         state = _counted(with_round(state, msgspec.structs.replace(state.current, enough_ms=Millis(0))), now)
     state, effects = _fill(state, now)

@@ -146,6 +146,9 @@ class Requester(Role):
         state = self.jobs.get(job_id)
         if state is not None and letter.signed is not None and quotes(state, letter.signed):
             self.node.kept.keep((letter.signed,))
+        departed = self.node.presence.departed
+        if state and state.stage == "opening" and any(slot.member in departed for slot in state.current.live):
+            self.jobs.tick(job_id, turn)  # this may have been the last opening that can come
 
     def _pulse(self, letter: Letter, turn: Turn) -> None:
         """A member that works without a place has missed its order to stop. It might go on for a day, so it is told

@@ -13,6 +13,7 @@ from quorate.jobs.explain import setbacks
 from quorate.jobs.requester.clocks import ADVICE, running_clock
 from quorate.jobs.requester.conclude import KeptKeys
 from quorate.jobs.requester.conclude import receipt as concluded
+from quorate.jobs.requester.endings import ABANDONED
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.statements import own_statements
 from quorate.model.agreement import Agreement
@@ -103,6 +104,8 @@ def receipt(state: JobState, node: Shell, trade: Trade, outcome: bytes) -> Recei
             fix=f"quorate status {state.job_id.hex()[:12]} --watch",
         )
     postbox = node.postbox
+    if state.detail == ABANDONED:
+        raise ResultGone("its evidence was lost when this node was restored", field="job", fix="run the job again")
     own = tuple(postbox.sign(own_statements(state)))
     offers = tuple(trade.signed_offer(entry.offer) for entry in state.roster.entries)
     quoted = (*quoted_by(state), *own, *offers)

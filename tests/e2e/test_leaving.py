@@ -1,0 +1,102 @@
+"""Real processes are restored from backups with 50 jobs under way, say goodbye, and leave. The tests share one
+network, and the last one ends it."""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from tests.support import guests
+from tests.support.book import Book, read_book
+from tests.support.commands import quorate
+from tests.support.network import until
+from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_address
+
+from quorate import Job, connect
+from quorate.client.draft import Draft
+from quorate.errors import JobsUnderWay
+from quorate.node.config import load_genesis
+from quorate.node.site import control
+
+
+@pytest.fixture(scope="module")
+def sites() -> Iterator[Path]:
+    with homes() as folder:
+        answer(folder / "a", "network", "create", "--listen", unused_address())
+        for name, role in (("p", "provider"), ("r", "requester")):
+            answer(folder / name, "node", "join", invitation(folder / "a"), "--role", role, "--name", name)
+        yield folder
+
+
+def book(sites: Path) -> Book:
+    return read_book(sites / "a" / "sequencer" / "store.db", load_genesis(sites / "a"))
+
+
+def short() -> Draft:
+    job = Job.builder().wasm(guests.REVERSE).private_input(b"abc").with_ownership_proof()
+    return job.proof("trust").timeouts(match_ms=200_000).build()
+
+
+def endless() -> Draft:
+    return guests.spin(10**10, 200_000).proof("trust").build()
+
+
+def lose(home: Path) -> None:
+    """As if the machine had burnt."""
+    control.end_supervisor(home)
+    for process in control.status(home):
+        os.kill(process.pid, signal.SIGKILL)
+    control.down(home, purge=True)
+
+
+def test_provider_and_requester_are_restored_from_backups_with_50_jobs_under_way(sites: Path) -> None:
+    with connect(sites / "r") as client:
+        early = client.submit(short())
+        client.wait(early, COMMAND_S)
+        jobs = [client.submit(endless()) for _ in range(50)]
+        with pytest.raises(JobsUnderWay):
+            client.leave()
+        for name in "pr":
+            answer(sites / name, "node", "backup", str(sites / f"{name}.zip"))
+        later = client.submit(endless())
+        until(lambda: client.status(later).round, COMMAND_S)
+    for name in "pr":
+        lose(sites / name)
+    for name in "pr":
+        answer(sites / name, "node", "restore", str(sites / f"{name}.zip"))
+    for name in "pr":
+        until(lambda name=name: getattr(control.node_view(sites / name), "service", "") == "serving", COMMAND_S, 0.5)
+    with connect(sites / "r") as client:
+        assert client.result(early).decrypt() == b"cba"
+        assert "restored from a backup" in client.status(jobs[-1]).detail
+        assert client.wait(client.submit(short()), COMMAND_S).decrypt() == b"cba"
+    ledger = book(sites)
+    assert {len(ledger.settlements_of(job)) for job in (early, *jobs, later)} == {1}
+    assert not ledger.slashes()
+
+
+def test_a_provider_that_is_stopped_says_goodbye(sites: Path) -> None:
+    with connect(sites / "a") as client:
+        client.wait(client.submit(short()), COMMAND_S)
+        control.down(sites / "p")
+        until(lambda: "has said goodbye" in str(client.quote(short())), 60)
+    control.start(sites / "p")
+
+
+def test_an_operator_exports_leaves_and_goes_on_alone(sites: Path) -> None:
+    home = sites / "r"
+    answer(home, "node", "drain", "--wait")
+    with connect(home) as client:
+        client.send(client.account().balance_micro, "p")
+    assert not answer(home, "node", "leave")["member"]
+    assert not control.is_up(home)
+    assert [account.name for account in book(sites).state.accounts.values() if account.removed] == ["r"]
+    for name in "pa":
+        control.down(sites / name)
+    assert answer(home, "node", "backup", str(sites / "all.zip"))["files"]
+    (sites / "input").write_text("abc")
+    done = quorate(home, "run", "--here", str(guests.REVERSE), "--input", str(sites / "input"), timeout_s=COMMAND_S)
+    assert done.stdout.strip() == "cba", done.stderr
