@@ -12,7 +12,7 @@ from tests.world.genesis import FOUNDER
 from tests.world.world import World, play
 
 from quorate.crypto.credentials import CERTIFICATE_MS, Authority, Lifetime, TlsKey, expiry_of
-from quorate.errors import NoNetwork, NotAMember, WrongNetwork
+from quorate.errors import NoNetwork, NotAMember, PolicyRefused, WrongNetwork
 from quorate.model.units import DAY_MS
 from quorate.node.admission.renewal import LOOK_S, Papers, Renewal
 
@@ -51,6 +51,8 @@ def test_an_expired_certificate_is_renewed_without_the_ledger_but_not_after_a_re
         with pytest.raises(NoNetwork, match="needs to be renewed"):
             await renewal_of(world, 99 * DAY_MS, kept).before_start()
         await asyncio.gather(renewal_of(world, 99 * DAY_MS, kept).before_start(), founder.start())
+        with pytest.raises(PolicyRefused):  # it must still get its certificate
+            await world.customers[0].remove_member("sequencer")
         with pytest.raises(NoNetwork, match="the removal is saved"):
             await world.customers[0].remove_member("p00")
         await founder.kill()

@@ -60,6 +60,7 @@ class Renewal:
 
     async def keep_up(self) -> None:
         """Runs as long as the node is a member. A failure is logged, and the next look tries again."""
+        pause_s = 1  # short at first, because the authority may be starting too
         while not self._node.members.is_removed:
             left_ms = expiry_of(self._papers.certificate_pem) - self._now()
             if not LEFT_MS_MIN <= left_ms <= CERTIFICATE_MS + DAY_MS:
@@ -70,7 +71,8 @@ class Renewal:
                     log.warning("the certificate has %d days left and was not renewed: %s", left_ms // DAY_MS, fault)
                 except Exception as fault:
                     self._node.complaints.note(self._node.node_id, fault)
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, LOOK_S)
 
     def _is_good(self) -> bool:
         try:
