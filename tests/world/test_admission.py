@@ -37,6 +37,12 @@ def told(story: Story, **parts: Any) -> None:
     assert world.computers[FOUNDER].node.complaints.faults == 0
 
 
+def with_places(places: int) -> dict[str, Any]:
+    """The roles of a network that is full early. The genesis takes four places."""
+    office = OFFICE._replace(check_room=lambda members: check_room(DIRECT_MEMBERS_MAX - places + members, hubs=False))
+    return {FOUNDER: lambda node: AuthorityRole(node, office)}
+
+
 def admitted(world: World) -> list[str]:
     """The latecomers, as the ledger's node knows them."""
     members = world.computers["sequencer"].node.members.all()
@@ -236,8 +242,23 @@ def test_a_place_is_kept_while_the_ledger_is_away_and_counts_against_a_full_netw
         await join(world, line, ANN)
         assert (admitted(world), await uses(world)) == (["ann"], 1)
 
-    office = OFFICE._replace(check_room=lambda members: check_room(DIRECT_MEMBERS_MAX - 5 + members, hubs=False))
-    told(story, roles={FOUNDER: lambda node: AuthorityRole(node, office)})
+    told(story, roles=with_places(5))
+
+
+def test_validators_register_and_remove_as_a_sequencer_does() -> None:
+    async def story(world: World) -> None:
+        founder = world.customers[0]
+        await world.computers["v3"].kill()
+        await join(world, (await founder.invite()).line, REX)
+        await join(world, (await founder.invite(role="validator")).line, newcomer("vera", "validator"))
+        await founder.remove_member("rex")
+        assert [(one.name, one.state) for one in await founder.members()][-2:] == [
+            ("rex", "removed"),
+            ("vera", "unreachable"),
+        ]
+        await world.computers["v3"].start()
+
+    told(story, validators=4)
 
 
 def test_a_late_copy_of_a_refused_registration_makes_no_member() -> None:
@@ -294,9 +315,12 @@ def test_a_puzzle_admits_where_the_genesis_says_so_and_all_solvers_are_one_opera
             question = signed_request(replace(request_of(world, line, BEN), **changes), [BEN.identity])
             assert decode(await ask_desk(world, question), DeskRefusal).error == "InvitationRefused"
         assert {(await join(world, line, who)).operator for who in (ANN, BEN, REX)} == {"uninvited"}
+        with pytest.raises(errors.PolicyRefused, match="full"):
+            await join(world, line, newcomer("max"))
+        await join(world, (await world.customers[0].invite()).line, newcomer("max"))
         assert 200 < sum(puzzle.solves(bytes(32), bytes(32), number, 4) for number in range(4096)) < 320
 
-    told(story, puzzle_bits=12)
+    told(story, puzzle_bits=12, roles=with_places(14))
 
 
 def mutated(data: bytes, dice: Random) -> bytes:

@@ -374,7 +374,8 @@ class Client:
         return await self._courier.ask(verbs.invite, InvitationOrder(operator, neighbourhood, role, machines, minutes))
 
     async def invitations(self) -> tuple[InvitationView, ...]:
-        return tuple(await self._courier.ask(verbs.invitations, None))
+        views = await self._courier.ask(verbs.invitations, None)
+        return tuple(views)
 
     async def revoke_invitation(self, invitation: str) -> InvitationView:
         return await self._courier.ask(verbs.revoke_invitation, verbs.invitation_named(invitation))
@@ -393,7 +394,8 @@ class Client:
 
     async def members(self) -> tuple[MemberView, ...]:
         """The members, with those that were removed."""
-        return tuple(await self._courier.ask(verbs.members, None))
+        views = await self._courier.ask(verbs.members, None)
+        return tuple(views)
 
     async def remove_member(self, node: str, *, keep_invitation: bool = False) -> RemovalView:
         """Removes the member with this name or id for ever, and revokes its invitation. Raises NotAMember."""

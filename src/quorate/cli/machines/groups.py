@@ -12,11 +12,11 @@ network = App(
     help_epilogue=epilogue("quorate network create --listen 10.0.0.1:7700", *WORLD),
 )
 for name, purpose in {
-    "invite": "Print a line with which machines join.",
+    "invite": "Print a line with which machines join.\n\nWhoever reads the line can join, so hand it over privately.",
     "invitations": "Show the invitations.",
-    "revoke": "Take an invitation back.",
+    "revoke": "Take an invitation back. Those who have joined stay.",
     "members": "Show the members.",
-    "remove": "Remove a member for ever.",
+    "remove": "Remove a member for ever.\n\nEvery node cuts it off, and it gets no further certificate.",
 }.items():
     network.command(f"quorate.cli.machines.admission:{name}_app", name=name, help=purpose)
 network.command("quorate.cli.machines.founding:create_app", name="create", help="Create a network on this machine.")

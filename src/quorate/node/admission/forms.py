@@ -28,6 +28,7 @@ _TOLD: tuple[type[errors.QuorateError], ...] = (
     errors.MalformedBytes,
     errors.BadSignature,
     errors.NoNetwork,
+    errors.LedgerHalted,
 )
 """The errors whose text a stranger may read. Others may name paths of the founder's machine."""
 
