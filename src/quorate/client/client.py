@@ -441,8 +441,9 @@ class Client:
         """Fits what the draft leaves open to this network: see `client/drafting/defaults.py`. Raises CohortTooLarge."""
         if draft.left_open or draft.choices:
             draft = within_caps(draft, self.genesis.caps.limits)
-            offered = [(each, (await self.quote(least_demanding(each))).offers) for each in draft.variants]
-            draft = within_offers(*best_offered(offered))
+            quotes = [(each, await self.quote(least_demanding(each))) for each in draft.variants]
+            best, offers = best_offered([(each, quote.offers) for each, quote in quotes])
+            draft = within_offers(best, offers, quotes[0][1].removed)
         return Fitted(draft, await self.quote(draft))
 
     async def list(self, limit: int = 100) -> tuple[JobView, ...]:

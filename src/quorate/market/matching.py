@@ -32,6 +32,7 @@ from quorate.model.identity import POST_QUANTUM, Suite
 from quorate.model.job import Job
 from quorate.model.network import Genesis, Windows
 from quorate.model.offer import Prices
+from quorate.model.reach import UNREACHABLE, out_of_reach
 from quorate.model.units import ROSTER_MAX, ROUNDS_MAX, Digest, JobId, MicroCredits, Millis, NodeId
 from quorate.verify.methods import method_of
 
@@ -61,12 +62,13 @@ class MatchRequest(NamedTuple):
 class Scores(NamedTuple):
     """What this node knows about providers: their published reputation (only if the ledger has a valid offer of them),
     their load as this node sees it, in thousandths, and the signature suite of their keys. `absence` says why one
-    cannot be reached, or returns an empty text."""
+    cannot be reached, or returns an empty text. The offers of the `unheard` stand on the ledger, but never came."""
 
     reputation: Mapping[NodeId, int]
     load_per_mille: Mapping[NodeId, int]
     suites: Mapping[NodeId, Suite] = MappingProxyType({})
     absence: Callable[[NodeId], str] = lambda provider: ""
+    unheard: Sequence[NodeId] = ()
 
 
 class Removal(NamedTuple):
@@ -101,7 +103,7 @@ class NoMatch(NamedTuple):
 def match(request: MatchRequest, listings: Sequence[Listing], standing: Scores) -> Match | NoMatch:
     """The terms on which this job can run now, or why it cannot."""
     fitting: list[Listing] = []
-    removed: list[Removal] = []
+    removed = [Removal(one, UNREACHABLE, why) for one in standing.unheard if (why := standing.absence(one))]
     for listing in sorted(listings, key=_provider):
         removal = _removal(request, listing, standing)
         if removal:
@@ -119,8 +121,7 @@ def match(request: MatchRequest, listings: Sequence[Listing], standing: Scores) 
     if operators(fitting) < method_of(request.job.core.proof).places:
         dear = sum(removal.rule == "price" for removal in removed)
         detail = _too_few(request, operators(fitting), listings) + (f", and {dear} for {TOO_DEAR}" if dear else "")
-        if away := sum(removal.rule == "unreachable" for removal in removed):
-            detail += f", and {away} more cannot be reached"
+        detail += out_of_reach(sum(removal.rule == UNREACHABLE for removal in removed))
         return NoMatch("CohortTooLarge", detail, tuple(removed))
     found = _within_budget(request, fitting)
     removed += found.removed
@@ -229,7 +230,7 @@ PROVIDER: tuple[tuple[str, OfferRule], ...] = (
     ("standing", _standing),
     ("reputation", _reputation),
     ("party", _party),
-    ("unreachable", _unreachable),
+    (UNREACHABLE, _unreachable),
 )
 
 

@@ -139,6 +139,8 @@ def members(*, removed: bool = False, output: OutputOptions = PLAIN) -> int:
     else:
         rows = [(v.name, render.short(v.id), v.role, v.operator or "-", v.neighbourhood or "-", v.state) for v in views]
         render.say_table(("name", "id", "role", "operator", "neighbourhood", "state"), rows)
+        if any(view.state == "unreachable" for view in views):
+            render.note(f"unreachable members are stopped, cut off, or behind NAT: {NAT_ADVICE}")
     return 0
 
 

@@ -18,6 +18,7 @@ from quorate.market.majority import dear_above
 from quorate.market.pricing import MEGA_FUEL
 from quorate.model.demands import Proof
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, JobLimits
+from quorate.model.reach import UNREACHABLE, out_of_reach
 from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, MIB, ROUNDS_MAX, MicroCredits
 from quorate.model.views import OfferLine, Quote
 from quorate.verify.methods import method_of
@@ -90,9 +91,9 @@ def best_offered(variants: Sequence[tuple[Draft, Sequence[OfferLine]]]) -> tuple
     return best if best[1] else variants[-1]
 
 
-def within_offers(draft: Draft, offers: Sequence[OfferLine]) -> Draft:
+def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[str] = ()) -> Draft:
     """The draft for these offers. One small provider lowers nothing: the job then runs without it. Raises
-    CohortTooLarge if the proof was left open and there are too few for a quorum."""
+    CohortTooLarge if the proof was left open and there are too few for a quorum. `removed` is from the quote."""
     needed = SMALL_QUORUM.replicas if "proof" in draft.left_open else method_of(draft.proof).places
     if offers:
         offers = _fairly_priced(draft, _covering(least_demanding(draft), offers) or offers)
@@ -102,7 +103,8 @@ def within_offers(draft: Draft, offers: Sequence[OfferLine]) -> Draft:
         return draft  # its own quote says why nobody fits
     if "proof" in draft.left_open:
         fix = "wait for more providers, or say --proof trust: nobody checks the result then"
-        draft = dataclasses.replace(draft, proof=usual_quorum(_operators(offers), "the job", fix))
+        away = out_of_reach(sum(line.startswith(f"rule {UNREACHABLE} ") for line in removed))
+        draft = dataclasses.replace(draft, proof=usual_quorum(_operators(offers), f"the job{away}", fix))
     return _lowered(draft, fuel=_fuel_bought(draft, offers))
 
 

@@ -108,13 +108,14 @@ class MemberData:
         parts: list[bytes] = []
         while left := range(len(parts) * RANGE_BYTES, size, RANGE_BYTES):
             asked = (self._range(wanted, number, at) for at in left[: self._ranges.depth(wanted.source)])
-            for part in await asyncio.gather(*asked, return_exceptions=True):
-                if isinstance(part, BaseException):
+            for part in await asyncio.gather(*asked):
+                if isinstance(part, DataUnavailable):
                     raise part
                 parts.append(part)
         return b"".join(parts)
 
-    async def _range(self, wanted: WantedSet, number: int, at: int) -> bytes:
+    async def _range(self, wanted: WantedSet, number: int, at: int) -> bytes | DataUnavailable:
+        """Returns its refusal, so that the other ranges of the chunk end first."""
         offset = number * SEALED_CHUNK_BYTES + at
         now = asyncio.get_running_loop().time
         until = now() + ABSENCE_S_MAX
@@ -125,11 +126,11 @@ class MemberData:
                 await asyncio.sleep(PAUSE_S)
                 continue
             if part is None:
-                raise DataUnavailable(
+                return DataUnavailable(
                     f"chunk {number} of a data set is missing at the node; `quorate data add` mends it"
                 )
             return part
-        raise DataUnavailable(f"chunk {number} of a data set did not come from the node")
+        return DataUnavailable(f"chunk {number} of a data set did not come from the node")
 
 
 def _is_listed(wanted: WantedSet, number: int, chunk: bytes) -> bool:

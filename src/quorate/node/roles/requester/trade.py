@@ -157,7 +157,8 @@ class Trade:
         """The scores of providers. The load is updated only a few times a second, so that jobs that arrive together
         share one roster."""
         if now_ms >= self._weighed_ms + WEIGH_EVERY_MS or not self._weighed.reputation:
-            self._weighed = Scores(self._reputation, self._loads(jobs), self._suites(), self.absence)
+            unheard = sorted(self._reputation.keys() - {one.offer.provider for one in self._live(now_ms)})
+            self._weighed = Scores(self._reputation, self._loads(jobs), self._suites(), self.absence, unheard)
             self._weighed_ms = now_ms
         return self._weighed
 

@@ -1,0 +1,10 @@
+"""What a user is told about members that a node cannot reach. It cannot see whether they are down or behind NAT."""
+
+UNREACHABLE = "unreachable"
+"""The rule of matching that leaves them out."""
+NAT_ADVICE = "two machines behind two NATs do not meet, so put them and the founder into WireGuard or Tailscale"
+
+
+def out_of_reach(count: int) -> str:
+    """Continues a sentence about the providers that can run a job."""
+    return f", and {count} more cannot be reached (if they are running: {NAT_ADVICE})" if count else ""

@@ -1,0 +1,138 @@
+"""Networks over several hosts, each with its own addresses and processes. Every member joins by the real commands.
+
+Each test is a whole story with its own network, so that it can run alone.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from tests.support import guests
+from tests.support.book import read_book
+from tests.support.commands import is_refused
+from tests.support.hosts import Host, Lan, bridged, lacking
+from tests.support.long_mode import LONG
+from tests.support.network import until
+from tests.support.spread import PATIENCE_S, all_serve, await_providers, ends_well, invitation, join, private
+
+import quorate
+from quorate import Quorate
+
+pytestmark = pytest.mark.skipif(bool(lacking()), reason=lacking())
+
+JOBS = 50
+ADVICE = "WireGuard or Tailscale"
+
+
+@pytest.fixture
+def lan() -> Iterator[Lan]:
+    with bridged() as made:
+        yield made
+        print(made.logs())
+
+
+def create(founder: Host, address: str) -> str:
+    return str(founder.asks("network", "create", "--listen", f"{address}:7700")["invitation"])
+
+
+def state_of(client: Quorate, name: str) -> str:
+    return next(member.state for member in client.members() if member.name == name)
+
+
+def test_a_network_grows_and_loses_members_while_it_works(lan: Lan) -> None:
+    a, b, c, d, e, laptop = map(lan.host, [*"abcde", "laptop"])
+    first = create(a, a.address)
+    join(b, first)
+    join(c, invitation(a))
+    is_refused(d.tries("node", "join", first), "InvitationRefused")
+    assert not list(d.home.rglob("*.key"))
+    is_refused(b.tries("node", "join", first), "AlreadyJoined")
+    join(laptop, invitation(a), "--role", "requester")
+    all_serve(laptop, "b", "c")
+    join(d, invitation(a))
+    await_providers(a, "b", "c", "d")
+    one_joins_and_one_is_killed(a, newcomer=e, victim=d)
+    a_removed_member_tries_on(a, laptop, removed=d)
+
+
+def one_joins_and_one_is_killed(founder: Host, newcomer: Host, victim: Host) -> None:
+    """Two of three have to agree, because the earlier jobs know no fourth provider."""
+    line, inputs = invitation(founder), [b"job %d" % number for number in range(JOBS)]
+    with quorate.connect(founder.home) as client, ThreadPoolExecutor(1) as beside:
+        drafts = [private(given, 3, threshold=2) for given in inputs]
+        joining = beside.submit(join, newcomer, line)
+        jobs = [*client.submit_many(drafts[:20])]
+        until(lambda: joining.done() or any(one.name == newcomer.name for one in client.members()), PATIENCE_S, 0.1)
+        jobs += client.submit_many(drafts[20:40])
+        victim.kill()
+        joining.result()
+        await_providers(founder, "b", "c", "e")
+        jobs += client.submit_many(drafts[40:])
+        for job, given in zip(jobs, inputs, strict=True):
+            ends_well(client, job, given)
+        book = read_book(founder.home / "sequencer" / "store.db", client.genesis)
+    assert [len(book.settlements_of(job)) for job in jobs] == [1] * JOBS
+
+
+def a_removed_member_tries_on(founder: Host, requester: Host, removed: Host) -> None:
+    """It is cut off when it is removed, so it never hears of it. Its certificate is still valid."""
+    removed.quorate("node", "start")
+    await_providers(requester, "b", "c", "d", "e")
+    with quorate.connect(requester.home) as client:
+        with removed.cut_off():
+            founder.quorate("network", "remove", removed.name)
+            until(lambda: state_of(client, removed.name) == "removed", PATIENCE_S, 0.1)
+            until(lambda: removed.tries("node", "status").returncode, PATIENCE_S, 2)
+        all_serve(requester, "b", "c", "e")
+        until(lambda: client.node_state().peers == 5, PATIENCE_S, 0.1)
+        assert removed.tries("node", "status").returncode
+
+
+def test_cloud_office_and_home_in_one_network(lan: Lan) -> None:
+    """The founder has a name. The cloud is far and loses packets, the office is away at times, the home has NAT."""
+    founder, cloud, office = lan.host("founder"), lan.host("cloud", delay_ms=50), lan.host("office")
+    cloud.lose(10)
+    join(cloud, create(founder, "founder.test"))
+    join(office, invitation(founder))
+    join(lan.behind_nat("home"), invitation(founder))
+    all_serve(founder, "cloud", "office", "home", given=os.urandom(200_000))
+
+    with office.cut_off():
+        all_serve(founder, "cloud", "home")
+    all_serve(founder, "cloud", "office", "home")
+
+    founder.kill()
+    founder.quorate("node", "start")
+    all_serve(founder, "cloud", "office", "home")
+
+
+def test_providers_behind_nats_serve_all_but_a_requester_behind_another(lan: Lan) -> None:
+    founder = lan.host("founder")
+    join(lan.behind_nat("b"), create(founder, founder.address))
+    join(lan.behind_nat("c"), invitation(founder), "--listen", "none")
+    all_serve(founder, "b", "c")
+    all_serve(join(lan.host("later"), invitation(founder), "--role", "requester"), "b", "c")
+
+    laptop = join(lan.behind_nat("laptop"), invitation(founder), "--role", "requester")
+    with quorate.connect(laptop.home) as client:
+        until(lambda: "2 more cannot be reached" in client.quote(private(b"")).detail, PATIENCE_S, 0.2)
+    is_refused(laptop.tries("run", str(guests.ANSWER)), "CohortTooLarge", ADVICE)
+    for command in ("node status", "network members"):
+        assert ADVICE in " ".join(laptop.tries(*command.split()).stderr.split())
+
+
+def test_a_network_without_ipv4(lan: Lan) -> None:
+    """The long mode has twenty providers."""
+    founder, names = lan.host("founder", ipv4=False), [f"p{number}" for number in range(20 if LONG > 1 else 1)]
+    laptop = join(lan.host("laptop", ipv4=False), create(founder, f"[{founder.address6}]"), "--role", "requester")
+    for name in names:
+        join(lan.host(name, ipv4=False), invitation(founder))
+    await_providers(laptop, *names)
+    inputs = [name.encode() for name in names * 2]
+    with quorate.connect(laptop.home) as client:
+        jobs = client.submit_many([private(given, min(3, len(names))) for given in inputs])
+        for job, given in zip(jobs, inputs, strict=True):
+            ends_well(client, job, given)
