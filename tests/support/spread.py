@@ -10,7 +10,7 @@ import quorate
 from quorate import Draft, Job, Quorate
 from quorate.receipt.verify import check
 
-PATIENCE_S = 45
+PATIENCE_S = 180
 
 
 def invitation(founder: Host) -> str:

@@ -12,6 +12,7 @@ import pytest
 from tests.world.weather import Weather
 from tests.world.world import Habits, World, play
 
+from quorate.errors import CohortTooLarge
 from quorate.model.claim import Opening
 from quorate.model.codec import decode, encode
 from quorate.model.evidence import Envelope
@@ -141,6 +142,29 @@ def test_members_that_are_all_behind_nats_deliver(size: int) -> None:
         await all_complete(world)
 
     play(story, weather=FAR, providers=3)
+
+
+def test_a_requester_behind_nat_is_told_what_to_do_about_a_provider_behind_another() -> None:
+    """The offer of the newcomer stands on the ledger, but never comes to this requester."""
+
+    async def story(world: World) -> None:
+        def apart(source: NodeId, target: NodeId, envelope: bytes) -> bytes | None:
+            return envelope if source in known or target != world.nodes[1].node_id else None
+
+        known, client = ids(world, *world.computers), world.customers[1]
+        draft = dataclasses.replace(world.draft(b"abc"), left_open=frozenset({"proof"}))
+        assert "NAT" not in (await client.quote(draft)).detail
+        world.wire.meddlers.append(apart)
+        await world.join("p02", operator="home")
+        behind_nats(world, "node1", "p02")
+        await asyncio.sleep(10)
+        assert (await client.node_state()).offers_missing == 1
+        assert "WireGuard or Tailscale" in (await client.quote(draft)).detail
+        with pytest.raises(CohortTooLarge, match=r"1 more cannot be reached .* WireGuard or Tailscale"):
+            await client.fit(draft)
+        await private_job(world)
+
+    play(story, weather=FAR, providers=2, nodes=2)
 
 
 def test_a_false_opening_from_the_node_neither_counts_nor_shuts_out_the_true_one() -> None:

@@ -13,6 +13,7 @@ from quorate.cli import foreground, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.model.admission_views import USUAL_MINUTES, InvitationOrder, RemovalOrder
+from quorate.model.reach import NAT_ADVICE
 
 if TYPE_CHECKING:
     from quorate.model.admission_views import InvitationView, NewInvitation

@@ -22,6 +22,7 @@ from quorate.cli.localnet import (
     require_containers,
 )
 from quorate.doors.problems import exit_code
+from quorate.model.reach import NAT_ADVICE
 
 if TYPE_CHECKING:
     from quorate.model.views import NodeView
@@ -149,6 +150,8 @@ def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:
         _say("network", view.network)
         _say("peers", f"{view.peers}; " + (f"listens at {listen}" if listen else "only dials out"))
         _say("state", f"{_state(view)}; {render.plural(view.jobs_open, 'job')} under way")
+        if view.offers_missing:
+            render.note_field("missing", f"{render.plural(view.offers_missing, 'offer')}; if that stays: {NAT_ADVICE}")
         if view.capabilities and not any(word.startswith("runtime:") for word in view.capabilities):
             render.note_field("next", "quorate runtime add python: until then it runs no Python scripts")
 
