@@ -33,6 +33,7 @@ PROCESSES = (  # begun in this order, so that no long file is left for the end
     "tests/unit/client/test_here.py",
     "tests/contract/test_transport.py",
     "tests/contract/test_transport_zenoh.py",
+    "tests/contract/test_transport_changes.py",
     "tests/unit/execute/test_linked_pool.py",
     "tests/unit/execute/test_prepare.py",
     "tests/unit/execute/test_arrays.py",

@@ -11,11 +11,14 @@ from pathlib import Path
 
 import pytest
 from tests.support.meshes import (
+    HUBS,
+    HubMesh,
     Mesh,
     Receiver,
     WorldMesh,
     ZenohMesh,
     node,
+    nodes,
     started,
     until,
 )
@@ -25,8 +28,8 @@ from quorate.errors import InvalidField, TooLarge, WorldError
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.ports import Transport
 
-KINDS = ("world", "zenoh", "zenoh-open")
-SECOND = Millis(1000)
+KINDS = ("world", "zenoh", "hubs")
+PATIENCE = Millis(20_000)
 DIGEST = Digest(b"\x07" * 32)
 
 
@@ -54,12 +57,13 @@ async def stage(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator
     meshes = {
         "world": WorldMesh,
         "zenoh": lambda: ZenohMesh(tmp_path),
-        "zenoh-open": lambda: ZenohMesh(tmp_path, members=False),
+        "hubs": lambda: HubMesh(tmp_path),
     }
     stage = Stage(meshes[request.param]())
+    for hub in HUBS if request.param == "hubs" else ():
+        await stage.enter(hub)
     yield stage
-    for transport in stage.open:
-        await transport.close()
+    await asyncio.gather(*(transport.close() for transport in stage.open))
 
 
 async def test_a_message_arrives_with_its_sender(stage: Stage) -> None:
@@ -96,7 +100,7 @@ async def test_a_large_message_arrives_whole_and_a_larger_one_is_refused(stage: 
 async def test_everyone_reaches_everyone_whatever_the_order_of_starting(stage: Stage) -> None:
     members = {number: await stage.enter(number) for number in (3, 0, 2, 1)}
     everyone = frozenset(node(number) for number in members)
-    await until(lambda: all(transport.peers() == everyone - {node(n)} for n, (transport, _) in members.items()))
+    await until(lambda: all(one.peers() - nodes(*HUBS) == everyone - {node(n)} for n, (one, _) in members.items()))
     for number, (transport, _) in members.items():
         for peer in members:
             await transport.send(node(peer), b"from %d" % number)
@@ -144,20 +148,20 @@ async def test_fifty_megabytes_by_ranges(stage: Stage) -> None:
         assert part
         got += part
     assert hashlib.sha256(got).digest() == hashlib.sha256(blob).digest()
-    assert await one.fetch(node(1), DIGEST, 7, 5, SECOND) == blob[7:12]
-    assert await one.fetch(node(1), DIGEST, len(blob), 5, SECOND) == b""
+    assert await one.fetch(node(1), DIGEST, 7, 5, PATIENCE) == blob[7:12]
+    assert await one.fetch(node(1), DIGEST, len(blob), 5, PATIENCE) == b""
 
 
 async def test_an_absent_blob_is_none(stage: Stage) -> None:
     (one, _), _ = await stage.pair()
-    assert await one.fetch(node(1), DIGEST, 0, 10, SECOND) is None
+    assert await one.fetch(node(1), DIGEST, 0, 10, PATIENCE) is None
 
 
 async def test_a_fetch_from_nobody_fails_in_time(stage: Stage) -> None:
     (one, _), _ = await stage.pair()
     began = time.monotonic()
     with pytest.raises(WorldError, match="peer"):
-        await one.fetch(node(5), DIGEST, 0, 10, SECOND)
+        await one.fetch(node(5), DIGEST, 0, 10, Millis(1000))
     assert time.monotonic() - began < 3
 
 
@@ -189,7 +193,7 @@ async def test_a_failing_blob_source_is_a_world_error(stage: Stage) -> None:
     other, _ = await stage.enter(1)
     await until(lambda: node(0) in other.peers())
     with pytest.raises(WorldError, match="could not read"):
-        await other.fetch(node(0), DIGEST, 0, 10, SECOND)
+        await other.fetch(node(0), DIGEST, 0, 10, PATIENCE)
 
 
 async def test_a_handler_may_send_and_fetch(stage: Stage) -> None:
@@ -197,7 +201,7 @@ async def test_a_handler_may_send_and_fetch(stage: Stage) -> None:
     fetched: list[bytes | None] = []
 
     async def handle(sender: NodeId, message: bytes) -> None:
-        fetched.append(await transport.fetch(sender, DIGEST, 0, 10, SECOND))
+        fetched.append(await transport.fetch(sender, DIGEST, 0, 10, PATIENCE))
         await transport.send(sender, b"thanks")
 
     await transport.start(handle, Receiver().source)
@@ -233,7 +237,7 @@ async def test_ids_of_the_wrong_size_are_refused(stage: Stage) -> None:
     with pytest.raises(InvalidField, match="peer"):
         await transport.send(NodeId(b"short"), b"")
     with pytest.raises(InvalidField, match="digest"):
-        await transport.fetch(node(1), Digest(b"short"), 0, 1, SECOND)
+        await transport.fetch(node(1), Digest(b"short"), 0, 1, PATIENCE)
 
 
 async def test_a_node_that_comes_back_is_reached_again(stage: Stage) -> None:
@@ -248,7 +252,40 @@ async def test_a_node_that_comes_back_is_reached_again(stage: Stage) -> None:
         await other.send(node(0), b"back %d" % round_number)
         hello = (node(0), b"hello again %d" % round_number)
         await until(lambda receiver=receiver, hello=hello: hello in receiver.messages)
-    await until(lambda: len(first.messages) == 3)
+        await until(lambda number=round_number: (node(1), b"back %d" % number) in first.messages)
+
+
+async def test_a_member_is_heard_from_its_joining_to_its_removal(stage: Stage) -> None:
+    one = stage.mesh.make(0)
+    one.set_members(nodes(0, 1, *HUBS))
+    first = await started(one)
+    stage.open.append(one)
+    (other, _), (late, third) = await stage.enter(1), await stage.enter(2)
+    first.blobs[DIGEST] = b"blob"
+    await until(lambda: node(1) in one.peers() and other.peers() >= nodes(0, 2))
+    assert node(2) not in one.peers()
+
+    one.set_members(nodes(0, 1, 2, *HUBS))
+    await until(lambda: node(2) in one.peers() and node(0) in late.peers())
+    await late.send(node(0), b"joined")
+    await until(lambda: first.messages)
+    assert await late.fetch(node(0), DIGEST, 0, 4, PATIENCE) == b"blob"
+
+    one.set_members(nodes(0, 1, *HUBS))
+    assert node(2) not in one.peers()
+    await late.send(node(0), b"removed")
+    await one.send(node(2), b"for members")
+    with pytest.raises(WorldError, match="peer"):
+        await late.fetch(node(0), DIGEST, 0, 4, Millis(300))
+    await other.send(node(0), b"still here")
+    await until(lambda: len(first.messages) > 1)
+    assert (first.messages, third.messages) == ([(node(2), b"joined"), (node(1), b"still here")], [])
+
+
+async def test_a_node_that_is_no_member_itself_has_no_peers(stage: Stage) -> None:
+    (one, _), _ = await stage.pair()
+    one.set_members(nodes(1, *HUBS))
+    assert one.peers() == frozenset()
 
 
 async def test_a_node_reaches_itself(stage: Stage) -> None:
@@ -268,7 +305,7 @@ async def test_closing_twice_is_fine_and_a_closed_transport_says_so(stage: Stage
     with pytest.raises(WorldError, match="closed"):
         await one.send(node(1), b"")
     with pytest.raises(WorldError, match="closed"):
-        await one.fetch(node(1), DIGEST, 0, 1, SECOND)
+        await one.fetch(node(1), DIGEST, 0, 1, PATIENCE)
     await until(lambda: node(0) not in other.peers())
 
 
@@ -286,7 +323,8 @@ async def test_closing_leaves_no_threads_and_no_tasks(stage: Stage) -> None:
     (one, _), (other, second) = await stage.pair()
     second.blobs[DIGEST] = b"blob"
     await one.send(node(1), bytes(1_000_000))
-    assert await one.fetch(node(1), DIGEST, 0, 10, SECOND) == b"blob"
+    assert await one.fetch(node(1), DIGEST, 0, 10, PATIENCE) == b"blob"
     await one.close()
     await other.close()
+    await asyncio.gather(*(hub.close() for hub in stage.open))
     await until(lambda: set(threading.enumerate()) <= threads and asyncio.all_tasks() <= tasks)

@@ -9,10 +9,7 @@ import os
 import signal
 import socket
 import ssl
-import subprocess
-import sys
 import time
-from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -21,15 +18,18 @@ import zenoh
 from tests.support import certificates
 from tests.support.capture import Recorder, Tee, read_wire_log, shared_windows
 from tests.support.certificates import lifetime
-from tests.support.mesh_process import to_json
-from tests.support.meshes import NETWORK_ID, Receiver, ZenohMesh, node, started, until
+from tests.support.mesh_fixtures import Process
+from tests.support.meshes import NETWORK_ID, Receiver, ZenohMesh, framed, node, own_software, started, until
 
-from quorate.adapters.transport.mesh_settings import Credentials, KeyNames, session_options
+from quorate.adapters.transport.key_names import Channel, KeyNames
+from quorate.adapters.transport.mesh_settings import Credentials
+from quorate.adapters.transport.ranges import HEAD_BYTES
+from quorate.adapters.transport.session_options import peer_options
 from quorate.adapters.transport.zenoh import ZenohTransport
+from quorate.crypto.wrapping import SealKey
 from quorate.errors import BadSignature, InvalidField, PortTaken, QuorateError, UnreadableFile, WorldError
 from quorate.model.units import DAY_MS, Digest, Millis, NodeId
 
-ROOT = Path(__file__).resolve().parents[2]
 STRANGER_GIVEN_UP_S = 1.0
 """Longer than several rounds of connecting, so that a stranger who could get in would be in."""
 
@@ -37,70 +37,6 @@ STRANGER_GIVEN_UP_S = 1.0
 @pytest.fixture
 def mesh(tmp_path: Path) -> ZenohMesh:
     return ZenohMesh(tmp_path / "mesh")
-
-
-@pytest.fixture
-async def opened() -> AsyncIterator[list[ZenohTransport]]:
-    """Transports put here are closed at the end."""
-    transports: list[ZenohTransport] = []
-    yield transports
-    for transport in transports:
-        await transport.close()
-
-
-class Process:
-    """A node in a process of its own."""
-
-    def __init__(self, mesh: ZenohMesh, number: int, folder: Path, **changes: Any) -> None:
-        path = folder / f"node-{number}.json"
-        path.write_text(to_json(mesh.settings(number, **changes)))
-        self.events: list[dict[str, Any]] = []
-        self.process = subprocess.Popen(
-            [sys.executable, "-m", "tests.support.mesh_process", str(path)],
-            cwd=ROOT,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-        )
-        assert self.process.stdout is not None
-        os.set_blocking(self.process.stdout.fileno(), False)
-        self._partial = b""
-
-    def poll(self) -> list[dict[str, Any]]:
-        """Everything it has told so far."""
-        assert self.process.stdout is not None
-        with contextlib.suppress(BlockingIOError):
-            while data := os.read(self.process.stdout.fileno(), 1 << 16):
-                self._partial += data
-        *lines, self._partial = self._partial.split(b"\n")
-        self.events += [json.loads(line) for line in lines]
-        return self.events
-
-    def told(self, key: str) -> list[Any]:
-        return [event[key] for event in self.poll() if key in event]
-
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
-
-    def end(self) -> None:
-        if self.process.poll() is None:
-            assert self.process.stdin is not None
-            self.process.stdin.close()
-            try:
-                self.process.wait(10)
-            except subprocess.TimeoutExpired:
-                self.kill()
-
-
-@pytest.fixture
-def processes() -> Iterator[list[Process]]:
-    """Processes put here are ended at the end."""
-    running: list[Process] = []
-    yield running
-    for process in running:
-        with contextlib.suppress(ProcessLookupError):
-            process.process.send_signal(signal.SIGCONT)
-        process.end()
 
 
 # -- own credentials ------------------------------------------------------------------------------------------------
@@ -168,17 +104,10 @@ async def test_an_expired_certificate_is_refused(mesh: ZenohMesh) -> None:
     await refused(mesh, BadSignature, "not in date", credentials=early)
 
 
-@pytest.mark.parametrize(
-    "endpoint", ["0.0.0.0:7447", "192.0.2.1:7447", "localhost:7447", "127.0.0.1:0", "127.0.0.1", ""]
-)
-async def test_endpoints_that_are_not_loopback_are_refused(mesh: ZenohMesh, endpoint: str) -> None:
-    await refused(mesh, InvalidField, "listen: ", listen=endpoint)
-    await refused(mesh, InvalidField, "connect: ", connect=(endpoint,))
+async def test_addresses_of_another_form_or_machine_are_refused(mesh: ZenohMesh) -> None:
+    await refused(mesh, InvalidField, "listen: ", listen="127.0.0.1")
     await refused(mesh, InvalidField, "connect: ", connect=("127.0.0.1:7447#so_rcvbuf=1",))
-
-
-async def test_members_must_hold_the_node(mesh: ZenohMesh) -> None:
-    await refused(mesh, InvalidField, "members: this node is not among them", members=frozenset({node(1)}))
+    await refused(mesh, WorldError, "listen: .* of this machine", listen="192.0.2.77:7447")
 
 
 async def test_a_taken_port_is_named(mesh: ZenohMesh, opened: list[ZenohTransport]) -> None:
@@ -197,6 +126,7 @@ def handshake(port: int, authority: Path, own: Credentials | None) -> bytes:
     """A TLS client with or without a certificate. Raises what the other side's refusal raises; with TLS 1.3 it comes
     with the first read, so silence for a while means that the server took us."""
     context = ssl.create_default_context(cafile=str(authority))
+    context.check_hostname = False
     if own is not None:
         context.load_cert_chain(own.certificate_path, own.key_path)
     with (
@@ -256,6 +186,48 @@ async def test_a_certified_node_that_is_no_member_is_kept_out(mesh: ZenohMesh, o
         await outsider.fetch(node(0), Digest(bytes(32)), 0, 1, Millis(300))
 
 
+async def test_a_node_does_not_dial_into_a_foreign_certificate(
+    mesh: ZenohMesh, opened: list[ZenohTransport], tmp_path: Path
+) -> None:
+    """Names of hosts are not checked, but the authority still is."""
+    foreign = certificates.Network(tmp_path / "foreign").certify(node(1))
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(foreign.certificate_path, foreign.key_path)
+    with context.wrap_socket(socket.create_server(("127.0.0.1", mesh.ports[1])), server_side=True) as server:
+        server.settimeout(30)
+        opened.append(mesh.make(0))
+        await started(opened[0])
+        with pytest.raises((ssl.SSLError, ConnectionError)):
+            await asyncio.to_thread(server.accept)
+
+
+def first_answer(port: int, group: int, share: bytes) -> bytes:
+    """The first record that answers a ClientHello with only this group (RFC 8446, 4.1.2). It is written by hand,
+    because Python cannot choose a hybrid group."""
+
+    def sized(data: bytes, width: int = 2) -> bytes:
+        return len(data).to_bytes(width, "big") + data
+
+    named = group.to_bytes(2, "big")
+    fields = {43: sized(b"\x03\x04", 1), 13: sized(b"\x04\x03"), 10: sized(named), 51: sized(named + sized(share))}
+    extensions = b"".join(kind.to_bytes(2, "big") + sized(body) for kind, body in fields.items())
+    hello = b"\x03\x03" + os.urandom(32) + b"\x00" + sized(b"\x13\x01") + b"\x01\x00" + sized(extensions)
+    with socket.create_connection(("127.0.0.1", port), 30) as plain:
+        plain.sendall(b"\x16\x03\x01" + sized(b"\x01" + sized(hello, 3)))
+        return plain.recv(7)
+
+
+async def test_the_tls_of_zenoh_has_no_hybrid_key_agreement(mesh: ZenohMesh, opened: list[ZenohTransport]) -> None:
+    """If this fails after an upgrade, Zenoh has learnt X25519MLKEM768: correct S-C38 and ADR 0072."""
+    opened.append(mesh.make(0))
+    await started(opened[0])
+    share = SealKey.generate(os.urandom).public  # the key of ML-KEM-768, then that of X25519, as in TLS
+    classical = await asyncio.to_thread(first_answer, mesh.ports[0], 0x001D, share[-32:])
+    assert (classical[0], classical[5]) == (22, 2), "a ServerHello"
+    hybrid = await asyncio.to_thread(first_answer, mesh.ports[0], 0x11EC, share)
+    assert (hybrid[0], hybrid[6]) == (21, 40), "the alert handshake_failure"
+
+
 def plain_session(port: int) -> zenoh.Session:
     config = zenoh.Config()
     for path, value in {
@@ -278,7 +250,7 @@ async def test_plaintext_is_not_spoken(mesh: ZenohMesh, opened: list[ZenohTransp
     session = await asyncio.to_thread(plain_session, mesh.ports[0])
     try:
         for _ in range(20):
-            session.put(KeyNames.of(NETWORK_ID).inbox(node(0), node(1)), b"\x01in plain")
+            session.put(KeyNames.of(NETWORK_ID).inbox(node(0), 0, Channel.LETTERS, node(1)), framed(b"in plain"))
             await asyncio.sleep(STRANGER_GIVEN_UP_S / 20)
         assert session.info.peers_zid() == []
     finally:
@@ -293,12 +265,7 @@ async def test_plaintext_is_not_spoken(mesh: ZenohMesh, opened: list[ZenohTransp
 
 
 def certified_session(mesh: ZenohMesh, number: int) -> zenoh.Session:
-    """A member that runs its own software: right certificate, no access rules of its own."""
-    config = zenoh.Config()
-    for path, value in session_options(mesh.settings(number)).items():
-        if path != "access_control":
-            config.insert_json5(path, value)
-    return zenoh.open(config)
+    return own_software(peer_options(mesh.settings(number)))
 
 
 async def test_a_member_cannot_listen_for_others_or_stand_in_for_them(
@@ -311,9 +278,11 @@ async def test_a_member_cannot_listen_for_others_or_stand_in_for_them(
     session = await asyncio.to_thread(certified_session, mesh, 2)
     try:
         spies = [
-            session.declare_subscriber(keys.inbox(node(1)), lambda sample: spied.append(sample.payload.to_bytes())),
+            session.declare_subscriber(
+                keys.inbox(node(1), 0, Channel.LETTERS), lambda sample: spied.append(sample.payload.to_bytes())
+            ),
             session.declare_subscriber("q/**", lambda sample: spied.append(sample.payload.to_bytes())),
-            session.declare_queryable(keys.blob(node(1)), lambda query: asked.append(query)),
+            session.declare_subscriber(keys.inbox(node(1), 0, Channel.BLOBS), asked.append),
         ]
         tokens = [session.liveliness().declare_token(keys.up(node(number), "0")) for number in (3, 2)]
         await until(lambda: node(2) in opened[0].peers() and node(1) in opened[0].peers())
@@ -324,9 +293,9 @@ async def test_a_member_cannot_listen_for_others_or_stand_in_for_them(
         assert spied == []
         assert asked == []
         assert node(3) not in opened[0].peers()
-        session.put(keys.inbox(node(0), node(1)), b"\x01under another's name")
-        session.put(keys.inbox(node(0), node(0)), b"\x01under the receiver's own name")
-        session.put(keys.inbox(node(0), node(2)), b"\x01under its own name")
+        session.put(keys.inbox(node(0), 0, Channel.LETTERS, node(1)), framed(b"under another's name"))
+        session.put(keys.inbox(node(0), 0, Channel.LETTERS, node(0)), framed(b"under the receiver's own name"))
+        session.put(keys.inbox(node(0), 0, Channel.LETTERS, node(2)), framed(b"under its own name"))
         await until(lambda: first.messages)
         assert first.messages == [(node(2), b"under its own name")]
         assert len(tokens + spies) == 5  # declarations live as long as their objects
@@ -344,14 +313,14 @@ async def test_bytes_of_another_form_are_refused_and_counted(mesh: ZenohMesh, op
         await until(lambda: node(2) in opened[0].peers())
         bad = [b"", b"\x02version", b"\x00"]
         for payload in bad:
-            session.put(keys.inbox(node(0), node(2)), payload)
-        session.put(keys.inbox(node(0), node(2)), b"\x01good")
+            session.put(keys.inbox(node(0), 0, Channel.LETTERS, node(2)), payload)
+        session.put(keys.inbox(node(0), 0, Channel.LETTERS, node(2)), framed(b"good"))
         await until(lambda: receiver.messages)
         assert receiver.messages == [(node(2), b"good")]
         assert opened[0].refused == len(bad)
-        for request in (b"", b"\x01" + node(2) + bytes(43), b"\x01" + node(2) + bytes(40) + b"\xff" * 4):
-            replies = await asyncio.to_thread(lambda r=request: list(session.get(keys.blob(node(0)), payload=r)))
-            assert [reply.err.payload.to_bytes() for reply in replies] == [b"failed"]
+        for request in (b"", b"\x10" + bytes(51), b"\x10" + bytes(48) + b"\xff" * 4):
+            session.put(keys.inbox(node(0), 0, Channel.BLOBS, node(2)), framed(request))
+        await until(lambda: opened[0].refused == len(bad) + 3)
         token.undeclare()
     finally:
         await asyncio.to_thread(session.close)
@@ -396,7 +365,7 @@ async def test_the_wire_holds_no_plain_bytes_and_the_observers_hold_all(
         assert shared_windows(secret, [bytes(tee.upstream), bytes(tee.downstream)]) == []
         assert log.stat().st_mode & 0o777 == 0o600
         for seen in (recorder.payloads, read_wire_log(log)):
-            assert [len(payload) for payload in seen] == [1 + 4096, 4096]
+            assert [len(payload) for payload in seen] == [1 + 4096, HEAD_BYTES + 4096]
             assert len(shared_windows(secret, seen)) == 4096 - 7
     finally:
         for transport in opened:
@@ -515,5 +484,4 @@ async def test_a_slow_handler_holds_the_sender_back_and_loses_nothing(
         await asyncio.sleep(0.005)
     await asyncio.sleep(0.2)
     gate.set()
-    await until(lambda: len(sizes) + opened[1].shed == count, 20)
-    assert opened[1].shed == 0
+    await until(lambda: len(sizes) == count)

@@ -22,6 +22,7 @@ from typing import Any  # noqa: E402
 
 from quorate.adapters.transport.mesh_settings import Credentials, MeshSettings  # noqa: E402
 from quorate.adapters.transport.zenoh import ZenohTransport  # noqa: E402
+from quorate.crypto.signing import Identity  # noqa: E402
 from quorate.model.units import Digest, NodeId  # noqa: E402
 
 
@@ -33,8 +34,10 @@ def to_json(settings: MeshSettings) -> str:
             "node": settings.node.hex(),
             "listen": settings.listen,
             "connect": settings.connect,
-            "members": settings.members and [member.hex() for member in sorted(settings.members)],
+            "members": [member.hex() for member in sorted(settings.members)],
             "credentials": [str(paths.authority_path), str(paths.certificate_path), str(paths.key_path)],
+            "identity": settings.identity and settings.identity.to_bytes().hex(),
+            "hub": settings.hub,
             "wire_log_path": settings.wire_log_path and str(settings.wire_log_path),
         }
     )
@@ -49,7 +52,9 @@ def from_json(text: str) -> MeshSettings:
         listen=values["listen"],
         credentials=Credentials(*(Path(path) for path in values["credentials"])),
         connect=tuple(values["connect"]),
-        members=members and frozenset(NodeId(bytes.fromhex(member)) for member in members),
+        members=frozenset(NodeId(bytes.fromhex(member)) for member in members),
+        identity=values["identity"] and Identity.from_bytes(bytes.fromhex(values["identity"])),
+        hub=values["hub"],
         wire_log_path=log and Path(log),
     )
 

@@ -3,27 +3,43 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import random
 import time
 from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 from typing import Any, Protocol
 
+import zenoh
 from tests.support import certificates
 from tests.support.ports import free_ports
 from tests.world.wire import Wire
 
 from quorate.adapters.transport.mesh_settings import MeshSettings
+from quorate.adapters.transport.stream import NAME_BYTES, Stream
 from quorate.adapters.transport.zenoh import ZenohTransport
+from quorate.crypto.signing import Identity
+from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.units import Digest, NodeId
 from quorate.ports import Transport
 
 NETWORK_ID = bytes(range(32))
-NODES_MAX = 6
+NODES_MAX = 9
+HUBS = (6, 7)
+
+
+@cache
+def identity(number: int) -> Identity:
+    return Identity.generate(DEFAULT_SUITE, random.Random(number).randbytes)
 
 
 def node(number: int) -> NodeId:
-    return NodeId(bytes([0xA0 + number]) * 32)
+    return identity(number).node_id
+
+
+def nodes(*numbers: int) -> frozenset[NodeId]:
+    return frozenset(map(node, numbers))
 
 
 class Mesh(Protocol):
@@ -43,11 +59,13 @@ class WorldMesh:
 
 
 class ZenohMesh:
-    def __init__(self, folder: Path, *, members: bool = True) -> None:
+    """Without hubs."""
+
+    def __init__(self, folder: Path) -> None:
         self.network = certificates.Network(folder)
         self.ports = free_ports(NODES_MAX)
         self.endpoints = tuple(f"127.0.0.1:{port}" for port in self.ports)
-        self.members = frozenset(node(number) for number in range(NODES_MAX)) if members else None
+        self.members = nodes(*range(NODES_MAX))
 
     def settings(self, number: int, **changes: Any) -> MeshSettings:
         values: dict[str, Any] = {
@@ -60,8 +78,33 @@ class ZenohMesh:
         }
         return MeshSettings(**(values | changes))
 
-    def make(self, number: int) -> ZenohTransport:
-        return ZenohTransport(self.settings(number))
+    def make(self, number: int, **changes: Any) -> ZenohTransport:
+        return ZenohTransport(self.settings(number, **changes))
+
+
+class HubMesh(ZenohMesh):
+    """The nodes of `HUBS` are the hubs that everybody is told of."""
+
+    def settings(self, number: int, **changes: Any) -> MeshSettings:
+        connect = tuple(self.endpoints[hub] for hub in HUBS)
+        own = {"identity": identity(number), "hub": number in HUBS, "connect": connect}
+        return super().settings(number, **(own | changes))
+
+
+def own_software(options: dict[str, str]) -> Any:
+    """The session of a node that runs its own software: right certificate, no access rules of its own."""
+    config = zenoh.Config()
+    for path, value in options.items():
+        if path != "access_control":
+            config.insert_json5(path, value)
+    return zenoh.open(config)
+
+
+def framed(message: bytes) -> bytes:
+    """`message` as the first frame of a new stream."""
+    frames: list[bytes] = []
+    Stream(os.urandom(NAME_BYTES), frames.append).send(message)
+    return frames[0]
 
 
 class Receiver:
@@ -85,7 +128,7 @@ async def started(transport: Transport) -> Receiver:
     return receiver
 
 
-async def until(condition: Callable[[], Any], seconds: float = 10.0) -> None:
+async def until(condition: Callable[[], Any], seconds: float = 30.0) -> None:
     """Waits for a condition, or fails the test."""
     deadline = time.monotonic() + seconds
     while not condition():

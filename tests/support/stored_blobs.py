@@ -3,23 +3,20 @@ in the node's store instead."""
 
 from __future__ import annotations
 
-import struct
 from pathlib import Path
 
 from tests.support.capture import read_wire_log
 from tests.support.network import Network
 
-from quorate.model.units import DIGEST_BYTES
-
-REQUEST = struct.Struct(">32sQI")
+from quorate.adapters.transport.ranges import HEAD_BYTES, RANGE
 
 
 def asked_for(network: Network, name: str, digest: bytes, after: int = 0) -> list[int]:
     """The offsets at which a node asked its peers for this blob, in order; `after` leaves out earlier payloads."""
     offsets = []
     for payload in read_wire_log(network.home / name / "wire.log")[after:]:
-        if len(payload) == 1 + DIGEST_BYTES + REQUEST.size:
-            wanted, offset, size = REQUEST.unpack_from(payload, 1 + DIGEST_BYTES)
+        if len(payload) == HEAD_BYTES + RANGE.size:
+            wanted, offset, size = RANGE.unpack_from(payload, HEAD_BYTES)
             if wanted == digest and size > 1:  # a question for one byte only looks for holders
                 offsets.append(offset)
     return offsets

@@ -36,7 +36,6 @@ from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.consensus import Voter
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer
-from quorate.model.units import NodeId
 from quorate.node.admission.renewal import Papers
 from quorate.node.config import NodeConfig, load_genesis
 from quorate.node.role import Role
@@ -59,14 +58,14 @@ def build(config: NodeConfig) -> Shell:
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s")
     genesis = load_genesis(Path(config.home))
     identity = Identity.from_bytes(read_secret(config.folder / "identity.key"))
-    node = Shell(genesis, value_digest(genesis), identity, _ports(config, genesis, identity.node_id), config.keep_days)
+    node = Shell(genesis, value_digest(genesis), identity, _ports(config, genesis, identity), config.keep_days)
     for role in config.roles:
         node.take(ROLES[role](config, node))
     return node
 
 
-def _ports(config: NodeConfig, genesis: Genesis, node: NodeId) -> Ports:
-    folder = config.folder
+def _ports(config: NodeConfig, genesis: Genesis, identity: Identity) -> Ports:
+    folder, node = config.folder, identity.node_id
     store = SqliteStore(folder / "store.db")
     settings = MeshSettings(
         network=value_digest(genesis),
@@ -75,6 +74,8 @@ def _ports(config: NodeConfig, genesis: Genesis, node: NodeId) -> Ports:
         credentials=Credentials(Path(config.home) / "authority.pem", folder / "tls.pem", folder / "tls.key"),
         connect=config.connect,
         members=frozenset({node}),  # the node names the others before it starts the transport
+        identity=identity if genesis.hubs else None,
+        hub=config.hub,
         wire_log_path=folder / "wire.log" if config.wire_log else None,
     )
     blobs = FileBlobs(folder / "blobs", rows=store)

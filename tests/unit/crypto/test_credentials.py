@@ -206,7 +206,7 @@ def handshake(server: ssl.SSLContext, client: ssl.SSLContext) -> tuple[ssl.SSLOb
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     sides = [
         server.wrap_bio(to_server, to_client, server_side=True),
-        client.wrap_bio(to_client, to_server, server_hostname="localhost"),
+        client.wrap_bio(to_client, to_server),
     ]
     for _ in range(6):
         for side in sides:
@@ -222,6 +222,7 @@ def context(purpose: ssl.Purpose, trusted: bytes, key: TlsKey, leaf: bytes, fold
     (folder / "leaf.pem").write_bytes(leaf)
     made = ssl.create_default_context(purpose, cadata=trusted.decode())
     made.minimum_version = ssl.TLSVersion.TLSv1_3
+    made.check_hostname = False
     made.verify_mode = ssl.CERT_REQUIRED
     made.load_cert_chain(folder / "leaf.pem", folder / "key.pem")
     return made

@@ -41,7 +41,11 @@ class Lane:
         # only the loop starts `_drain`, so if it is not running now, no queued message can overtake this one
         if not self._draining and self._unheard_bytes <= STRAIGHT_BYTES_MAX:
             self._put(payload)
-            return
+        else:
+            self.queue(payload)
+
+    def queue(self, payload: bytes) -> None:
+        """Leaves the message to a worker thread in any case."""
         with self._lock:
             if self._queued_bytes + len(payload) > QUEUE_BYTES_MAX:
                 self.shed += 1

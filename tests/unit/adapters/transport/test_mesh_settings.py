@@ -8,17 +8,14 @@ from pathlib import Path
 
 import pytest
 from tests.support.certificates import Network
-from tests.support.meshes import NETWORK_ID, node
+from tests.support.meshes import NETWORK_ID, identity, node
 
-from quorate.adapters.transport.mesh_settings import (
-    MEMBERS_MAX,
-    KeyNames,
-    MeshSettings,
-    access_rules,
-    check_settings,
-    session_options,
-)
-from quorate.errors import InvalidField, QuorateError
+from quorate.adapters.transport.endpoints import parse_endpoint
+from quorate.adapters.transport.key_names import Channel, KeyNames
+from quorate.adapters.transport.limits import DIRECT_MEMBERS_MAX, MEMBERS_MAX, check_room
+from quorate.adapters.transport.mesh_settings import MeshSettings, check_settings
+from quorate.adapters.transport.session_options import peer_options, peer_rules
+from quorate.errors import InvalidField, PolicyRefused, QuorateError
 from quorate.model.units import DAY_MS, Millis, NodeId
 
 KEYS = KeyNames.of(NETWORK_ID)
@@ -31,9 +28,7 @@ def settings(tmp_path: Path) -> MeshSettings:
 
 
 def test_keys_name_network_and_node() -> None:
-    assert KEYS.inbox(node(0)) == f"q/0001020304050607/{'a0' * 32}/in/*"
-    assert KEYS.sender(KEYS.inbox(node(0), node(1))) == node(1)
-    assert KEYS.blob(node(0)) == f"q/0001020304050607/{'a0' * 32}/blob"
+    assert KEYS.inbox(node(0), 0, Channel.BLOBS) == f"q/0001020304050607/{node(0).hex()}/in/01/*"
     assert KEYS.node_up(KEYS.up(node(1), "1f")) == (node(1), "1f")
 
 
@@ -60,13 +55,12 @@ def test_a_short_network_id_is_refused() -> None:
         KeyNames.of(bytes(7))
 
 
-def test_only_tls_on_loopback_is_configured(settings: MeshSettings) -> None:
-    options = {path: json.loads(value) for path, value in session_options(settings).items()}
+def test_only_tls_is_configured(settings: MeshSettings) -> None:
+    options = {path: json.loads(value) for path, value in peer_options(settings).items()}
     assert options["listen/endpoints"] == ["tls/127.0.0.1:7001"]
     assert options["connect/endpoints"] == ["tls/127.0.0.1:7002"]
     assert options["transport/link/protocols"] == ["tls"]
     assert options["transport/link/tls"]["enable_mtls"] is True
-    assert options["transport/link/tls"]["verify_name_on_connect"] is True
     assert options["scouting/multicast/enabled"] is False
     assert options["transport/shared_memory/enabled"] is False
     assert options["adminspace/enabled"] is False
@@ -76,24 +70,24 @@ def test_only_tls_on_loopback_is_configured(settings: MeshSettings) -> None:
 def test_a_node_does_not_dial_itself(tmp_path: Path) -> None:
     credentials = Network(tmp_path).certify(node(0))
     own = MeshSettings(NETWORK_ID, node(0), "127.0.0.1:7001", credentials, ("127.0.0.1:7001", "127.0.0.1:7002"))
-    assert json.loads(session_options(own)["connect/endpoints"]) == ["tls/127.0.0.1:7002"]
+    assert json.loads(peer_options(own)["connect/endpoints"]) == ["tls/127.0.0.1:7002"]
 
 
 def test_rules_are_per_member_and_the_same_for_any_order_of_members() -> None:
-    rules = access_rules(KEYS, node(0), frozenset({node(0), node(1), node(2)}))
-    assert rules == access_rules(KEYS, node(0), frozenset({node(2), node(1), node(0)}))
+    rules = peer_rules(KEYS, node(0), frozenset({node(0), node(1), node(2)}))
+    assert rules == peer_rules(KEYS, node(0), frozenset({node(2), node(1), node(0)}))
     subjects = rules["subjects"]
-    assert subjects == [{"id": n.hex(), "cert_common_names": [n.hex()]} for n in (node(1), node(2))]
+    assert subjects == [{"id": n.hex(), "cert_common_names": [n.hex()]} for n in sorted((node(1), node(2)))]
     listed = {rule["id"]: rule for rule in rules["rules"]}  # type: ignore[attr-defined, index]
-    assert listed[f"to-{node(1).hex()}"]["key_exprs"] == [KEYS.inbox(node(1), node(0)), KEYS.blob(node(1))]
+    assert listed[f"to-{node(1).hex()}"]["key_exprs"] == [f"{KEYS.prefix}/{node(1).hex()}/in/*/{node(0).hex()}"]
     assert listed[f"to-{node(1).hex()}"]["flows"] == ["egress"]
-    assert listed[f"from-{node(1).hex()}"]["key_exprs"] == [KEYS.inbox(node(0), node(1))]
+    assert listed[f"from-{node(1).hex()}"]["key_exprs"] == [f"{KEYS.prefix}/{node(0).hex()}/in/*/{node(1).hex()}"]
     assert listed[f"from-{node(1).hex()}"]["flows"] == ["ingress"]
 
 
 def test_a_network_of_one_denies_everyone() -> None:
-    rules = access_rules(KEYS, node(0), frozenset({node(0)}))
-    assert (rules["subjects"], rules["policies"], rules["default_permission"]) == (None, None, "deny")
+    rules = peer_rules(KEYS, node(0), frozenset({node(0)}))
+    assert (rules["subjects"], rules["policies"], rules["default_permission"]) == ([], [], "deny")
 
 
 @pytest.mark.parametrize(
@@ -105,7 +99,8 @@ def test_a_network_of_one_denies_everyone() -> None:
         ({"listen": "tcp/127.0.0.1:7000"}, "listen"),
         ({"connect": ("127.0.0.1:7000,tcp/127.0.0.1:7001",)}, "connect"),
         ({"members": frozenset({NodeId(b"short")})}, "members"),
-        ({"members": frozenset(NodeId(n.to_bytes(32, "big")) for n in range(MEMBERS_MAX + 1))}, "members"),
+        ({"hub": True}, "hub"),
+        ({"hub": True, "identity": identity(0), "listen": ""}, "listen"),
     ],
 )
 def test_settings_out_of_bounds_are_refused(settings: MeshSettings, changes: dict[str, object], field: str) -> None:
@@ -120,3 +115,23 @@ def test_time_decides_over_the_certificate(settings: MeshSettings) -> None:
     for off_ms in (-3_600_000, DAY_MS + 3_600_000):
         with pytest.raises(QuorateError, match="not in date"):
             check_settings(settings, Millis(now_ms + off_ms))
+
+
+@pytest.mark.parametrize("text", ["10.0.0.1:7700", "[fd00::1]:1", "a-1.example:65535", "0.0.0.0:7", "[::]:7"])
+def test_an_address_is_written_as_it_was_read(text: str) -> None:
+    assert str(parse_endpoint(text.upper(), "listen")) == text
+
+
+@pytest.mark.parametrize("text", ["", "a", "a:0", "10.0.0.256:1", "10.1:1", "::1:7", "[a]:1", "-a:1", "a:1?x", "a:1\n"])
+def test_other_text_is_no_address(text: str) -> None:
+    with pytest.raises(InvalidField, match=r"^listen: .* is no address"):
+        parse_endpoint(text, "listen")
+
+
+def test_a_full_network_says_what_to_do() -> None:
+    check_room(DIRECT_MEMBERS_MAX - 1, hubs=False)
+    check_room(DIRECT_MEMBERS_MAX, hubs=True)
+    with pytest.raises(PolicyRefused, match=r"full.*network create --hubs"):
+        check_room(DIRECT_MEMBERS_MAX, hubs=False)
+    with pytest.raises(PolicyRefused, match="full"):
+        check_room(MEMBERS_MAX, hubs=True)

@@ -1,0 +1,127 @@
+"""A mesh without hubs: each node has a link to every other, and Zenoh's access rules prove who sent a frame.
+
+The session is opened again when members or certificate change. A node also remembers where its peers listen. Zenoh
+dials a peer that it knows from gossip only once, so a link that broke would otherwise stay broken.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Mapping
+
+from quorate.adapters.transport.attendance import RETURN_S
+from quorate.adapters.transport.endpoints import Endpoint, parse_endpoint
+from quorate.adapters.transport.key_names import BYE, PAUSE, Channel
+from quorate.adapters.transport.mesh_settings import MeshSettings
+from quorate.adapters.transport.routes import Above, Routes
+from quorate.adapters.transport.session_options import peer_options
+from quorate.adapters.transport.zenoh_session import Session
+from quorate.errors import InvalidField
+from quorate.model.units import NodeId
+
+_GATHER_S = 0.05
+_REST_S, _REST_S_A_MEMBER = 0.5, 0.05
+"""A session stands at least this long, so that letters get through while many nodes join."""
+_TOKENS_MAX = 8
+
+
+class DirectRoutes(Routes):
+    def __init__(self, settings: MeshSettings, above: Above) -> None:
+        super().__init__(settings, above, linger_s=0.0)
+        self._tokens: dict[NodeId, set[str]] = {}
+        self._addresses: dict[NodeId, Endpoint] = {}
+        self._is_local = settings.listen.startswith(("127.", "[::1]"))
+        """Only the buffers of loopback are so large that the event loop may send by itself."""
+        self._dialled: set[str] = set()
+        self._missed_at: dict[NodeId, float] = {}
+        self._stale, self._vague = asyncio.Event(), asyncio.Event()
+
+    async def start(self) -> None:
+        await self._open(0, self._options(), self.settings.listen.lower())
+        self.spawn(self._keep_fresh())
+        self.spawn(self._locate())
+
+    def put(self, peer: NodeId, channel: Channel, frame: bytes) -> None:
+        if self._sessions:
+            lane = self._sessions[0].lane(peer, 0, channel)
+            (lane.send if self._is_local else lane.queue)(frame)
+
+    def frame(self, sender: NodeId, channel: Channel, payload: bytes) -> None:
+        if not self.admits(sender):
+            self.refused += 1
+        elif self._sessions:
+            self._sessions[0].lane(sender, 0, Channel.LETTERS).heard()
+            self._above.frame(sender, channel, payload)
+
+    def token(self, session: Session, node: NodeId, word: str, is_up: bool) -> None:
+        if not self.admits(node):
+            return
+        words = self._tokens.setdefault(node, set())
+        if not is_up:
+            words.discard(word)
+            if not words:
+                self.attendance.lost(node)
+                self._missed_at[node] = time.monotonic()
+        elif word == PAUSE:
+            self.attendance.excuse([node])
+        elif word == BYE:
+            self.attendance.forget(node)
+            self._addresses.pop(node, None)
+        elif len(words) < _TOKENS_MAX:
+            words.add(word)
+            self._seen(node, word)
+
+    def _seen(self, node: NodeId, word: str) -> None:
+        self.attendance.seen(node, word.partition("_")[0])
+        self._missed_at.pop(node, None)
+        if self._stale.is_set():
+            self.attendance.excuse([node])
+        with contextlib.suppress(InvalidField):  # it only dials out
+            self._addresses[node] = parse_endpoint(word.rpartition("_")[2], "listen")
+            if self._addresses[node].is_wildcard:
+                self._vague.set()
+        self._above.reached(node)
+
+    def set_members(self, members: frozenset[NodeId]) -> None:
+        super().set_members(members)
+        self._addresses = {node: address for node, address in self._addresses.items() if self.admits(node)}
+        self.attendance.excuse(members)
+        self.renew()
+
+    def renew(self) -> None:
+        self._stale.set()
+
+    def tick(self, silent_s: Mapping[NodeId, float]) -> None:
+        for node in [node for node, at in self._missed_at.items() if time.monotonic() > at + RETURN_S]:
+            del self._missed_at[node]
+            if node in self._addresses and str(self._addresses[node]) not in self._dialled:
+                self.renew()
+
+    def _ended(self, session: Session) -> None:
+        for node in self._tokens:
+            self.attendance.lost(node)
+        self._tokens.clear()
+
+    def _options(self) -> dict[str, str]:
+        self._stale.clear()
+        learned = {str(address) for address in self._addresses.values() if not address.is_wildcard}
+        self._dialled = {*learned, *self.settings.connect}
+        return peer_options(self.settings, learned)
+
+    async def _keep_fresh(self) -> None:
+        while await self._stale.wait():
+            await asyncio.sleep(_GATHER_S)
+            await self._reopen(self._options, self.settings.listen.lower())
+            await asyncio.sleep(_REST_S + _REST_S_A_MEMBER * len(self.settings.members))
+
+    async def _locate(self) -> None:
+        """A peer that listens on all of its addresses is remembered under the one that its link has."""
+        while await self._vague.wait():
+            self._vague.clear()
+            links = await self._sessions[0].links() if self._sessions else {}
+            for node in [node for node, known in self._addresses.items() if known.is_wildcard and node in links]:
+                with contextlib.suppress(InvalidField):
+                    host = parse_endpoint(links[node], "link").host
+                    self._addresses[node] = Endpoint(host, self._addresses[node].port)

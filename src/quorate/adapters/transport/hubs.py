@@ -1,0 +1,168 @@
+"""The links of a mesh with hubs. Hubs are Zenoh routers with links to each other. Every other node is a spoke: it has a
+link to two hubs, and does not listen. Nobody's session changes when a member joins."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import resource
+import secrets
+import time
+from collections.abc import Mapping
+from math import inf
+
+from quorate.adapters.transport.endpoints import parse_endpoint
+from quorate.adapters.transport.limits import MEMBERS_MAX
+from quorate.adapters.transport.mesh_settings import MeshSettings
+from quorate.adapters.transport.relayed import SIDES, RelayedRoutes
+from quorate.adapters.transport.routes import Above
+from quorate.adapters.transport.session_options import hub_options, spoke_options
+from quorate.crypto.digests import digest
+from quorate.crypto.signing import Identity
+from quorate.errors import QuorateError
+from quorate.model.units import NodeId
+
+_LOG = logging.getLogger(__name__)
+_LOOK_S = 0.25
+_STRANGER_S = 3.0
+"""A newcomer may connect this long before the hub has heard of it. A removed node learns of its removal meanwhile."""
+_SETTLE_S = 2.0
+"""A link stands this long before the other one is given up."""
+_SHUN_S = 30.0
+"""A spoke does not give up a link for a hub that failed it within this time."""
+_FILES = 4 * MEMBERS_MAX
+
+
+def ranked_hubs(node: NodeId, hubs: Mapping[NodeId, str]) -> list[str]:
+    """The addresses in the order in which `node` prefers them. Rendezvous hashing spreads the spokes evenly, and a new
+    hub moves only its own share."""
+    return [hubs[hub] for hub in sorted(hubs, key=lambda hub: digest("hub rank", node, hub))]
+
+
+class HubRoutes(RelayedRoutes):
+    """A hub opens its session again only for a new certificate, or to shut out a link of somebody who is no member."""
+
+    def __init__(self, settings: MeshSettings, identity: Identity, above: Above) -> None:
+        super().__init__(settings, identity, above)
+        self._strangers: dict[NodeId, float] = {}
+        self._banned: set[NodeId] = set()
+        self._stale = False
+
+    async def start(self) -> None:
+        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, _FILES)), hard))
+        await self._open(0, self._options(), "0")
+        self.spawn(self._guard())
+
+    def renew(self) -> None:
+        self._stale = True
+
+    def set_members(self, members: frozenset[NodeId]) -> None:
+        self._strangers = {node: since for node, since in self._strangers.items() if node not in members}
+        super().set_members(members)
+
+    def _overdue(self) -> set[NodeId]:
+        return {node for node, since in self._strangers.items() if time.monotonic() > since + _STRANGER_S}
+
+    def _options(self) -> dict[str, str]:
+        self._stale, self._banned = False, self._overdue()
+        return hub_options(self.settings, _dialable(self._hubs).values(), self._banned)
+
+    async def _guard(self) -> None:
+        while True:
+            await asyncio.sleep(_LOOK_S)
+            linked = set(await self._sessions[0].links())
+            for node in linked - self.settings.members:
+                # Each hub waits for another time, so that spokes seldom lose both links at once.
+                self._strangers.setdefault(node, time.monotonic() + secrets.randbelow(8) * _LOOK_S)
+            if self._stale or linked & (self._overdue() - self._banned) or self._banned & self.settings.members:
+                await self._reopen(self._options, "0")
+                await asyncio.sleep(_SETTLE_S)
+
+
+class SpokeRoutes(RelayedRoutes):
+    """A spoke begins with the addresses of its settings, and moves to the hubs that it ranks first."""
+
+    def __init__(self, settings: MeshSettings, identity: Identity, above: Above) -> None:
+        super().__init__(settings, identity, above)
+        self._using: dict[int, str] = {}
+        self._found: dict[str, NodeId] = {}
+        """Whose certificate an address showed. One hub may have several addresses."""
+        self._failed_at: dict[str, float] = {}
+        self._changed_at = -inf
+        self._stale: set[int] = set()
+
+    async def start(self) -> None:
+        for side in SIDES:
+            self.spawn(self._keep_linked(side))
+
+    def renew(self) -> None:
+        self._stale = set(SIDES)
+
+    async def _keep_linked(self, side: int) -> None:
+        while True:
+            address = self._next_address(side)
+            if address is None:
+                await asyncio.sleep(_LOOK_S)
+                continue
+            self._using[side] = address
+            if not await self._use(side, address):
+                self._failed_at[address] = time.monotonic()
+            del self._using[side]
+
+    async def _use(self, side: int, address: str) -> bool:
+        """Keeps a link for as long as it is good. Returns whether this node gave it up by choice."""
+        self._stale.discard(side)
+        try:
+            await self._open(side, spoke_options(self.settings, address), str(side))
+        except QuorateError:
+            if address not in self._failed_at:
+                _LOG.warning("no hub answers at %s; trying on", address)
+            return False
+        self._changed_at = time.monotonic()
+        while (good := await self._is_good(side, address)) and not self._should_move(side, address):
+            await asyncio.sleep(_LOOK_S)
+        self._changed_at = time.monotonic()
+        await self._pause(side)
+        return good
+
+    async def _is_good(self, side: int, address: str) -> bool:
+        for hub in await self._sessions[side].links():
+            self._found[address] = hub
+            return hub in self.settings.members and not (side and self._is_taken(side, address))
+        return False
+
+    def _should_move(self, side: int, address: str) -> bool:
+        if time.monotonic() < self._changed_at + _SETTLE_S:
+            return False
+        best = [self._found.get(hub) for hub in self._best()]
+        is_outranked = len(best) == len(self._sessions) == len(SIDES) and self._found[address] not in best
+        return side in self._stale or is_outranked
+
+    def _best(self) -> list[str]:
+        now = time.monotonic()
+        alive = {node: address for node, address in _dialable(self._hubs).items() if node in self.attendance}
+        # A hub that listens on all of its addresses is known only by the one under which it was dialled.
+        alive |= {node: address for address, node in self._found.items() if node in self.attendance}
+        usable = {node: hub for node, hub in alive.items() if now > self._failed_at.get(hub, -inf) + _SHUN_S}
+        return ranked_hubs(self.settings.node, usable)[: len(SIDES)]
+
+    def _next_address(self, side: int) -> str | None:
+        """The best free hub, or else the address that has not failed for the longest time."""
+        known = [*ranked_hubs(self.settings.node, _dialable(self._hubs)), *self.settings.connect]
+        known.sort(key=lambda address: self._failed_at.get(address, -inf))
+        return next(
+            (one for one in (*self._best(), *known) if self._is_due(one) and not self._is_taken(side, one)), None
+        )
+
+    def _is_due(self, address: str) -> bool:
+        is_stranger = address in self._found and self._found[address] not in self.settings.members
+        return time.monotonic() > self._failed_at.get(address, -inf) + (_SHUN_S if is_stranger else _LOOK_S)
+
+    def _is_taken(self, side: int, address: str) -> bool:
+        other = self._using.get(1 - side, "")
+        return self._found.get(address, address) == self._found.get(other, other)
+
+
+def _dialable(hubs: Mapping[NodeId, str]) -> dict[NodeId, str]:
+    return {node: address for node, address in hubs.items() if not parse_endpoint(address, "hub").is_wildcard}

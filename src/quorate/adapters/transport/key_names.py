@@ -1,0 +1,63 @@
+"""The names of keys in Zenoh.
+
+q/NETWORK/NODE/in/BOX/SENDER    frames for a node; BOX is its side and a channel
+q/NETWORK/NODE/up/WORD          a liveliness token: it stands as long as the session of the node can be reached
+
+A node with links to two hubs has a session for each, its sides 0 and 1. Every other node has only side 0.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from enum import IntEnum
+
+from quorate.errors import InvalidField
+from quorate.model.units import NodeId
+
+_NETWORK_BYTES = 8
+_NODE = re.compile(r"[0-9a-f]{64}")
+_WORD = re.compile(r"[0-9a-z.:\[\]_-]{1,320}")
+PAUSE, BYE = "pause", "bye"
+"""The last token of a session: another session follows, or none."""
+
+
+class Channel(IntEnum):
+    """Letters overtake blobs."""
+
+    LETTERS = 0
+    BLOBS = 1
+
+
+def node_named(text: str) -> NodeId | None:
+    return NodeId(bytes.fromhex(text)) if _NODE.fullmatch(text) else None
+
+
+@dataclass(frozen=True, slots=True)
+class KeyNames:
+    prefix: str
+
+    @classmethod
+    def of(cls, network: bytes) -> KeyNames:
+        if len(network) < _NETWORK_BYTES:
+            limit = f"{_NETWORK_BYTES} bytes or more"
+            raise InvalidField(f"{len(network)} bytes", field="network", limit=limit, fix="give the network id")
+        return cls(f"q/{network[:_NETWORK_BYTES].hex()}")
+
+    def inbox(self, node: NodeId, side: int, channel: Channel, sender: NodeId | None = None) -> str:
+        """The key for frames from `sender` to `node`. Without a sender, the pattern for all senders."""
+        return f"{self.prefix}/{node.hex()}/in/{side}{channel:d}/{sender.hex() if sender is not None else '*'}"
+
+    def up(self, node: NodeId, word: str) -> str:
+        return f"{self.prefix}/{node.hex()}/up/{word}"
+
+    def all_up(self) -> str:
+        return f"{self.prefix}/*/up/*"
+
+    def node_up(self, key: str) -> tuple[NodeId, str] | None:
+        """Decodes an `up` key. None for other keys."""
+        parts = key.split("/")
+        if len(parts) != 5 or "/".join(parts[:2]) != self.prefix or parts[3] != "up" or not _WORD.fullmatch(parts[4]):
+            return None
+        node = node_named(parts[2])
+        return None if node is None else (node, parts[4])

@@ -1,0 +1,87 @@
+"""Asks peers for ranges of blobs, and answers them. Questions and answers are messages, so their sender is proven."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import secrets
+import struct
+from collections.abc import Callable
+
+from quorate.adapters.transport.limits import BLOB_OFFSET_MAX, BLOB_RANGE_BYTES_MAX
+from quorate.errors import WorldError
+from quorate.model.units import Digest, NodeId
+from quorate.ports import BlobSource
+
+RANGE = struct.Struct(">32sQI")
+HEAD_BYTES = 9
+"""A kind, and a random ticket that the answer repeats."""
+_LOG = logging.getLogger(__name__)
+_ASK, _FOUND, _ABSENT, _FAILED, _BUSY, _GONE = (bytes([kind]) for kind in range(16, 22))
+_REASONS = {
+    _BUSY: "the peer is busy",
+    _FAILED: "the peer could not read the blob",
+    _FOUND: "the peer sent more than was asked for",
+    _GONE: "the peer gave no answer",
+}
+_SERVED_AT_ONCE_MAX = 64
+
+
+class Ranges:
+    def __init__(self, blobs: BlobSource, send: Callable[[NodeId, bytes], None]) -> None:
+        self._blobs, self._send = blobs, send
+        self._waiting: dict[tuple[NodeId, bytes], asyncio.Future[bytes]] = {}
+        self._serving: set[asyncio.Task[None]] = set()
+
+    async def fetch(self, peer: NodeId, digest: Digest, offset: int, size: int) -> bytes | None:
+        ticket = secrets.token_bytes(HEAD_BYTES - 1)
+        waiting = self._waiting[peer, ticket] = asyncio.get_running_loop().create_future()
+        try:
+            self._send(peer, _ASK + ticket + RANGE.pack(digest, offset, size))
+            answer: bytes = await waiting
+        finally:
+            del self._waiting[peer, ticket]
+        if answer[:1] == _FOUND and len(answer) <= HEAD_BYTES + size:
+            return answer[HEAD_BYTES:]
+        if answer[:1] == _ABSENT:
+            return None
+        raise WorldError(_REASONS[answer[:1]], field="peer", fix="try again or ask another peer")
+
+    def receive(self, peer: NodeId, message: bytes, *, congested: bool) -> None:
+        """Raises ValueError for other bytes. `congested` says that the peer has not yet taken many earlier answers."""
+        kind, ticket = message[:1], message[1:HEAD_BYTES]
+        if kind in (_FOUND, _ABSENT, _FAILED, _BUSY):
+            waiting = self._waiting.get((peer, ticket))
+            if waiting is not None and not waiting.done():
+                waiting.set_result(message)
+            return
+        if kind != _ASK or len(message) != HEAD_BYTES + RANGE.size:
+            raise ValueError("no question")
+        digest, offset, size = RANGE.unpack_from(message, HEAD_BYTES)
+        if size > BLOB_RANGE_BYTES_MAX or offset > BLOB_OFFSET_MAX:
+            raise ValueError("no range")
+        if congested or len(self._serving) >= _SERVED_AT_ONCE_MAX:
+            self._send(peer, _BUSY + ticket)
+            return
+        task = asyncio.create_task(self._serve(peer, ticket, Digest(digest), offset, size), name="mesh-blob")
+        self._serving.add(task)
+        task.add_done_callback(self._serving.discard)
+
+    async def _serve(self, peer: NodeId, ticket: bytes, digest: Digest, offset: int, size: int) -> None:
+        try:
+            data = await self._blobs(digest, offset, size)
+        except Exception as fault:  # the boundary between the world and the node
+            _LOG.error("blob source failed: %s", type(fault).__name__)
+            self._send(peer, _FAILED + ticket)
+        else:
+            self._send(peer, _ABSENT + ticket if data is None else _FOUND + ticket + data)
+
+    def give_up(self, is_gone: Callable[[NodeId], bool]) -> None:
+        for (peer, _), waiting in self._waiting.items():
+            if is_gone(peer) and not waiting.done():
+                waiting.set_result(_GONE)
+
+    def close(self) -> None:
+        self.give_up(lambda peer: True)
+        for task in self._serving:
+            task.cancel()

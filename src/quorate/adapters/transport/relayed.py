@@ -1,0 +1,188 @@
+"""Frames that hubs carry. A link shows only the hub's certificate, so each frame is sealed under a key of its pair.
+
+Every member can declare any token here, so a token only says where to try. A peer counts as reachable when it has
+granted a key, and no longer when it stops acknowledging. Its grant also says whether it is a hub, and where.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import secrets
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from math import inf
+
+from quorate.adapters.transport.attendance import RETURN_S
+from quorate.adapters.transport.endpoints import parse_endpoint
+from quorate.adapters.transport.key_names import PAUSE, Channel
+from quorate.adapters.transport.lane import Lane
+from quorate.adapters.transport.mesh_settings import MeshSettings
+from quorate.adapters.transport.routes import Above, Routes
+from quorate.adapters.transport.zenoh_session import Session
+from quorate.crypto.pair_keys import ASK, GRANT, PairKeys
+from quorate.crypto.signing import Identity
+from quorate.errors import InvalidField, QuorateError
+from quorate.model.units import NodeId
+
+SIDES = (0, 1)
+_LINGER_S = 1.0
+"""The tokens behind a hub that died may vanish before the hub's own."""
+_ASK_AGAIN_S_MIN, _ASK_AGAIN_S_MAX = 0.3, 4.0
+_SUSPECT_S = 2.0
+_ASKS_A_TICK = 32
+"""Each takes some milliseconds, and a node that starts sees hundreds of peers at once."""
+
+_Way = tuple[Session, int]
+"""A session of this node, and a side of the peer."""
+
+
+@dataclass(slots=True)
+class _Peer:
+    run: str = ""
+    """The run that granted the key. Empty if there is no key that works."""
+    way: _Way | None = None
+    ask_at: float = inf
+    ask_again_s: float = _ASK_AGAIN_S_MIN
+    has_asked: bool = False
+    granted_at: float = -inf
+    tokens: dict[_Way, set[str]] = field(default_factory=dict)
+
+
+class RelayedRoutes(Routes):
+    """The part that hubs and other nodes share."""
+
+    def __init__(self, settings: MeshSettings, identity: Identity, above: Above) -> None:
+        super().__init__(settings, above, _LINGER_S)
+        note = f"{self._run} {settings.listen if settings.hub else ''}"
+        self._keys = PairKeys(identity, settings.network, note.encode(), os.urandom)
+        self._peers: dict[NodeId, _Peer] = {}
+        """Also those who are no members yet: their tokens may come before the ledger's word."""
+        self._hubs: dict[NodeId, str] = {}
+        self._asks_left = _ASKS_A_TICK
+
+    def put(self, peer: NodeId, channel: Channel, frame: bytes) -> None:
+        if peer in self._peers and self._peers[peer].run:
+            self._carry(peer, channel, self._keys.seal(peer, channel, frame))
+
+    def _carry(self, node: NodeId, channel: Channel, payload: bytes) -> None:
+        lane = self._lane(node, channel)
+        if lane is not None:
+            lane.queue(payload)  # all peers share the link, so it may be full whoever has answered
+
+    def _lane(self, node: NodeId, channel: Channel) -> Lane | None:
+        """Frames keep to one way, and so their order. The next way is random, so no hub can hold a pair for ever."""
+        peer = self._peers[node]
+        if not peer.tokens or not self._sessions:
+            return None
+        if peer.way is None or peer.way not in peer.tokens:
+            peer.way = secrets.choice(list(peer.tokens))
+        return peer.way[0].lane(node, peer.way[1], channel)
+
+    def frame(self, sender: NodeId, channel: Channel, payload: bytes) -> None:
+        if not self.admits(sender):
+            self.refused += 1
+            return
+        try:
+            if payload[:1] == ASK:
+                self._asked(sender, payload)
+            elif payload[:1] == GRANT:
+                self._granted(sender, self._keys.accept(sender, payload))
+            else:
+                self._above.frame(sender, channel, self._keys.open(sender, channel, payload))
+        except QuorateError:
+            self.refused += 1
+
+    def _asked(self, node: NodeId, ask: bytes) -> None:
+        grant, note = self._keys.grant(node, ask)
+        peer = self._peers.setdefault(node, _Peer())
+        if peer.has_asked:
+            peer.way = None  # it may ask again because this node's frames do not arrive
+        peer.has_asked = True
+        self._carry(node, Channel.LETTERS, grant)
+        if _read(note)[0] != peer.run:
+            self._want_key(node)
+
+    def _granted(self, node: NodeId, note: bytes) -> None:
+        peer = self._peers.setdefault(node, _Peer())
+        peer.run, address = _read(note)
+        peer.ask_at, peer.ask_again_s, peer.granted_at = inf, _ASK_AGAIN_S_MIN, time.monotonic()
+        self._hubs.pop(node, None)
+        with contextlib.suppress(InvalidField):  # it is no hub
+            self._hubs[node] = str(parse_endpoint(address, "hub"))
+        if peer.tokens:
+            self.attendance.seen(node, peer.run)
+            self._above.reached(node)
+
+    def _want_key(self, node: NodeId) -> None:
+        peer = self._peers[node]
+        if peer.ask_at == inf:
+            peer.ask_at = -inf
+            self._ask(node, peer)
+        else:
+            peer.ask_at = min(peer.ask_at, time.monotonic() + _ASK_AGAIN_S_MIN)
+
+    def _ask(self, node: NodeId, peer: _Peer) -> None:
+        if self._asks_left and peer.tokens and self.admits(node):
+            self._asks_left -= 1
+            peer.way, peer.ask_at = None, time.monotonic() + peer.ask_again_s
+            peer.ask_again_s = min(2 * peer.ask_again_s, _ASK_AGAIN_S_MAX)
+            self._carry(node, Channel.LETTERS, self._keys.ask(node))
+
+    def token(self, session: Session, node: NodeId, word: str, is_up: bool) -> None:
+        if word == PAUSE and is_up:
+            self.attendance.excuse(self.settings.members if node in self._hubs else [node])
+        if not word.endswith(tuple(f"_{side}" for side in SIDES)):
+            return
+        peer, way = self._peers.setdefault(node, _Peer()), (session, int(word[-1]))
+        words = peer.tokens.setdefault(way, set())
+        if not is_up:
+            words.discard(word)
+            if not words:
+                self._closed(node, way)
+            return
+        words.add(word)
+        if not peer.run or word.partition("_")[0] != peer.run or node not in self.attendance:
+            self._want_key(node)
+        else:
+            self.attendance.seen(node, peer.run)
+            self._above.reached(node)
+
+    def _closed(self, node: NodeId, way: _Way) -> None:
+        peer = self._peers[node]
+        del peer.tokens[way]
+        if node in self._hubs:
+            self.attendance.excuse(self.settings.members - {node})
+        if not peer.tokens:
+            self.attendance.lost(node)
+        elif peer.way == way:
+            self._above.reached(node)
+
+    def _ended(self, session: Session) -> None:
+        ways = [(node, way) for node, peer in self._peers.items() for way in peer.tokens if way[0] is session]
+        for node, way in ways:
+            self._closed(node, way)
+
+    def set_members(self, members: frozenset[NodeId]) -> None:
+        super().set_members(members)
+        self._hubs = {node: address for node, address in self._hubs.items() if self.admits(node)}
+        for node, peer in self._peers.items():
+            if not self.admits(node):
+                peer.run, peer.ask_at = "", -inf
+
+    def tick(self, silent_s: Mapping[NodeId, float]) -> None:
+        now, self._asks_left = time.monotonic(), _ASKS_A_TICK
+        for node, peer in list(self._peers.items()):
+            silence_s = min(silent_s.get(node, 0.0), now - peer.granted_at)
+            if silence_s > RETURN_S:
+                self.attendance.forget(node)
+            if peer.ask_at <= now or (silence_s > _SUSPECT_S and peer.ask_at == inf):
+                self._ask(node, peer)
+            if not peer.tokens and node not in self.settings.members:
+                del self._peers[node]
+
+
+def _read(note: bytes) -> tuple[str, str]:
+    run, _, address = note.decode(errors="replace").partition(" ")
+    return run, address

@@ -1,0 +1,119 @@
+"""What the two shapes of a mesh have in common: `direct` links between all nodes, or links to `hubs`."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import logging
+import secrets
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Coroutine, Mapping
+from typing import NamedTuple
+
+from quorate.adapters.transport.attendance import Attendance
+from quorate.adapters.transport.key_names import BYE, PAUSE, Channel, KeyNames
+from quorate.adapters.transport.mesh_settings import MeshSettings
+from quorate.adapters.transport.zenoh_session import Session, open_zenoh
+from quorate.errors import QuorateError
+from quorate.model.units import NodeId
+
+_LOG = logging.getLogger(__name__)
+_CLOSE_PATIENCE_S, _PAUSE_PATIENCE_S = 2.0, 0.5
+_RETRY_S_MIN, _RETRY_S_MAX = 0.05, 2.0
+
+
+class Above(NamedTuple):
+    """What routes need of their transport. `frame` gets only frames of members, with their proven sender."""
+
+    frame: Callable[[NodeId, Channel, bytes], None]
+    reached: Callable[[NodeId], None]
+    waiting_bytes: Callable[[], int]
+
+
+class Routes(ABC):
+    """Takes frames to members, or loses them, and knows who is there."""
+
+    def __init__(self, settings: MeshSettings, above: Above, linger_s: float) -> None:
+        self.settings, self._above = settings, above
+        self.attendance = Attendance(time.monotonic, linger_s)
+        self.refused = self.opened = 0
+        self._run = secrets.token_hex(8)
+        self._sessions: dict[int, Session] = {}
+        self._tasks: list[asyncio.Task[None]] = []
+
+    @abstractmethod
+    async def start(self) -> None: ...
+
+    @abstractmethod
+    def put(self, peer: NodeId, channel: Channel, frame: bytes) -> None: ...
+
+    @abstractmethod
+    def frame(self, sender: NodeId, channel: Channel, payload: bytes) -> None: ...
+
+    @abstractmethod
+    def token(self, session: Session, node: NodeId, word: str, is_up: bool) -> None: ...
+
+    @abstractmethod
+    def renew(self) -> None:
+        """Replaces all sessions soon."""
+
+    @abstractmethod
+    def tick(self, silent_s: Mapping[NodeId, float]) -> None:
+        """`silent_s` says which peers have not acknowledged letters, and for how long."""
+
+    @abstractmethod
+    def _ended(self, session: Session) -> None:
+        """Forgets the tokens that `session` saw."""
+
+    def set_members(self, members: frozenset[NodeId]) -> None:
+        before, self.settings = self.settings.members, dataclasses.replace(self.settings, members=members)
+        for node in before:
+            if not self.admits(node):
+                self.attendance.forget(node)
+
+    def admits(self, node: NodeId) -> bool:
+        own, members = self.settings.node, self.settings.members
+        return node != own and node in members and own in members
+
+    def waiting_bytes(self) -> int:
+        return self._above.waiting_bytes()
+
+    async def linked(self) -> list[NodeId]:
+        return sorted([node for session in list(self._sessions.values()) for node in await session.links()])
+
+    def spawn(self, work: Coroutine[None, None, None]) -> None:
+        self._tasks.append(asyncio.create_task(work, name="mesh"))
+
+    async def close(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        sessions, self._sessions = self._sessions, {}
+        closing = (session.close(BYE, _CLOSE_PATIENCE_S) for session in sessions.values())
+        await asyncio.gather(*self._tasks, *closing, return_exceptions=True)
+
+    async def _open(self, side: int, options: Mapping[str, str], detail: str) -> None:
+        """The token has the run, a number that tells the sessions of one run apart, and `detail`."""
+        opened = await open_zenoh(options, self.settings.listen)
+        self.opened += 1
+        self._sessions[side] = Session(opened, KeyNames.of(self.settings.network), self.settings.node, self)
+        self._sessions[side].declare(side, f"{self._run}_{self.opened}_{detail}")
+
+    async def _pause(self, side: int) -> None:
+        session = self._sessions.pop(side)
+        self.attendance.excuse(self.settings.members)
+        self._ended(session)
+        await session.close(PAUSE, _PAUSE_PATIENCE_S)
+
+    async def _reopen(self, options: Callable[[], Mapping[str, str]], detail: str) -> None:
+        """Replaces a session that listens. Zenoh fixes rules and addresses when a session opens."""
+        await self._pause(0)
+        wait_s = _RETRY_S_MIN
+        while 0 not in self._sessions:
+            try:
+                await self._open(0, options(), detail)
+            except QuorateError as fault:
+                _LOG.warning("the mesh did not open again yet: %s", fault)
+                await asyncio.sleep(wait_s)
+                wait_s = min(2 * wait_s, _RETRY_S_MAX)
+        self.attendance.excuse(self.settings.members)  # the others reopen at about the same time

@@ -1,0 +1,150 @@
+"""The configurations of Zenoh sessions, as paths with JSON values (Zenoh 1.x, DEFAULT_CONFIG.json5).
+
+A certificate comes from the network's own authority, and its common name is the node's id. Access rules go by it.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+
+from quorate.adapters.transport.endpoints import parse_endpoint
+from quorate.adapters.transport.key_names import KeyNames
+from quorate.adapters.transport.limits import BLOB_RANGE_BYTES_MAX, MEMBERS_MAX, MESSAGE_BYTES_MAX
+from quorate.adapters.transport.mesh_settings import MeshSettings
+from quorate.model.units import NodeId
+
+_OVERHEAD_BYTES_MAX = 4096
+_DIAL_MS = 4000
+_PUT_US_MAX = "transport/link/tx/queue/congestion_control/block/wait_before_close"
+"""Zenoh closes a link that does not take a whole frame in this time. A range takes seconds on a link with losses."""
+_OWNED = ["declare_subscriber", "liveliness_token"]
+_WATCHED = ["liveliness_query", "declare_liveliness_subscriber"]
+_UNUSED = ["delete", "query", "reply", "declare_queryable"]
+
+
+def peer_options(settings: MeshSettings, learned: Iterable[str] = ()) -> dict[str, str]:
+    """For a node in a network without hubs. It dials everybody whom its peers tell it of."""
+    rules = peer_rules(KeyNames.of(settings.network), settings.node, settings.members)
+    return _options(settings, {"mode": "peer", "access_control": rules, **_endpoints(settings, learned)})
+
+
+def hub_options(settings: MeshSettings, learned: Iterable[str] = (), banned: Iterable[NodeId] = ()) -> dict[str, str]:
+    """For a hub. It dials every other hub, and carries the frames of all certificates but the `banned` ones."""
+    own = {
+        "mode": "router",
+        "scouting/delay": 0,
+        "scouting/gossip/autoconnect": {"router": ["router"]},
+        _PUT_US_MAX: 10_000_000,  # meanwhile the hub takes nothing else from that sender
+        "timestamping/enabled": False,
+        "access_control": _hub_rules(sorted(node.hex() for node in banned)),
+    }
+    return _options(settings, own | _endpoints(settings, learned))
+
+
+def spoke_options(settings: MeshSettings, hub: str) -> dict[str, str]:
+    """For one link to one hub. The session does not open if the hub does not answer."""
+    own = {
+        "mode": "client",
+        "listen/endpoints": [],
+        "connect/endpoints": [_locator(hub)],
+        "connect/timeout_ms": 0,
+        "connect/exit_on_failure": True,
+        "transport/unicast/open_timeout": _DIAL_MS,
+        "scouting/gossip/enabled": False,
+    }
+    return _options(settings, own)
+
+
+def _locator(address: str) -> str:
+    """Zenoh's TLS takes the brackets of an IPv6 address for a part of the server's name, and then cannot dial it."""
+    host, port = parse_endpoint(address, "address")
+    return f"tls/{host}:{port}"
+
+
+def _endpoints(settings: MeshSettings, learned: Iterable[str]) -> dict[str, object]:
+    given = [_locator(address) for address in settings.connect if address != settings.listen]
+    # There may be hundreds of these, and some never answer.
+    others = sorted(set(learned) - {settings.listen, *settings.connect})
+    return {
+        "listen/endpoints": [_locator(settings.listen)] if settings.listen else [],
+        "connect/endpoints": given + [f"{_locator(address)}#retry_period_max_ms={_DIAL_MS}" for address in others],
+    }
+
+
+def _options(settings: MeshSettings, own: Mapping[str, object]) -> dict[str, str]:
+    """Overrides every default that would open a socket or a file."""
+    paths = settings.credentials
+    options: dict[str, object] = {
+        "listen/timeout_ms": 0,
+        "listen/exit_on_failure": True,
+        "connect/timeout_ms": -1,
+        "connect/exit_on_failure": False,
+        "connect/retry": {"period_init_ms": 50, "period_max_ms": 400, "period_increase_factor": 2.0},
+        "open/return_conditions": {"connect_scouted": False, "declares": False},
+        "scouting/multicast/enabled": False,
+        "scouting/gossip/enabled": True,
+        "adminspace/enabled": False,
+        "plugins_loading/enabled": False,
+        "transport/shared_memory/enabled": False,
+        "transport/unicast/max_sessions": 2 * MEMBERS_MAX,
+        "transport/link/protocols": ["tls"],
+        "transport/link/rx/max_message_size": max(MESSAGE_BYTES_MAX, BLOB_RANGE_BYTES_MAX) + _OVERHEAD_BYTES_MAX,
+        _PUT_US_MAX: 30_000_000,
+        "transport/link/tls": {
+            "root_ca_certificate": str(paths.authority_path),
+            "listen_certificate": str(paths.certificate_path),
+            "listen_private_key": str(paths.key_path),
+            "connect_certificate": str(paths.certificate_path),
+            "connect_private_key": str(paths.key_path),
+            "enable_mtls": True,
+            # The chain is still checked. A certificate names a node and no address.
+            "verify_name_on_connect": False,
+            "close_link_on_expiration": True,
+        },
+        **own,
+    }
+    return {path: json.dumps(value) for path, value in options.items()}
+
+
+def peer_rules(keys: KeyNames, node: NodeId, members: frozenset[NodeId]) -> dict[str, object]:
+    """A member may declare only its own inboxes and tokens, and put only under its own name. Frames for a member leave
+    only towards its certificate. Everything else is denied. So the certificate proves the sender of each frame."""
+    prefix, me = keys.prefix, node.hex()
+    rules = [
+        _rule("of-me", ["egress"], _OWNED, f"{prefix}/{me}/**"),
+        _rule("watch", ["ingress", "egress"], _WATCHED, keys.all_up()),
+    ]
+    others = sorted(member.hex() for member in members if member != node)
+    for other in others:
+        rules.append(_rule(f"of-{other}", ["ingress"], _OWNED, f"{prefix}/{other}/**"))
+        rules.append(_rule(f"from-{other}", ["ingress"], ["put"], f"{prefix}/{me}/in/*/{other}"))
+        rules.append(_rule(f"to-{other}", ["egress"], ["put"], f"{prefix}/{other}/in/*/{me}"))
+    policies = [
+        {"subjects": [other], "rules": ["of-me", "watch", f"of-{other}", f"from-{other}", f"to-{other}"]}
+        for other in others
+    ]
+    return {
+        "enabled": True,
+        "default_permission": "deny",
+        "rules": rules,
+        "subjects": [{"id": other, "cert_common_names": [other]} for other in others],
+        "policies": policies,
+    }
+
+
+def _hub_rules(banned: list[str]) -> dict[str, object]:
+    if not banned:
+        return {"enabled": False}
+    everything = _rule("all", ["ingress", "egress"], ["put", *_OWNED, *_WATCHED, *_UNUSED], "**")
+    return {
+        "enabled": True,
+        "default_permission": "allow",
+        "rules": [everything | {"permission": "deny"}],
+        "subjects": [{"id": "banned", "cert_common_names": banned}],
+        "policies": [{"subjects": ["banned"], "rules": ["all"]}],
+    }
+
+
+def _rule(name: str, flows: list[str], messages: list[str], key: str) -> dict[str, object]:
+    return {"id": name, "permission": "allow", "flows": flows, "messages": messages, "key_exprs": [key]}

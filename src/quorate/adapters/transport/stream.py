@@ -1,0 +1,94 @@
+"""Numbers the messages between two nodes, so that a reopened session or a dead hub loses none of them.
+
+The sender keeps a message until a frame of the receiver acknowledges it. If none comes, the sender sends a probe. The
+probe travels behind the messages, so its answer shows whether any were lost. Only then are they sent again: a slow link
+never gets copies. A stream lives in memory. It spares a node the wait for its own retries, and does not replace them.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections import deque
+from collections.abc import Callable
+
+from quorate.model.units import MIB
+
+KEPT_BYTES_MAX = 32 * MIB
+NAME_BYTES = 8
+_MESSAGE, _PROBE, _ANSWER = range(2, 5)
+_HEAD = struct.Struct(">BQ8sQ8sQ")
+"""Kind and number; this end's name and the last number that it has let go; the other end's name and the last number
+that arrived from it."""
+
+
+class Stream:
+    """One end. `name` is random, so that the other end notices a new beginning. `put` sends a frame, or loses it."""
+
+    def __init__(self, name: bytes, put: Callable[[bytes], None]) -> None:
+        self._name, self._put = name, put
+        self._kept: deque[bytes] = deque()
+        self._let_go = self._sent_at_tick = 0
+        self._other, self._arrived = bytes(NAME_BYTES), 0
+        self._probes = 0
+        self._asked: tuple[int, int] | None = None
+        """The first probe without an answer, and the last message before it."""
+        self.kept_bytes = 0
+        self.silent_ticks = 0
+        """For how long messages have waited without any frame from the other end."""
+
+    def send(self, message: bytes) -> None:
+        self._kept.append(message)
+        self.kept_bytes += _HEAD.size + len(message)
+        while self.kept_bytes > KEPT_BYTES_MAX:
+            self._release(self._let_go + 1)
+        self._frame(_MESSAGE, self._sent, message)
+
+    def tick(self) -> None:
+        if self._let_go < self._sent_at_tick:
+            self.silent_ticks += 1
+            self.probe()
+        self._sent_at_tick = self._sent
+
+    def probe(self) -> None:
+        if self._kept:
+            self._probes += 1
+            self._asked = self._asked or (self._probes, self._sent)
+            self._frame(_PROBE, self._probes)
+
+    def receive(self, frame: bytes) -> bytes | None:
+        """The message in `frame`, if it is the next one. Raises ValueError for bytes that are no frame."""
+        if len(frame) < _HEAD.size or frame[0] not in (_MESSAGE, _PROBE, _ANSWER):
+            raise ValueError("no frame")
+        kind, number, other, let_go, name, arrived = _HEAD.unpack_from(frame)
+        self._arrived = max(self._arrived, let_go) if other == self._other else let_go
+        self._other, self.silent_ticks = other, 0
+        if name == self._name:
+            self._release(arrived)
+        if kind == _PROBE:
+            self._frame(_ANSWER, number)
+        elif kind == _ANSWER:
+            self._answered(number)
+        elif number == self._arrived + 1:
+            self._arrived = number
+            return frame[_HEAD.size :]
+        return None
+
+    def _answered(self, probe: int) -> None:
+        if self._asked is None or probe < self._asked[0]:
+            return
+        lost, self._asked = self._let_go < self._asked[1], None
+        if lost:
+            for number, message in enumerate(self._kept, self._let_go + 1):
+                self._frame(_MESSAGE, number, message)
+
+    @property
+    def _sent(self) -> int:
+        return self._let_go + len(self._kept)
+
+    def _release(self, number: int) -> None:
+        while self._kept and self._let_go < number:
+            self.kept_bytes -= _HEAD.size + len(self._kept.popleft())
+            self._let_go += 1
+
+    def _frame(self, kind: int, number: int, body: bytes = b"") -> None:
+        self._put(_HEAD.pack(kind, number, self._name, self._let_go, self._other, self._arrived) + body)

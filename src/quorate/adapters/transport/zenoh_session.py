@@ -1,0 +1,202 @@
+"""One session of Zenoh (eclipse-zenoh 1.10), as the event loop sees it. Only this file imports the library.
+
+Zenoh uses its own threads: a reader thread for each channel takes frames, a `Bridge` passes everything to the event
+loop, and worker threads do all work that may block (large data, or a peer that has stopped reading).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+import threading
+import time
+from collections.abc import Callable, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any, Protocol, TypeVar
+
+import zenoh
+
+from quorate.adapters.transport.bridge import Bridge
+from quorate.adapters.transport.key_names import Channel, KeyNames, node_named
+from quorate.adapters.transport.lane import Lane
+from quorate.adapters.transport.limits import INBOX_BYTES_MAX
+from quorate.errors import PortTaken, WorldError
+from quorate.model.units import NodeId
+
+_READ_AHEAD_FRAMES = 64
+_SENDER_THREADS = 4
+_FULL_PAUSE_S = 0.005
+_LAST_WORD_S = 0.03
+_PRIORITIES = {Channel.LETTERS: zenoh.Priority.DATA, Channel.BLOBS: zenoh.Priority.DATA_LOW}
+_SOURCE_PLACE = re.compile(r" at \S+\.rs:\d+\.?")
+"""The place in Zenoh's source code in its error texts. It is removed, because it does not help a user."""
+
+_T = TypeVar("_T")
+
+
+class Listener(Protocol):
+    """Hears what a session receives. The nodes are those that the keys name."""
+
+    def frame(self, sender: NodeId, channel: Channel, payload: bytes) -> None: ...
+
+    def token(self, session: Session, node: NodeId, word: str, is_up: bool) -> None: ...
+
+    def waiting_bytes(self) -> int:
+        """How much waits for the node's handler. A reader thread asks this."""
+
+
+class Session:
+    """Its methods run on the event loop unless their docstring names another thread."""
+
+    def __init__(self, session: zenoh.Session, keys: KeyNames, node: NodeId, listener: Listener) -> None:
+        self._session, self._keys, self._node, self._listener = session, keys, node, listener
+        self._bridge = Bridge(asyncio.get_running_loop())
+        self._senders = [ThreadPoolExecutor(_SENDER_THREADS, "zenoh-send") for _ in Channel]
+        self._lanes: dict[tuple[NodeId, int, Channel], Lane] = {}
+        self._readers: list[threading.Thread] = []
+        self._declared: list[Any] = []
+        self._read_bytes, self._received_bytes = [0 for _ in Channel], [0 for _ in Channel]
+        self._closing = False
+
+    def declare(self, side: int, word: str) -> None:
+        """Opens the inboxes of `side`. The token `word` comes last, so that they work when others see it."""
+        for channel in Channel:
+            frames = self._session.declare_subscriber(
+                self._keys.inbox(self._node, side, channel),
+                zenoh.handlers.FifoChannel(_READ_AHEAD_FRAMES),
+                allowed_origin=zenoh.Locality.REMOTE,
+            )
+            reader = threading.Thread(target=self._read, args=(channel, frames.handler), name="zenoh-read", daemon=True)
+            reader.start()
+            self._declared.append(frames)
+            self._readers.append(reader)
+        # By default, Zenoh would start a Python thread for the callback.
+        on_token: Any = zenoh.handlers.Callback(self._on_token, indirect=False)
+        self._declared.append(
+            self._session.liveliness().declare_subscriber(self._keys.all_up(), on_token, history=True)
+        )
+        self._say(word)
+
+    def _say(self, word: str) -> None:
+        self._declared.append(self._session.liveliness().declare_token(self._keys.up(self._node, word)))
+
+    async def links(self) -> dict[NodeId, str]:
+        """The nodes at the other ends of the connections, by their certificates, with their addresses."""
+        links = await _in_thread(self._session.info.links)
+        named = ((node_named(link.auth_identifier or ""), link.dst.removeprefix("tls/")) for link in links)
+        return {node: address for node, address in named if node is not None}
+
+    def lane(self, peer: NodeId, side: int, channel: Channel) -> Lane:
+        lane = self._lanes.get((peer, side, channel))
+        if lane is None:
+            key = zenoh.KeyExpr(self._keys.inbox(peer, side, channel, self._node))
+            priority = _PRIORITIES[channel]
+
+            def put(payload: bytes) -> None:
+                with contextlib.suppress(zenoh.ZError):
+                    self._session.put(key, payload, congestion_control=zenoh.CongestionControl.BLOCK, priority=priority)
+
+            lane = self._lanes[peer, side, channel] = Lane(put, self._senders[channel].submit)
+        return lane
+
+    def _read(self, channel: Channel, frames: zenoh.Handler[zenoh.Sample]) -> None:
+        """A reader thread. It takes all available frames at once, and pauses while too many wait."""
+        with contextlib.suppress(zenoh.ZError):  # the session is closed
+            while True:
+                sample: zenoh.Sample | None = frames.recv()
+                while sample is not None:
+                    self._hand_over(channel, str(sample.key_expr), sample.payload.to_bytes())
+                    sample = frames.try_recv()
+
+    def _hand_over(self, channel: Channel, key: str, payload: bytes) -> None:
+        self._read_bytes[channel] += len(payload)
+        self._bridge.post(self._receive, channel, key, payload)
+        while self._is_full(channel) and not self._closing:
+            time.sleep(_FULL_PAUSE_S)
+
+    def _is_full(self, channel: Channel) -> bool:
+        waiting = self._listener.waiting_bytes() if channel is Channel.LETTERS else 0
+        return self._read_bytes[channel] - self._received_bytes[channel] + waiting > INBOX_BYTES_MAX
+
+    def _receive(self, channel: Channel, key: str, payload: bytes) -> None:
+        self._received_bytes[channel] += len(payload)
+        sender = node_named(key.rpartition("/")[2])
+        if sender is not None:
+            self._listener.frame(sender, channel, payload)
+
+    def _on_token(self, sample: zenoh.Sample) -> None:
+        """On a thread of Zenoh."""
+        token = self._keys.node_up(str(sample.key_expr))
+        if token is not None and token[0] != self._node:
+            self._bridge.post(self._listener.token, self, *token, sample.kind == zenoh.SampleKind.PUT)
+
+    async def close(self, last_word: str, patience_s: float) -> None:
+        """Peers see the token `last_word` before the end. A peer that has stopped reading delays the end by about ten
+        seconds, so it goes on in the background after `patience_s`."""
+        self._closing = True
+        self._bridge.close()
+        for lane in self._lanes.values():
+            lane.close()
+        await asyncio.wait([_in_thread(lambda: self._end(last_word))], timeout=patience_s)
+
+    def _end(self, last_word: str) -> None:
+        """On a thread of its own."""
+        with contextlib.suppress(zenoh.ZError):
+            if last_word:
+                self._say(last_word)
+                time.sleep(_LAST_WORD_S)
+        _close(self._session)
+        for reader in self._readers:
+            reader.join()
+        for pool in self._senders:
+            pool.shutdown(cancel_futures=True)
+        self._declared.clear()
+
+
+async def open_zenoh(options: Mapping[str, str], listen: str) -> zenoh.Session:
+    """Raises PortTaken or WorldError."""
+    opening = _in_thread(lambda: _open(options, listen))
+    try:
+        return await asyncio.shield(opening)
+    except asyncio.CancelledError:
+        # Nothing can stop the thread, and its session must not keep the port.
+        with contextlib.suppress(PortTaken, WorldError):
+            session = await opening
+            await _in_thread(lambda: _close(session))
+        raise
+
+
+def _open(options: Mapping[str, str], listen: str) -> zenoh.Session:
+    try:
+        config = zenoh.Config()
+        for path, value in options.items():
+            config.insert_json5(path, value)
+        return zenoh.open(config)
+    except zenoh.ZError as fault:
+        reason = " ".join(_SOURCE_PLACE.sub("", str(fault)).split())
+        if "in use" in reason:
+            fix = "choose another port, or end the process that has it"
+            raise PortTaken(f"{listen} is taken", field="listen", fix=fix) from None
+        fix = "listen on an address or a name of this machine"
+        raise WorldError(f"Zenoh did not start: {reason[:300]}", field="listen", fix=fix) from None
+
+
+def _close(session: zenoh.Session) -> None:
+    with contextlib.suppress(zenoh.ZError):
+        session.close()  # type: ignore[no-untyped-call]
+
+
+def _in_thread(work: Callable[[], _T]) -> asyncio.Future[_T]:
+    """Runs `work` on a new thread, for which the end of the process does not wait."""
+    done: Future[_T] = Future()
+    done.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            done.set_result(work())
+        except Exception as fault:  # whoever awaits the future gets it
+            done.set_exception(fault)
+
+    threading.Thread(target=run, name="zenoh-once", daemon=True).start()
+    return asyncio.wrap_future(done)

@@ -1,0 +1,127 @@
+"""Keys between two nodes whose messages pass through others (ADR 0072). Each direction has its own key.
+
+    writer -> reader   ask:   a new X-Wing public key (ML-KEM-768 and X25519)
+    reader -> writer   grant: a serial number and its key, wrapped for that public key
+    writer -> reader   serial number, counter, and a message under ChaCha20-Poly1305
+
+Ask and grant are signed by their identity, for this network and this receiver. Only the grant for the present ask
+unwraps, so an old one is useless. The reader derives each key from a secret of its process, so a repeated ask displaces
+no key. Serial number and counter must grow, so no message opens twice. No key is ever written to a disk.
+"""
+
+from __future__ import annotations
+
+import hmac
+import struct
+from collections.abc import Iterator
+from itertools import count
+from typing import NamedTuple
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
+
+from quorate.crypto.digests import KEY_BYTES, digest
+from quorate.crypto.signing import Identity, RandomBytes, node_id, verify
+from quorate.crypto.wrapping import SealKey, unwrap, wrap
+from quorate.errors import BadSeal, BadSignature
+from quorate.model.codec import decode, encode
+from quorate.model.identity import KeyBundle
+from quorate.model.units import NodeId
+
+ASK, GRANT, SEALED = b"a", b"g", b"s"
+"""The first byte of each form."""
+_SIZES = struct.Struct(">cHHH")
+_HEAD = struct.Struct(">cQQ")
+_NONCE = struct.Struct(">IQ")
+_GRANTED = struct.Struct(f">Q{KEY_BYTES}s")
+_SIGNED_BYTES_MAX = 16 * 1024
+_DOMAIN = "pair key"
+
+
+class _Writing(NamedTuple):
+    serial: int
+    cipher: ChaCha20Poly1305
+    counter: Iterator[int]
+
+
+class PairKeys:
+    """The keys of one process. Its `note` is signed with each ask and grant. Bad bytes raise a QuorateError."""
+
+    def __init__(self, identity: Identity, network: bytes, note: bytes, draw: RandomBytes) -> None:
+        self._identity, self._network, self._note, self._draw = identity, network, note, draw
+        self._secret, self._serials = draw(KEY_BYTES), count(1)
+        self._asked: dict[NodeId, tuple[SealKey, bytes]] = {}
+        self._writing: dict[NodeId, _Writing] = {}
+        self._read: dict[tuple[NodeId, int], tuple[int, int]] = {}
+
+    def ask(self, peer: NodeId) -> bytes:
+        """The same bytes until a grant is accepted, so that a slow grant is still good."""
+        if peer not in self._asked:
+            key = SealKey.generate(self._draw)
+            self._asked[peer] = key, self._signed(ASK, peer, key.public)
+        return self._asked[peer][1]
+
+    def grant(self, peer: NodeId, ask: bytes) -> tuple[bytes, bytes]:
+        """The grant for `ask`, and the peer's note. That note may be old, because anybody can repeat an ask."""
+        public, note = self._verified(ASK, peer, ask)
+        serial = next(self._serials)
+        granted = _GRANTED.pack(serial, self._key(peer, serial))
+        return self._signed(GRANT, peer, wrap(public, granted, self._use(peer, self._identity.node_id))), note
+
+    def accept(self, peer: NodeId, grant: bytes) -> bytes:
+        """Takes the key for writing to `peer`, and returns the peer's present note."""
+        if peer not in self._asked:
+            raise BadSeal("nobody asked for it", field="grant")
+        wrapped, note = self._verified(GRANT, peer, grant)
+        granted = unwrap(self._asked[peer][0], wrapped, self._use(self._identity.node_id, peer))
+        if len(granted) != _GRANTED.size:
+            raise BadSeal("holds no key", field="grant")
+        serial, key = _GRANTED.unpack(granted)
+        del self._asked[peer]
+        self._writing[peer] = _Writing(serial, ChaCha20Poly1305(key), count())
+        return note
+
+    def seal(self, peer: NodeId, channel: int, message: bytes) -> bytes:
+        """Needs an accepted grant. Messages of different channels may overtake each other."""
+        serial, cipher, counter = self._writing[peer]
+        number = next(counter)
+        head = _HEAD.pack(SEALED, serial, number)
+        return head + cipher.encrypt(_NONCE.pack(channel, number), message, head)
+
+    def open(self, peer: NodeId, channel: int, sealed: bytes) -> bytes:
+        if len(sealed) < _HEAD.size:
+            raise BadSeal("too short", field="message")
+        _, serial, number = _HEAD.unpack_from(sealed)
+        if (serial, number) <= self._read.get((peer, channel), (0, 0)):
+            raise BadSeal("repeated or overtaken", field="message")
+        cipher, view = ChaCha20Poly1305(self._key(peer, serial)), memoryview(sealed)
+        try:
+            message = cipher.decrypt(_NONCE.pack(channel, number), view[_HEAD.size :], view[: _HEAD.size])
+        except InvalidTag:
+            raise BadSeal("not from this peer, or altered", field="message") from None
+        self._read[peer, channel] = serial, number
+        return message
+
+    def _key(self, writer: NodeId, serial: int) -> bytes:
+        return hmac.digest(self._secret, writer + serial.to_bytes(8, "big"), "sha256")
+
+    def _use(self, writer: NodeId, reader: NodeId) -> bytes:
+        return digest("pair key use", self._network, writer, reader)
+
+    def _signed(self, kind: bytes, receiver: NodeId, body: bytes) -> bytes:
+        parts = encode(self._identity.bundle), self._note, body
+        text = _SIZES.pack(kind, *map(len, parts)) + b"".join(parts)
+        return text + self._identity.sign(_DOMAIN, self._network, digest(_DOMAIN, receiver, text))
+
+    def _verified(self, kind: bytes, peer: NodeId, data: bytes) -> tuple[bytes, bytes]:
+        if not _SIZES.size <= len(data) <= _SIGNED_BYTES_MAX or data[:1] != kind:
+            raise BadSignature("has another form", field=_DOMAIN)
+        _, bundle_bytes, note_bytes, body_bytes = _SIZES.unpack_from(data)
+        note_at = _SIZES.size + bundle_bytes
+        body_at = note_at + note_bytes
+        end = body_at + body_bytes
+        bundle = decode(data[_SIZES.size : note_at], KeyBundle)
+        if node_id(bundle) != peer:
+            raise BadSignature("has the keys of another node", field=_DOMAIN)
+        verify(peer, bundle, _DOMAIN, self._network, digest(_DOMAIN, self._identity.node_id, data[:end]), data[end:])
+        return data[body_at:end], data[note_at:body_at]

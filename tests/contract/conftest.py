@@ -1,0 +1,5 @@
+"""Fixtures that the files on transports share."""
+
+from tests.support.mesh_fixtures import opened, processes
+
+__all__ = ["opened", "processes"]

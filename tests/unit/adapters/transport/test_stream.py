@@ -1,0 +1,103 @@
+"""Streams and attendance, without a network or a clock."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from quorate.adapters.transport.attendance import EXCUSE_S, RESTART_S, RETURN_S, Attendance
+from quorate.adapters.transport.stream import KEPT_BYTES_MAX, Stream
+from quorate.model.units import NodeId
+
+PEER = NodeId(bytes(32))
+
+
+class Pair:
+    def __init__(self) -> None:
+        self.there: list[bytes] = []
+        self.back: list[bytes] = []
+        self.got: list[bytes] = []
+        self.one, self.other = Stream(b"1" * 8, self.there.append), Stream(b"2" * 8, self.back.append)
+
+    def carry(self) -> None:
+        self.got += [message for frame in self.there if (message := self.other.receive(frame)) is not None]
+        self.there.clear()
+        while self.back:
+            self.one.receive(self.back.pop(0))
+
+    def settle(self) -> None:
+        for _ in range(5):
+            self.one.tick()
+            self.carry()
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_lost_doubled_and_reordered_frames_give_each_message_once_and_in_order(seed: int) -> None:
+    dice, pair, sent = Random(seed), Pair(), [b"%d" % number for number in range(200)]
+    for message in sent:
+        pair.one.send(message)
+        if dice.random() < 0.3:
+            pair.one.tick()
+            pair.there[:] = dice.choices(pair.there, k=len(pair.there))
+            pair.carry()
+    pair.settle()
+    assert (pair.got, pair.one.kept_bytes) == (sent, 0)
+
+
+@pytest.mark.parametrize(("lost", "copies"), [(0, 0), (1, 1)])
+def test_a_slow_link_gets_a_copy_only_of_what_it_lost(lost: int, copies: int) -> None:
+    pair = Pair()
+    pair.one.send(b"slow")
+    for _ in range(20):
+        pair.one.tick()
+    del pair.there[:lost]
+    pair.carry()
+    assert len(pair.there) == copies
+
+
+def test_the_oldest_messages_are_let_go_and_hold_up_nothing() -> None:
+    pair = Pair()
+    for message in (bytes(KEPT_BYTES_MAX - 50), b"second", b"third"):
+        pair.one.send(message)
+    pair.there.clear()
+    pair.settle()
+    assert pair.got == [b"second", b"third"]
+
+
+def test_either_end_may_begin_anew() -> None:
+    pair = Pair()
+    pair.one.send(b"a")
+    pair.settle()
+    pair.other = Stream(b"3" * 8, pair.back.append)
+    pair.one.send(b"b")
+    pair.settle()
+    pair.one = Stream(b"4" * 8, pair.there.append)
+    pair.one.send(b"c")
+    pair.settle()
+    assert pair.got == [b"a", b"b", b"c"]
+
+
+def test_only_an_excused_peer_counts_after_its_link_ended_and_not_for_ever() -> None:
+    now = 0.0
+    attendance = Attendance(lambda: now)
+    for wait_s, counts in ((EXCUSE_S + 1, False), (EXCUSE_S - 1, True)):
+        attendance.seen(PEER, "run")
+        attendance.excuse([PEER])
+        now += wait_s
+        attendance.lost(PEER)
+        assert (PEER in attendance.present()) == counts
+    now += RETURN_S - 1
+    attendance.excuse([PEER])
+    now += 1
+    assert not attendance.present()
+
+
+def test_a_restart_is_noticed_although_the_peer_was_never_lost() -> None:
+    now = 0.0
+    attendance = Attendance(lambda: now)
+    for run, counts in (("first", True), ("first", True), ("second", False)):
+        attendance.seen(PEER, run)
+        assert (PEER in attendance.present()) == counts
+    now += RESTART_S
+    assert attendance.present() == {PEER}
