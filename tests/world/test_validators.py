@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 from collections.abc import Callable
 
 import pytest
 from msgspec.structs import replace
+from tests.support.long_mode import LONG
 from tests.support.values import made
 from tests.world.genesis import FOUNDER, STAKE_MICRO, seat_keys
+from tests.world.scenario import load, run
+from tests.world.test_contract_calls import KEEPER, panel
 from tests.world.world import World, play
 
+from quorate import Job
+from quorate.client.drafting.defaults import QUORUM
 from quorate.errors import LedgerHalted
 from quorate.ledger import apply
 from quorate.ledger.council import vote_address
@@ -200,6 +206,40 @@ def test_a_proposer_can_neither_skip_the_draw_nor_forge_a_transaction(monkeypatc
         await private_job(world)
 
     play(story, **FOUR)
+
+
+def test_the_refusal_of_a_copy_is_no_answer_to_the_original() -> None:
+    async def story(world: World) -> None:
+        liar, founder = world.computers["v1"], world.computers[FOUNDER].node_id
+        wish = Remove(world.town.network, world.computers["p00"].node_id)
+        copy = liar.node.postbox.sign([wish])
+        liar.role.consensus.broadcast(entry_of(founder, copy, liar.node.stamps.of(copy)))
+        assert await world.post(FOUNDER, wish) == "ok"
+
+    play(story, **FOUR)
+
+
+@pytest.mark.parametrize("seed", range(1, 1 + LONG))
+def test_no_rule_breaks_in_a_storm(seed: int) -> None:
+    storm = load("storm" if seed == 1 else "liars_in_a_storm")
+    world = run(storm._replace(cast=dataclasses.replace(storm.cast, validators=4)), seed, jobs=10)
+    assert sum(world.ends().values()) == 10
+
+
+def test_a_contract_gets_its_panel_and_a_silent_member_its_roll_call() -> None:
+    async def story(world: World) -> None:
+        client = world.customers[0]
+        contract = await client.deploy(KEEPER, proof=QUORUM)
+        first = (await panel(world, contract)).members[0]
+        silent = next(computer for computer in world.computers.values() if computer.node_id == first)
+        await silent.kill()
+        job = await client.submit(Job.builder().call(await client.contract(contract), "keep").build())
+        await client.wait_settled(job)
+        assert world.money.state.accounts[first].answer_by_ms
+        await silent.start()
+        await until(lambda: not world.money.state.accounts[first].answer_by_ms)
+
+    assert set(play(story, validators=4, providers=5).ends()) == {"completed"}
 
 
 def test_a_snapshot_counts_only_with_the_agreed_hash(monkeypatch: pytest.MonkeyPatch) -> None:

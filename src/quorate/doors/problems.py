@@ -107,7 +107,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.NetworkRunning: ErrorCodes(62, 503),
     errors.PortTaken: ErrorCodes(63, 503),
     errors.ClockSkew: ErrorCodes(64, 503),
-    errors.LedgerHalted: ErrorCodes(105, 503),
+    errors.LedgerHalted: ErrorCodes(75, 503),
     errors.DiskFull: ErrorCodes(65, 507),
     errors.NotServing: ErrorCodes(78, 503),
     errors.Interrupted: ErrorCodes(66, 503),

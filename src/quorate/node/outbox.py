@@ -43,16 +43,19 @@ class Outbox(NamedTuple):
         return [*self.postbox.seal((), {}, parcels), *alone]
 
     async def deliver(self, envelopes: Iterable[tuple[NodeId, bytes]]) -> None:
-        own = self.postbox.identity.node_id
         for peer, envelope in envelopes:
             try:
-                if peer == own:
-                    await self.arrived(peer, envelope)  # between two roles of this node
-                elif peer == self.chain.address:
-                    await self.chain.send(envelope)
-                    if own in self.lineage.newest.accounts:
-                        await self.arrived(own, envelope)
-                else:
-                    await self.transport.send(peer, envelope)
+                await self._send(peer, envelope)
             except QuorateError as fault:
                 log.warning("to %s: %s", peer.hex()[:8], fault)
+
+    async def _send(self, peer: NodeId, envelope: bytes) -> None:
+        own = self.postbox.identity.node_id
+        if peer == own:
+            await self.arrived(own, envelope)  # between two roles of this node
+        elif peer == self.chain.address:
+            await self.chain.send(envelope)
+            if own in self.lineage.newest.accounts:
+                await self.arrived(own, envelope)
+        else:
+            await self.transport.send(peer, envelope)

@@ -131,6 +131,8 @@ class Transactions:
             # Treat the transaction as unanswered, so that it is sent again.
             self._lack, self._lack_ms = answer.detail, self._now()
             return
+        if answer.account != self._postbox.identity.node_id:
+            return  # a validator can sign the same bytes itself, and have their refusal sent here
         waiting = turn.drop(self.pending, answer.transaction)
         if waiting is not None:
             waiting.asker.answered(waiting.key, waiting.transaction, answer, turn)

@@ -39,7 +39,7 @@ LOOK_MS = 2_000
 ABSENT_MS = 10_000
 
 
-class Listener(Protocol):
+class HearingNode(Protocol):
     """What the voices need of their node."""
 
     genesis: Genesis
@@ -72,7 +72,7 @@ class _Poll:
 class Voices:
     """`readers` get their letters in place of the node's other readers. Under a sequencer there are none."""
 
-    def __init__(self, node: Listener, chain: Chain, store: Store) -> None:
+    def __init__(self, node: HearingNode, chain: Chain, store: Store) -> None:
         self.readers: dict[str, LetterReader] = {}
         self._node = node
         self._chain = chain
