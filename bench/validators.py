@@ -1,4 +1,4 @@
-"""Four validators under CometBFT, a requester's node and three providers on two cores, beside the same with a sequencer.
+"""Four validators under CometBFT, a requester's node and three providers on two cores, beside a sequencer.
 
 Transactions are transfers, 32 under one hybrid signature as a busy node sends them. They are signed before the clock
 starts, given to the engines, and counted until the ledger shows their sum. A node gets all answers.

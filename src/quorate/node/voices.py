@@ -191,9 +191,11 @@ class Voices:
             self._ask(letter.sender, turn)
 
     def _look(self, key: bytes, turn: Turn) -> None:
-        """If validators are missing, others may have taken over. The authority's node is a member for ever."""
+        """If validators are missing, others may have taken over. A founder that has lost its store knows only itself.
+        The authority's node is a member for ever."""
         node = self._node
-        if not node.peers().issuperset(set(self._lineage.newest.accounts) - {node.node_id}):
+        others = set(self._lineage.newest.accounts) - {node.node_id}
+        if not others or not node.peers().issuperset(others):
             self._ask(node.genesis.joining.authority, turn)
         self._next_look.set(Millis(node.now() + LOOK_MS))
 
