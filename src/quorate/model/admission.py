@@ -8,6 +8,7 @@ import msgspec
 
 from quorate.model.codec import Value
 from quorate.model.identity import KeyBundle
+from quorate.model.network import Genesis
 from quorate.model.signature import SignatureBytes
 from quorate.model.units import KIB, MIB, Count, Hash, Ms, Word
 
@@ -76,9 +77,9 @@ class Welcome(Value, frozen=True, tag="welcome"):
     """The ledger has registered the newcomer, and this is what it needs to begin. `connect` has the addresses of the
     founder's processes on the mesh."""
 
-    size_max = 32 * MIB
+    size_max = Genesis.size_max + MIB
 
-    genesis: bytes
+    genesis: Annotated[bytes, msgspec.Meta(max_length=Genesis.size_max)]
     authority_pem: Pem
     certificate_pem: Pem
     connect: Annotated[tuple[Sentence, ...], msgspec.Meta(max_length=1024)]
