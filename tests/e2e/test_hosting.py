@@ -35,7 +35,7 @@ yaml = pytest.importorskip("yaml", reason="needs make guests")
 
 MANIFEST = yaml.safe_load((ROOT / "deploy" / "kubernetes.yaml").read_text())
 SYSTEMD = "/lib/systemd/systemd"
-BORROWED = (("/usr", "/usr"), (sys.base_prefix, "/python"), (sysconfig.get_path("purelib"), "/packages"))
+BORROWED = (("/usr", "/usr"), (sys.base_prefix, sys.base_prefix), (sysconfig.get_path("purelib"), "/packages"))
 """The folders of this machine that the base image has, and where."""
 
 
@@ -140,15 +140,18 @@ def image(tmp_path: Path) -> Iterator[tuple[str, dict[str, Any]]]:
     for name in ("bin", "lib", "lib64"):
         (top / name).symlink_to(f"usr/{name}")
     for name in ("/tmp", "/proc", "/dev", *(inner for _, inner in BORROWED)):
-        (top / name[1:]).mkdir(exist_ok=True)
-    variables = ("PATH=/python/bin:/usr/bin", "LD_LIBRARY_PATH=/python/lib", "PYTHONPATH=/packages", "PIP_NO_INDEX=1")
+        (top / name[1:]).mkdir(parents=True, exist_ok=True)
+    variables = (f"PATH={sys.base_prefix}/bin:/usr/bin", "PYTHONPATH=/packages", "PIP_NO_INDEX=1")
     output(*buildah, "config", *(f"--env={variable}" for variable in variables), base)
     output(*buildah, "commit", base, "base")
     options = ["--isolation=chroot", "--pull-never", "--build-arg=BASE=localhost/base", "--tag=quorate"]
-    options += [f"--volume={outer}:{inner}:ro" for outer, inner in BORROWED]
+    options += [f"--volume={outer}:{inner}:ro" for outer, inner in sorted(set(BORROWED))]
     output(*buildah, "build", *options, "--file", ROOT / "deploy" / "Containerfile", ROOT)
     built = output(*buildah, "from", "--pull-never", "localhost/quorate")
-    yield output(*buildah, "mount", built), json.loads(output(*buildah, "inspect", built))["OCIv1"]["config"]
+    files = output(*buildah, "mount", built)
+    (packages,) = Path(files).glob("opt/quorate/lib/*/site-packages")
+    (packages / "borrowed.pth").write_text("/packages\n")  # workers ignore PYTHONPATH
+    yield files, json.loads(output(*buildah, "inspect", built))["OCIv1"]["config"]
     shutil.rmtree(tmp_path / "images")
 
 

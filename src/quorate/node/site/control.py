@@ -151,7 +151,8 @@ def _await_start(home: Path, *, patient: bool) -> None:
         for process in recorded(home):
             if process.last_end and not patient:
                 why = process.last_end.last_line or "its log is empty"
-                raise WorldError(f"{process.name} ended at its start: {why}", field=process.name)
+                fix = "" if "fix:" in why else f"see {home / process.name / 'log.txt'}, then {start_command(home)}"
+                raise WorldError(f"{process.name} ended at its start: {why}", field=process.name, fix=fix)
         view = node_view(home)
         # Offers stand over a restart, but only providers that are connected are drawn. One peer is the sequencer.
         if view and min(view.offers, max(0, view.peers - 1)) >= len(providers.difference(view.removed_founders)):
