@@ -141,7 +141,7 @@ def overview(node: Shell, trade: Trade, jobs_open: int) -> NetworkView:
         name=node.genesis.name,
         node=node.node_id.hex(),
         sequencer=node.ports.chain.address.hex(),
-        peers=len(node.peers()),
+        peers=len(node.peers() - {node.node_id}),
         standing_offers=trade.standing_offers(),
         jobs_open=jobs_open,
         ledger_height=trade.height,
