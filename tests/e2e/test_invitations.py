@@ -40,6 +40,7 @@ def test_a_member_is_invited_listed_and_removed(network: Network) -> None:
         assert done.returncode == 0, done
         return done.stdout
 
+    localnet.up(network.home)  # another test may have left it down
     printed, ann = said("invite", "--operator", "acme", "--machines", "50"), requester("ann")
     assert "50 uses, 15 minutes; provider or requester of acme" in printed
     invitation = Invitation.parse(printed.split()[5])
@@ -85,3 +86,11 @@ def test_a_network_comes_back_after_its_certificates_have_expired(network: Netwo
     until(lambda: sum(member.state == "reachable" for member in client.members()) == 3, 60, 0.1)
     assert [days_left(path.read_bytes()) for path in home.glob("*/tls.pem")] == [30] * 4
     assert not any(process.ends for process in control.status(home))
+
+
+def test_a_start_with_the_certificate_of_another_network_is_refused(network: Network) -> None:
+    path, other = network.home / "node" / "tls.pem", Authority.create("other", lifetime(), os.urandom)
+    control.down(network.home)
+    path.write_bytes(other.issue(network.ids["node"], TlsKey.generate(os.urandom).public_pem, lifetime(), os.urandom))
+    is_refused(quorate(network.home, "localnet", "up"), "WrongNetwork", "another network", "remove this file")
+    path.unlink()

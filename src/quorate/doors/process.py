@@ -65,7 +65,7 @@ def main() -> None:
         config = load_config(Path(sys.argv[1]))
         code = _profiled(config) if os.environ.get("QUORATE_PROFILE") else uvloop.run(serve(config))
     except QuorateError as fault:
-        sys.exit(f"quorate: {fault}")
+        sys.exit(f"quorate: {type(fault).__name__}: {fault}")  # the command that waits for the start reads this line
     sys.exit(code)
 
 

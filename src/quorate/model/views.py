@@ -13,6 +13,8 @@ from quorate.model.live import StreamName
 from quorate.model.outcome import ENDINGS
 
 VERIFYING = "verifying"
+NO_STAKE = "a stake: have credits sent to the id that quorate account shows, then quorate stake add AMOUNT"
+"""What a provider waits for that has joined for a puzzle, or has lost its stake."""
 
 
 class NoteView(msgspec.Struct, frozen=True):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.crypto.checkpoints import faults_tolerated, tolerance
 from quorate.errors import LedgerHalted
-from quorate.model.views import LedgerView, NodeView, ValidatorView
+from quorate.model.views import NO_STAKE, LedgerView, NodeView, ValidatorView
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.validator.role import Validator
@@ -47,7 +47,8 @@ def _awaited(node: Shell, provider: Provider | None, requester: Requester | None
     if requester and not requester.trade.has_heard:
         return "the ledger's list of offers"
     if provider and node.service.takes_work and (status := provider.promise.status) != "ok":
-        return "the ledger to take its offer" + (f" (refused: {status})" if status else "")
+        refused = f" (refused: {status})" if status else ""
+        return NO_STAKE if status == "stake_too_low" else f"the ledger to take its offer{refused}"
     return ""
 
 

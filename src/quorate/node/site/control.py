@@ -21,13 +21,17 @@ import msgspec
 
 from quorate.errors import (
     DISK_FULL_CODES,
+    ClockSkew,
     DiskFull,
     NetworkRunning,
+    NoNetwork,
     NotAMember,
+    OtherVersion,
     QuorateError,
     WorldError,
+    WrongNetwork,
 )
-from quorate.model.views import NodeView
+from quorate.model.views import NO_STAKE, NodeView
 from quorate.node.config import check_socket_path, load_config, load_genesis
 from quorate.node.home import DOOR, WARM, start_command, stop_command
 from quorate.node.site.configs import AS_BEFORE, Switches, checked_switches, configure, process_names
@@ -150,9 +154,7 @@ def _await_start(home: Path, *, patient: bool) -> None:
     while time.monotonic() < deadline:
         for process in recorded(home):
             if process.last_end and not patient:
-                why = process.last_end.last_line or "its log is empty"
-                fix = "" if "fix:" in why else f"see {home / process.name / 'log.txt'}, then {start_command(home)}"
-                raise WorldError(f"{process.name} ended at its start: {why}", field=process.name, fix=fix)
+                raise _failed_start(home, process.name, process.last_end.last_line or "its log is empty")
         view = node_view(home)
         # Offers stand over a restart, but only providers that are connected are drawn. One peer is the sequencer.
         if view and min(view.offers, max(0, view.peers - 1)) >= len(providers.difference(view.removed_founders)):
@@ -167,6 +169,15 @@ def _await_start(home: Path, *, patient: bool) -> None:
     )
 
 
+def _failed_start(home: Path, name: str, why: str) -> QuorateError:
+    """A process that got no certificate hands the class of its error on."""
+    for kind in (ClockSkew, NoNetwork, NotAMember, OtherVersion, WrongNetwork):
+        if why.startswith(beginning := f"quorate: {kind.__name__}: "):
+            return kind(f"{name} cannot start: {why.removeprefix(beginning)}")
+    fix = "" if "fix:" in why else f"see {home / name / 'log.txt'}, then {start_command(home)}"
+    return WorldError(f"{name} ended at its start: {why}", field=name, fix=fix)
+
+
 def await_service(home: Path, progress: Callable[[str], None], patience_s: float = START_TIMEOUT_S) -> NodeView:
     """Waits until the started node does its work. After an error it keeps running, and trying."""
     began, said = time.monotonic(), ""
@@ -175,6 +186,8 @@ def await_service(home: Path, progress: Callable[[str], None], patience_s: float
         trouble = trouble_of(home, view)
         if trouble and (isinstance(trouble, NotAMember) or waited_s > patience_s):
             raise trouble
+        if view and view.waits_for == NO_STAKE:  # waiting does not bring one
+            return view
         # Some providers may be away for long, so their offers are worth only a short wait.
         if view and not trouble and (not view.offers_missing or waited_s > QUIET_S):
             return view
@@ -195,6 +208,8 @@ def trouble_of(home: Path, view: NodeView | None) -> QuorateError | None:
         return NotAMember(f"{view.name} is no member any more", field="node", fix=fix)
     if not view.waits_for:
         return None
+    if view.waits_for == NO_STAKE:
+        return WorldError(f"runs, and waits for {NO_STAKE}", field="node")
     addresses = ", ".join(load_config(home / "node" / "config.json").connect)
     fix = (
         f"see {home / 'node' / 'log.txt'}"

@@ -32,7 +32,7 @@ from quorate.node.membership import KnownMember
 LEDGER_ROLES = {"provider": "provider", "requester": "node", "validator": "validator"}
 """On the ledger, `requester` is the user, and its machine is a `node`."""
 USUAL_ROLES = ("provider", "requester")
-NEW_KEYS = "join with new keys: quorate node stop --purge, then quorate node join with a new invitation"
+NEW_KEYS = "join under another QUORATE_HOME, with a new invitation"
 ID_DIGITS_MIN = 8
 _KEY_BYTES = 6
 
