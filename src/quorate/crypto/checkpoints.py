@@ -106,10 +106,10 @@ def agreed_checkpoint(checkpoints: Sequence[Signed], lineage: Lineage, check: Ca
     one signature."""
     if {(signed.noun, signed.body) for signed in checkpoints} != {("checkpoint", checkpoints[0].body)}:
         raise BadSignature("the signatures are not over one checkpoint", field="checkpoint")
-    for signed in checkpoints:
-        check(signed)
     checkpoint = decode(checkpoints[0].body, Checkpoint)
     _require_enough([signed.signer for signed in checkpoints], lineage.of(checkpoint.era), "checkpoint")
+    for signed in checkpoints:
+        check(signed)
     if checkpoint.network != lineage.network:
         raise BadSignature("of another network", field="checkpoint")
     return checkpoint
