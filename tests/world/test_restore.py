@@ -139,6 +139,7 @@ def test_a_job_that_was_paid_after_the_backup_fails_and_shows_what_it_cost() -> 
 
 def test_validators_end_the_jobs_of_restored_nodes_too() -> None:
     async def story(world: World) -> None:
+        await world.result(await world.submit(world.draft(b"the backup has the program")))
         backups = {computer: computer.backup() for computer in (world.nodes[0], world.computers["p00"])}
         job = await world.submit(world.draft(b"abc"))
         await until(lambda: state_of(world, job).begun)
@@ -148,4 +149,4 @@ def test_validators_end_the_jobs_of_restored_nodes_too() -> None:
         assert await world.result(await world.submit(world.draft(b"xyz"))) == b"zyx"
 
     world = play(story, weather=RUNS, providers=3, validators=4)
-    assert [one.cause for one in world.money.settlements.values()] == ["cancel", "settle"]
+    assert [one.cause for one in world.money.settlements.values()] == ["settle", "cancel", "settle"]

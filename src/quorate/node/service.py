@@ -11,18 +11,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from collections.abc import Awaitable
 from functools import partial
-from typing import TYPE_CHECKING, Literal
+from typing import Literal, Protocol
 
 from quorate.errors import NoNetwork, NotServing
 from quorate.mail.postbox import Letter
 from quorate.model.codec import decode
 from quorate.model.leaving import AskObligations, Obligations
+from quorate.model.units import Digest
+from quorate.node.inbox import Work
+from quorate.node.role import Role
 from quorate.node.turn import Turn, in_turn
-from quorate.ports import Row
-
-if TYPE_CHECKING:
-    from quorate.node.shell import Shell
+from quorate.ports import Chain, Entropy, Row, Store
 
 log = logging.getLogger("quorate.node")
 
@@ -44,13 +45,26 @@ _REFUSALS = {
 }
 
 
+class ServedNode(Protocol):
+    """What the service needs of its node."""
+
+    network: Digest
+    roles: list[Role]
+
+    def put(self, work: Work) -> None: ...
+
+    def spawn(self, work: Awaitable[None]) -> None: ...
+
+
 class Service:
     """`wish` is what the owner asked for last. It is saved, so it holds after a restart."""
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: ServedNode, store: Store, chain: Chain, entropy: Entropy) -> None:
+        self._chain = chain
+        self._entropy = entropy
         self._node = node
-        self.wish = _WISHES.get(node.ports.store.load(*_WISH), "serving")
-        self.is_recovering = node.ports.store.load(RESTORED.kind, RESTORED.key) is not None
+        self.wish = _WISHES.get(store.load(*_WISH), "serving")
+        self.is_recovering = store.load(RESTORED.kind, RESTORED.key) is not None
         self._asked: dict[bytes, asyncio.Future[Obligations]] = {}
 
     @property
@@ -104,12 +118,12 @@ class Service:
     async def obligations(self) -> Obligations:
         """What the ledger says after this call. Raises NoNetwork if it does not answer."""
         node = self._node
-        ask = AskObligations(network=node.network, nonce=node.ports.entropy.draw(32))
+        ask = AskObligations(network=node.network, nonce=self._entropy.draw(32))
         answer: asyncio.Future[Obligations] = asyncio.get_running_loop().create_future()
         self._asked[ask.nonce] = answer
         try:
             for _ in range(ASKS_MAX):
-                node.put(lambda turn: turn.send(node.ports.chain.address, ask, after_save=True))
+                node.put(lambda turn: turn.send(self._chain.address, ask, after_save=True))
                 await asyncio.wait([answer], timeout=ASK_AGAIN_S)
                 if answer.done():
                     return answer.result()
@@ -121,7 +135,7 @@ class Service:
     def answered(self, letter: Letter, turn: Turn) -> None:
         found = decode(letter.body, Obligations)
         answer = self._asked.get(found.nonce)
-        if answer is None or answer.done() or not self._node.ports.chain.speaks(letter.sender):
+        if answer is None or answer.done() or not self._chain.speaks(letter.sender):
             return
         answer.set_result(found)
         if not self.takes_work:

@@ -115,7 +115,7 @@ class Shell:
         self._members_told = self.members.ids
         self.complaints = Complaints(self.now)
         self._ticks: dict[str, Callable[[bytes, Turn], None]] = {}
-        self.service = Service(self)
+        self.service = Service(self, ports.store, self.ports.chain, ports.entropy)
         self._restores: list[Work] = [self.service.begin]
         self.voices = Voices(self, ports.chain, ports.store)
         self.transactions = Transactions(

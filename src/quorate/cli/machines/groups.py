@@ -34,7 +34,7 @@ node.command("quorate.cli.machines.installing:install_app", name="install", help
 for name, purpose in {
     "drain": "Take no new jobs.",
     "resume": "Take jobs again.",
-    "leave": "Leave the network, and take the stake back.",
+    "leave": "Take the stake back and leave; without money, for ever.",
     "backup": "Write its keys and stores into a file.",
     "restore": "Make the node of a backup, and start it.",
 }.items():

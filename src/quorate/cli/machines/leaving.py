@@ -134,7 +134,7 @@ def restore(file: Path, /, *, listen: str | None = None, output: OutputOptions =
     Parameters
     ----------
     file
-        A file that quorate node backup wrote.
+        A file that quorate node backup wrote. Stop the old node first. Its open jobs are given up.
     listen
         HOST:PORT, if the node had a fixed address that this machine does not have.
     """
