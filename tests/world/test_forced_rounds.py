@@ -71,7 +71,8 @@ def paid(world: World, settlement: Settlement) -> dict[bytes, str]:
 @pytest.mark.parametrize("proof", ["quorum", "rerun"])
 @pytest.mark.parametrize("kind", ["sore_loser", "hasty_winner"])
 def test_who_forces_a_round_that_it_loses_ends_no_job(kind: str, proof: str) -> None:
-    found = settled(kind, proof, seed=4)
+    # Every change of the genesis changes the draws, so no single seed is sure to give the liar a place.
+    found = next(filter(None, (settled(kind, proof, seed=seed) for seed in range(5, 12))), [])
     assert found, "no liar had a place"
     for world, settlement in found:
         assert settlement.accepted
