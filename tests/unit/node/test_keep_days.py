@@ -24,7 +24,7 @@ async def test_a_later_start_remembers_the_days_and_a_running_network_refuses_ot
     assert node.sweeper.keep_days == 90
     ledger = wiring.build(load_config(tmp_path / "sequencer" / "config.json"))
     await ledger.close()
-    assert ledger.roles[0]._pace.keep_ms == 90 * DAY_MS
+    assert ledger.roles[0].pace.keep_ms == 90 * DAY_MS
     assert configs._keep_days(tmp_path, None, was_up=False) == 90
     assert configs._keep_days(tmp_path, 0, was_up=False) == 0
     with pytest.raises(NetworkRunning, match=r"--keep 90, not 7.*localnet down"):
