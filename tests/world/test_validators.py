@@ -129,7 +129,11 @@ def test_half_of_them_decide_nothing_and_say_so_until_the_partition_heals() -> N
         job = await world.submit(world.draft(b"abc", private=True))
         far = {world.computers[name].node_id for name in ("v2", "v3")}
         world.wire.network.partition(far, {computer.node_id for computer in world.computers.values()} - far)
-        await asyncio.sleep(15)
+        await asyncio.sleep(10)
+        entries = world.computers["v1"].node.roles[0].consensus._all.waiting
+        waiting = len(entries)
+        await asyncio.sleep(5)
+        assert len(entries) == waiting > 0, "repetitions do not pile up"
         assert world.money.open
         with pytest.raises(LedgerHalted, match=r"two thirds.*v[23], v[23]"):
             await world.customers[0].submit(world.draft(b"later"))

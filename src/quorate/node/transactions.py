@@ -26,6 +26,7 @@ from quorate.ports import Chain
 log = logging.getLogger("quorate.node")
 
 RESEND_MS = 1_500
+QUEUED_MS, RESEND_MS_MAX = 30, 15_000
 FREE_SPACE = "free some space on the machine of the sequencer, then try again"
 
 
@@ -63,7 +64,7 @@ class Transactions:
 
     def require_room(self) -> None:
         """Raises DiskFull while the ledger takes no new work."""
-        if self._lack and self._now() < self._lack_ms + 2 * RESEND_MS:
+        if self._lack and self._now() < self._lack_ms + 2 * self._patience_ms():
             raise DiskFull(f"the ledger takes no new work: {self._lack}", field="ledger", fix=FREE_SPACE)
 
     def post(self, asker: Asker, key: bytes, post: Post, turn: Turn) -> None:
@@ -95,7 +96,7 @@ class Transactions:
         # Transactions that quote statements of this turn need a second signature, which covers all of them.
         later = self._postbox.sign([transaction for _, transaction in quoting])
         ready += [(*wish, statement) for wish, statement in zip(quoting, later, strict=True)]
-        due = Millis(self._now() + RESEND_MS)
+        due = Millis(self._now() + self._patience_ms(len(ready)))
         for wish, transaction, statement in ready:
             key = body_digest(statement.noun, statement.body)
             self.pending[key] = Pending(wish.asker, wish.key, transaction, statement.body, due)
@@ -106,8 +107,13 @@ class Transactions:
         """What the node needs to repeat its transactions."""
         return self._kept.things(signed for waiting in self.pending.values() for signed in quoted(waiting.transaction))
 
+    def _patience_ms(self, more: int = 0) -> int:
+        """Several validators need seconds for a large batch, and each of them has to check a repetition."""
+        queued = len(self.pending) + more if len(self._lineage.newest.seats) > 1 else 0
+        return min(RESEND_MS + QUEUED_MS * queued, RESEND_MS_MAX)
+
     def _due(self) -> Millis | None:
-        # All transactions wait equally long, so the first one in the dict is the oldest.
+        # All transactions wait about equally long, so the first one in the dict is the oldest.
         first = next(iter(self.pending.values()), None)
         return first.resend_ms if first else None
 
@@ -118,7 +124,7 @@ class Transactions:
             if waiting.resend_ms > now:
                 break
             del self.pending[digest]
-            self.pending[digest] = waiting._replace(resend_ms=Millis(now + RESEND_MS))
+            self.pending[digest] = waiting._replace(resend_ms=Millis(now + self._patience_ms()))
             turn.now.append(Outgoing(self._chain.address, waiting.transaction, waiting.body))
         self._again.set(self._due())
 

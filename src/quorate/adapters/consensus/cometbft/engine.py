@@ -20,8 +20,9 @@ from quorate.adapters.consensus.cometbft.abci import AbciServer
 from quorate.adapters.consensus.cometbft.files import EngineFiles, key_address, key_kind, public_part
 from quorate.adapters.consensus.cometbft.introductions import Introduction, Introductions
 from quorate.adapters.consensus.cometbft.process import EngineProcess, find_engine
-from quorate.adapters.consensus.cometbft.rpc import HeaderQuestion, call_engine, relay, result_of
+from quorate.adapters.consensus.cometbft.rpc import HeaderQuestion, call_engine, has_result, relay, result_of
 from quorate.adapters.consensus.cometbft.settings import EngineSettings, TrustedBlock, write_settings
+from quorate.adapters.files import replace_file
 from quorate.errors import WorldError
 from quorate.model.units import MIB, NodeId
 from quorate.ports import Application, Colleagues
@@ -67,7 +68,10 @@ class CometEngine:
             return await self._introduction()
         try:
             asked = msgspec.json.decode(question, type=HeaderQuestion)
-            return await call_engine(self._files.rpc, asked.method, asked.params, asked.id)
+            answer = await call_engine(self._files.rpc, asked.method, asked.params, asked.id)
+            if not has_result(answer) and (kept := self._files.header(asked.subject)).exists():
+                return msgspec.json.encode(msgspec.json.decode(kept.read_bytes()) | {"id": asked.id})
+            return answer
         except (msgspec.MsgspecError, WorldError):
             return b""
 
@@ -99,7 +103,7 @@ class CometEngine:
         abci = AbciServer(application, files, self._others.admits)
         async with asyncio.TaskGroup() as tasks, contextlib.AsyncExitStack() as ending:
             ending.callback((await _listen(files.abci, abci.serve, tasks)).close)
-            ending.callback((await _listen(files.relay, partial(relay, self._others.header), tasks)).close)
+            ending.callback((await _listen(files.relay, partial(relay, self._fetch_header), tasks)).close)
             process = await EngineProcess.start(self._program, files.home, files.log)
             ending.push_async_callback(process.stop)
             duties = [self._pass_entries(), self._keep_peers(application)]
@@ -115,10 +119,20 @@ class CometEngine:
         while True:
             entry = await self._waiting.get()
             self._waiting_bytes -= len(entry)
-            with contextlib.suppress(WorldError):  # its sender repeats it
+            try:
                 await call_engine(self._files.rpc, "broadcast_tx_async", {"tx": entry})
+            except WorldError:  # the engine is still starting
+                self.broadcast(entry)
+                await asyncio.sleep(LOOK_S)
 
     # Catching up
+
+    async def _fetch_header(self, question: bytes) -> bytes:
+        """Keeps the answer. The engine forgets the header of its own snapshot, and the next newcomer needs it."""
+        answer = await self._others.header(question)
+        if has_result(answer):
+            replace_file(self._files.header(msgspec.json.decode(question, type=HeaderQuestion).subject), answer)
+        return answer
 
     async def _follows(self) -> bool:
         try:

@@ -99,6 +99,9 @@ class EngineFiles:
             replace_file(self._first, b"%d" % height)
             self.first_block = height
 
+    def header(self, subject: bytes) -> Path:
+        return self.home / "data" / f"header-{hashlib.sha256(subject).hexdigest()}.json"
+
     def forget_blocks(self) -> None:
         self.note_first_block(0)
         shutil.rmtree(self.home, ignore_errors=True)

@@ -9,7 +9,7 @@ from typing import Annotated
 
 import msgspec
 
-from quorate.adapters.consensus.cometbft.rpc import HeaderQuestion
+from quorate.adapters.consensus.cometbft.rpc import HeaderQuestion, has_result
 from quorate.adapters.consensus.cometbft.settings import TrustedBlock
 from quorate.model.units import Count, NodeId
 from quorate.ports import Colleagues
@@ -69,7 +69,7 @@ class Introductions:
     async def header(self, question: bytes) -> bytes:
         """The result that most colleagues give, or else an error. The engine checks the signatures in it."""
         answers = await asyncio.gather(*(self._colleagues.ask(colleague, question) for colleague in self.current()))
-        return max(filter(None, answers), key=lambda one: (b'"result"' in one[:64], answers.count(one)), default=b"")
+        return max(filter(None, answers), key=lambda one: (has_result(one), answers.count(one)), default=b"")
 
 
 def _block_hash(answer: bytes) -> str:

@@ -28,6 +28,14 @@ class HeaderQuestion(msgspec.Struct, frozen=True):
     params: dict[str, str | None] = {}
     id: int = 0
 
+    @property
+    def subject(self) -> bytes:
+        return msgspec.json.encode((self.method, self.params), order="sorted")
+
+
+def has_result(answer: bytes) -> bool:
+    return b'"result"' in answer[:64]
+
 
 async def call_engine(socket: Path, method: str, params: object = None, number: int = 0) -> bytes:
     """The engine's answer as JSON. Raises WorldError if there is none."""

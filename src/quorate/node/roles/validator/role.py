@@ -14,7 +14,7 @@ from quorate.crypto.checkpoints import HANDOVER_DOMAIN
 from quorate.crypto.digests import value_digest
 from quorate.crypto.vrf_proving import public_key
 from quorate.errors import InvalidField, MalformedBytes
-from quorate.ledger.blocks import Overdue
+from quorate.ledger.blocks import Overdue, Produced
 from quorate.ledger.call import AuthenticatedTx, read_transaction
 from quorate.ledger.entries import entry_of
 from quorate.ledger.seats import awaits_endorsement
@@ -25,7 +25,7 @@ from quorate.model.evidence import quoted
 from quorate.model.transaction import Answer
 from quorate.model.units import Millis, NodeId
 from quorate.model.validators import ENTRY_TRANSACTIONS_MAX, Endorse, SeatKeys, TakeSeat, ValidatorPulse
-from quorate.node.roles.ledger.keeper import ROLL_AGAIN_MS, LedgerKeeper, answer_to
+from quorate.node.roles.ledger.keeper import ROLL_AGAIN_MS, Brought, LedgerKeeper, answer_to
 from quorate.node.roles.ledger.pace import USUAL_PACE, HistoryPace
 from quorate.node.roles.validator.application import LedgerApplication
 from quorate.node.shell import Shell
@@ -42,6 +42,8 @@ NO_BLOCK_MS = 45_000
 CAUGHT_UP_S = 0.25
 ASK_AGAIN_MS = 30_000
 CLOSE_AGAIN_MS = 15_000
+UNDER_WAY_BLOCKS, UNDER_WAY_MAX = 4, 65_536
+"""A transaction that is in none of so many blocks counts as lost."""
 
 
 class Validator(LedgerKeeper):
@@ -59,6 +61,7 @@ class Validator(LedgerKeeper):
         self.has_caught_up = False
         self._keys = SeatKeys(vote=consensus.key, draw=public_key(draw_seed))
         self._waiting: defaultdict[tuple[NodeId, bytes], list[AuthenticatedTx]] = defaultdict(list)
+        self._under_way: dict[bytes, int] = {}
         self._era_told = self.state.council.era
         self._era_endorsed = self._roll_period = 0
         self._block_ms = self._company_ms = node.now()
@@ -75,9 +78,15 @@ class Validator(LedgerKeeper):
     # Transactions
 
     def _order(self, tx: AuthenticatedTx, courier: NodeId, turn: Turn) -> None:
-        """Transactions under one stamp make one entry, so all validators make the same entry of an envelope."""
+        """Transactions under one stamp make one entry, so all validators make the same entry of an envelope.
+
+        A repetition has a new stamp. If the engine got each one, slow blocks would make ever more work."""
+        if (key := courier + tx.signer + tx.id) in self._under_way:
+            return
         if all(self.node.stamps.find(signed.stamp) for signed in quoted(tx.value)):
             self._waiting[courier, tx.signed.stamp].append(tx)
+            if len(self._under_way) < UNDER_WAY_MAX:
+                self._under_way[key] = self.application.height + UNDER_WAY_BLOCKS
         else:
             turn.send(courier, answer_to(tx, Status.BAD_SIGNATURE, "a stamp is missing"), after_save=False)
 
@@ -117,8 +126,15 @@ class Validator(LedgerKeeper):
 
     # Blocks
 
+    def record(self, produced: Produced, batch: Sequence[AuthenticatedTx], brought: Brought, turn: Turn) -> None:
+        super().record(produced, batch, brought, turn)
+        for key, couriers in brought.couriers.items():
+            for courier in couriers:
+                self._under_way.pop(courier + key, None)
+
     def _committed(self, turn: Turn) -> None:
         node, council = self.node, self.state.council
+        self._under_way = {key: lost for key, lost in self._under_way.items() if lost > self.application.height}
         self._block_ms = self._company_ms = node.now()
         for handover in council.handovers[self._era_told :]:
             node.voices.hand_over(handover, turn)
