@@ -25,6 +25,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 PROCESSES = (  # begun in this order, so that no long file is left for the end
     "tests/e2e/test_cometbft.py",
+    "tests/e2e/test_many_machines.py",
     "tests/e2e/test_kills.py",
     "tests/e2e/test_failover.py",
     "tests/e2e/test_rounds.py",
