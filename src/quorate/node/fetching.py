@@ -127,8 +127,7 @@ class _Download:
             if not self._holders and not self._probes:
                 return False
             self._ask()
-            awaited: list[asyncio.Future[Any]] = [*self._asked, *self._probes]
-            if awaited:
+            if awaited := self._tasks():
                 await asyncio.wait(awaited, timeout=PAUSE_S, return_when=asyncio.FIRST_COMPLETED)
             else:
                 await asyncio.sleep(PAUSE_S)
@@ -138,8 +137,11 @@ class _Download:
         await self._shelf.discard(self._digest)
         return False
 
+    def _tasks(self) -> list[asyncio.Future[Any]]:
+        return [*self._asked, *self._probes]
+
     def close(self) -> None:
-        for task in (*self._asked, *self._probes):
+        for task in self._tasks():
             task.cancel()
 
     def _go_on_from_disk(self) -> None:
