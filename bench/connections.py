@@ -1,8 +1,9 @@
 """The connections of each node, as a network grows from 5 to 500 members, without hubs and with one hub for 50 members.
 
 These are plain Zenoh sessions over TLS with the settings of nodes, in one process. Each member also sends one frame to
-the next, to show that the links are enough. Without hubs, 500 members would need 250,000 sockets here, so that line is
-measured up to 50. The plot goes to `connections.svg` beside this file.
+the next, to show that the links are enough. Without hubs, 50 sessions that dial each other at once stall in one process,
+so that line is measured up to 20. Two peers that dial each other may keep two links; they count as one connection.
+The plot goes to `connections.svg` beside this file.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from quorate.crypto.credentials import Authority, Lifetime, TlsKey
 from quorate.model.units import DAY_MS, Millis, NodeId
 
 SIZES = (5, 10, 20, 50, 100, 200, 500)
-DIRECT_MAX = MEMBERS_A_HUB = 50
+DIRECT_MAX, MEMBERS_A_HUB = 20, 50
 NETWORK = bytes(32)
 PATIENCE_S = 90
 Sessions = dict[NodeId, list[zenoh.Session]]
@@ -86,7 +87,7 @@ def counted(sessions: Sessions) -> list[int]:
             sessions[nodes[at - 1]][-1].put(keys.inbox(nodes[at], 0, Channel.LETTERS, nodes[at - 1]), b"frame")
         time.sleep(1)
         waiting = {at: inbox for at, inbox in waiting.items() if inbox.try_recv() is None}
-        before, links = links, [sum(len(one.info.links()) for one in own) for own in sessions.values()]
+        before, links = links, [sum(len(one.info.transports()) for one in own) for own in sessions.values()]
     with ThreadPoolExecutor(4) as pool:
         pool.map(zenoh.Session.close, [one for own in reversed(sessions.values()) for one in own])
     return links

@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.support import certificates, guests, open_provider
+from tests.support import certificates, guests
 from tests.support.network import Network, until
 from tests.support.ports import free_ports
 
@@ -172,24 +172,12 @@ def started(folder: Path, *entry: str) -> subprocess.Popen[bytes]:
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=folder)
 
 
-def test_a_node_without_an_account_does_not_even_start(network: Network) -> None:
-    folder = stranger_folder(network, "stranger", listen=free_ports(1)[0])
+def test_a_node_without_an_account_gets_no_job(network: Network, client: Quorate) -> None:
+    """It takes itself for a newcomer, but the network does not let it take part."""
+    folder = stranger_folder(network, "intruder", listen=free_ports(1)[0])
     process = started(folder, *ENTRY)
     try:
-        assert process.wait(20) != 0
-    finally:
-        process.kill()
-        process.wait()
-    assert "this node is not among them" in (folder / "log.txt").read_text()
-    shutil.rmtree(folder)
-
-
-def test_a_node_without_an_account_gets_no_job(network: Network, client: Quorate) -> None:
-    """The same, with its own check switched off: the network does not let it take part."""
-    folder = stranger_folder(network, "intruder", listen=free_ports(1)[0])
-    process = started(folder, str(Path(open_provider.__file__)))
-    try:
-        until(lambda: (folder / open_provider.STARTED).exists(), 20)
+        until(lambda: sockets_of(process.pid), 60)
         time.sleep(1.5)
         assert process.poll() is None
         known = client.network()

@@ -138,6 +138,7 @@ class Session:
         self._bridge.close()
         for lane in self._lanes.values():
             lane.close()
+        self._lanes.clear()
         await asyncio.wait([_in_thread(lambda: self._end(last_word))], timeout=patience_s)
 
     def _end(self, last_word: str) -> None:

@@ -1,0 +1,28 @@
+"""A network with hubs, made at the command line."""
+
+from __future__ import annotations
+
+import os
+
+from tests.support import guests
+from tests.support.network import until
+from tests.support.sites import answer, homes, invitation, unused_address
+
+from quorate import connect
+from quorate.node.config import load_config
+
+
+def test_a_private_job_runs_between_providers_that_cannot_dial_each_other() -> None:
+    with homes() as sites:
+        founder = sites / "a"
+        answer(founder, "network", "create", "--listen", unused_address(), "--hubs")
+        answer(sites / "b", "node", "join", invitation(founder), "--name", "b", "--hub", "--listen", unused_address())
+        for name in "cd":
+            answer(sites / name, "node", "join", invitation(founder), "--name", name)
+            assert load_config(sites / name / "node" / "config.json").listen == ""
+        until(lambda: answer(sites / "d", "node", "status")["peers"] >= 4, 120)  # also c, which only a hub can reach
+        with connect(founder) as client:
+            until(lambda: client.network().standing_offers == 3, 120)
+            data = os.urandom(200_000)  # so large that it travels as a blob
+            job = client.submit(guests.private(guests.REVERSE, data))
+            assert client.wait(job, 120).decrypt() == data[::-1]
