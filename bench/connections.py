@@ -1,7 +1,7 @@
 """The connections of each node, as a network grows from 5 to 500 members, without hubs and with one hub for 50 members.
 
 These are plain Zenoh sessions over TLS with the settings of nodes, in one process. Each member also sends one frame to
-the next, to show that the links are enough. Without hubs, 50 sessions that dial each other at once stall in one process,
+the next, to show that the links are enough. Without hubs, 50 sessions that all dial at once stall in one process,
 so that line is measured up to 20. Two peers that dial each other may keep two links; they count as one connection.
 The plot goes to `connections.svg` beside this file.
 """

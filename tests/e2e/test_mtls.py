@@ -196,23 +196,15 @@ def test_a_node_without_an_account_gets_no_job(network: Network, client: Quorate
         shutil.rmtree(folder)
 
 
-def test_a_member_with_an_expired_certificate_is_told_so_and_stays_out(network: Network, client: Quorate) -> None:
+def test_a_member_with_an_expired_certificate_gets_a_new_one_at_its_start(network: Network, client: Quorate) -> None:
     folder = network.home / "provider-3"
-    kept = (folder / "tls.pem").read_bytes(), (folder / "tls.key").read_bytes()
     identity = Identity.from_bytes((folder / "identity.key").read_bytes())
     past = certificates.lifetime(begins_ms_from_now=-2 * certificates.DAY_MS, valid_ms=certificates.DAY_MS)
     made = certified(folder, authority_of(network), identity, past)
     network.kill("provider-3")
-    try:
-        shutil.move(made.certificate_path, folder / "tls.pem")
-        (folder / "tls.key").write_bytes(made.key_path.read_bytes())
-        made.key_path.unlink()
-        network.respawn("provider-3")
-        until(lambda: not network.alive("provider-3"), 20)
-        assert "not in date" in network.log("provider-3").splitlines()[-1]
-    finally:
-        (folder / "tls.pem").write_bytes(kept[0])
-        (folder / "tls.key").write_bytes(kept[1])
+    shutil.move(made.certificate_path, folder / "tls.pem")
+    shutil.move(made.key_path, folder / "tls.key")
     network.respawn("provider-3")
+    until(lambda: "the certificate is renewed" in network.log("provider-3"), 60)
     until(lambda: client.network().peers == NODES + 1, 20)
     assert client.wait(client.submit(guests.private(guests.REVERSE, b"abc")), 30).ok
