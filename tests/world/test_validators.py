@@ -130,7 +130,7 @@ def test_half_of_them_decide_nothing_and_say_so_until_the_partition_heals() -> N
         far = {world.computers[name].node_id for name in ("v2", "v3")}
         world.wire.network.partition(far, {computer.node_id for computer in world.computers.values()} - far)
         await asyncio.sleep(10)
-        entries = world.computers["v1"].node.roles[0].consensus._all.waiting
+        entries = world.town.engines.waiting
         waiting = len(entries)
         await asyncio.sleep(5)
         assert len(entries) == waiting > 0, "repetitions do not pile up"
