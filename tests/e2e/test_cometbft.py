@@ -22,7 +22,7 @@ from tests.support.network import until
 from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_address
 
 from quorate import Quorate, connect
-from quorate.adapters.consensus.cometbft.files import EngineFiles
+from quorate.adapters.consensus.cometbft.files import EngineFiles, ed25519_key_file, key_address, public_part
 from quorate.errors import LedgerHalted, WorldError
 from quorate.model.money import AccountView
 from quorate.node.config import load_config
@@ -136,14 +136,15 @@ def test_strangers_and_other_users_do_not_reach_an_engine(sites: Path, client: Q
     address = load_config(sites / "b/node/config.json").engine_listen
     (tmp_path / "config").mkdir()
     shutil.copy(files.home / "config/genesis.json", tmp_path / "config")
+    key = ed25519_key_file(os.urandom(32))
+    (tmp_path / "config/node_key.json").write_bytes(key)
     options = ["--proxy_app=noop", "--rpc.laddr=", f"--p2p.laddr=tcp://{unused_address()}", "--p2p.pex=false"]
     command = [require_engine(), "start", f"--home={tmp_path}", f"--p2p.persistent_peers={own}@{address}", *options]
-    with (tmp_path / "log").open("w") as log, subprocess.Popen(command, stdout=log, stderr=log) as stranger:
+    with subprocess.Popen(command) as stranger:
         try:
-            until(lambda: re.search("Stopping peer.*(EOF|reset|pipe)", (tmp_path / "log").read_text()), WAIT_S, 0.2)
+            until(lambda: f"filtered ID<{key_address(public_part(key))}>" in files.log.read_text(), WAIT_S, 0.2)
         finally:
             stranger.kill()
-    assert "validation" not in (tmp_path / "log").read_text(), "it got a block"
 
 
 def test_one_killed_validator_stops_nothing_and_two_halt_the_ledger(sites: Path, client: Quorate) -> None:

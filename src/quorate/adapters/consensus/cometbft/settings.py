@@ -63,7 +63,7 @@ def write_settings(settings: EngineSettings, files: EngineFiles, trusted: Truste
 
 _USUAL: dict[str, object] = {
     "moniker": "quorate",
-    "log_level": "statesync:info,*:error",
+    "log_level": "p2p:info,statesync:info,*:error",
     "filter_peers": True,
     "rpc.unsafe": True,  # for dial_peers; only the owner of the node reaches the socket
     "rpc.max_body_bytes": 8 * MIB,
