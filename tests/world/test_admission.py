@@ -141,7 +141,11 @@ def test_a_refused_newcomer_spends_nothing_and_may_try_again() -> None:
         with pytest.raises(errors.PolicyRefused, match="network create --ledger cometbft"):
             await world.customers[0].invite(role="validator")
         line = (await world.customers[0].invite()).line
-        for twice in (REX._replace(name="max"), REX._replace(role="provider", user=None), REX._replace(user=ANN.identity)):
+        for twice in (
+            REX._replace(name="max"),
+            REX._replace(role="provider", user=None),
+            REX._replace(user=ANN.identity),
+        ):
             with pytest.raises(errors.AlreadyJoined):
                 await join(world, line, twice)
         assert (admitted(world), await uses(world)) == (["rex"], 1)
