@@ -479,9 +479,11 @@ async def test_a_slow_handler_holds_the_sender_back_and_loses_nothing(
     await started(opened[1])
     await until(lambda: node(0) in opened[1].peers())
     count, part = 90, bytes(1_000_000)
-    for _ in range(count):
+    inbox = opened[0]._open_post()._inbox
+    for number in range(count):
         await opened[1].send(node(0), part)
-        await asyncio.sleep(0.005)
+        # A sender keeps only 32 MiB, so it must not run further ahead, however slow this machine is.
+        await until(lambda number=number: inbox.waiting_bytes >= min(number, 62) * len(part))
     await asyncio.sleep(0.2)
     gate.set()
     await until(lambda: len(sizes) == count)

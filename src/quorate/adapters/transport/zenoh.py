@@ -2,7 +2,7 @@
 
 Letters and ranges of blobs travel in a `Stream` for each peer and channel. `Routes` carry its frames, directly or
 through hubs, and prove their sender. While a peer counts as reachable, its messages arrive once and in order, also if a
-session is reopened or a hub dies in between.
+session is reopened or a hub dies in between. Only if more than 32 MiB wait for one peer may some be lost.
 """
 
 from __future__ import annotations
