@@ -19,7 +19,7 @@ from quorate.doors.desks import desks_of
 from quorate.model.network import Genesis
 from quorate.model.units import NodeId
 from quorate.node.roles.requester.desk import JobDesk
-from quorate.node.service import RESTORED
+from quorate.node.serving import RESTORED
 from quorate.node.shell import Ports, Shell
 from quorate.ports import Row
 

@@ -54,7 +54,7 @@ class Role:
         """Called when the disk gets too full for new work, and when it has room again."""
 
     def service_changed(self, turn: Turn) -> None:
-        """Called when the node stops serving, and when it starts again (`node/service.py`)."""
+        """Called when the node stops serving, and when it starts again (`node/serving.py`)."""
 
     def wind_up(self, found: Obligations, turn: Turn) -> None:
         """Called with what the ledger still binds this node to, again and again, while the node does not serve."""

@@ -46,7 +46,7 @@ from quorate.node.retention.calendar import Calendar, blob_things
 from quorate.node.retention.sweeper import SWEEP_EVERY_MS, Sweeper
 from quorate.node.role import LetterReader, Role
 from quorate.node.rows import SideRows
-from quorate.node.service import Service
+from quorate.node.serving import Service
 from quorate.node.timers import Alarm, SteadyClock, TimerKey, Timers
 from quorate.node.transactions import Transactions, signed_first
 from quorate.node.turn import Turn

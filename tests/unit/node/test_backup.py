@@ -22,7 +22,7 @@ from quorate.adapters.zip_archive import write_archive
 from quorate.errors import AlreadyJoined, BadBackup, InvalidField, PolicyRefused
 from quorate.model.codec import encode
 from quorate.node.config import NodeConfig, load_config
-from quorate.node.service import RESTORED
+from quorate.node.serving import RESTORED
 from quorate.node.site.backup import STORE, restore_backup, write_backup
 from quorate.node.site.configs import save_config
 from quorate.ports import Row

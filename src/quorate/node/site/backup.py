@@ -1,6 +1,6 @@
 """Writes the site of a member into one file while it runs, and makes a site from such a file (docs/adr/0073).
 
-The store in a backup is marked. A node that starts from it recovers first (`node/service.py`), however it was unpacked.
+The store in a backup is marked. A node that starts from it recovers first (`node/serving.py`), however it was unpacked.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from quorate.errors import (
     UserError,
 )
 from quorate.node.config import load_config, load_genesis
-from quorate.node.service import RESTORED
+from quorate.node.serving import RESTORED
 from quorate.node.site.addresses import require_free
 from quorate.node.site.configs import save_config
 from quorate.node.site.control import alone
