@@ -320,7 +320,7 @@ async def test_no_network_is_one_line_with_the_way_out(
     for arguments in (("submit", *private), ("status", "abcd"), ("list",), ("quote", *private)):
         done = await beside(run, "compute", *arguments)
         assert (done.code, done.out) == (61, "")
-        assert done.err.endswith("fix: quorate localnet up\n")
+        assert done.err.endswith("fix: quorate localnet up, or quorate node join INVITATION\n")
     assert not (tmp_path / "nowhere").exists()
 
 
@@ -350,7 +350,7 @@ async def test_a_node_that_stays_away_is_an_error_that_says_where_the_job_is(
     done = await running
     assert (done.code, done.out) == (61, "")
     goes_on = f"the job goes on: quorate status {only_job(desk)[:12]}"
-    assert done.err.splitlines()[-1].endswith(f"fix: quorate localnet up; {goes_on}")
+    assert done.err.splitlines()[-1].endswith(f"fix: quorate node start; {goes_on}")
 
 
 async def test_an_interruption_says_that_the_job_goes_on(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
