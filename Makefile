@@ -14,7 +14,7 @@ help:
 	@echo 'make bench    measure, and write bench/RESULTS.md'
 	@echo 'make vectors  write all vectors, transcripts and generated tables anew, after a value has changed'
 	@echo 'make docs     write the generated pages, run every command of the documentation'
-	@echo 'make guests   rebuild the example guests (fetches a compiler and libraries, about 180 MB)'
+	@echo 'make guests   rebuild the example guests (fetches a compiler and libraries, about 300 MB)'
 	@echo 'make lock     resolve the dependencies again'
 	@echo 'make clean    remove caches and build output; .venv stays'
 

@@ -2,7 +2,7 @@
 
     requirements.lock          what a user needs: the base install and the build backend
     requirements-dev.lock      the above and what the tests and checks need
-    requirements-guests.lock   large, so apart: compilers for guests, native libraries to compare with, schemas
+    requirements-guests.lock   large, so apart: compilers, libraries to compare with, schemas, Ray, an S3 server
 
 The lock files name no package index, so they work behind any mirror. They are universal: one file serves
 every operating system and Python version that `pyproject.toml` allows. Versions that are already locked stay;

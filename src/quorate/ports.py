@@ -199,6 +199,15 @@ class Blobs(Protocol):
     async def remove(self, *digests: Digest) -> None: ...
 
 
+class Copies(Protocol):
+    """Copies of the blobs in another place. `keep_up` makes and removes them until it is cancelled, and outlasts
+    failures of that place. Start it before any blob is read. `backlog` says what is not done yet, or is empty."""
+
+    async def keep_up(self) -> None: ...
+
+    def backlog(self) -> str: ...
+
+
 class Downloads(Protocol):
     """Blobs that arrive piece by piece, in order, over several connections and restarts.
 

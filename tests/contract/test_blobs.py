@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 from blake3 import blake3
+from tests.support.buckets import S3Server, s3_server
+from tests.support.meshes import until
 
 from quorate.adapters.blobs import BLOB_KIND, RANGE_BYTES_MAX, ROW_BLOB_BYTES_MAX, FileBlobs, MemoryBlobs
+from quorate.adapters.copies.copied import CopiedBlobs
+from quorate.adapters.copies.s3 import Bucket
 from quorate.adapters.storage.memory import MemoryStore
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.errors import InvalidField, TooLarge, WorldError
@@ -51,9 +55,43 @@ class Shelf:
             await store.close()
 
 
-@pytest.fixture(params=["memory", "files", "files+memory", "files+sqlite"])
+class CopiedShelf(Shelf):
+    """With a bucket, which must have just the blobs of the disk at the end of each test."""
+
+    def __init__(self, bucket: Bucket, folder: Path) -> None:
+        self.folder, self.rows, self._bucket = folder / "blobs", MemoryStore(), bucket
+        self.blobs = CopiedBlobs(self.folder, self.rows, bucket, blob_bytes_max=LIMIT)
+        self._copying = asyncio.create_task(self.blobs.keep_up())
+        self._spoilt: set[Digest] = set()
+
+    async def spoil(self, digest: Digest, data: bytes) -> None:
+        await until(lambda: not self.blobs.backlog(), 240)
+        await super().spoil(digest, data)
+        await self._bucket.put(digest, data)
+        self._spoilt.add(digest)
+
+    async def close(self) -> None:
+        if not self.blobs._closed:
+            await until(lambda: not self.blobs.backlog(), 240)
+            here = {*self.blobs._files.digests(), *dict(self.rows.scan(BLOB_KIND))}
+            assert here ^ set(await self._bucket.sizes()) <= self._spoilt
+        self._copying.cancel()
+        await asyncio.wait([self._copying])
+        await self.blobs.close()
+
+
+@pytest.fixture(scope="module")
+def server() -> Iterator[S3Server]:
+    with s3_server() as started:
+        yield started
+
+
+@pytest.fixture(params=["memory", "files", "files+memory", "files+sqlite", "files+s3"])
 async def shelf(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Shelf]:
-    opened = Shelf(request.param, tmp_path)
+    if request.param == "files+s3":
+        opened = CopiedShelf(request.getfixturevalue("server").bucket(os.urandom(8).hex()), tmp_path)
+    else:
+        opened = Shelf(request.param, tmp_path)
     yield opened
     await opened.close()
 

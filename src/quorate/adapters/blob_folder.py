@@ -43,7 +43,7 @@ class Put(NamedTuple):
 
 
 class BlobFolder:
-    """Any thread may call `path`, `read`, `read_range` and `received`. Only the writer's thread may call the others."""
+    """Any thread may call the methods that only read. Only the writer's thread may call the others."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -72,6 +72,10 @@ class BlobFolder:
     def path(self, digest: Digest) -> Path:
         name = digest.hex()
         return self._folder / name[:2] / name[2:]
+
+    def digests(self) -> list[Digest]:
+        paths = self._folder.glob(f"{'[0-9a-f]' * 2}/{'[0-9a-f]' * 62}")
+        return [Digest(bytes.fromhex(path.parent.name + path.name)) for path in paths]
 
     def read(self, digest: Digest) -> bytes | None:
         try:

@@ -14,6 +14,12 @@ DeviceClass = Literal["Minimal", "Community", "Gateway", "Backbone", "Inference"
 DEVICE_CLASSES = ("Minimal", "Community", "Gateway", "Backbone", "Inference")
 TIER_CLASSES = {"light": "Community", "full": "Gateway"}
 """The lowest device class that may offer each tier of WebAssembly (from the source documents on MHR-Compute)."""
+ON_RAY = "runs-on:ray"
+"""Among the capabilities of a provider whose guests run on a Ray cluster."""
+RAY_WEAKENS = (
+    "Programs, inputs and results cross the cluster unsealed. Whoever can use the cluster can read and change them, "
+    "and can take the provider's keys, because Ray unpickles what it gets."
+)
 Words = Annotated[tuple[Word, ...], msgspec.Meta(max_length=32)]
 
 

@@ -270,7 +270,8 @@ class ChunkCheck(msgspec.Struct, frozen=True):
 class NodeView(msgspec.Struct, frozen=True):
     """What a node says about itself. `waits_for` is empty if nothing keeps it from its work. `capabilities` are those
     of its own standing offer. A requester's node has `offers` of providers, and still lacks `offers_missing` that the
-    ledger lists. `removed_founders` are the names from the genesis that are no members any more."""
+    ledger lists. `removed_founders` are the names from the genesis that are no members any more. `copies` says how far
+    the bucket has followed, if there is one."""
 
     network: str
     node: str
@@ -286,6 +287,7 @@ class NodeView(msgspec.Struct, frozen=True):
     offers: int
     offers_missing: int
     removed_founders: tuple[str, ...]
+    copies: str = ""
 
 
 class ValidatorView(msgspec.Struct, frozen=True):

@@ -25,6 +25,8 @@ from quorate.node.home import home_path, spans_machines
 
 SOCKET_PATH_BYTES_MAX = 107
 """`sun_path` holds 108 bytes on Linux, the last one zero."""
+BUCKET_KEY = "bucket.key"
+BUCKET_REGION = "us-east-1"
 
 
 class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -69,6 +71,11 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """HOST:PORT at which the CometBFT of a validator hears those of the others."""
     engine_program: str = ""
     """Where `cometbft` was found. A service has another PATH than the shell in which the machine joined."""
+    bucket: str = ""
+    """Where copies of the blobs go. The file `bucket.key` has the id of a key and its secret, on two lines."""
+    bucket_region: str = BUCKET_REGION
+    ray: str = ""
+    """HOST:PORT of the Ray cluster on which a provider runs its guests."""
     wire_log: bool = False
 
     @property

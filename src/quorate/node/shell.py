@@ -51,7 +51,7 @@ from quorate.node.timers import Alarm, SteadyClock, TimerKey, Timers
 from quorate.node.transactions import Transactions, signed_first
 from quorate.node.turn import Turn
 from quorate.node.voices import Voices
-from quorate.ports import Chain, Chunks, Clock, Entropy, Store, Transport
+from quorate.ports import Chain, Chunks, Clock, Copies, Entropy, Store, Transport
 
 log = logging.getLogger("quorate.node")
 OneRole = TypeVar("OneRole", bound=Role)
@@ -83,6 +83,7 @@ class Ports(NamedTuple):
     blobs: Shelf
     chunks: Chunks
     lacking: Callable[[], str] = lambda: ""
+    copies: Copies | None = None
 
 
 class Shell:

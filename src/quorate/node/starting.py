@@ -24,6 +24,8 @@ async def start(config: NodeConfig, node: Shell) -> None:
     listener = DeskListener(desk, Path(config.home), ask) if authority else None
     renewal = Renewal(node, papers, ask)
     await renewal.before_start()
+    if node.ports.copies is not None:
+        node.spawn(node.ports.copies.keep_up())
     await node.start()
     node.spawn(renewal.keep_up())
     if listener is not None:

@@ -14,6 +14,8 @@ from quorate.adapters.chain.sequencer import SequencerChain
 from quorate.adapters.chain.validators import ValidatorsChain
 from quorate.adapters.chunk_folder import ChunkFolder
 from quorate.adapters.clock import SystemClock
+from quorate.adapters.copies.copied import CopiedBlobs
+from quorate.adapters.copies.s3 import Bucket
 from quorate.adapters.entropy import SystemEntropy
 from quorate.adapters.files import lack_of_room, replace_file
 from quorate.adapters.keys import read_secret
@@ -26,7 +28,7 @@ from quorate.crypto.credentials import Authority, TlsKey
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity, node_id
 from quorate.crypto.wrapping import SealKey
-from quorate.errors import InvalidField, UnreadableFile
+from quorate.errors import ContradictoryOptions, InvalidField, UnreadableFile
 from quorate.execute.containers.engine import Containers, WithContainers
 from quorate.execute.engine import FULL, Engine
 from quorate.execute.pool.isolate import WorkerPool
@@ -35,9 +37,9 @@ from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.consensus import Voter
 from quorate.model.network import Genesis
-from quorate.model.offer import Offer
+from quorate.model.offer import RAY_WEAKENS, Offer
 from quorate.node.admission.renewal import Papers
-from quorate.node.config import NodeConfig, load_genesis
+from quorate.node.config import BUCKET_KEY, NodeConfig, load_genesis
 from quorate.node.role import Role
 from quorate.node.roles.authority.role import AuthorityRole, Office
 from quorate.node.roles.ledger.pace import USUAL_PACE
@@ -55,6 +57,9 @@ def build(config: NodeConfig) -> Shell:
     if not config.roles or len(ROLES.keys() & config.roles) < len(config.roles):
         limit, fix = f"some of {', '.join(ROLES)}, each once", f"correct {config.folder / 'config.json'}"
         raise InvalidField(", ".join(config.roles) or "none", field="roles", limit=limit, fix=fix)
+    if config.ray and (config.containers or "provider" not in config.roles):
+        fix = f"turn off ray or containers in {config.folder / 'config.json'}"
+        raise ContradictoryOptions("only a provider without containers can use it", field="ray", fix=fix)
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s")
     genesis = load_genesis(Path(config.home))
     identity = Identity.from_bytes(read_secret(config.folder / "identity.key"))
@@ -78,13 +83,18 @@ def _ports(config: NodeConfig, genesis: Genesis, identity: Identity) -> Ports:
         hub=config.hub,
         wire_log_path=folder / "wire.log" if config.wire_log else None,
     )
-    blobs = FileBlobs(folder / "blobs", rows=store)
+    copies = None
+    if config.bucket:
+        # Each node has a folder of its own, so that nodes that share a bucket never remove each other's blobs.
+        bucket = Bucket(config.bucket, config.bucket_region, read_secret(folder / BUCKET_KEY), node.hex())
+        copies = CopiedBlobs(folder / "blobs", store, bucket)
+    blobs = copies or FileBlobs(folder / "blobs", rows=store)
     # Data sets leave twice the reserve, so that they never make the node refuse other work.
     chunks = ChunkFolder(folder / "data", config.data_bytes_max, 2 * config.free_bytes_min)
     lacking = partial(lack_of_room, folder, config.free_bytes_min)
     transport = ZenohTransport(settings)
     chain = (ValidatorsChain if genesis.validators else SequencerChain)(genesis, transport)
-    return Ports(SystemClock(), SystemEntropy(), transport, chain, store, blobs, chunks, lacking)
+    return Ports(SystemClock(), SystemEntropy(), transport, chain, store, blobs, chunks, lacking, copies)
 
 
 def _provider(config: NodeConfig, node: Shell) -> Provider:
@@ -97,6 +107,8 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
     settings = PoolSettings(
         slots=config.slots, contract_engine=config.contract_engine, memory_bytes_max=max(share, FULL.memory_bytes)
     )
+    if config.ray:
+        return _provider_on_ray(config, node, seal_key, settings._replace(memory_bytes_max=share))
     runtimes = RuntimeShelf()
     pool = WorkerPool(settings, artefacts, runtimes.files)
     containers = Containers(config.folder / "containers", config.slots)
@@ -108,6 +120,22 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
         return msgspec.structs.replace(offer, capabilities=offer.capabilities + containers.capabilities)
 
     return Provider(node, Duty(engine, seal_key, measure, runtimes))
+
+
+def _provider_on_ray(config: NodeConfig, node: Shell, seal_key: SealKey, settings: PoolSettings) -> Provider:
+    from quorate.execute.cluster.engine import RayEngine, require_cluster
+
+    require_cluster(*parse_endpoint(config.ray, "ray"))
+    logging.getLogger("quorate.node").warning("guests run on Ray at %s. %s", config.ray, RAY_WEAKENS)
+    engine = RayEngine(config.ray, settings)
+
+    async def measure(started: Engine) -> Offer:
+        now_ms = node.ports.clock.now_ms()
+        offer = await measured_offer(config, node.network, node.node_id, started, seal_key.public, now_ms)
+        # An actor has one CPU, whatever this machine has.
+        return msgspec.structs.replace(offer, capabilities=offer.capabilities + engine.capabilities, cpu_cores=1)
+
+    return Provider(node, Duty(engine, seal_key, measure, None))
 
 
 def _authority(config: NodeConfig, node: Shell) -> AuthorityRole:

@@ -11,6 +11,7 @@ from quorate.execute.kinds import kind_of
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.job import JobCore
 from quorate.model.network import Genesis
+from quorate.model.offer import ON_RAY, RAY_WEAKENS
 from quorate.model.outcome import Receipt
 from quorate.model.resources import PLAIN
 from quorate.model.validators import ValidatorSet
@@ -89,6 +90,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         WEIGHTS,
         _engine(exam),
         _jail(exam),
+        _clusters(exam),
         machine(core),
         data_sets(core),
         USAGE,
@@ -127,6 +129,11 @@ def _jail(exam: Exam) -> str:
         return ""
     held = ", ".join(sorted(set.intersection(*claims))) or "none"
     return f"Jail layers that every agreeing member reports: {held[:256]}. Nothing proves this to others."
+
+
+def _clusters(exam: Exam) -> str:
+    count = sum(ON_RAY in offer.capabilities for offer in exam.offers.values())
+    return f"Drawn providers that run guests on a Ray cluster: {count}. {RAY_WEAKENS}" if count else ""
 
 
 def _suites(exam: Exam) -> str:

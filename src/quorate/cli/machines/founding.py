@@ -16,6 +16,7 @@ from quorate.cli.localnet import (
     rules_of,
     up_to,
 )
+from quorate.cli.machines.running import BUCKET_SEES
 
 create_app = App(
     name="create",
@@ -27,6 +28,7 @@ create_app = App(
         errors.MissingEngine,
         errors.InvalidField,
         errors.PolicyRefused,
+        errors.MissingExtra,
         errors.WorldError,
         done="the network runs, and others can join",
     ),
@@ -71,6 +73,7 @@ def create(
     *,
     listen: str = "",
     public_host: str = "",
+    bucket: str = "",
     mainnet: bool = False,
     rules: RuleOptions = USUAL_RULES,
     output: OutputOptions = PLAIN,
@@ -85,6 +88,8 @@ def create(
         HOST:PORT of this machine: IPv4, [IPv6] or a name. The next two ports are used too. Required.
     public_host
         The address or name that others dial, if it is not that of --listen, as behind forwarded ports.
+    bucket
+        Copy blobs to s3://BUCKET or https://HOST/BUCKET, with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
     mainnet
         Always refused: there is no public main network.
     """
@@ -95,6 +100,7 @@ def create(
     from quorate.node.config import home_folder
     from quorate.node.site import control
     from quorate.node.site.addresses import is_loopback
+    from quorate.node.site.extras import extras_of
     from quorate.node.site.founding import found
 
     if mainnet:
@@ -107,6 +113,7 @@ def create(
         validators=_has_validators(rules),
         consensus_key=rules.consensus_key,
         hubs=rules.hubs,
+        extras=extras_of(bucket),
         puzzle_bits=up_to(PUZZLE_BITS_MAX, rules.puzzle_bits, "puzzle-bits"),
     )
     home = home_folder()
@@ -126,6 +133,8 @@ def create(
     render.note("for each further operator: quorate network invite; a vote needs three")
     if founding.validators:
         render.note("for each further validator: quorate ledger invite; with four, one may fail")
+    if bucket:
+        render.note(f"blobs are copied to {bucket}; {BUCKET_SEES}")
     if is_loopback(listen):
         render.note(f"note: {listen} is a loopback address here, which no other machine reaches")
     return 0

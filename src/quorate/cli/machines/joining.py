@@ -32,6 +32,7 @@ join_app = App(
         errors.PortTaken,
         errors.ClockSkew,
         errors.UnsupportedMachine,
+        errors.MissingExtra,
         errors.WorldError,
         done="this machine is a member",
     ),
@@ -51,6 +52,10 @@ class JoinOptions:
     """HOST:PORT at which other members reach it, or none to only dial out (default: a free port)."""
     hub: bool = False
     """Carry the letters of others, in a network with hubs. Needs --listen."""
+    bucket: str = ""
+    """Copy blobs to s3://BUCKET or https://HOST/BUCKET, with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."""
+    ray: str = ""
+    """Run guests on the Ray cluster at HOST:PORT. Whoever can use it can read jobs and take this node's keys."""
 
 
 USUAL = JoinOptions()
@@ -79,10 +84,11 @@ def join(
         Only become a member. Then start it with quorate node start, or by systemd.
     """
     from quorate.node.config import home_folder
-    from quorate.node.site import control, joining
+    from quorate.node.site import control, extras, joining
 
     home, invited = home_folder(), read_invitation(invitation)
     wishes = joining.Wishes(options.role, options.name, "" if options.listen == "none" else options.listen, options.hub)
+    wishes = wishes._replace(extras=extras.extras_of(options.bucket, options.ray))
     foreground.on_interruption("interrupted; the same command finishes the join, with the same invitation")
     render.note_field("asking", f"{invited.address}, with keys that are made here")
     welcome = joining.join(home, invited, wishes)

@@ -27,6 +27,7 @@ from quorate.model.reach import NAT_ADVICE
 if TYPE_CHECKING:
     from quorate.model.views import NodeView
 
+BUCKET_SEES = "its owner sees programs, public jobs, sizes and times; private inputs and results stay sealed"
 INVITATION_VARIABLE = "QUORATE_INVITATION"
 
 start_app = App(
@@ -136,10 +137,12 @@ def stop(*, purge: bool = False, output: OutputOptions = PLAIN) -> int:
 def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:
     from msgspec import structs
 
+    from quorate.model.offer import RAY_WEAKENS
     from quorate.node.config import load_config
     from quorate.node.site import control
 
-    listen = load_config(home / "node" / "config.json").listen
+    config = load_config(home / "node" / "config.json")
+    listen = config.listen
     if output.json:
         processes = [plain_process(process) for process in control.status(home)]
         site = {"home": str(home), "listen": listen, "supervised": control.is_supervised(home), "processes": processes}
@@ -150,6 +153,11 @@ def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:
         _say("network", view.network)
         _say("peers", f"{view.peers}; " + (f"listens at {listen}" if listen else "only dials out"))
         _say("state", f"{_state(view)}; {render.plural(view.jobs_open, 'job')} under way")
+        if view.copies:
+            _say("copies", view.copies)
+            render.note_field("bucket", f"{config.bucket}: {BUCKET_SEES}")
+        if config.ray:
+            _say("guests", f"run on Ray at {config.ray}. {RAY_WEAKENS}")
         if view.offers_missing:
             render.note_field("missing", f"{render.plural(view.offers_missing, 'offer')}; if that stays: {NAT_ADVICE}")
         if view.capabilities and not any(word.startswith("runtime:") for word in view.capabilities):

@@ -26,12 +26,12 @@ def order(number: int, task: Task) -> frames.RunTask:
     dependencies = tuple(module.digest for module in task.dependencies)
     parts = (
         number, task.digest, task.id, task.profile, task.entry, task.args, task.stdin, task.world,
-        task.limits, task.given, dependencies, _without_keys(task.workspace), task.started_ms,
+        task.limits, task.given, dependencies, without_keys(task.workspace), task.started_ms,
     )  # fmt: skip
     return frames.RunBatch(*parts, task.inputs) if isinstance(task, Batch) else frames.RunTask(*parts)
 
 
-def _without_keys(workspace: Workspace) -> Workspace:
+def without_keys(workspace: Workspace) -> Workspace:
     """A worker gets no key. It asks for the blocks of data sets, see `feeding`."""
     data = tuple(msgspec.structs.replace(one, key=bytes(len(one.key))) for one in workspace.data)
     return msgspec.structs.replace(workspace, data=data) if data else workspace

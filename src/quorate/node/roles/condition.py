@@ -31,6 +31,7 @@ def condition_of(node: Shell) -> NodeView:
         offers=requester.trade.standing_offers() if requester else 0,
         offers_missing=len(list(requester.trade.unknown())) if requester else 0,
         removed_founders=tuple(one.name for one in founders if one.removed_ms),
+        copies=(node.ports.copies.backlog() or "up to date") if node.ports.copies else "",
     )
 
 

@@ -39,7 +39,7 @@ from quorate.node.site.control import alone
 STORE, GENESIS = "node/store.db", "network.cbor"
 _NAME = r"\w[\w.-]{0,79}"
 KEPT = re.compile(
-    r"network\.cbor|authority\.pem|artefact\.key|node/(config\.json|store\.db|tls\.pem|(identity|seal|tls)\.key)"
+    r"network\.cbor|authority\.pem|artefact\.key|node/(config\.json|store\.db|tls\.pem|(identity|seal|tls|bucket)\.key)"
     r"|node/blobs/[0-9a-f]{2}/[0-9a-f]{62,64}|node/data/[0-9a-f]{64}/[0-9]{1,12}"
     rf"|client/identity\.key|client/(jobs|names|data|submitted)/{_NAME}"
 )

@@ -28,6 +28,7 @@ from quorate.node.home import start_command
 from quorate.node.site.addresses import LOOPBACK, in_a_row, require_free
 from quorate.node.site.configs import LEDGER_FOLDERS, first_config, linked, save_config
 from quorate.node.site.control import alone, disk_errors, remove_site
+from quorate.node.site.extras import NO_EXTRAS, Extras
 from quorate.node.site.seat_keys import engine_for, make_seat_keys
 
 CREDITS_MICRO = 10**12
@@ -56,6 +57,7 @@ class Founding(NamedTuple):
     puzzle_bits: int = 0
     validators: bool = False
     consensus_key: Path | None = None
+    extras: Extras = NO_EXTRAS
 
 
 FOUNDING = Founding()
@@ -74,6 +76,7 @@ def found(home: Path, listen: str, public_host: str = "", founding: Founding = F
         raise InvalidField(f"nobody can dial {public[0]}", field="listen", fix=fix)
     for address in own:
         require_free(str(address), f"choose another --listen with {len(own)} free ports in a row")
+    founding.extras.check("requester")
     inner_host = {"0.0.0.0": LOOPBACK, "::": "::1"}.get(own[0].host, own[0].host)
     dials = [str(Endpoint(inner_host, port)) for _, port in mesh]
     desk_listen = str(own[0]) if public_host else ""
@@ -100,7 +103,7 @@ def create_whole(home: Path, names: list[str], founding: Founding, configs: Sequ
         with disk_errors(home):
             for config in configs:
                 make_private_folder(config.folder)
-                save_config(config)
+                save_config(founding.extras.added_to(config) if config.name == "node" else config)
             create(home, names, founding)
     except BaseException:
         remove_site(home)

@@ -35,6 +35,7 @@ from quorate.node.config import NodeConfig
 from quorate.node.site.addresses import LOOPBACK, host_towards, in_a_row, kept_or_free, require_free
 from quorate.node.site.configs import first_config, save_config
 from quorate.node.site.control import alone, disk_errors, remove_site
+from quorate.node.site.extras import NO_EXTRAS, Extras
 from quorate.node.site.founding import keys_without_network, require_no_network
 from quorate.node.site.seat_keys import engine_for, make_seat_keys, require_same_kind
 
@@ -50,6 +51,7 @@ class Wishes(NamedTuple):
     listen: str | None = None
     hub: bool = False
     consensus_key: Path | None = None
+    extras: Extras = NO_EXTRAS
 
 
 def join(home: Path, invitation: Invitation, wishes: Wishes) -> Welcome:
@@ -70,7 +72,7 @@ def join(home: Path, invitation: Invitation, wishes: Wishes) -> Welcome:
             raise
         with disk_errors(home):
             make = _validator_config if welcome.role == "validator" else _config
-            save_config(make(home, invitation, wishes, welcome))
+            save_config(wishes.extras.added_to(make(home, invitation, wishes, welcome)))
             replace_file(home / "node" / "tls.pem", welcome.certificate_pem)
             replace_file(home / "authority.pem", welcome.authority_pem)
             replace_file(home / "network.cbor", welcome.genesis)
@@ -87,7 +89,8 @@ def _check_machine(wishes: Wishes) -> None:
         engine_for(wishes.consensus_key)
         if wishes.listen:
             require_free(str(in_a_row(wishes.listen, 2)[1]), "choose another --listen with 2 free ports in a row")
-    if wishes.role == "provider" and not machine_report()["can_execute"]:
+    wishes.extras.check(wishes.role)
+    if wishes.role == "provider" and not wishes.extras.ray and not machine_report()["can_execute"]:
         fix = "quorate doctor says what is missing; --role requester needs no jail"
         raise UnsupportedMachine("jobs cannot run in a jail on this machine", field="role", fix=fix)
 

@@ -1,0 +1,95 @@
+"""One folder of an S3-compatible bucket, through obstore (the extra `s3`)."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+from collections.abc import Iterator
+
+from quorate.errors import InvalidField, MissingExtra, WorldError
+from quorate.model.units import MIB, Digest
+
+_ADDRESS = re.compile(r"(?:s3:/|(https?://[\w.:\[\]-]+))/(\w[\w.-]*)((?:/\w[\w.-]*)*)/?", re.ASCII)
+_CREDENTIALS = re.compile(rb"([!-~]+)\s+([!-~]+)\s*")
+_REASON = re.compile(r"<Code>(\w{1,40})</Code>|status code: (\d{3})")
+ANSWER_S = 30
+BYTES_PER_S_MIN = MIB // 8
+
+
+class Bucket:
+    """Objects that are named by digests. `credentials` has the id of a key and its secret, on two lines. Each method
+    raises WorldError if the storage fails or is too slow."""
+
+    def __init__(self, address: str, region: str, credentials: bytes, folder: str) -> None:
+        place, key = _ADDRESS.fullmatch(address), _CREDENTIALS.fullmatch(credentials)
+        if place is None:  # the error does not repeat the address, which may have a password
+            limit = "s3://BUCKET[/FOLDER] or https://HOST[:PORT]/BUCKET[/FOLDER]"
+            raise InvalidField("not such an address", field="bucket", limit=limit, fix="give it without credentials")
+        if key is None:
+            raise InvalidField("not a key", field="bucket.key", fix="write its id and its secret on two lines")
+        if not re.fullmatch(r"[A-Za-z0-9_-]+", region):
+            raise InvalidField(region, field="bucket_region", fix="name a region, such as us-east-1")
+        try:
+            from obstore.store import S3Store
+        except ImportError:
+            raise MissingExtra("obstore", "s3") from None
+        self._address = address
+        with self._errors():
+            self._store = S3Store(
+                place[2],
+                prefix=f"{place[3]}/{folder}".strip("/"),
+                endpoint=place[1] or f"https://s3.{region}.amazonaws.com",
+                region=region,
+                access_key_id=key[1].decode(),
+                secret_access_key=key[2].decode(),
+                client_options={"allow_http": address.startswith("http:"), "timeout": "1h"},
+                retry_config={"max_retries": 2},
+            )
+
+    async def sizes(self) -> dict[Digest, int]:
+        found: dict[Digest, int] = {}
+        with self._errors():
+            pages = aiter(self._store.list(chunk_size=1_000))
+            while page := await asyncio.wait_for(anext(pages, None), ANSWER_S):
+                ours = (one for one in page if re.fullmatch("[0-9a-f]{64}", one["path"]))
+                found |= {Digest(bytes.fromhex(one["path"])): one["size"] for one in ours}
+        return found
+
+    async def put(self, digest: Digest, data: bytes) -> None:
+        """In one request, because the parts of an interrupted upload would stay and cost money."""
+        with self._errors():
+            async with _in_time(len(data)):
+                await self._store.put_async(digest.hex(), data, use_multipart=False)
+
+    async def get(self, digest: Digest, bytes_max: int) -> bytes | None:
+        """None if the object is missing or too large. The caller checks the digest."""
+        data = bytearray()
+        with self._errors(), contextlib.suppress(FileNotFoundError):
+            async with _in_time(bytes_max):
+                async for part in (await self._store.get_async(digest.hex())).stream(MIB):
+                    data += part
+                    if len(data) > bytes_max:
+                        return None
+            return bytes(data)
+        return None
+
+    async def remove(self, digest: Digest) -> None:
+        with self._errors():
+            async with _in_time(0):
+                await self._store.delete_async(digest.hex())
+
+    @contextlib.contextmanager
+    def _errors(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception as fault:
+            # Only the code: the text is the server's, and may repeat the signed request.
+            reason = " ".join(dict.fromkeys(map("".join, _REASON.findall(str(fault))[:2])))
+            said = f"answers {reason}" if reason else f"gives no usable answer ({type(fault).__name__})"
+            fix = "check address, region and key, and that the bucket exists"
+            raise WorldError(f"{self._address} {said}", field="bucket", fix=fix) from None
+
+
+def _in_time(size: int) -> asyncio.Timeout:
+    return asyncio.timeout(ANSWER_S + size / BYTES_PER_S_MIN)

@@ -1,0 +1,87 @@
+"""One slot of a provider, on a machine of the cluster. Its guest runs in a jailed worker, as everywhere.
+
+The actor only answers. The provider asks for news until the run has ended, and brings the blocks of data sets.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from importlib.metadata import version
+
+import msgspec
+from msgspec import msgpack
+
+from quorate.errors import QuorateError, UserError
+from quorate.execute.engine import FULL, Batch, Execution, Glimpse, Task
+from quorate.execute.frames import RefusedTask
+from quorate.execute.pool.isolate import WorkerPool
+from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.runtimes.shelf import RuntimeShelf
+
+NEWS_S = 0.2
+
+
+class ActorFacts(msgspec.Struct, frozen=True):
+    """What an actor has found on its machine. `unfit` says why it can run nothing."""
+
+    version: str = ""
+    engine_version: str = ""
+    layers: tuple[str, ...] = ()
+    runtimes: frozenset[str] = frozenset()
+    unfit: str = ""
+
+
+class RunNews(msgspec.Struct, frozen=True):
+    """`wants` is the place of a data set and the number of the block that the guest waits for."""
+
+    glimpse: Glimpse | None = None
+    wants: tuple[int, int] | None = None
+    execution: Execution | None = None
+    refused: RefusedTask | None = None
+
+
+class SlotActor:
+    """Ray begins the calls of one caller in their order."""
+
+    async def start(self, memory_bytes: int, contract_engine: str) -> bytes:
+        shelf, most = RuntimeShelf(), max(memory_bytes, FULL.memory_bytes)
+        settings = PoolSettings(slots=1, memory_bytes_max=most, contract_engine=contract_engine)
+        self._pool = pool = WorkerPool(settings, None, shelf.files)
+        try:
+            await pool.start()
+        except QuorateError as fault:
+            return msgpack.encode(ActorFacts(unfit=str(fault)))
+        runtimes = frozenset(shelf.capabilities(memory_bytes))
+        return msgpack.encode(ActorFacts(version("quorate"), pool.engine_version, pool.layers, runtimes))
+
+    async def begin(self, encoded: bytes, is_batch: bool) -> bytes:
+        task = msgpack.decode(encoded, type=Batch if is_batch else Task)
+        self._id = task.id
+        self._wants: asyncio.Future[tuple[int, int]] = asyncio.Future()
+        self._blocks: asyncio.Queue[bytes] = asyncio.Queue()
+        self._run = asyncio.create_task(self._pool.run(msgspec.structs.replace(task, blocks=self._block)))
+        return await self.news(None)
+
+    async def news(self, block: bytes | None) -> bytes:
+        if block is not None:
+            self._wants = asyncio.Future()
+            self._blocks.put_nowait(block)
+        run, wants = self._run, self._wants
+        await asyncio.wait([run, wants], timeout=NEWS_S, return_when=asyncio.FIRST_COMPLETED)
+        if not run.done() or run.cancelled():
+            return msgpack.encode(RunNews(self._pool.glimpse(self._id), wants.result() if wants.done() else None))
+        try:
+            return msgpack.encode(RunNews(execution=run.result()))
+        except UserError as fault:
+            refused = RefusedTask(0, type(fault).__name__, fault.message, fault.field, fault.limit, fault.fix)
+            return msgpack.encode(RunNews(refused=refused))
+
+    async def end(self) -> bytes:
+        """Returns once the guest is gone."""
+        self._run.cancel()
+        await asyncio.wait([self._run])
+        return msgpack.encode(RunNews())
+
+    async def _block(self, place: int, number: int) -> bytes:
+        self._wants.set_result((place, number))
+        return await self._blocks.get()

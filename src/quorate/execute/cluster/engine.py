@@ -1,0 +1,193 @@
+"""Runs the guests of a provider on a Ray cluster, with one actor for each slot (the extra `ray`).
+
+Tasks and results travel as MessagePack. But Ray wraps them in pickles, and unpickles what the cluster sends. So whoever
+can use the cluster can run code in the provider's process. The jail protects the cluster from guests, and nothing
+protects the provider from the cluster.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socket
+from dataclasses import dataclass
+from importlib.metadata import version
+from importlib.util import find_spec
+from typing import Any, TypeVar
+
+from msgspec import msgpack
+from msgspec.structs import replace
+
+from quorate.errors import InvalidField, MissingExtra, UnsupportedMachine, WorldError
+from quorate.execute.cluster.actor import ActorFacts, RunNews, SlotActor
+from quorate.execute.engine import Batch, Execution, Glimpse, Task
+from quorate.execute.pool import answers
+from quorate.execute.pool.placement import PoolSettings
+from quorate.model.offer import ON_RAY
+from quorate.model.trap import RunStatus
+
+log = logging.getLogger("quorate.node")
+
+ANSWER_S = 120.0
+"""An actor that is silent for so long is lost."""
+CONNECT_S = 10.0
+NEEDS = "this machine must be a node of the cluster; all need this Quorate, and each slot a free CPU and its memory"
+
+T = TypeVar("T")
+
+
+class _Lost(Exception):
+    """An actor is dead, silent or unfit."""
+
+
+@dataclass
+class _RaySlot:
+    actor: Any = None
+
+
+def require_cluster(host: str, port: int) -> None:
+    """Ray itself would try a wrong address for many minutes."""
+    if find_spec("ray") is None:
+        raise MissingExtra("ray", "ray")
+    try:
+        socket.create_connection((host, port), CONNECT_S).close()
+    except OSError:
+        fix = "give the address that ray start --head has printed"
+        raise WorldError(f"nobody answers at port {port} of {host}", field="ray", fix=fix) from None
+
+
+class RayEngine:
+    """Implements `Engine`. Of `settings` it uses the slots, their memory and the engine for contracts. The run of a
+    lost actor ends as `worker_death`, and the next run of this slot gets a new actor."""
+
+    def __init__(self, address: str, settings: PoolSettings) -> None:
+        self._address, self._settings = address, settings
+        self._ray: Any = None
+        self._facts = ActorFacts()
+        self._slots = [_RaySlot() for _ in range(max(1, settings.slots))]
+        self._free: asyncio.Queue[_RaySlot] = asyncio.Queue()
+        self._runs: dict[bytes, asyncio.Task[Execution]] = {}
+        self._glimpses: dict[bytes, Glimpse | None] = {}
+
+    @property
+    def capabilities(self) -> tuple[str, ...]:
+        """What the offer says beyond the self-test: where guests run, and the runtimes that all actors have."""
+        return (ON_RAY, *sorted(self._facts.runtimes))
+
+    async def start(self) -> None:
+        import ray
+
+        self._ray = ray
+        try:
+            # In the main thread, Ray would take over SIGTERM.
+            await asyncio.to_thread(ray.init, self._address, log_to_driver=False, logging_level=logging.ERROR)
+            found = await asyncio.gather(*map(self._place, self._slots))
+            runtimes = frozenset.intersection(*(facts.runtimes for facts in found))
+            self._facts = replace(found[0], version=version("quorate"), runtimes=runtimes)
+            for facts in found:
+                self._require_as_offered(facts)
+        except Exception as fault:
+            await self.close()
+            raise UnsupportedMachine(f"{self._address}: {str(fault)[:300]}", field="ray", fix=NEEDS) from None
+        for slot in self._slots:
+            self._free.put_nowait(slot)
+
+    async def run(self, task: Task) -> Execution:
+        if self._ray is None:
+            raise WorldError("the engine is not running", field="ray")
+        if task.id in self._runs:
+            raise InvalidField("a task with this id is already running", field="id")
+        run = self._runs[task.id] = asyncio.create_task(self._in_a_slot(task))
+        try:
+            await asyncio.wait([run])
+        except asyncio.CancelledError:
+            await self.cancel(task.id)
+            raise
+        finally:
+            del self._runs[task.id]
+        return self._failure(RunStatus.CANCELLED) if run.cancelled() else run.result()
+
+    def is_running(self, task_id: bytes) -> bool:
+        return self.glimpse(task_id) is not None
+
+    def glimpse(self, task_id: bytes) -> Glimpse | None:
+        return self._glimpses.get(task_id)
+
+    async def cancel(self, task_id: bytes) -> bool:
+        run = self._runs.get(task_id)
+        if run is None or run.done():
+            return False
+        if not run.cancelling():
+            run.cancel()
+        await asyncio.wait([run])
+        return True
+
+    async def close(self) -> None:
+        await asyncio.gather(*map(self.cancel, self._runs))
+        ray, self._ray = self._ray, None
+        if ray is not None:
+            await asyncio.to_thread(ray.shutdown)  # actors end with their owner, and workers with their actor
+
+    async def _in_a_slot(self, task: Task) -> Execution:
+        slot = await self._free.get()
+        try:
+            if slot.actor is None:
+                await self._replace(slot)
+            return await self._follow(slot.actor, task)
+        except _Lost as loss:
+            log.warning("an actor on Ray is lost: %s", loss)
+            self._drop(slot)
+            return self._failure(RunStatus.WORKER_DEATH)
+        finally:
+            self._glimpses.pop(task.id, None)
+            self._free.put_nowait(slot)
+
+    async def _follow(self, actor: Any, task: Task) -> Execution:
+        sent = msgpack.encode(replace(task, blocks=None, workspace=answers.without_keys(task.workspace)))
+        try:
+            news = await _ask(RunNews, actor.begin, sent, isinstance(task, Batch))
+            while news.execution is None:
+                if news.refused is not None:
+                    raise answers.refusal(news.refused)
+                self._glimpses[task.id] = news.glimpse
+                block = await task.blocks(*news.wants) if news.wants and task.blocks else None
+                news = await _ask(RunNews, actor.news, block)
+        except _Lost:
+            raise
+        except (Exception, asyncio.CancelledError):
+            await _ask(RunNews, actor.end)
+            raise
+        return news.execution
+
+    async def _place(self, slot: _RaySlot) -> ActorFacts:
+        memory_bytes = self._settings.memory_bytes_max
+        slot.actor = self._ray.remote(num_cpus=1, memory=memory_bytes)(SlotActor).remote()
+        return await _ask(ActorFacts, slot.actor.start, memory_bytes, self._settings.contract_engine)
+
+    async def _replace(self, slot: _RaySlot) -> None:
+        try:
+            self._require_as_offered(await self._place(slot))
+        except asyncio.CancelledError:
+            self._drop(slot)  # nobody has checked it
+            raise
+
+    def _require_as_offered(self, facts: ActorFacts) -> None:
+        """Another engine might count other fuel, and the provider would answer for that with its bond."""
+        if facts.unfit or replace(facts, runtimes=facts.runtimes & self._facts.runtimes) != self._facts:
+            raise _Lost(facts.unfit or "the machines differ in their Quorate, jail layers or runtimes")
+
+    def _drop(self, slot: _RaySlot) -> None:
+        actor, slot.actor = slot.actor, None
+        self._ray.kill(actor)
+
+    def _failure(self, status: RunStatus) -> Execution:
+        return Execution(status=status, engine_version=self._facts.engine_version, layers=self._facts.layers)
+
+
+async def _ask(answer: type[T], method: Any, *given: object) -> T:
+    try:
+        async with asyncio.timeout(ANSWER_S):
+            # Shielded, because Ray complains when it finds the future of an answer cancelled.
+            return msgpack.decode(await asyncio.shield(method.remote(*given)), type=answer)
+    except Exception as fault:
+        raise _Lost(type(fault).__name__) from None  # its text may quote an input

@@ -1,0 +1,70 @@
+"""What a new site may use beside its own machine: a bucket and a Ray cluster (ADR 0077)."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from quorate.adapters.copies.s3 import Bucket
+from quorate.adapters.keys import write_secret
+from quorate.adapters.transport.endpoints import parse_endpoint
+from quorate.errors import ContradictoryOptions, InvalidField, WorldError
+from quorate.model.units import DIGEST_BYTES, Digest
+from quorate.node.config import BUCKET_KEY, BUCKET_REGION, NodeConfig
+
+KEY_VARIABLES = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
+
+
+@dataclass(frozen=True)
+class Extras:
+    """An empty address means that the site does without."""
+
+    ray: str = ""
+    bucket: str = ""
+    region: str = BUCKET_REGION
+    credentials: bytes = field(default=b"", repr=False)
+
+    def check(self, role: str) -> None:
+        """Tries both, before anything is made or an invitation is spent."""
+        if self.ray:
+            from quorate.execute.cluster.engine import require_cluster
+
+            if role != "provider":
+                raise ContradictoryOptions("only a provider runs guests", field="ray", fix="leave it out")
+            require_cluster(*parse_endpoint(self.ray, "ray"))
+        if self.bucket:
+            asyncio.run(_try(Bucket(self.bucket, self.region, self.credentials, "trial")))
+
+    def added_to(self, config: NodeConfig) -> NodeConfig:
+        """Also saves the bucket's key."""
+        if self.bucket:
+            (config.folder / BUCKET_KEY).unlink(missing_ok=True)  # of a join that was interrupted
+            write_secret(config.folder / BUCKET_KEY, self.credentials)
+        return replace(config, ray=self.ray, bucket=self.bucket, bucket_region=self.region)
+
+
+NO_EXTRAS = Extras()
+
+
+def extras_of(bucket: str, ray: str = "") -> Extras:
+    """Takes the bucket's key out of the environment, so that the processes of the node do not inherit it."""
+    if not bucket:
+        return Extras(ray)
+    key = [os.environ.pop(name, "") for name in KEY_VARIABLES]
+    if not all(key) or os.environ.get("AWS_SESSION_TOKEN"):
+        fix = f"set {' and '.join(KEY_VARIABLES)}, without AWS_SESSION_TOKEN"
+        raise InvalidField("it needs a key that does not expire", field="bucket", fix=fix)
+    return Extras(ray, bucket, os.environ.get("AWS_REGION") or BUCKET_REGION, os.fsencode("\n".join(key)))
+
+
+async def _try(bucket: Bucket) -> None:
+    name = Digest(os.urandom(DIGEST_BYTES))
+    await bucket.put(name, name)
+    try:
+        if name not in await bucket.sizes() or await bucket.get(name, len(name)) != name:
+            raise WorldError("it does not return what it was given", field="bucket", fix="choose another storage")
+    finally:
+        await bucket.remove(name)
