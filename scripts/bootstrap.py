@@ -2,7 +2,8 @@
 
 Called by `scripts/setup`, which has found a fitting Python. Three levels, each holding the one before it:
 `base` (what `quorate` needs), `dev` (tests and checks), `guests` (the compilers that rebuild the example
-guests, and native libraries to compare them with). Every file that is installed has its hash in a lock file. A stamp in
+guests, native libraries to compare them with, Ray, and an S3 server).
+Every file that is installed has its hash in a lock file. A stamp in
 `.venv` records what was installed from which files, so that a second run does nothing; it is written last, so that an
 interrupted run is simply repeated. What goes wrong is said in one line; pip's own words are in `.venv/setup.log`.
 """

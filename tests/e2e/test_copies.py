@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import os
 import shutil
 import sys
@@ -21,6 +22,7 @@ from tests.support.sites import COMMAND_S, answer, homes, unused_address
 from quorate import connect
 from quorate.adapters.copies.copied import REMOVAL_KIND, CopiedBlobs
 from quorate.adapters.storage.memory import MemoryStore
+from quorate.client.drafting.defaults import TRUST
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, MissingExtra
 from quorate.node.site import control
@@ -118,7 +120,7 @@ def test_a_result_comes_from_the_bucket_when_the_disks_have_lost_it(
         until(lambda: (view := control.node_view(a)) and view.offers and view.peers >= 2, COMMAND_S, 0.1)
         server.is_away = True
         with connect(a) as client:
-            job = client.submit(private(REVERSE, LARGE, replicas=1))
+            job = client.submit(dataclasses.replace(private(REVERSE, LARGE), proof=TRUST))
             assert client.result(job) == LARGE[::-1]
         server.is_away = False
         for copies in (copies_of(server, a), copies_of(server, b)):

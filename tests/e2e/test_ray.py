@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import secrets
 import subprocess
 import sys
@@ -18,6 +19,7 @@ from tests.support.repository import ROOT
 from tests.support.sites import COMMAND_S, answer, homes, unused_address
 
 from quorate import connect
+from quorate.client.drafting.defaults import TRUST
 from quorate.errors import ContradictoryOptions, MissingExtra, WorldError
 from quorate.model.offer import ON_RAY, RAY_WEAKENS
 from quorate.node.config import load_config
@@ -75,7 +77,7 @@ def test_a_job_runs_there_and_everybody_is_told_what_that_weakens(cluster: str) 
     with pytest.raises(WorldError, match="nobody answers"):
         Extras(ray=unused_address()).check("provider")
     with homes() as sites:
-        a, b, draft = sites / "a", sites / "b", private(REVERSE, b"abc", replicas=1)
+        a, b, draft = sites / "a", sites / "b", dataclasses.replace(private(REVERSE, b"abc"), proof=TRUST)
         line = answer(a, "network", "create", "--listen", unused_address())["invitation"]
         answer(b, "node", "join", line, "--ray", cluster, "--no-start")
         save_config(replace(load_config(b / "node/config.json"), slots=1))

@@ -15,10 +15,10 @@ from msgspec.structs import replace
 from tests.support.data_sets import PEEK, peek, sealed_set
 from tests.support.guests import FOREVER, REVERSE
 from tests.support.meshes import until
+from tests.support.pools import worker_pools
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadSeal, NotWasm
-from quorate.execute import jail
 from quorate.execute.arrays import Arrays
 from quorate.execute.cluster.engine import RayEngine
 from quorate.execute.engine import COMMAND, FUEL_MAX, Batch, Limits, Task
@@ -66,10 +66,13 @@ async def data_sets(engine: RayEngine) -> None:
 
 async def story(address: str) -> None:
     engine, reverse = RayEngine(address, PoolSettings(slots=1)), task(REVERSE.read_bytes(), stdin=b"abc")
+    async with worker_pools(slots=1) as make:
+        here = await (await make()).run(reverse)
     await engine.start()
     ran = await engine.run(reverse)
     assert ran.output == b"cba"
-    assert set(ran.layers) >= set(jail.MINIMUM_DEFAULT)
+    assert ran.layers == here.layers
+    assert (ran.fuel_used, ran.engine_version) == (here.fuel_used, here.engine_version)
     array = await Arrays(engine, 1).run(task(reverse.module, Batch, inputs=(b"abc", b"xyz")), 600_000)
     assert [end.fuel_used for end in array.ends] == [ran.fuel_used] * 2
     with pytest.raises(NotWasm):

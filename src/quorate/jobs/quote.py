@@ -22,7 +22,7 @@ from quorate.model.views import OfferLine, Quote, Risk, Setting
 from quorate.model.workspace import RUN_INPUT
 from quorate.privacy import tiers
 from quorate.privacy.tiers import tier_of
-from quorate.receipt.trust import OPERATORS, TLS, data_sets, machine
+from quorate.receipt.trust import OPERATORS, TLS, clusters, data_sets, machine
 from quorate.verify import methods
 from quorate.verify.methods import method_of
 from quorate.verify.odds import panel_odds
@@ -51,6 +51,8 @@ def quoted(
     if isinstance(found, NoMatch):
         return _unmatched(found, common)
     terms, listed = found.agreement, [offers[entry.provider] for entry in found.roster.entries]
+    if on_ray := clusters(listed):
+        common["who_sees"] += (on_ray,)
     least, most = _prices(core, terms.proof, listed)
     spend = spend_at_most(terms)
     return Quote(

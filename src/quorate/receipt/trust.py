@@ -6,12 +6,14 @@ out. The quote uses the same sentences.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from quorate.crypto.checkpoints import last_era, tolerance, trust_of
 from quorate.execute.kinds import kind_of
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.job import JobCore
 from quorate.model.network import Genesis
-from quorate.model.offer import ON_RAY, RAY_WEAKENS
+from quorate.model.offer import ON_RAY, RAY_WEAKENS, Offer
 from quorate.model.outcome import Receipt
 from quorate.model.resources import PLAIN
 from quorate.model.validators import ValidatorSet
@@ -90,7 +92,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         WEIGHTS,
         _engine(exam),
         _jail(exam),
-        _clusters(exam),
+        clusters(exam.offers.values()),
         machine(core),
         data_sets(core),
         USAGE,
@@ -131,9 +133,10 @@ def _jail(exam: Exam) -> str:
     return f"Jail layers that every agreeing member reports: {held[:256]}. Nothing proves this to others."
 
 
-def _clusters(exam: Exam) -> str:
-    count = sum(ON_RAY in offer.capabilities for offer in exam.offers.values())
-    return f"Drawn providers that run guests on a Ray cluster: {count}. {RAY_WEAKENS}" if count else ""
+def clusters(offers: Iterable[Offer]) -> str:
+    """Empty unless some of these providers run their guests on Ray."""
+    count = sum(ON_RAY in offer.capabilities for offer in offers)
+    return f"Guests of {count} of the providers run on a Ray cluster. {RAY_WEAKENS}" if count else ""
 
 
 def _suites(exam: Exam) -> str:

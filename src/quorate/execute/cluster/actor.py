@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from importlib.metadata import version
+from typing import Any
 
 import msgspec
 from msgspec import msgpack
@@ -67,7 +68,8 @@ class SlotActor:
             self._wants = asyncio.Future()
             self._blocks.put_nowait(block)
         run, wants = self._run, self._wants
-        await asyncio.wait([run, wants], timeout=NEWS_S, return_when=asyncio.FIRST_COMPLETED)
+        either: list[asyncio.Future[Any]] = [run, wants]
+        await asyncio.wait(either, timeout=NEWS_S, return_when=asyncio.FIRST_COMPLETED)
         if not run.done() or run.cancelled():
             return msgpack.encode(RunNews(self._pool.glimpse(self._id), wants.result() if wants.done() else None))
         try:
