@@ -121,7 +121,8 @@ def test_a_result_comes_from_the_bucket_when_the_disks_have_lost_it(
         server.is_away = True
         with connect(a) as client:
             job = client.submit(dataclasses.replace(private(REVERSE, LARGE), proof=TRUST))
-            assert client.result(job) == LARGE[::-1]
+            client.wait_settled(job)
+            assert client.result(job).decrypt() == LARGE[::-1]
         server.is_away = False
         for copies in (copies_of(server, a), copies_of(server, b)):
             assert blob_digest(REVERSE.read_bytes()) in copies, "each node has its own"
@@ -135,4 +136,4 @@ def test_a_result_comes_from_the_bucket_when_the_disks_have_lost_it(
         answer(a, "node", "start")
         copies_of(server, a)
         with connect(a) as client:
-            assert client.result(job) == LARGE[::-1]
+            assert client.result(job).decrypt() == LARGE[::-1]

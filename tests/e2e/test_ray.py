@@ -89,8 +89,8 @@ def test_a_job_runs_there_and_everybody_is_told_what_that_weakens(cluster: str) 
         with connect(a) as client:
             assert RAY_WEAKENS in str(client.quote(draft))
             job = client.submit(draft)
-            assert client.result(job) == b"cba"
             client.wait_settled(job)
+            assert client.result(job).decrypt() == b"cba"
             assert any(RAY_WEAKENS in line for line in client.receipt(job).trust)
 
 

@@ -161,7 +161,8 @@ def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:
         if view.offers_missing:
             render.note_field("missing", f"{render.plural(view.offers_missing, 'offer')}; if that stays: {NAT_ADVICE}")
         if view.capabilities and not any(word.startswith("runtime:") for word in view.capabilities):
-            render.note_field("next", "quorate runtime add python: until then it runs no Python scripts")
+            where = " on each machine of the cluster, then a restart" if config.ray else ""
+            render.note_field("next", f"quorate runtime add python{where}: until then it runs no Python scripts")
 
 
 def _state(view: NodeView) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import socket
 from dataclasses import dataclass
 from importlib.metadata import version
@@ -75,6 +76,7 @@ class RayEngine:
         return (ON_RAY, *sorted(self._facts.runtimes))
 
     async def start(self) -> None:
+        os.environ["RAY_DISABLE_FAILURE_SIGNAL_HANDLER"] = "1"  # it would report a plain stop as a crash
         import ray
 
         self._ray = ray
