@@ -23,7 +23,6 @@ from quorate import connect
 from quorate.adapters.copies.copied import REMOVAL_KIND, CopiedBlobs
 from quorate.adapters.storage.memory import MemoryStore
 from quorate.client.drafting.defaults import TRUST
-from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, MissingExtra
 from quorate.node.site import control
 from quorate.node.site.extras import Extras, extras_of
@@ -125,7 +124,7 @@ def test_a_result_comes_from_the_bucket_when_the_disks_have_lost_it(
             assert client.result(job).decrypt() == LARGE[::-1]
         server.is_away = False
         for copies in (copies_of(server, a), copies_of(server, b)):
-            assert blob_digest(REVERSE.read_bytes()) in copies, "each node has its own"
+            assert sum(len(data) > len(LARGE) for data in copies.values()) == 2, "its own input and result"
             assert not any(LARGE[:32] in data or LARGE[::-1][:32] in data for data in copies.values())
         control.down(b)
         control.down(a)
