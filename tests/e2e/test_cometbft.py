@@ -27,7 +27,7 @@ from quorate.errors import LedgerHalted, WorldError
 from quorate.model.money import AccountView
 from quorate.node.config import load_config
 from quorate.node.site import control
-from quorate.node.site.founding import STAKE_MICRO
+from quorate.node.site.founding import VOTING_STAKE_MICRO
 from quorate.node.site.processes import recorded, start_time
 from quorate.receipt.verify import to_json
 
@@ -182,12 +182,12 @@ def test_a_validator_restarted_empty_signs_no_height_twice(sites: Path, client: 
     assert "begins with the snapshot" in log
     assert int(re.findall(r"votes again from block (\d+)", log)[0]) > signed + 1
     private_job(client)
-    assert account_of(client, "validator").stake_micro == STAKE_MICRO
+    assert account_of(client, "validator").stake_micro == VOTING_STAKE_MICRO
 
 
 def test_an_equivocating_validator_loses_stake_and_seat(sites: Path, client: Quorate) -> None:
     witness = files_of(sites / "b")
-    assert account_of(client, "d").stake_micro == STAKE_MICRO
+    assert account_of(client, "d").stake_micro == VOTING_STAKE_MICRO
     for _ in range(2):  # it has had a vote in the block before the newest
         votes_again(sites / "d", sites / "b")
     vote_twice(files_of(sites / "d"), witness)

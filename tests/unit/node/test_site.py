@@ -13,7 +13,7 @@ from quorate.cli.main import main
 from quorate.errors import AlreadyJoined, InvalidField, PortTaken
 from quorate.node.site.addresses import in_a_row, kept_or_free
 from quorate.node.site.configs import AS_BEFORE, configure
-from quorate.node.site.founding import found
+from quorate.node.site.founding import Founding, create, found
 
 
 @pytest.fixture
@@ -88,3 +88,10 @@ def test_install_needs_a_site_and_replaces_no_other_unit(home: Path, tmp_path: P
     unit.write_text("edited")
     assert main(install) != 0
     assert unit.read_text() == "edited"
+
+
+def test_the_gifts_of_many_requesters_do_not_buy_one_of_four_validators_a_third_of_the_power(home: Path) -> None:
+    genesis = create(home, ["validator", "node"], Founding(validators=True))
+    stake, gifts = genesis.joining.stake_micro, 400 * genesis.joining.credits_micro
+    assert genesis.accounts[-1].stake_micro == stake
+    assert 3 * (stake + gifts) < 4 * stake + gifts

@@ -36,6 +36,8 @@ TREASURY_MICRO = 10**15
 EPOCH_MS = 60_000
 """Epochs are short, so that a user can see things expire."""
 STAKE_MICRO = 10**9
+VOTING_STAKE_MICRO, VOTING_CREDITS_MICRO = 10**12, 10**9
+"""What newcomers get under validators. Stake is power there, so a requester's gift must be far below a first stake."""
 BOND_MICRO = 1_000
 KIBIBYTE_MICRO = 1_000
 WINDOWS = Windows(commit_ms=Millis(10_000), reveal_ms=Millis(60_000), cancel_ms=Millis(10_000))
@@ -203,8 +205,8 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
         joining=Joining(
             authority=identities["node"].node_id,
             treasury=identities["node"].node_id,
-            stake_micro=MicroCredits(STAKE_MICRO),
-            credits_micro=MicroCredits(CREDITS_MICRO),
+            stake_micro=MicroCredits(VOTING_STAKE_MICRO if founding.validators else STAKE_MICRO),
+            credits_micro=MicroCredits(VOTING_CREDITS_MICRO if founding.validators else CREDITS_MICRO),
             puzzle_bits=founding.puzzle_bits,
         ),
         hubs=founding.hubs,
