@@ -11,10 +11,14 @@ import struct
 from collections import deque
 from collections.abc import Callable
 
-from quorate.model.units import MIB
+from quorate.model.units import KIB, MIB
 
 KEPT_BYTES_MAX = 32 * MIB
 NAME_BYTES = 8
+COPIES = 2
+"""Each byte that is sent or acknowledged pays for this many bytes of copies. Without that bound, a peer that
+acknowledges nothing would get all kept messages again for each short answer."""
+COPY_BYTES_MIN = 16 * KIB
 _MESSAGE, _PROBE, _ANSWER = range(2, 5)
 _HEAD = struct.Struct(">BQ8sQ8sQ")
 """Kind and number; this end's name and the last number that it has let go; the other end's name and the last number
@@ -29,7 +33,7 @@ class Stream:
         self._kept: deque[bytes] = deque()
         self._let_go = self._sent_at_tick = 0
         self._other, self._arrived = bytes(NAME_BYTES), 0
-        self._probes = 0
+        self._probes = self._copy_bytes = 0
         self._asked: tuple[int, int] | None = None
         """The first probe without an answer, and the last message before it."""
         self.kept_bytes = 0
@@ -39,6 +43,7 @@ class Stream:
     def send(self, message: bytes) -> None:
         self._kept.append(message)
         self.kept_bytes += _HEAD.size + len(message)
+        self._earn(_HEAD.size + len(message))
         while self.kept_bytes > KEPT_BYTES_MAX:
             self._release(self._let_go + 1)
         self._frame(_MESSAGE, self._sent, message)
@@ -63,7 +68,9 @@ class Stream:
         self._arrived = max(self._arrived, let_go) if other == self._other else let_go
         self._other, self.silent_ticks = other, 0
         if name == self._name:
+            before = self.kept_bytes
             self._release(arrived)
+            self._earn(before - self.kept_bytes)
         if kind == _PROBE:
             self._frame(_ANSWER, number)
         elif kind == _ANSWER:
@@ -78,8 +85,15 @@ class Stream:
             return
         lost, self._asked = self._let_go < self._asked[1], None
         if lost:
+            self._copy_bytes = max(self._copy_bytes, COPY_BYTES_MIN)
             for number, message in enumerate(self._kept, self._let_go + 1):
                 self._frame(_MESSAGE, number, message)
+                self._copy_bytes = max(0, self._copy_bytes - _HEAD.size - len(message))
+                if not self._copy_bytes:
+                    break
+
+    def _earn(self, size_bytes: int) -> None:
+        self._copy_bytes = min(self._copy_bytes + COPIES * size_bytes, COPIES * KEPT_BYTES_MAX)
 
     @property
     def _sent(self) -> int:

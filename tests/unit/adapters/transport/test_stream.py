@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from quorate.adapters.transport.attendance import EXCUSE_S, RESTART_S, RETURN_S, Attendance
-from quorate.adapters.transport.stream import KEPT_BYTES_MAX, Stream
+from quorate.adapters.transport.stream import COPIES, COPY_BYTES_MIN, KEPT_BYTES_MAX, Stream
 from quorate.model.units import NodeId
 
 PEER = NodeId(bytes(32))
@@ -63,6 +63,21 @@ def test_the_oldest_messages_are_let_go_and_hold_up_nothing() -> None:
     pair.there.clear()
     pair.settle()
     assert pair.got == [b"second", b"third"]
+
+
+def test_a_peer_that_only_answers_probes_gets_few_copies_and_can_still_catch_up() -> None:
+    pair, sent, frames = Pair(), [bytes([number]) * COPY_BYTES_MIN for number in range(200)], 0
+    for message in sent:
+        pair.one.send(message)
+    for _ in range(20):
+        frames += len(pair.there)
+        pair.there.clear()
+        pair.one.probe()
+        pair.carry()
+    assert frames <= (1 + COPIES) * len(sent) + 20
+    pair.settle()
+    pair.settle()
+    assert pair.got == sent
 
 
 def test_either_end_may_begin_anew() -> None:
