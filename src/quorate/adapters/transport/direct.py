@@ -25,6 +25,8 @@ _GATHER_S = 0.05
 _REST_S, _REST_S_A_MEMBER = 0.5, 0.05
 """A session stands at least this long, so that letters get through while many nodes join."""
 _TOKENS_MAX = 8
+REDIAL_S = 600.0
+"""One member's absence reopens the session only once in this time. It can name a new address whenever it likes."""
 
 
 class DirectRoutes(Routes):
@@ -36,6 +38,7 @@ class DirectRoutes(Routes):
         """Only the buffers of loopback are so large that the event loop may send by itself."""
         self._dialled: set[str] = set()
         self._missed_at: dict[NodeId, float] = {}
+        self._redial_at: dict[NodeId, float] = {}
         self._stale, self._vague = asyncio.Event(), asyncio.Event()
 
     async def start(self) -> None:
@@ -94,9 +97,12 @@ class DirectRoutes(Routes):
         self._stale.set()
 
     def tick(self, silent_s: Mapping[NodeId, float]) -> None:
-        for node in [node for node, at in self._missed_at.items() if time.monotonic() > at + RETURN_S]:
+        now = time.monotonic()
+        self._redial_at = {node: at for node, at in self._redial_at.items() if at > now}
+        for node in {node for node, at in self._missed_at.items() if now > at + RETURN_S}.difference(self._redial_at):
             del self._missed_at[node]
             if node in self._addresses and str(self._addresses[node]) not in self._dialled:
+                self._redial_at[node] = now + REDIAL_S
                 self.renew()
 
     def _ended(self, session: Session) -> None:
