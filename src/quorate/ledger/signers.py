@@ -28,6 +28,7 @@ class Signers:
     def check(self, before: State, transactions: Iterable[Signed], stamps: Iterable[Stamp]) -> None:
         """Raises BadSignature for the first transaction with a wrong signature. `before` is the state at the start of
         the block."""
+        self._keys.clear()  # anybody can bring new keys in a registration
         under = {value_digest(stamp): stamp for stamp in stamps}
         ledger = {node_id(bundle): bundle for bundle in before.genesis.ledger}
         fresh: dict[NodeId, KeyBundle] = {}

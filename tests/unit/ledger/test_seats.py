@@ -12,6 +12,7 @@ from tests.support.values import made
 from tests.world.genesis import FOUNDER, STAKE_MICRO, draw_seed, genesis_of, seat_keys
 
 from quorate.crypto import vrf_proving
+from quorate.crypto.batch import sign_bodies
 from quorate.crypto.checkpoints import HANDOVER_DOMAIN, Lineage, faults_tolerated
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
@@ -22,6 +23,7 @@ from quorate.ledger.blocks import next_context, produce
 from quorate.ledger.call import read_transaction
 from quorate.ledger.council import vote_address
 from quorate.ledger.journal import Journal
+from quorate.ledger.signers import Signers
 from quorate.ledger.state import genesis_state
 from quorate.model.codec import Value, encode, noun
 from quorate.model.consensus import Extension, Voter
@@ -146,3 +148,13 @@ def test_the_fast_vrf_equals_the_one_that_has_the_vectors_of_the_rfc() -> None:
     flipped = (proof[:at] + bytes([proof[at] ^ 1]) + proof[at + 1 :] for at in range(len(proof)))
     assert not any(vrf_proving.proved_output(key, b"alpha", bad) for bad in (b"", bytes(80), *flipped))
     assert vrf_proving.proved_output(bytes(32), b"alpha", vrf_prover.forge(bytes(32), b"alpha")) is None
+
+
+def test_a_validator_does_not_collect_the_keys_of_strangers() -> None:
+    signers, state = Signers(NETWORK), genesis_state(GENESIS)
+    for number in range(5):
+        stranger = Identity.generate(Suite.ED25519, Random(number).randbytes)
+        wish = made(Register, network=NETWORK, bundle=stranger.bundle)
+        signed, stamp = sign_bodies(stranger, NETWORK, [(noun(wish), value_digest(wish), encode(wish))], [bytes(16)])
+        signers.check(state, signed, [stamp])
+    assert len(signers._keys) == 1
