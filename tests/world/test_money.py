@@ -4,21 +4,23 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
+from random import Random
 
 import msgspec
 import pytest
 from tests.support.values import made
 from tests.world.customers import InnerDoor, customer
-from tests.world.genesis import BALANCE_MICRO, STAKE_MICRO
+from tests.world.genesis import BALANCE_MICRO, FOUNDER, STAKE_MICRO
 from tests.world.weather import Weather
 from tests.world.world import World, play
 
 from quorate import errors
 from quorate.client.client import Client
 from quorate.client.money import order_of
+from quorate.crypto.signing import Identity
 from quorate.doors import verbs
 from quorate.model.codec import encode
-from quorate.model.transaction import DepositStake, Remove, WithdrawOffer
+from quorate.model.transaction import DepositStake, Register, Remove, WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS
 
 
@@ -75,6 +77,23 @@ def test_a_provider_without_a_stake_offers_as_soon_as_it_has_one(tmp_path: Path)
         assert trade.standing_offers() == 1
 
     play(story, providers=1)
+
+
+def test_a_newcomer_gets_no_money_by_calling_itself_like_another() -> None:
+    async def story(world: World) -> None:
+        await world.remove("p00")
+        for name in ("p00", world.computers["p01"].node_id.hex()[:8]):
+            bundle = Identity.generate(world.computers["p01"].node.identity.bundle.suite, Random(name).randbytes).bundle
+            words = {"role": "provider", "name": name, "operator": "thief", "neighbourhood": "thief"}
+            assert (
+                await world.post(FOUNDER, Register(network=world.town.network, bundle=bundle, user=None, **words))
+                == "ok"
+            )
+            await asyncio.sleep(5)
+            with pytest.raises(errors.UnknownAccount, match="also fits another member"):
+                await world.customers[0].send(1, name)
+
+    play(story, providers=2)
 
 
 def test_wrong_orders_are_refused_by_name_and_move_nothing() -> None:

@@ -225,7 +225,8 @@ def test_a_provider_does_not_run_again_what_it_has_forgotten(monkeypatch: pytest
     async def story(world: World) -> None:
         provider, heard = world.computers["p00"], list[tuple[NodeId, NodeId, bytes]]()
         world.wire.taps.append(lambda *envelope: heard.append(envelope))
-        slow = Job.builder().wasm(PROGRAM).public_input(b"abc").replication(3).timeouts(transfer_ms=3 * DAY_S * 1000)
+        slow = Job.builder().wasm(PROGRAM).public_input(b"abc").replication(3).timeouts(transfer_ms=2 * DAY_S * 1000)
+        slow = slow.timeouts(verify_ms=DAY_S * 1000 // 4)  # three such rounds still fit the longest term
         draft = dataclasses.replace(slow.build(), expires_in_ms=999 * DAY_S * 1000)
         await world.result(await world.submit(draft))
         again = [data for *way, data in heard if way == [world.nodes[0].node_id, provider.node_id]]

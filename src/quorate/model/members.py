@@ -17,6 +17,8 @@ UNINVITED = "uninvited"
 """The operator and the neighbourhood of everybody who joins for a puzzle. One person can solve many puzzles, so all of
 them together get one place in a job."""
 NEWS_MAX = 32
+ID_DIGITS_MIN = 8
+"""So many digits of an id are shown, and may stand for it."""
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 
 

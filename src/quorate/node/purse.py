@@ -14,9 +14,11 @@ from quorate.ledger.call import read_transaction
 from quorate.ledger.status import Status
 from quorate.mail.postbox import Letter, Outgoing
 from quorate.model.codec import Value, decode
+from quorate.model.members import ID_DIGITS_MIN
 from quorate.model.money import AccountNews, AskAccount, Holdings, MoneyOrder, Move
 from quorate.model.transaction import NOT_NOW, Answer, DepositStake
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
+from quorate.node.membership import KnownMember
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 
@@ -40,10 +42,15 @@ class Purse:
         the user."""
         if _ID.fullmatch(text):
             return NodeId(bytes.fromhex(text))
-        for member in self._node.members.all():
-            if member.name == text and not member.removed_ms:
-                return member.user or member.account
-        raise _unknown(text)
+        members = list(self._node.members.all())
+        named = next((one for one in members if one.name == text and not one.removed_ms), None)
+        if named is None:
+            raise _unknown(text)
+        # A newcomer chooses its name, and must not get what was meant for somebody else.
+        if any(_may_mean(text, one) for one in members if one.operator != named.operator):
+            fix = "give the whole id that quorate account shows to its owner"
+            raise errors.UnknownAccount(f"{text} also fits another member, or a former one", field="account", fix=fix)
+        return named.user or named.account
 
     async def holdings(self, account: NodeId, after: Digest | None = None) -> Holdings:
         """The money of an account, `after` its transaction with this id. Raises UnknownAccount and NoNetwork."""
@@ -112,6 +119,11 @@ class Purse:
         for waiting, wanted in self._waiting.items():
             if wanted == key and not waiting.done() and self._node.ports.chain.speaks(sender):
                 waiting.set_result(said)
+
+
+def _may_mean(text: str, member: KnownMember) -> bool:
+    ids = filter(None, (member.account, member.user))
+    return member.name == text or (len(text) >= ID_DIGITS_MIN and any(one.hex().startswith(text) for one in ids))
 
 
 def _unknown(name: str) -> errors.UnknownAccount:

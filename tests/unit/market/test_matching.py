@@ -249,6 +249,7 @@ def test_classical_signatures_are_refused_where_the_job_demands_more() -> None:
 
 def test_every_rule_is_tried_here() -> None:
     tried = {item[0] for item in REMOVALS} | {"privacy", "jail", "suite", "standing", "reputation", "party"}
+    tried.add("unreachable")  # needs nodes: tests/world/test_goodbyes.py
     assert {name for name, *_ in (*VALIDITY, *RULES, *PROVIDER)} == tried
 
 

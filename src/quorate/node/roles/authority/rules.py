@@ -22,7 +22,7 @@ from quorate.ledger.status import Status
 from quorate.model.admission import JoinRequest
 from quorate.model.admission_views import MACHINES_MAX, MINUTES_MAX, InvitationOrder, InvitationState, shown_role
 from quorate.model.identity import KeyBundle
-from quorate.model.members import UNINVITED, check_name
+from quorate.model.members import ID_DIGITS_MIN, UNINVITED, check_name
 from quorate.model.transaction import Answer, Register
 from quorate.model.units import NodeId
 from quorate.node.admission import puzzle
@@ -33,7 +33,6 @@ LEDGER_ROLES = {"provider": "provider", "requester": "node", "validator": "valid
 """On the ledger, `requester` is the user, and its machine is a `node`."""
 USUAL_ROLES = ("provider", "requester")
 NEW_KEYS = "join under another QUORATE_HOME, with a new invitation"
-ID_DIGITS_MIN = 8
 _KEY_BYTES = 6
 
 
@@ -134,7 +133,8 @@ def check_repeat(request: JoinRequest, first: KnownMember | Register) -> None:
     """Keys that have been admitted may ask again for the same, because the answer may have been lost."""
     if (request.name, LEDGER_ROLES[request.role]) != (first.name, first.role):
         role = shown_role(first.role)
-        fix = f"repeat the join with --name {first.name} --role {role}, or use another QUORATE_HOME"
+        option = "" if role == "validator" else f" --role {role}"
+        fix = f"repeat the join with --name {first.name}{option}, or use another QUORATE_HOME"
         raise AlreadyJoined(f"these keys have joined as the {role} {first.name}", field="node", fix=fix)
     user = node_id(first.user) if isinstance(first.user, KeyBundle) else first.user
     if user != (node_id(request.user) if request.user else None):
