@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from tests.unit.node.test_fetching import BLOB, Holder, download
 from tests.world.world import World, play
 
 BAITS = 12
@@ -42,3 +43,11 @@ def test_a_shared_input_is_fetched_from_whoever_sends_it() -> None:
         assert now() - began < HONEST_S
 
     play(story, providers=4, nodes=2, requesters={"never_sends_inputs": 1}, longest_s=3_000)
+
+
+@pytest.mark.parametrize("ranges_s", [(0, 0, 0), (0.05,) * 4, (0.5, 0.5, 0.5), (0.05, 0.2, 1), (3, 3, 3)], ids=str)
+def test_several_honest_holders_send_little_more_than_the_blob(ranges_s: tuple[float, ...]) -> None:
+    holders = [Holder(range_s) for range_s in ranges_s]
+    assert download(*holders).whole
+    assert sum(holder.sent > 1 for holder in holders) > 1, "they share the work"
+    assert sum(holder.sent for holder in holders) < 1.25 * len(BLOB)

@@ -14,6 +14,9 @@ from tests.world.world import World, play
 
 from quorate.client.client import Client
 from quorate.errors import JobsUnderWay, NoNetwork, NotServing, PolicyRefused, TooFewCredits
+from quorate.model.codec import decode
+from quorate.model.evidence import Envelope
+from quorate.model.units import NodeId
 
 
 def owner(world: World, name: str, folder: Path) -> Client:
@@ -45,6 +48,33 @@ def test_one_provider_joins_and_one_leaves_during_50_jobs(tmp_path: Path) -> Non
     world = play(story, weather=BUSY)
     assert world.ends() == {"completed": 71}
     assert not any(computer.kills for computer in world.computers.values())
+
+
+def test_a_provider_that_is_drawn_while_it_begins_to_leave_stays_for_the_job(tmp_path: Path) -> None:
+    async def story(world: World) -> None:
+        computer, late = world.computers["p00"], []
+
+        def hold_back(source: NodeId, target: NodeId, data: bytes) -> bytes | None:
+            if target != computer.node_id:
+                return data
+            if any(plain.noun == "obligations" for plain in decode(data, Envelope).plain):
+                late.append((source, target, data))
+            return None
+
+        world.wire.meddlers.append(hold_back)
+        leaving = asyncio.ensure_future(owner(world, "p00", tmp_path).leave())
+        await until(lambda: late)
+        job = await world.submit(world.draft(b"abc"))
+        await until(lambda: world.money.open)
+        world.wire.slip(*late[0])  # it says that nothing is open
+        await until(lambda: not computer.node.service.takes_work)
+        world.wire.meddlers.remove(hold_back)
+        with pytest.raises(JobsUnderWay, match="is drained and has 1 job"):
+            await leaving
+        assert await world.result(job) == b"cba"
+        assert world.money.state.accounts[computer.node_id].stake_micro == STAKE_MICRO
+
+    play(story, weather=RUNS, providers=3)
 
 
 def test_the_owner_fetches_the_stake_after_its_delay_and_then_the_membership_ends(tmp_path: Path) -> None:

@@ -23,13 +23,14 @@ from quorate.ledger.blocks import next_context, produce
 from quorate.ledger.call import read_transaction
 from quorate.ledger.council import vote_address
 from quorate.ledger.journal import Journal
+from quorate.ledger.seats import reviewed, slash_offenders
 from quorate.ledger.signers import Signers
 from quorate.ledger.state import genesis_state
 from quorate.model.codec import Value, encode, noun
 from quorate.model.consensus import Extension, Voter
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
-from quorate.model.transaction import Register, Remove, TakeStake
+from quorate.model.transaction import DepositStake, Register, Remove, TakeStake, TransferCredits
 from quorate.model.units import DAY_MS
 from quorate.model.validators import Endorse, SeatKeys, TakeSeat
 
@@ -109,6 +110,20 @@ def test_power_follows_stake_once_a_day_and_ends_with_it_at_once() -> None:
     assert (ledger.endorse("v0"), ledger.endorse("v1"), ledger.state.council.era) == ("ok", "ok", 1), "just a third"
     assert ledger.endorse("v3") == "ok"
     assert ledger.state.council.changes_since(1) == (Voter(seat_keys("v2").vote, 0),)
+
+
+def test_one_that_has_voted_twice_cannot_buy_its_seat_back() -> None:
+    ledger, offender = Ledger(), WHO["v2"].node_id
+    block = next_context(ledger.state, ledger.now, bytes(32))._replace(offenders=(offender,))
+    ledger.state = reviewed(slash_offenders(ledger.state, block).state)
+    assert ledger.endorse("v0") == ledger.endorse("v1") == "ok"
+    ledger.now += DAY_MS
+    words = {"network": NETWORK, "amount_micro": STAKE_MICRO, "expires_ms": ledger.now + 1}
+    assert ledger.post(FOUNDER, made(TransferCredits, to=offender, **words)) == "ok"
+    assert ledger.post("v2", made(DepositStake, **words)) == "ok"
+    assert ledger.state.accounts[offender].stake_micro == STAKE_MICRO
+    assert offender not in ledger.state.council.sitting.accounts
+    assert ledger.state.council.chosen is None
 
 
 def test_enough_validators_stay_to_hand_over() -> None:

@@ -1,0 +1,71 @@
+"""What a running validator makes of the votes of its engine, and which voters it names to CometBFT."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from tests.world.genesis import seat_keys
+from tests.world.test_validators import FOUR, private_job, seated
+from tests.world.world import World, play
+
+from quorate.adapters.consensus.cometbft.abci import AbciServer
+from quorate.adapters.consensus.cometbft.files import EngineFiles
+from quorate.adapters.consensus.cometbft.protobuf import _REQUEST
+from quorate.crypto.digests import digest
+from quorate.ledger.beacon import VotedBlock
+from quorate.ledger.council import vote_address
+from quorate.model.consensus import Extension
+
+
+def test_the_beacon_of_a_job_comes_from_the_shares_in_the_votes() -> None:
+    async def story(world: World) -> None:
+        await private_job(world)
+        state, blocks = world.money.state, world.town.engines.blocks
+        (agreement,) = world.money.settlements
+        opened = state.escrows[agreement].opened
+        (drawing,) = (block for block in blocks if block.time_ms == opened.time_ms)
+        before = blocks[blocks.index(drawing) - 1]
+        voted = VotedBlock(state.network, state.council, 0, before.height, before.hash)
+        assert opened.beacon == digest("beacon", voted.entropy(drawing.entries[0]), agreement)
+
+    play(story, **FOUR)
+
+
+def test_a_vote_counts_only_with_the_voters_own_share_for_that_block() -> None:
+    async def story(world: World) -> None:
+        judge, voter = (world.computers[name].role.application for name in ("v0", "v1"))
+        height, address = judge.height + 1, vote_address(seat_keys("v1").vote)
+        share = await voter.extend_vote(height, b"block")
+        assert await judge.verify_vote(height, b"block", Extension(address, share))
+        for bad in (
+            Extension(address, b""),
+            Extension(address, await voter.extend_vote(height, b"other")),
+            Extension(address, await voter.extend_vote(height + 1, b"block")),
+            Extension(address, await judge.extend_vote(height, b"block")),
+            Extension(bytes(20), share),
+        ):
+            assert not await judge.verify_vote(height, b"block", bad)
+
+    play(story, **FOUR)
+
+
+def test_cometbft_is_told_the_power_of_each_changed_seat(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story(world: World) -> None:
+        application, told = world.computers["v0"].role.application, {}
+        server, commit = AbciServer(application, EngineFiles(tmp_path), lambda peer: True), application.commit
+
+        async def ask_and_commit() -> int:
+            """Until the commit, the application repeats its answer to the decided block."""
+            answer = await server._finalize(_REQUEST().finalize_block)
+            told.update({update["pub_key"]["ed25519"]: update["power"] for update in answer["validator_updates"]})
+            return await commit()
+
+        monkeypatch.setattr(application, "commit", ask_and_commit)
+        await world.join("v4")
+        await seated(world, "v0", "v1", "v2", "v3", "v4")
+        await world.remove("v2")
+        await seated(world, "v0", "v1", "v3", "v4")
+        assert told == {seat_keys("v4").vote: 1_000, seat_keys("v2").vote: 0}
+
+    play(story, **FOUR)
