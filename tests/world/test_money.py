@@ -83,7 +83,9 @@ def test_a_newcomer_gets_no_money_by_calling_itself_like_another() -> None:
     async def story(world: World) -> None:
         await world.remove("p00")
         for name in ("p00", world.computers["p01"].node_id.hex()[:8]):
-            bundle = Identity.generate(world.computers["p01"].node.identity.bundle.suite, Random(name).randbytes).bundle
+            bundle = Identity.generate(
+                world.computers["p01"].node.identity.bundle.suite, Random(f"thief {name}").randbytes
+            ).bundle
             words = {"role": "provider", "name": name, "operator": "thief", "neighbourhood": "thief"}
             assert (
                 await world.post(FOUNDER, Register(network=world.town.network, bundle=bundle, user=None, **words))
