@@ -8,6 +8,7 @@ the seat if it is removed, if it equivocates, or if its stake falls below the bo
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from typing import Any
 
 import msgspec
@@ -73,7 +74,21 @@ def _deserved(state: State) -> tuple[ValidatorSeat, ...]:
         account = state.accounts[key]
         if _may_sit(state, key) and len(seats) < LEDGER_KEYS_MAX:
             seats.setdefault(account.operator, seat_of(key, account.operator, account.stake_micro))
-    return tuple(sorted(seats.values(), key=lambda seat: seat.account))
+    return _capped(sorted(seats.values(), key=lambda seat: seat.account))
+
+
+def _capped(seats: list[ValidatorSeat]) -> tuple[ValidatorSeat, ...]:
+    """Cuts the strongest down as little as possible. Of four or more, none reaches a third, so the others decide
+    without it. Of two or three, none reaches two thirds, so the others can hand over without it."""
+    if len(seats) < 2:
+        return tuple(seats)
+    thirds, powers = 1 if len(seats) >= 4 else 2, [seat.power for seat in seats]
+
+    def is_too_much(cap: int) -> bool:
+        return 3 * cap >= thirds * sum(min(power, cap) for power in powers)
+
+    most = bisect_left(range(1, max(powers) + 1), True, key=is_too_much)
+    return tuple(msgspec.structs.replace(seat, power=min(seat.power, most)) for seat in seats)
 
 
 def _may_sit(state: State, key: NodeId) -> bool:

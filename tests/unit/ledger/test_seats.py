@@ -25,7 +25,7 @@ from quorate.ledger.council import vote_address
 from quorate.ledger.journal import Journal
 from quorate.ledger.seats import reviewed, slash_offenders
 from quorate.ledger.signers import Signers
-from quorate.ledger.state import genesis_state
+from quorate.ledger.state import genesis_state, with_account
 from quorate.model.codec import Value, encode, noun
 from quorate.model.consensus import Extension, Voter
 from quorate.model.evidence import Signed
@@ -104,12 +104,39 @@ def test_power_follows_stake_once_a_day_and_ends_with_it_at_once() -> None:
     ledger.take("v1", STAKE_MICRO // 2)
     assert ledger.endorse("v0") == ledger.endorse("v1") == "ok"
     council = ledger.state.council
-    assert sorted(seat.power for seat in council.sitting.seats) == [500, 500, 1_000, 1_000]
-    assert (faults_tolerated(council.first), faults_tolerated(council.sitting)) == (1, 0)
+    assert sorted(seat.power for seat in council.sitting.seats) == [500, 500, 999, 999]
+    assert (faults_tolerated(council.first), faults_tolerated(council.sitting)) == (1, 1)
     ledger.take("v2", STAKE_MICRO)
-    assert (ledger.endorse("v0"), ledger.endorse("v1"), ledger.state.council.era) == ("ok", "ok", 1), "just a third"
+    assert (ledger.endorse("v0"), ledger.state.council.era) == ("ok", 1)
     assert ledger.endorse("v3") == "ok"
-    assert ledger.state.council.changes_since(1) == (Voter(seat_keys("v2").vote, 0),)
+    changes = {Voter(seat_keys("v2").vote, 0), Voter(seat_keys("v3").vote, 1_000)}
+    assert set(ledger.state.council.changes_since(1)) == changes
+
+
+def test_just_a_third_vouches_for_nothing() -> None:
+    four = Ledger().state.council.first
+    three = replace(four, seats=four.seats[:3])
+    assert (three.vouched_by(three.accounts[:1]), three.vouched_by(three.accounts[:2])) == (False, True)
+
+
+@pytest.mark.parametrize(
+    ("stakes", "powers"),
+    [
+        ((10**6, 1, 1, 1), [1_000, 1_000, 1_000, 1_499]),
+        ((10**6, 50, 1, 1), [1_000, 1_000, 1_999, 1_999]),
+        ((10**6, 1, 1, 0), [1_000, 1_000, 3_999]),
+        ((10**6, 1, 0, 0), [1_000, 1_999]),
+    ],
+)
+def test_no_stake_makes_a_validator_irremovable(stakes: tuple[int, ...], powers: list[int]) -> None:
+    ledger = Ledger()
+    for name, times in zip(FOUR, stakes, strict=True):
+        ledger.state = with_account(ledger.state, WHO[name].node_id, stake_micro=times * STAKE_MICRO)
+    ledger.now += DAY_MS
+    ledger.take("v0", 1)
+    assert ledger.endorse("v0") == ledger.endorse("v1") == "ok"
+    assert ledger.post(FOUNDER, Remove(NETWORK, WHO["v0"].node_id)) == "ok"
+    assert sorted(seat.power for seat in ledger.state.council.sitting.seats) == powers
 
 
 def test_one_that_has_voted_twice_cannot_buy_its_seat_back() -> None:
