@@ -352,3 +352,18 @@ def test_mutated_requests_get_typed_refusals_and_change_nothing(seed: int) -> No
         await join(world, line, REX)
 
     told(story)
+
+
+def test_an_operator_gets_a_second_validator_only_after_its_first_is_removed() -> None:
+    async def story(world: World) -> None:
+        founder, vera = world.customers[0], newcomer("vera", "validator")
+        line = (await founder.invite(role="validator", operator="v1")).line
+        with pytest.raises(errors.PolicyRefused, match=r"^operator: .*fix: .*quorate network remove v1"):
+            await join(world, line, vera)
+        assert await uses(world) == 0
+        assert vera.identity.node_id not in world.money.state.accounts
+        await join(world, (await founder.invite(operator="v1")).line, ANN)
+        await founder.remove_member("v1")
+        await join(world, line, vera)
+
+    told(story, validators=4)

@@ -30,6 +30,7 @@ join_app = App(
         errors.WrongNetwork,
         errors.NameTaken,
         errors.AlreadyJoined,
+        errors.PolicyRefused,
         errors.PortTaken,
         errors.WorldError,
         done="this machine votes",

@@ -161,6 +161,7 @@ class AuthorityRole(Role):
             return self._ends[owed] if owed else None
         grant, present = self.entitlement(request), self._present()
         register = rules.registration(request, grant, (one.name for one in present))
+        rules.check_seat(register, present)
         taken = len(self.node.members.ids) + len(self._joining.rows)
         self.office.check_room(taken if grant else 2 * taken)  # puzzles must leave room for those who are invited
         if grant is not None:

@@ -129,6 +129,15 @@ def registration(request: JoinRequest, grant: Grant | None, names: Iterable[str]
     )
 
 
+def check_seat(register: Register, present: Iterable[KnownMember | Register]) -> None:
+    """The ledger would lend a stake to the second validator of an operator, and then give it no seat."""
+    for one in present:
+        if one.role == register.role == "validator" and one.operator == register.operator:
+            message = f"{one.operator} has the validator {one.name} already"
+            fix = f"ask the founder to invite another --operator, or to run quorate network remove {one.name}"
+            raise PolicyRefused(message, field="operator", limit="one validator", fix=fix)
+
+
 def check_repeat(request: JoinRequest, first: KnownMember | Register) -> None:
     """Keys that have been admitted may ask again for the same, because the answer may have been lost."""
     if (request.name, LEDGER_ROLES[request.role]) != (first.name, first.role):
