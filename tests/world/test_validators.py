@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 from collections.abc import Callable
 
@@ -30,7 +31,7 @@ from quorate.model.outcome import Receipt
 from quorate.model.transaction import Answer, PostOffer, Remove, Standing, WithdrawOffer
 from quorate.model.units import DAY_MS, NodeId
 from quorate.node.roles.ledger.pace import HistoryPace
-from quorate.node.roles.validator import transfer
+from quorate.node.roles.validator import budget, transfer
 from quorate.receipt.verify import check
 
 FOUR = {"validators": 4, "providers": 3}
@@ -298,3 +299,24 @@ def test_they_close_an_escrow_that_everybody_has_left() -> None:
             await computer.start()
 
     play(story, longest_s=2 * DAY_MS / 1000, **FOUR)
+
+
+def test_refused_transactions_fill_no_blocks_beyond_the_budget(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(budget, "WASTE_BYTES_MAX", 30_000)
+    monkeypatch.setattr(budget, "FORGIVEN_BYTES_PER_S", 50)
+
+    async def story(world: World) -> None:
+        def ordered_bytes() -> int:
+            return sum(len(entry) for block in world.town.engines.blocks for entry in block.entries)
+
+        wish, before = Remove(world.town.network, world.computers[FOUNDER].node_id), ordered_bytes()
+        with contextlib.suppress(TimeoutError):
+            while await asyncio.wait_for(world.post("p00", wish), 3) == "irremovable":
+                assert ordered_bytes() - before < 40_000
+        assert ordered_bytes() - before > 25_000
+        async with asyncio.timeout(30):
+            while ordered_bytes() - before < 120_000:  # accepted work has no budget
+                await private_job(world)
+        assert await world.post("p00", wish) == "irremovable", "it is heard again"
+
+    play(story, **FOUR)

@@ -28,6 +28,7 @@ from quorate.model.validators import ENTRY_TRANSACTIONS_MAX, Endorse, SeatKeys, 
 from quorate.node.roles.ledger.keeper import ROLL_AGAIN_MS, Brought, LedgerKeeper, answer_to
 from quorate.node.roles.ledger.pace import USUAL_PACE, HistoryPace
 from quorate.node.roles.validator.application import LedgerApplication
+from quorate.node.roles.validator.budget import WasteBudget
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 from quorate.ports import Consensus
@@ -62,6 +63,7 @@ class Validator(LedgerKeeper):
         self._keys = SeatKeys(vote=consensus.key, draw=public_key(draw_seed))
         self._waiting: defaultdict[tuple[NodeId, bytes], list[AuthenticatedTx]] = defaultdict(list)
         self._under_way: dict[bytes, int] = {}
+        self._budget = WasteBudget(node.now)
         self._era_told = self.state.council.era
         self._era_endorsed = self._roll_period = 0
         self._block_ms = self._company_ms = node.now()
@@ -83,6 +85,10 @@ class Validator(LedgerKeeper):
         A repetition has a new stamp. If the engine got each one, slow blocks would make ever more work."""
         if (key := courier + tx.signer + tx.id) in self._under_way:
             return
+        if courier != self.node.node_id and self._budget.is_spent(courier):
+            text = "too many of its transactions were refused or repeated, so the next ones must wait"
+            self.node.complaints.tell(logging.WARNING, courier.hex()[:8], text, kind="waste")
+            return  # without an answer, the courier repeats it
         if all(self.node.stamps.find(signed.stamp) for signed in quoted(tx.value)):
             self._waiting[courier, tx.signed.stamp].append(tx)
             if len(self._under_way) < UNDER_WAY_MAX:
@@ -101,7 +107,9 @@ class Validator(LedgerKeeper):
         stamps = self.node.stamps.of(signed for tx in batch for signed in (tx.signed, *quoted(tx.value)))
         with contextlib.suppress(MalformedBytes):
             if len(batch) <= ENTRY_TRANSACTIONS_MAX:
-                self.consensus.broadcast(entry_of(courier, (tx.signed for tx in batch), stamps))
+                entry = entry_of(courier, (tx.signed for tx in batch), stamps)
+                self._budget.charge(courier, batch, len(entry))
+                self.consensus.broadcast(entry)
                 return
         if len(batch) == 1:
             turn.send(courier, answer_to(batch[0], Status.MALFORMED, "too large for a block"), after_save=False)
@@ -131,6 +139,10 @@ class Validator(LedgerKeeper):
         for key, couriers in brought.couriers.items():
             for courier in couriers:
                 self._under_way.pop(courier + key, None)
+        for tx, reply in zip(batch, produced.replies, strict=True):
+            if reply.fresh and reply.answer.status == Status.OK:
+                for courier in brought.couriers[tx.signer + tx.id]:
+                    self._budget.accepted(courier, tx)
 
     def _committed(self, turn: Turn) -> None:
         node, council = self.node, self.state.council
