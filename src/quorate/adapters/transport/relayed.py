@@ -10,6 +10,7 @@ import contextlib
 import os
 import secrets
 import time
+from collections import OrderedDict
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from math import inf
@@ -18,6 +19,7 @@ from quorate.adapters.transport.attendance import RETURN_S
 from quorate.adapters.transport.endpoints import parse_endpoint
 from quorate.adapters.transport.key_names import PAUSE, Channel
 from quorate.adapters.transport.lane import Lane
+from quorate.adapters.transport.limits import MEMBERS_MAX
 from quorate.adapters.transport.mesh_settings import MeshSettings
 from quorate.adapters.transport.routes import Above, Routes
 from quorate.adapters.transport.zenoh_session import Session
@@ -33,6 +35,9 @@ _ASK_AGAIN_S_MIN, _ASK_AGAIN_S_MAX = 0.3, 4.0
 _SUSPECT_S = 2.0
 _ASKS_A_TICK = 32
 """Each takes some milliseconds, and a node that starts sees hundreds of peers at once."""
+_WORDS_MAX = 8
+_MORE = ""
+"""Stands for the tokens of a way that found no room. It lasts as long as the session, because one may be real."""
 
 _Way = tuple[Session, int]
 """A session of this node, and a side of the peer."""
@@ -59,6 +64,8 @@ class RelayedRoutes(Routes):
         self._keys = PairKeys(identity, settings.network, note.encode(), os.urandom)
         self._peers: dict[NodeId, _Peer] = {}
         """Also those who are no members yet: their tokens may come before the ledger's word."""
+        self._early: OrderedDict[NodeId, None] = OrderedDict()
+        """The latest names that had a token while they were no members."""
         self._hubs: dict[NodeId, str] = {}
         self._asks_left = _ASKS_A_TICK
 
@@ -135,6 +142,8 @@ class RelayedRoutes(Routes):
             self.attendance.excuse(self.settings.members if node in self._hubs else [node])
         if not word.endswith(tuple(f"_{side}" for side in SIDES)):
             return
+        if node not in self.settings.members:
+            self._make_room(node)
         peer, way = self._peers.setdefault(node, _Peer()), (session, int(word[-1]))
         words = peer.tokens.setdefault(way, set())
         if not is_up:
@@ -142,12 +151,20 @@ class RelayedRoutes(Routes):
             if not words:
                 self._closed(node, way)
             return
-        words.add(word)
+        words.add(word if word in words or len(words) < _WORDS_MAX else _MORE)
         if not peer.run or word.partition("_")[0] != peer.run or node not in self.attendance:
             self._want_key(node)
         else:
             self.attendance.seen(node, peer.run)
             self._above.reached(node)
+
+    def _make_room(self, stranger: NodeId) -> None:
+        """The oldest name goes, so that forged tokens that stay do not hide later newcomers."""
+        self._early[stranger] = None
+        if len(self._early) > MEMBERS_MAX:
+            oldest, _ = self._early.popitem(last=False)
+            if oldest not in self.settings.members:
+                self._peers.pop(oldest, None)
 
     def _closed(self, node: NodeId, way: _Way) -> None:
         peer = self._peers[node]
