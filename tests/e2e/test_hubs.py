@@ -4,19 +4,26 @@ from __future__ import annotations
 
 import os
 
+import pytest
 from tests.support import guests
 from tests.support.network import until
 from tests.support.sites import answer, homes, invitation, unused_address
 
 from quorate import connect
+from quorate.errors import ContradictoryOptions
+from quorate.node.admission.invitation import Invitation
 from quorate.node.config import load_config
+from quorate.node.site.joining import Wishes, join
 
 
 def test_a_private_job_runs_between_providers_that_cannot_dial_each_other() -> None:
     with homes() as sites:
         founder = sites / "a"
         answer(founder, "network", "create", "--listen", unused_address(), "--hubs")
-        answer(sites / "b", "node", "join", invitation(founder), "--name", "b", "--hub", "--listen", unused_address())
+        line = invitation(founder)
+        with pytest.raises(ContradictoryOptions, match="only hubs listen"):  # spends neither the line nor the name
+            join(sites / "x", Invitation.parse(line), Wishes(name="b", listen=unused_address()))
+        answer(sites / "b", "node", "join", line, "--name", "b", "--hub", "--listen", unused_address())
         for name in "cd":
             answer(sites / name, "node", "join", invitation(founder), "--name", name)
             assert load_config(sites / name / "node" / "config.json").listen == ""

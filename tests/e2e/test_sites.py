@@ -91,6 +91,7 @@ def test_a_refused_join_leaves_nothing_and_spends_nothing(sites: Path) -> None:
         (NameTaken, fresh, Wishes(name="b")),
         (PortTaken, fresh, Wishes(listen=fresh.address)),
         (ContradictoryOptions, fresh, Wishes(hub=True)),
+        (ContradictoryOptions, fresh, Wishes(name="x", hub=True, listen=unused_address())),
     ):
         with pytest.raises(error):
             join(home, invited, wishes)

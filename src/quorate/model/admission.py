@@ -19,7 +19,8 @@ Sentence = Annotated[str, msgspec.Meta(max_length=512)]
 
 
 class DeskTerms(Value, frozen=True, tag="desk_terms"):
-    """The desk's answer to an empty question. With `puzzle_bits` 0, it admits nobody without an invitation."""
+    """The desk's answer to an empty question. With `puzzle_bits` 0, it admits nobody without an invitation.
+    `vote_key_bytes` is the length of a validator's public key, which tells its kind; it is 0 under a sequencer."""
 
     size_max = KIB
 
@@ -27,6 +28,8 @@ class DeskTerms(Value, frozen=True, tag="desk_terms"):
     network: Hash
     now_ms: Ms
     puzzle_bits: Count
+    hubs: bool
+    vote_key_bytes: Count
 
 
 class JoinRequest(Value, frozen=True, tag="join_request"):

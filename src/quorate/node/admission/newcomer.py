@@ -28,13 +28,15 @@ TRIES_AT_ONCE = 20_000
 
 
 class Newcomer(NamedTuple):
-    """A machine that wants to join, with the keys that it has made. Only a requester has a `user`, who signs jobs."""
+    """A machine that wants to join, with the keys that it has made. Only a requester has a `user`, who signs jobs.
+    `check_terms` raises if the network does not suit it. Nothing is spent by then."""
 
     name: str
     role: MemberRole
     identity: Identity
     tls_key: TlsKey
     user: Identity | None = None
+    check_terms: Callable[[DeskTerms], None] | None = None
 
 
 async def join(invitation: Invitation, newcomer: Newcomer) -> Welcome:
@@ -51,6 +53,8 @@ async def join_through(ask: AskDesk, invitation: Invitation, newcomer: Newcomer,
     check_name(newcomer.name, "name")
     terms = _read_terms(await ask(b""))
     check_clock(now(), terms.now_ms, NEWCOMER_SKEW_MS_MAX)
+    if newcomer.check_terms:
+        newcomer.check_terms(terms)
     solution, node = 0, newcomer.identity.node_id
     if not invitation.secret:
         check_uninvited(newcomer.role, terms.puzzle_bits)

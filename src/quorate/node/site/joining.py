@@ -12,6 +12,7 @@ import re
 import socket
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -25,7 +26,7 @@ from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import AlreadyJoined, ClockSkew, ContradictoryOptions, UnsupportedMachine, UserError
 from quorate.execute.report import machine_report
-from quorate.model.admission import MemberRole, Welcome
+from quorate.model.admission import DeskTerms, MemberRole, Welcome
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.network import read_genesis
 from quorate.model.units import Millis
@@ -39,7 +40,7 @@ from quorate.node.site.extras import NO_EXTRAS, Extras
 from quorate.node.site.founding import keys_without_network, require_no_network
 from quorate.node.site.seat_keys import engine_for, make_seat_keys, require_same_kind
 
-AGAIN = "the invitation still holds for this machine: join again"
+AGAIN = "join again with the same invitation,"
 
 
 class Wishes(NamedTuple):
@@ -95,6 +96,17 @@ def _check_machine(wishes: Wishes) -> None:
         raise UnsupportedMachine("jobs cannot run in a jail on this machine", field="role", fix=fix)
 
 
+def _check_terms(wishes: Wishes, terms: DeskTerms) -> None:
+    """Refuses wishes that do not suit this network, before the invitation is spent."""
+    if wishes.hub and not terms.hubs:
+        raise ContradictoryOptions("this network has no hubs", field="hub", fix=f"{AGAIN} without --hub")
+    if terms.hubs and wishes.listen and not wishes.hub and wishes.role != "validator":
+        fix = f"{AGAIN} with --hub or without --listen"
+        raise ContradictoryOptions("only hubs listen in this network", field="listen", fix=fix)
+    if wishes.role == "validator" and terms.vote_key_bytes:  # under a sequencer, the desk refuses the role
+        require_same_kind(terms.vote_key_bytes, wishes.consensus_key, AGAIN)
+
+
 def _with_keys(home: Path, wishes: Wishes) -> newcomer.Newcomer:
     identity = _identity(home / "node")
     tls_key = TlsKey.from_pem(_key(home / "node" / "tls.key", lambda: TlsKey.generate(os.urandom).to_pem()))
@@ -104,7 +116,7 @@ def _with_keys(home: Path, wishes: Wishes) -> newcomer.Newcomer:
         _key(home / "artefact.key", lambda: os.urandom(32))
     host = "-".join(re.findall("[a-z0-9]+", socket.gethostname().partition(".")[0].lower()))[:48] or wishes.role
     name = wishes.name or f"{host}-{identity.node_id.hex()[:6]}"
-    return newcomer.Newcomer(name, wishes.role, identity, tls_key, user)
+    return newcomer.Newcomer(name, wishes.role, identity, tls_key, user, partial(_check_terms, wishes))
 
 
 def _identity(folder: Path) -> Identity:
@@ -122,11 +134,6 @@ def _key(path: Path, make: Callable[[], bytes]) -> bytes:
 
 def _config(home: Path, invitation: Invitation, wishes: Wishes, welcome: Welcome) -> NodeConfig:
     hubs = read_genesis(welcome.genesis).hubs
-    if wishes.hub and not hubs:
-        raise ContradictoryOptions("this network has no hubs", field="hub", fix=f"{AGAIN} without --hub")
-    if hubs and wishes.listen and not wishes.hub:
-        fix = f"{AGAIN} with --hub or without --listen"
-        raise ContradictoryOptions("only hubs listen in this network", field="listen", fix=fix)
     return replace(
         first_config(home, "node"),
         roles=(welcome.role,),
@@ -141,7 +148,6 @@ def _config(home: Path, invitation: Invitation, wishes: Wishes, welcome: Welcome
 def _validator_config(home: Path, invitation: Invitation, wishes: Wishes, welcome: Welcome) -> NodeConfig:
     """Also makes its keys. In a network with hubs, a validator with a fixed address is one."""
     genesis = read_genesis(welcome.genesis)
-    require_same_kind(genesis, wishes.consensus_key, AGAIN)
     make_seat_keys(home / "node", wishes.consensus_key, founds=False)
     config = _config(home, invitation, wishes._replace(hub=genesis.hubs and bool(wishes.listen)), welcome)
     host = host_towards(config.desk) or LOOPBACK

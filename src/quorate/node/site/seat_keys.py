@@ -5,12 +5,11 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from quorate.adapters.consensus.cometbft.files import EngineFiles, key_kind, public_part
+from quorate.adapters.consensus.cometbft.files import KEY_KINDS, EngineFiles, key_kind, public_part
 from quorate.adapters.consensus.cometbft.process import find_engine
 from quorate.adapters.keys import read_secret, write_secret
 from quorate.crypto.vrf_proving import public_key
 from quorate.errors import InvalidField
-from quorate.model.network import Genesis
 from quorate.model.validators import SeatKeys
 
 
@@ -19,8 +18,8 @@ def engine_for(key_file: Path | None) -> str:
     return str(find_engine(_kind(key_file)))
 
 
-def require_same_kind(genesis: Genesis, key_file: Path | None, again: str) -> None:
-    theirs = key_kind(genesis.validators[0].vote)
+def require_same_kind(key_bytes: int, key_file: Path | None, again: str) -> None:
+    theirs = KEY_KINDS.get(key_bytes, "an unknown kind")
     if _kind(key_file) != theirs:
         fix = f"{again} {'without' if theirs == _kind(None) else 'with'} --consensus-key; see docs/machines.md"
         raise InvalidField(_kind(key_file), field="consensus-key", limit=f"{theirs} in this network", fix=fix)

@@ -21,7 +21,7 @@ from quorate.adapters.files import make_private_folder, replace_file
 from quorate.adapters.keys import read_secret, write_secret
 from quorate.errors import InvalidField
 
-_KINDS = {32: "ed25519", 1952: "ml_dsa_65"}
+KEY_KINDS = {32: "ed25519", 1952: "ml_dsa_65"}
 _TYPES = {"ed25519": "tendermint/PubKeyEd25519", "ml_dsa_65": "cometbft/PubKeyMlDsa65"}
 JOURNAL_FILES_KEPT = 8
 
@@ -37,7 +37,7 @@ class _KeyFile(msgspec.Struct):
 
 
 def key_kind(public: bytes) -> str:
-    return _KINDS[len(public)]
+    return KEY_KINDS[len(public)]
 
 
 def key_json(public: bytes) -> dict[str, str]:

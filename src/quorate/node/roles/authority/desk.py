@@ -30,8 +30,15 @@ async def _answer(authority: AuthorityRole, question: bytes) -> Value:
     node = authority.node
     now_ms = node.ports.clock.now_ms()
     if not question:
-        bits = node.genesis.joining.puzzle_bits
-        return DeskTerms(version=PROTOCOL_VERSION, network=node.network, now_ms=now_ms, puzzle_bits=bits)
+        genesis = node.genesis
+        return DeskTerms(
+            version=PROTOCOL_VERSION,
+            network=node.network,
+            now_ms=now_ms,
+            puzzle_bits=genesis.joining.puzzle_bits,
+            hubs=genesis.hubs,
+            vote_key_bytes=len(genesis.validators[0].vote) if genesis.validators else 0,
+        )
     request, signatures = _read(question)
     if request.network != node.network:
         fix = "correct desk in config.json, or join this network with an invitation"

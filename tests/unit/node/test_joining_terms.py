@@ -1,0 +1,32 @@
+"""What a validator learns from the desk's terms, before it shows its invitation."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from quorate.errors import InvalidField
+from quorate.model.admission import DeskTerms
+from quorate.model.codec import encode
+from quorate.model.network import PROTOCOL_VERSION
+from quorate.model.units import Millis
+from quorate.node.admission.invitation import Invitation
+from quorate.node.admission.newcomer import join_through
+from quorate.node.site.joining import Wishes, _with_keys
+
+
+@pytest.mark.parametrize(("size", "kind"), [(1952, "ml_dsa_65"), (7, "an unknown kind")])
+async def test_a_key_of_another_kind_is_refused_before_the_request(tmp_path: Path, size: int, kind: str) -> None:
+    terms = DeskTerms(
+        version=PROTOCOL_VERSION, network=bytes(32), now_ms=0, puzzle_bits=0, hubs=True, vote_key_bytes=size
+    )
+
+    async def desk(question: bytes) -> bytes:
+        assert not question, "the invitation was shown"
+        return encode(terms)
+
+    invitation = Invitation(address="founder.example:7700", fingerprint=bytes(32), secret=bytes(16))
+    validator = _with_keys(tmp_path, Wishes(role="validator", listen="10.0.0.2:7700"))
+    with pytest.raises(InvalidField, match=f"{kind} in this network"):
+        await join_through(desk, invitation, validator, lambda: Millis(0))
