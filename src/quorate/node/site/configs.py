@@ -86,7 +86,7 @@ def configure(home: Path, switches: Switches) -> list[NodeConfig]:
 
 
 def save_config(config: NodeConfig) -> None:
-    replace_file(config.folder / "config.json", msgspec.json.encode(config))
+    replace_file(config.folder / "config.json", msgspec.json.format(msgspec.json.encode(config)) + b"\n")
 
 
 def first_config(home: Path, name: str, providers: int = 1) -> NodeConfig:
