@@ -18,7 +18,15 @@ from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_add
 
 from quorate import connect
 from quorate.adapters.transport.endpoints import parse_endpoint
-from quorate.errors import ContradictoryOptions, InvitationRefused, MissingKey, NameTaken, NoNetwork, PortTaken
+from quorate.errors import (
+    AlreadyJoined,
+    ContradictoryOptions,
+    InvitationRefused,
+    MissingKey,
+    NameTaken,
+    NoNetwork,
+    PortTaken,
+)
 from quorate.node.admission.invitation import Invitation
 from quorate.node.config import load_config
 from quorate.node.site import control
@@ -64,7 +72,8 @@ def test_the_secret_of_the_invitation_stays_nowhere(sites: Path) -> None:
 
 def test_a_requester_joins_and_gets_a_valid_receipt(sites: Path) -> None:
     home, receipt = sites / "r", str(sites / "receipt.json")
-    (sites / "line").write_text(invitation(sites / "a"))
+    (sites / "line").write_text(f"network 55fd\njoin with: quorate node join {invitation(sites / 'a')}\none use\n")
+    is_refused(quorate(home, "node", "join", str(sites / "lime")), "InvalidField", "check the path")
     assert answer(home, "node", "join", str(sites / "line"), "--role", "requester")["roles"] == ["requester"]
     run_a_job(home)
     answer(home, "receipt", "--out", receipt)
@@ -81,6 +90,16 @@ def test_a_provider_has_a_door_of_its_owner_and_takes_no_jobs_there(sites: Path)
         assert b"ask a node that has the role requester" in plain.makefile("rb").read()
     with pytest.raises(MissingKey, match="--role requester"):
         connect(sites / "b")
+
+
+def test_a_refused_second_try_as_a_requester_leaves_no_user(sites: Path) -> None:
+    home, fresh = sites / "twice", Invitation.parse(invitation(sites / "a"))
+    join(home, fresh, Wishes())
+    (home / "network.cbor").unlink()
+    with pytest.raises(AlreadyJoined, match="--role provider"):
+        join(home, fresh, Wishes(role="requester"))
+    assert not (home / "client").exists()
+    assert join(home, fresh, Wishes()).role == "provider"
 
 
 def test_a_refused_join_leaves_nothing_and_spends_nothing(sites: Path) -> None:

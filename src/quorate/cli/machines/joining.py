@@ -120,6 +120,11 @@ def read_invitation(given: str) -> Invitation:
         line = sys.stdin.buffer.readline(LINE_BYTES_MAX).decode(errors="replace")
     elif os.path.exists(line):
         with open(line, errors="replace") as file:
-            line = file.readline(LINE_BYTES_MAX)
+            lines = file.read(LINE_BYTES_MAX).split("\n")
+        # `network create` prints other lines first.
+        line = next((one for one in lines if one.startswith("join with:")), lines[0])
+    elif ":" not in line:
+        fix = "check the path, or paste the whole line that quorate network invite has printed"
+        raise errors.InvalidField("neither a file nor HOST:PORT/HASH/SECRET", field="invitation", fix=fix)
     # People paste the whole command too.
     return Invitation.parse(line.rpartition(" join ")[2].strip().strip("'"))

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 import re
+import shutil
 import socket
 import time
 from collections.abc import Callable
@@ -61,8 +62,8 @@ def join(home: Path, invitation: Invitation, wishes: Wishes) -> Welcome:
     _check_machine(wishes)
     with alone(home):
         require_no_network(home)
-        is_first_try = not (home / "node").exists()
-        if (home / "authority.key").exists() or (is_first_try and (home / "client").exists()):
+        is_first_try, had_user = not (home / "node").exists(), (home / "client").exists()
+        if (home / "authority.key").exists() or (is_first_try and had_user):
             raise keys_without_network(home)
         try:
             welcome = asyncio.run(newcomer.join(invitation, _with_keys(home, wishes)))
@@ -70,6 +71,9 @@ def join(home: Path, invitation: Invitation, wishes: Wishes) -> Welcome:
             # The keys of an earlier try may be registered.
             if is_first_try and not isinstance(refusal, AlreadyJoined):
                 remove_site(home)
+            elif not is_first_try and not had_user:
+                # With this folder, commands would take a provider for a requester.
+                shutil.rmtree(home / "client", ignore_errors=True)
             raise
         with disk_errors(home):
             make = _validator_config if welcome.role == "validator" else _config
