@@ -93,8 +93,8 @@ def paid_while_the_node_is_away(network: Network, client: Quorate, draft: Builde
     network.await_standing()
     folder = network.home / "node"
     (folder / crashing_process.ARMED).write_text(moment)
-    # The verify clock starts anew with the node, which has to connect and may have to ask twice within it.
-    clocks = {"transfer_ms": 2_000, "run_ms": 500, "verify_ms": 5_000}
+    # The clocks start anew with the node, which has to connect and may have to ask twice within them.
+    clocks = {"transfer_ms": 5_000, "run_ms": 500, "verify_ms": 5_000}
     job = client.submit(draft.timeouts(**clocks).build())
     until(lambda: not network.alive("node"), 20)
     assert (folder / crashing_process.HIT).exists()
