@@ -14,7 +14,7 @@ quadratic time.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable
 from functools import cache
 from typing import Any, ClassVar, NoReturn, TypeVar
 
@@ -130,14 +130,11 @@ def noun_in(data: bytes) -> str:
     return found if isinstance(found, str) else ""
 
 
-class _NoTags(Mapping[int, Callable[..., NoReturn]]):
-    """Refuses every tag."""
+class _NoTags(dict[int, Callable[..., NoReturn]]):
+    """Refuses every tag. It is a dict, because cbor2 swallows a Ctrl-C while it checks the type of another mapping."""
 
     def __getitem__(self, tag: int) -> Callable[..., NoReturn]:
         return _refuse_tag
-
-    def __iter__(self) -> Iterator[int]:
-        return iter(())
 
     def __len__(self) -> int:
         return 1
