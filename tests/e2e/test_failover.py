@@ -162,7 +162,7 @@ def a_restart_makes_no_new_offer_and_an_old_one_is_renewed() -> None:
         until(lambda: client.network().peers == 3, 20)
         assert len(network.book().state.accounts[provider].offers) == 1
         path = network.home / name / "config.json"
-        path.write_text(path.read_text().replace('"base_micro":100', '"base_micro":101'))
+        path.write_text(path.read_text().replace('"base_micro": 100', '"base_micro": 101'))
         network.kill(name)
         network.respawn(name, short_lived)
         two = guests.private(guests.REVERSE, b"stressed", 2)

@@ -52,22 +52,29 @@ class Fetcher:
         sources: Sequence[NodeId],
         others: Iterable[NodeId] = (),
         wanted: Callable[[], bool] = lambda: True,
+        absence_s: float = ABSENCE_S_MAX,
     ) -> tuple[Digest, ...]:
         """Fetches all missing blobs. The `sources` have announced them, and `others` may have them too. Returns the
-        digests of those that did not come. Gives up when `wanted` returns False."""
+        digests of those that did not come. Gives up when `wanted` returns False, and on a source that has been
+        away for `absence_s`."""
         lacking = [digest for digest in dict.fromkeys(digests) if not await self.shelf.has(digest)]
         in_order = sorted(others)
-        came = await asyncio.gather(*(self._shared(digest, sources, in_order, wanted) for digest in lacking))
+        came = await asyncio.gather(*(self._shared(digest, sources, in_order, wanted, absence_s) for digest in lacking))
         return tuple(digest for digest, here in zip(lacking, came, strict=True) if not here)
 
     async def _shared(
-        self, digest: Digest, sources: Sequence[NodeId], others: Sequence[NodeId], wanted: Callable[[], bool]
+        self,
+        digest: Digest,
+        sources: Sequence[NodeId],
+        others: Sequence[NodeId],
+        wanted: Callable[[], bool],
+        absence_s: float,
     ) -> bool:
         if digest not in self.under_way:
             begun = _Download(self, digest, [peer for peer in others if peer not in sources])
             self.under_way[digest] = begun, asyncio.ensure_future(self._run(digest, begun))
         download, task = self.under_way[digest]
-        download.join(sources, wanted)
+        download.join(sources, wanted, absence_s)
         return await asyncio.shield(task)
 
     async def _run(self, digest: Digest, download: _Download) -> bool:
@@ -111,12 +118,14 @@ class _Download:
         self._asked: dict[asyncio.Future[bytes | QuorateError | None], _Question] = {}
         self._parts: dict[int, tuple[NodeId, bytes]] = {}
         self._offset = 0
+        self._absence_s = 0.0
         self._authors: set[NodeId | None] = set()
         self._one_at_a_time = False
 
-    def join(self, sources: Sequence[NodeId], wanted: Callable[[], bool]) -> None:
+    def join(self, sources: Sequence[NodeId], wanted: Callable[[], bool], absence_s: float) -> None:
         """One more job waits for the blob."""
         self._wanted.append(wanted)
+        self._absence_s = max(self._absence_s, absence_s)
         for source in sources:
             self._holders.setdefault(source, _Holder(self._fetcher.places_of_sources))
 
@@ -213,7 +222,7 @@ class _Download:
         holder = self._holders.pop(question.holder)
         if holder.absent_since is None:
             holder.absent_since = self._now()
-        if self._now() < holder.absent_since + ABSENCE_S_MAX:
+        if self._now() < holder.absent_since + self._absence_s:
             holder.rests_until = self._now() + PAUSE_S
             self._holders[question.holder] = holder
 

@@ -114,7 +114,8 @@ def usual_quorum(operators: int, what: str, fix: str) -> Proof:
     if operators >= SMALL_QUORUM.replicas:
         return QUORUM if operators >= QUORUM.replicas else SMALL_QUORUM
     limit = f"a quorum needs {SMALL_QUORUM.replicas}"
-    raise CohortTooLarge(f"{operators} operators could run {what}", field="proof", limit=limit, fix=fix)
+    who = "1 operator" if operators == 1 else f"{operators} operators"
+    raise CohortTooLarge(f"{who} could run {what}", field="proof", limit=limit, fix=fix)
 
 
 def _enough(needed: int, offers: Sequence[OfferLine]) -> int:

@@ -42,6 +42,8 @@ PANELS_MAX = 1_000
 """Of how many contracts a node remembers the prices of the panel."""
 DEPLOYING = b"deploying "
 DEPLOYED = ("ok", "already_deployed")
+HOLDER_ABSENCE_S = 5.0
+"""A user waits at the door for a contract, and its last holders may be gone for ever."""
 
 
 class ContractDesk:
@@ -69,7 +71,7 @@ class ContractDesk:
         others = (*head.holders, head.deployment.deployer, *sorted(self._shell.peers()))
         sources = tuple(dict.fromkeys(peer for peer in others if peer != self._shell.node_id))
         for field, digest in (("program", contract.program), ("state", head.state)):
-            if await self._shell.fetcher.bring((digest,), sources):
+            if await self._shell.fetcher.bring((digest,), sources, absence_s=HOLDER_ABSENCE_S):
                 raise StateUnresolved(
                     f"no node that answers has the {field} of contract {ask.contract.hex()[:16]}",
                     field=field,
