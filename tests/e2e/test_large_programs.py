@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import time
+from pathlib import Path
 
 from tests.support.large_modules import answering, slow_to_compile
 from tests.support.network import Network, is_gone, until
@@ -44,9 +45,11 @@ def test_compiling_is_outside_the_run_clock_and_ends_with_a_cancel(network: Netw
     job = client.submit(Job.builder().wasm(module).replication(3).limits(ResourceLimits(run_ms=100)).build())
     (name,) = until(lambda: compilations(network, module), 30)
     (pid,) = until(lambda: set(network.workers(name)) - before, 30)
+    # A provider waits for its child's exec. To halt the child before that would halt the provider too.
+    until(lambda: b"compiler_process" in Path(f"/proc/{pid}/cmdline").read_bytes(), 30)
     os.kill(pid, signal.SIGSTOP)  # so that waiting costs no processor time
     time.sleep(SILENCE_MS / 1000 + 1)
     assert not is_gone(pid)
     view = client.cancel(job)
     assert (view.state, view.round) == ("cancelled", 1)
-    until(lambda: is_gone(pid), 30)  # a killed process of low priority needs the processor to end
+    assert is_gone(pid)

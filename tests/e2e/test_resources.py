@@ -26,8 +26,8 @@ def network() -> Iterator[Network]:
     """Four providers; the operator of one states a bandwidth, that of another a region of its own."""
     with running(4) as network:
         for name, old, new in (
-            (FAST, '"stated_bandwidth_bytes_per_s":0', f'"stated_bandwidth_bytes_per_s":{STATED}'),
-            (NORTHERN, '"region":"local"', '"region":"north"'),
+            (FAST, '"stated_bandwidth_bytes_per_s": 0', f'"stated_bandwidth_bytes_per_s": {STATED}'),
+            (NORTHERN, '"region": "local"', '"region": "north"'),
         ):
             path = network.home / name / "config.json"
             text = path.read_text()
