@@ -13,7 +13,6 @@ from quorate.crypto.signing import Identity
 from quorate.ledger.snapshot import packed, signed_head
 from quorate.ledger.state import credited
 from quorate.node.roles.ledger.records import LedgerRecords
-from quorate.node.site import localnet
 
 
 async def plant_wrong_snapshot(network: Network) -> None:
@@ -29,7 +28,9 @@ def test_status_and_doctor_say_why_the_sequencer_ends() -> None:
     with running(nodes=1) as network:
         network.kill("sequencer")
         asyncio.run(plant_wrong_snapshot(network))
-        localnet.up(network.home)
+        started = quorate(network.home, "localnet", "up")
+        # The sequencer may be connected for a moment before it ends.
+        assert started.returncode == 0 or "do not lead to the snapshot" in started.stderr
         until(lambda: network.process("sequencer").ends > 1, 20)
         for command in (("localnet", "status"), ("doctor",)):
             shown = " ".join(quorate(network.home, *command).stdout.split())

@@ -299,7 +299,7 @@ def test_an_orderly_stop_is_not_counted_against_the_job() -> None:
         _, left = await ends_twice_in_a_run(world, stopped)
         assert (left.stage, left.runs) == ("running", 1)
 
-    play(story)
+    play(story, providers=1)  # after its goodbye, a reserve would take over
 
 
 def test_offers_that_never_stand_are_forgotten() -> None:

@@ -47,6 +47,7 @@ from quorate.node.site.processes import (
     warm_processes,
 )
 
+ENDS_MAX = 3
 START_TIMEOUT_S = 50.0
 ANSWER_S = 20.0
 """A provider loads its HTTP server at the first question."""
@@ -148,12 +149,14 @@ def prepare(home: Path, switches: Switches) -> None:
 
 
 def _await_start(home: Path, *, patient: bool) -> None:
-    """Gives up if a process ends. With `patient`, it lets the supervisor start the process again."""
+    """Gives up if a process ends. With `patient`, it lets the supervisor start it again a few times."""
+    ends_before = {process.name: process.ends for process in recorded(home)}
     providers = {name for name in process_names(home) if name.startswith("provider-")}
     deadline = time.monotonic() + START_TIMEOUT_S
     while time.monotonic() < deadline:
         for process in recorded(home):
-            if process.last_end and not patient:
+            keeps_ending = process.ends - ends_before.get(process.name, 0) >= ENDS_MAX
+            if process.last_end and (keeps_ending or not patient):
                 raise _failed_start(home, process.name, process.last_end.last_line or "its log is empty")
         view = node_view(home)
         # Offers stand over a restart, but only providers that are connected are drawn. One peer is the sequencer.
