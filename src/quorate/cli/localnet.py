@@ -255,20 +255,27 @@ def down(*, purge: bool = False, output: OutputOptions = PLAIN) -> int:
         Also remove the network's keys, stores and results under QUORATE_HOME. Other files there stay.
     """
     from quorate.node.config import home_folder
-    from quorate.node.site import control
     from quorate.node.site.localnet import require_local
 
     home = home_folder()
     require_local(home, "quorate node stop")
     foreground.on_interruption("interrupted; run quorate localnet down again")
+    farewell = f"removed the network under {home}" if purge else "kept its keys and stores (--purge removes them)"
+    return stop_site(home, farewell, purge=purge, as_json=output.json)
+
+
+def stop_site(home: Path, farewell: str, *, purge: bool, as_json: bool) -> int:
+    """Stops the processes under `home` and names them. `farewell` follows if there was a site."""
+    from quorate.node.site import control
+
     was_made = (home / "network.cbor").exists()
     stopped = control.down(home, purge=purge)
-    if output.json:
+    if as_json:
         render.say_json({"stopped": stopped, "purged": purge, "home": str(home)})
         return 0
     render.say(f"stopped {', '.join(stopped)}" if stopped else "nothing is running")
     if was_made:
-        render.note(f"removed the network under {home}" if purge else "kept its keys and stores (--purge removes them)")
+        render.note(farewell)
     return 0
 
 

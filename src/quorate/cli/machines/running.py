@@ -20,6 +20,7 @@ from quorate.cli.localnet import (
     plain_process,
     process_row,
     require_containers,
+    stop_site,
 )
 from quorate.doors.problems import exit_code
 from quorate.model.reach import NAT_ADVICE
@@ -119,19 +120,11 @@ def stop(*, purge: bool = False, output: OutputOptions = PLAIN) -> int:
         Also remove keys, stores and results. Their credits and stake are lost. On the founder, this ends the network.
     """
     from quorate.node.config import home_folder
-    from quorate.node.site import control
 
     home = home_folder()
     on_interruption("interrupted; run quorate node stop again")
-    was_made = (home / "network.cbor").exists()
-    stopped = control.down(home, purge=purge)
-    if output.json:
-        render.say_json({"stopped": stopped, "purged": purge, "home": str(home)})
-        return 0
-    render.say(f"stopped {', '.join(stopped)}" if stopped else "nothing is running")
-    if was_made:
-        render.note(f"removed keys and stores under {home}" if purge else "quorate node start starts it again")
-    return 0
+    farewell = f"removed keys and stores under {home}" if purge else "quorate node start starts it again"
+    return stop_site(home, farewell, purge=purge, as_json=output.json)
 
 
 def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:
