@@ -17,7 +17,6 @@ from tests.support.repository import ROOT
 from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_address
 
 from quorate import connect
-from quorate.adapters.transport.endpoints import parse_endpoint
 from quorate.errors import (
     AlreadyJoined,
     ContradictoryOptions,
@@ -27,6 +26,7 @@ from quorate.errors import (
     NoNetwork,
     PortTaken,
 )
+from quorate.model.endpoints import parse_endpoint
 from quorate.node.admission.invitation import Invitation
 from quorate.node.config import load_config
 from quorate.node.site import control

@@ -1,7 +1,7 @@
 """The members of a network as one node knows them: those of the genesis, and every change since (docs/adr/0069).
 
 Changes are events of the ledger. A node takes them in the order of their numbers, each with its proof, and saves them.
-So it knows members and keys after a restart, also while the ledger is away. `node/herald.py` is the ledger's side.
+So it knows members and keys after a restart, also while the ledger is away. `roles/ledger/herald.py` tells them.
 """
 
 from __future__ import annotations

@@ -20,7 +20,6 @@ from quorate.adapters.entropy import SystemEntropy
 from quorate.adapters.files import lack_of_room, replace_file
 from quorate.adapters.keys import read_secret
 from quorate.adapters.storage.sqlite import SqliteStore
-from quorate.adapters.transport.endpoints import parse_endpoint
 from quorate.adapters.transport.limits import check_room
 from quorate.adapters.transport.mesh_settings import Credentials, MeshSettings
 from quorate.adapters.transport.zenoh import ZenohTransport
@@ -36,6 +35,7 @@ from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.consensus import Voter
+from quorate.model.endpoints import parse_endpoint
 from quorate.model.network import Genesis
 from quorate.model.offer import RAY_WEAKENS, Offer
 from quorate.node.admission.renewal import Papers

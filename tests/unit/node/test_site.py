@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from tests.support.sites import unused_address
 
-from quorate.adapters.transport.endpoints import parse_endpoint
 from quorate.cli.main import main
 from quorate.errors import AlreadyJoined, InvalidField, PortTaken
+from quorate.model.endpoints import parse_endpoint
 from quorate.node.site.addresses import in_a_row, kept_or_free
 from quorate.node.site.configs import AS_BEFORE, configure
 from quorate.node.site.founding import Founding, create, found

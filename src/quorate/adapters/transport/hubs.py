@@ -11,7 +11,6 @@ import time
 from collections.abc import Mapping
 from math import inf
 
-from quorate.adapters.transport.endpoints import parse_endpoint
 from quorate.adapters.transport.limits import MEMBERS_MAX
 from quorate.adapters.transport.mesh_settings import MeshSettings
 from quorate.adapters.transport.relayed import SIDES, RelayedRoutes
@@ -20,6 +19,7 @@ from quorate.adapters.transport.session_options import hub_options, spoke_option
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity
 from quorate.errors import QuorateError
+from quorate.model.endpoints import parse_endpoint
 from quorate.model.units import NodeId
 
 _LOG = logging.getLogger(__name__)

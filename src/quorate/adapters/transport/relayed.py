@@ -16,7 +16,6 @@ from dataclasses import dataclass, field
 from math import inf
 
 from quorate.adapters.transport.attendance import RETURN_S
-from quorate.adapters.transport.endpoints import parse_endpoint
 from quorate.adapters.transport.key_names import PAUSE, Channel
 from quorate.adapters.transport.lane import Lane
 from quorate.adapters.transport.limits import MEMBERS_MAX
@@ -26,6 +25,7 @@ from quorate.adapters.transport.zenoh_session import Session
 from quorate.crypto.pair_keys import ASK, GRANT, PairKeys
 from quorate.crypto.signing import Identity
 from quorate.errors import InvalidField, QuorateError
+from quorate.model.endpoints import parse_endpoint
 from quorate.model.units import NodeId
 
 SIDES = (0, 1)

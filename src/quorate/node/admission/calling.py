@@ -14,9 +14,9 @@ from collections.abc import Awaitable, Callable
 from hmac import compare_digest
 from typing import TypeAlias
 
-from quorate.adapters.transport.endpoints import parse_endpoint
 from quorate.errors import MalformedBytes, NoNetwork, WrongNetwork
 from quorate.model.admission import Welcome
+from quorate.model.endpoints import parse_endpoint
 
 AskDesk: TypeAlias = Callable[[bytes], Awaitable[bytes]]
 """Takes a question to the desk, and returns its answer. Raises WorldError if the question may be asked again."""

@@ -11,9 +11,9 @@ from collections import Counter
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.adapters.transport.endpoints import parse_endpoint
 from quorate.errors import MalformedBytes, PortTaken
 from quorate.model.admission import DeskRequest
+from quorate.model.endpoints import parse_endpoint
 from quorate.node.admission.calling import ANSWER_S, AskDesk, framed, read_framed
 
 ACCEPT_PAUSE_S = 0.005

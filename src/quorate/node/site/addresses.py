@@ -9,8 +9,8 @@ import socket
 from collections.abc import Sequence
 from typing import Any
 
-from quorate.adapters.transport.endpoints import Endpoint, parse_endpoint
 from quorate.errors import InvalidField, PortTaken
+from quorate.model.endpoints import Endpoint, parse_endpoint
 
 LOOPBACK = "127.0.0.1"
 PORT_MAX = 65_535

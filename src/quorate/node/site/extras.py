@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from quorate.adapters.copies.s3 import Bucket
 from quorate.adapters.keys import write_secret
-from quorate.adapters.transport.endpoints import parse_endpoint
 from quorate.errors import ContradictoryOptions, InvalidField, WorldError
+from quorate.model.endpoints import parse_endpoint
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.node.config import BUCKET_KEY, BUCKET_REGION, NodeConfig
 

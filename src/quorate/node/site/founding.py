@@ -12,12 +12,12 @@ from msgspec.structs import replace
 
 from quorate.adapters.files import make_private_folder, replace_file
 from quorate.adapters.keys import write_secret
-from quorate.adapters.transport.endpoints import Endpoint, parse_endpoint
 from quorate.crypto.credentials import AUTHORITY_MS, CERTIFICATE_MS, Authority, Lifetime, TlsKey
 from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import AlreadyJoined, InvalidField, PolicyRefused
 from quorate.model.codec import encode
+from quorate.model.endpoints import Endpoint, parse_endpoint
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.network import LIMITS_MAX, PROTOCOL_VERSION, TERM_MS, Caps, Genesis, GenesisAccount, Joining, Windows

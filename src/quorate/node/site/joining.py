@@ -21,13 +21,13 @@ from msgspec.structs import replace
 
 from quorate.adapters.files import replace_file
 from quorate.adapters.keys import read_secret, write_secret
-from quorate.adapters.transport.endpoints import parse_endpoint
 from quorate.crypto.credentials import TlsKey
 from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import AlreadyJoined, ClockSkew, ContradictoryOptions, UnsupportedMachine, UserError
 from quorate.execute.report import machine_report
 from quorate.model.admission import DeskTerms, MemberRole, Welcome
+from quorate.model.endpoints import parse_endpoint
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.network import read_genesis
 from quorate.model.units import Millis

@@ -61,9 +61,9 @@ from quorate.model.transaction import (
     TransferCredits,
 )
 from quorate.model.units import Millis, NodeId
-from quorate.node.herald import Herald
 from quorate.node.role import LetterReader, Role
 from quorate.node.roles.ledger.checking import HistoryCheck
+from quorate.node.roles.ledger.herald import Herald
 from quorate.node.roles.ledger.pace import HistoryPace
 from quorate.node.roles.ledger.pruning import Pruner
 from quorate.node.roles.ledger.records import BLOCK, LedgerRecords, height_key
