@@ -7,6 +7,7 @@ The parts, in the order in which a job passes them:
     model/        the values that parties exchange
     crypto/       digests, signatures, sealing, commitments
     language/     the language of contracts
+    mpc/          three parties compute on shares
     execute/      a program under hard limits, in a jailed process
     privacy/      how an input is opened for a run and its result sealed
     verify/       Claim -> Verdict

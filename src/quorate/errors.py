@@ -21,6 +21,10 @@
     │   ├── MissingPackage        a script needs a package that the runtime lacks and that cannot travel along
     │   ├── BadContract           a contract's bytes are refused: `fault` names why, `at` the place in its code
     │   ├── CompileError          a contract, Go or Rust does not compile: names file, line and column
+    │   ├── BadPlan               a plan for shares is refused: names the step, or the line that made it
+    │   │   └── CouldOverflow         a value may need more bits than shares have: names the range
+    │   ├── SecretInPython        `if`, `float()` or `print` on a secret value: names the line
+    │   ├── NotOnShares           a function that shares do not have: names the nearest one
     │   ├── UnknownFunction       the contract has no callable function of that name
     │   ├── WrongArguments        arguments of another count, kind or size than the function declares
     │   ├── FailedTests           tests of a contract that failed
@@ -165,6 +169,22 @@ class BadContract(UserError):
 
 
 class CompileError(UserError):
+    pass
+
+
+class BadPlan(UserError):
+    pass
+
+
+class CouldOverflow(BadPlan):
+    pass
+
+
+class SecretInPython(UserError):
+    pass
+
+
+class NotOnShares(UserError):
     pass
 
 
