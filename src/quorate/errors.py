@@ -25,6 +25,7 @@
     │   │   └── CouldOverflow         a value may need more bits than shares have: names the range
     │   ├── SecretInPython        `if`, `float()` or `print` on a secret value: names the line
     │   ├── NotOnShares           a function that shares do not have: names the nearest one
+    │   ├── BadTable              a cell is missing, no number or out of its range: names row and column
     │   ├── UnknownFunction       the contract has no callable function of that name
     │   ├── WrongArguments        arguments of another count, kind or size than the function declares
     │   ├── FailedTests           tests of a contract that failed
@@ -185,6 +186,10 @@ class SecretInPython(UserError):
 
 
 class NotOnShares(UserError):
+    pass
+
+
+class BadTable(UserError):
     pass
 
 

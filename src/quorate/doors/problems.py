@@ -76,6 +76,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.UnknownContract: ErrorCodes(43, 404),
     errors.FailedTests: ErrorCodes(44, 422),
     errors.BadContract: ErrorCodes(45, 422),
+    errors.BadTable: ErrorCodes(105, 422),
     errors.UnknownFunction: ErrorCodes(46, 404),
     errors.WrongArguments: ErrorCodes(47, 422),
     errors.CompileError: ErrorCodes(48, 422),

@@ -10,7 +10,7 @@ from quorate.errors import InvalidField, MalformedModule, TooLarge, UnreadableFi
 from quorate.execute.wasm.guard import DEFAULT as GUARD
 
 Source: TypeAlias = bytes | bytearray | str | os.PathLike[str]
-INPUTS = ("input", "array")
+INPUTS = ("input", "array", "table")
 """Fields that hold data. The others hold modules."""
 
 
