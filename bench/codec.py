@@ -53,7 +53,10 @@ def values() -> list[Value]:
     proven = Proven(
         event=encode(escrow_opened()), index=70_000, path=PATH, checkpoints=(signed("checkpoint", checkpoint()),)
     )
-    roster = Roster(network=HASH, entries=(RosterEntry(offer=HASH, provider=HASH, operator="one", weight=5000),) * 3)
+    roster = Roster(
+        network=HASH,
+        entries=(RosterEntry(offer=HASH, provider=HASH, operator="one", neighbourhood="one", weight=5000),) * 3,
+    )
     brief = Brief(
         job=signed("job", bytes(2400)), agreement=signed("agreement", encode(agreement())), escrow=proven, roster=roster
     )
@@ -68,6 +71,7 @@ def agreement() -> Agreement:
     return Agreement(
         network=HASH, job=HASH, requester=HASH, node=HASH, roster=HASH,
         proof=Proof(method="quorum", replicas=3, threshold=3, one_in=1), rounds=3, reserves=0,
+        results=1, by_neighbourhood=False,
         timeouts=Timeouts(match_ms=30_000, transfer_ms=300_000, run_ms=30_000, verify_ms=60_000),
         price_max_micro=5000, attempt_max_micro=1000, bond_micro=1000, engine="wasmtime 50.0.1",
         ledger_trust=LedgerTrust(kind="sequencer", signers=(HASH,)), audit_commitment=HASH,

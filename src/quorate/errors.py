@@ -329,6 +329,10 @@ class JobFailed(JobError):
     pass
 
 
+class SessionFailed(JobFailed):
+    """Members that compute together did not get to a result. A new job with fresh shares may."""
+
+
 class JobRejected(JobError):
     pass
 

@@ -272,7 +272,11 @@ class BoxedDesk:
         )
         entries = tuple(
             RosterEntry(
-                offer=body_digest("offer", signed.body), provider=provider, operator=provider.hex()[:6], weight=100
+                offer=body_digest("offer", signed.body),
+                provider=provider,
+                operator=provider.hex()[:6],
+                neighbourhood=provider.hex()[:6],
+                weight=100,
             )
             for provider, signed, _ in offers
         )

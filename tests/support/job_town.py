@@ -277,9 +277,10 @@ class Town:
     def listings(self) -> tuple[Any, ...]:
         return tuple(self.book.live(Millis(self.now), dict(self.standing_offers())))
 
-    def standing_offers(self) -> Iterable[tuple[Digest, str]]:
-        """On the ledger, each with its operator."""
-        return ((key, self.ledger.accounts[offer.provider].operator) for key, offer in self.ledger.offers.items())
+    def standing_offers(self) -> Iterable[tuple[Digest, tuple[str, str]]]:
+        """On the ledger, each with its operator and neighbourhood."""
+        accounts = ((key, self.ledger.accounts[offer.provider]) for key, offer in self.ledger.offers.items())
+        return ((key, (account.operator, account.neighbourhood)) for key, account in accounts)
 
     def run(self, sealed: Sealed, votes: Mapping[int, str] | None = None, cancel: str = "") -> JobState:
         """The state when the job is settled. `votes` says by place in the draw how members behave; `cancel` names the

@@ -275,7 +275,13 @@ class World:
 
     def roster(self) -> Roster:
         entries = [
-            RosterEntry(offer=value_digest(offer), provider=key, operator=self.state.accounts[key].operator, weight=100)
+            RosterEntry(
+                offer=value_digest(offer),
+                provider=key,
+                operator=self.state.accounts[key].operator,
+                neighbourhood=self.state.accounts[key].neighbourhood,
+                weight=100,
+            )
             for key, offer in sorted(self.offers.items())
         ]
         return Roster(network=self.network, entries=tuple(entries))

@@ -89,7 +89,7 @@ def world(town: Town, sealed: SealedJob) -> Surroundings:
         listings=[listing_of(town, number, keys) for number in range(len(town.providers))],
         standing=Scores(dict.fromkeys(keys, 5000), {}),
         executors=lambda member: Executor(keys[member], sums_up, draws(member.hex())),
-        blob=sealed.blob,
+        blob=sealed.blobs[0],
         wrap=lambda agreement, member: wrapped(sealed, agreement, member, keys[member]),
         secret=bytes(32),
         beacon=bytes([1]) * 32,

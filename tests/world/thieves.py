@@ -115,7 +115,13 @@ def own_roster(heist: Heist) -> bool | None:
         return None
     accounts, offers = heist.world.state.accounts, heist.world.offers
     entries = [
-        RosterEntry(offer=value_digest(offers[key]), provider=key, operator=accounts[key].operator, weight=1)
+        RosterEntry(
+            offer=value_digest(offers[key]),
+            provider=key,
+            operator=accounts[key].operator,
+            neighbourhood=accounts[key].neighbourhood,
+            weight=1,
+        )
         for key in sorted(heist.friends)
     ]
     roster = Roster(network=heist.world.network, entries=tuple(entries))

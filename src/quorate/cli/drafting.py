@@ -214,7 +214,14 @@ def _demands(allow: tuple[str, ...]) -> Demands:
             raise InvalidField(repr(name[:40]), field="allow", limit=limit, fix="see quorate doctor")
     if len(allow) > 8:
         raise InvalidField(f"{len(allow)} names", field="allow", limit="8", fix="name fewer")
-    return Demands(require_post_quantum=False, jail_layers_min=(), allow=tuple(sorted(set(allow))), reputation_min=0)
+    return Demands(
+        require_post_quantum=False,
+        jail_layers_min=(),
+        allow=tuple(sorted(set(allow))),
+        reputation_min=0,
+        operators=(),
+        shunned=(),
+    )
 
 
 def _give_proof(builder: Builder, options: JobOptions) -> None:

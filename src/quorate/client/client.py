@@ -435,7 +435,8 @@ class Client:
                 str(colluders_per_mille), field="colluders", limit="0 to 1000 per mille", fix="such as 200"
             )
         core = quoted_core(draft, self.parties, Millis(time.time_ns() // 1_000_000))
-        return await self._courier.ask(verbs.quote, QuoteRequest(core=core, colluders_per_mille=colluders_per_mille))
+        shown = draft.module if draft.tier.is_joint else b""
+        return await self._courier.ask(verbs.quote, QuoteRequest(core, shown, colluders_per_mille))
 
     async def fit(self, draft: Draft) -> Fitted:
         """Fits what the draft leaves open to this network: see `client/drafting/defaults.py`. Raises CohortTooLarge."""

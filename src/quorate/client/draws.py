@@ -6,7 +6,7 @@ this order. If one check fails, the draw is refused and no key is wrapped:
 1. the agreement is for this job, on its terms, and signed by the node that the job names;
 2. the escrow of this agreement is open: a ledger event, proven under a checkpoint that the ledger of the genesis
    signed; neither requester nor node is a key of that ledger;
-3. the roster is the one the agreement commits to;
+3. the roster is the one the agreement commits to, and both keep to the job's tier and its choice of operators;
 4. the order follows from agreement and beacon; it is computed here. Rounds and reserves are no more than the roster
    allows;
 5. each member's offer is the one in the roster, signed by that member, of the agreed engine, alive when the escrow
@@ -23,7 +23,7 @@ from functools import lru_cache
 from threading import Lock
 from typing import NamedTuple
 
-from quorate.cohort.selection import draw_order, draw_seed, reserves_for, rounds_allowed, wrapped_members
+from quorate.cohort.selection import agreed_order, draw_seed, reserves_for, rounds_allowed, wrapped_members
 from quorate.crypto.batch import draw_salts, sign_bodies
 from quorate.crypto.checkpoints import Lineage, trust_of
 from quorate.crypto.digests import body_digest, value_digest
@@ -32,7 +32,7 @@ from quorate.errors import BadCommitment, BadSignature, PolicyRefused
 from quorate.execute.kinds import agreed_engine
 from quorate.mail.postbox import Directory, Postbox
 from quorate.mail.stamps import StampBook
-from quorate.market.fitting import misfit
+from quorate.market.fitting import broken_terms, misfit
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.codec import decode
 from quorate.model.demands import OWN_SEQUENCER, Demands
@@ -52,6 +52,7 @@ class Drawn(NamedTuple):
 
     agreement: Digest
     offers: tuple[Offer, ...]
+    operators: tuple[str, ...] = ()
 
 
 class DrawEvidence(NamedTuple):
@@ -111,8 +112,11 @@ class Notary:
             roster = evidence.rosters.get(Digest(terms.roster))
             if roster is None:
                 raise BadCommitment("this is not the roster that the agreement commits to", field="roster")
+            if found := broken_terms(job, terms, roster):
+                raise PolicyRefused(found.sentence, field=found.field, fix="check your node: it broke the job's terms")
             members = _members(roster, terms, agreement, opened)
-            return Drawn(agreement, tuple(self._offer(entry, evidence, (terms, opened, job)) for entry in members))
+            offers = tuple(self._offer(entry, evidence, (terms, opened, job)) for entry in members)
+            return Drawn(agreement, offers, tuple(entry.operator for entry in members))
 
     def _terms(self, draw: Draw, job: Job, job_id: JobId) -> Agreement:
         signed, core = draw.agreement, job.core
@@ -192,7 +196,7 @@ def _members(roster: Roster, terms: Agreement, agreement: Digest, opened: Escrow
         raise BadCommitment(
             f"{terms.rounds} rounds and {terms.reserves} reserves", field="rounds", limit="what the roster allows"
         )
-    order = draw_order(roster, draw_seed(agreement, opened.beacon))
+    order = agreed_order(roster, terms, draw_seed(agreement, opened.beacon))
     entries = {entry.provider: entry for entry in order}
     return tuple(entries[NodeId(member)] for member in wrapped_members(order, size, terms.rounds, terms.reserves))
 

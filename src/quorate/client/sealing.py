@@ -76,7 +76,7 @@ def wraps_of(job: Job, keys: JobKeys, drawn: Drawn) -> JobWraps:
     """The input key and salt of `job`, wrapped for each member of a verified draw."""
     owner = tier_of(job.core).owner
     wraps = tuple(
-        MemberWrap(member=offer.provider, sealed=owner.wrap(job, keys, drawn.agreement, offer))
-        for offer in drawn.offers
+        MemberWrap(member=offer.provider, sealed=owner.wrap(job, keys, drawn.agreement, offer, number))
+        for number, offer in enumerate(drawn.offers, 1)
     )
     return JobWraps(job=keys.job_id, wraps=wraps)

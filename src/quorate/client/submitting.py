@@ -18,7 +18,6 @@ from quorate.client.draft import Draft
 from quorate.client.draws import Notary
 from quorate.client.keyring import Keyring
 from quorate.client.sealing import Parties, seal, wraps_of
-from quorate.crypto.digests import blob_digest
 from quorate.doors import verbs
 from quorate.doors.problems import error_named
 from quorate.doors.verbs import JobName, NamedBlob
@@ -189,7 +188,7 @@ class Submitter:
             self._there, self._there_since_ns = set(), time.time_ns()
         programs = {digest: code for digest, code in modules.items() if digest not in self._there}
         libraries = {digest for draft in drafts for digest in draft.program.dependencies}
-        inputs = {blob_digest(job.blob): job.blob for job in sealed}
+        inputs = {digest: blob for each in sealed for digest, blob in zip(each.job.inputs, each.blobs, strict=True)}
         large = {digest: blob for digest, blob in inputs.items() if len(blob) > INLINE_BYTES_MAX}
         missing = await self._missing(programs | large)
         inline = [blob for digest, blob in inputs.items() if digest not in large]

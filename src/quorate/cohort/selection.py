@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 from quorate.crypto.digests import digest, xof
 from quorate.errors import CohortTooLarge
-from quorate.model.agreement import Roster, RosterEntry
+from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.units import ROUNDS_MAX, Digest, NodeId
 
 PICK_BYTES = 32
@@ -33,6 +33,17 @@ def draw_order(roster: Roster, seed: Digest) -> tuple[RosterEntry, ...]:
         number = int.from_bytes(stream[pick * PICK_BYTES : (pick + 1) * PICK_BYTES], "big") % tree.total
         order.append(entries[tree.take(number)])
     return tuple(order)
+
+
+def agreed_order(roster: Roster, terms: Agreement, seed: Digest) -> tuple[RosterEntry, ...]:
+    """The order of the draw under `terms`. By neighbourhoods, only the first member of each stays in it."""
+    order = draw_order(roster, seed)
+    if not terms.by_neighbourhood:
+        return order
+    firsts: dict[str, RosterEntry] = {}
+    for entry in order:
+        firsts.setdefault(entry.neighbourhood, entry)
+    return tuple(firsts.values())
 
 
 def panel_order(candidates: Iterable[NodeId], beacon: bytes) -> tuple[NodeId, ...]:

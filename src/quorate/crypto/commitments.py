@@ -75,17 +75,17 @@ def input_opening(salt: bytes, plaintext: bytes) -> InputOpening:
 
 
 def commit_input(salt: bytes, plaintext: bytes) -> InputCommitment:
-    return InputCommitment(commit(input_opening(salt, plaintext)), _salted(salt, plaintext))
+    return InputCommitment(commit(input_opening(salt, plaintext)), salted(salt, plaintext))
 
 
 def check_input(commitment: InputCommitment, salt: bytes, plaintext: bytes) -> None:
     """Raises BadCommitment unless both commitments are to this input under this salt."""
     check(commitment.pedersen, input_opening(salt, plaintext), "pedersen")
-    if _salted(salt, plaintext) != commitment.salted:
+    if salted(salt, plaintext) != commitment.salted:
         raise BadCommitment("not of this input", field="salted")
 
 
-def _salted(salt: bytes, plaintext: bytes) -> Digest:
+def salted(salt: bytes, plaintext: bytes) -> Digest:
     return digest("salted input", salt, plaintext)
 
 

@@ -99,6 +99,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.MissingCompiler: ErrorCodes(94, 422),
     errors.JobError: ErrorCodes(50, 410),
     errors.JobFailed: ErrorCodes(51, 410),
+    errors.SessionFailed: ErrorCodes(123, 410),
     errors.JobRejected: ErrorCodes(52, 410),
     errors.JobCancelled: ErrorCodes(53, 410),
     errors.MatchTimeout: ErrorCodes(54, 410),

@@ -19,7 +19,7 @@ from quorate.errors import (
 )
 from quorate.execute.kinds import kind_of
 from quorate.market.matching import term_ms
-from quorate.model.demands import OWN_SEQUENCER
+from quorate.model.demands import OWN_SEQUENCER, operators_named
 from quorate.model.identity import POST_QUANTUM
 from quorate.model.job import NO_PRIORITY, Job, JobCore
 from quorate.model.network import TERM_MS_MAX, Genesis, check_caps
@@ -101,6 +101,8 @@ def _options(job: Job, genesis: Genesis, now_ms: Millis) -> None:
 def require_honoured(core: JobCore) -> None:
     """Refuses the options that the kind of program cannot honour. A quote does so too."""
     kind = kind_of(core.program)
+    tier_of(core).public.require_options(core)
+    operators_named(core.demands.operators)
     kind.require_options(core)
     if method_of(core.proof).places > 1 and not kind.is_repeatable(core.program):
         raise ContradictoryOptions(
@@ -157,7 +159,10 @@ def _dates(job: Job, genesis: Genesis, now_ms: Millis) -> None:
 
 
 def _keys(job: Job, genesis: Genesis, now_ms: Millis) -> None:
-    tier_of(job.core).public.admit(job)
+    tier = tier_of(job.core)
+    if job.parts and not tier.is_joint:
+        raise InvalidField(f"given with privacy tier {tier.name}", field="parts", fix="leave them out")
+    tier.public.admit(job)
 
 
 CHECKS: tuple[JobCheck, ...] = (_network, _available, _caps, _options, _dates, _keys)

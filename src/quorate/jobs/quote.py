@@ -9,10 +9,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+import msgspec
+
 from quorate.cohort.selection import operators
 from quorate.execute.kinds import kind_of
 from quorate.market.matching import Match, MatchRequest, NoMatch
-from quorate.market.pricing import escrow_micro, price, price_at_most, spend_at_most
+from quorate.market.pricing import escrow_micro, price, price_at_most, priced, spend_at_most
 from quorate.model.agreement import RosterEntry
 from quorate.model.demands import Proof
 from quorate.model.job import JobCore
@@ -22,6 +24,7 @@ from quorate.model.views import OfferLine, Quote, Risk, Setting
 from quorate.model.workspace import RUN_INPUT
 from quorate.privacy import tiers
 from quorate.privacy.tiers import tier_of
+from quorate.receipt.session import collusion
 from quorate.receipt.trust import OPERATORS, TLS, clusters, data_sets, machine
 from quorate.verify import methods
 from quorate.verify.methods import method_of
@@ -32,12 +35,19 @@ SCRIPT_IS_INPUT = "Script, arguments and files are part of the input. A compiled
 
 
 def quoted(
-    asked: MatchRequest, found: Match | NoMatch, offers: Mapping[NodeId, Offer], colluders_per_mille: int
+    asked: MatchRequest,
+    found: Match | NoMatch,
+    offers: Mapping[NodeId, Offer],
+    colluders_per_mille: int,
+    program: bytes = b"",
 ) -> Quote:
     """The quote for the job of `asked`, which was matched as `found`. `offers` has at least the offers of the roster,
-    by provider. `colluders_per_mille` is the share of operators that may collude."""
+    by provider. `colluders_per_mille` is the share of operators that may collude. `program` is a plan."""
     core, proof = asked.job.core, method_of(asked.job.core.proof).agreed(asked.genesis)
+    session = tier_of(core).public.session(core, program)
+    offers = {provider: priced(core, offer) for provider, offer in offers.items()}
     common: dict[str, Any] = {
+        "session": session,
         "budget_micro": core.budget_micro,
         "replicas": core.proof.replicas,
         "elements": core.elements,
@@ -53,6 +63,9 @@ def quoted(
     terms, listed = found.agreement, [offers[entry.provider] for entry in found.roster.entries]
     if on_ray := clusters(listed):
         common["who_sees"] += (on_ray,)
+    if session:
+        odds_ppb, sentence = collusion(found.roster, terms, core.demands, colluders_per_mille)
+        common["session"] = msgspec.structs.replace(session, odds_ppb=odds_ppb, sentence=sentence)
     least, most = _prices(core, terms.proof, listed)
     spend = spend_at_most(terms)
     return Quote(
@@ -96,7 +109,7 @@ def _line(core: JobCore, entry: RosterEntry, offer: Offer) -> OfferLine:
         region=offer.region,
         base_micro=offer.prices.base_micro,
         per_mega_fuel_micro=offer.prices.per_mega_fuel_micro,
-        least_micro=price(offer.prices, core.fuel_least),
+        least_micro=price(offer.prices, _fuel_least(core)),
         most_micro=price_at_most(offer.prices, core.fuel_most),
         attempt_micro=offer.prices.attempt_micro,
         memory_bytes_max=offer.memory_bytes_max,
@@ -105,10 +118,15 @@ def _line(core: JobCore, entry: RosterEntry, offer: Offer) -> OfferLine:
     )
 
 
+def _fuel_least(core: JobCore) -> int:
+    """The fuel of a session follows from its plan, and is its limit."""
+    return core.fuel_most if tier_of(core).is_joint else core.fuel_least
+
+
 def _prices(core: JobCore, proof: Proof, offers: Sequence[Offer]) -> tuple[int, int]:
     """The least and the most that an accepted result costs. Least: only as many members as must agree are paid, and
     they are the cheapest. Most: every place is paid at the highest price."""
-    least = sorted(price(offer.prices, core.fuel_least) for offer in offers)
+    least = sorted(price(offer.prices, _fuel_least(core)) for offer in offers)
     most = sorted(price_at_most(offer.prices, core.fuel_most) for offer in offers)
     return sum(least[: method_of(proof).least]), sum(most[-method_of(proof).places :])
 

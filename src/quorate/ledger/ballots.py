@@ -15,7 +15,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from quorate.cohort.selection import draw_order, draw_seed, wrapped_members
+from quorate.cohort.selection import agreed_order, draw_seed, wrapped_members
 from quorate.crypto.digests import body_digest, digest
 from quorate.errors import PeerError
 from quorate.ledger.status import PRECEDENCE, Refusal, Status, refuse_if
@@ -60,7 +60,7 @@ def terms_of(
 ) -> JudgedTerms:
     """Makes the terms. `prices` has the prices in the roster's offers, by provider. `beacon` comes from the ledger's
     answer."""
-    order = draw_order(roster, draw_seed(agreement_id, beacon))
+    order = agreed_order(roster, agreement, draw_seed(agreement_id, beacon))
     members = wrapped_members(order, method_of(agreement.proof).places, agreement.rounds, agreement.reserves)
     return JudgedTerms(agreement, agreement_id, members, {member: prices[member] for member in members})
 

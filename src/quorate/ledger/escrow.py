@@ -17,7 +17,7 @@ from typing import NamedTuple
 from quorate.cohort.selection import operators
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import body_digest, remembered_digest, value_digest
-from quorate.errors import PeerError
+from quorate.errors import PeerError, PolicyRefused
 from quorate.execute.kinds import agreed_engine
 from quorate.ledger.ballots import check_signatures
 from quorate.ledger.call import Done, Incoming, checked_method
@@ -27,13 +27,14 @@ from quorate.ledger.panels import least_of, members_of, shown
 from quorate.ledger.quotas import UNRUN_JOBS, used
 from quorate.ledger.state import Escrow, RosterRecord, State, Taken, Undrawn, credited, replace
 from quorate.ledger.status import Refusal, Status, refuse_if
-from quorate.market.pricing import escrow_micro, price_at_most, spend_at_most, term_ms_least
+from quorate.market.fitting import broken_terms
+from quorate.market.pricing import escrow_micro, price_at_most, priced, spend_at_most, term_ms_least
 from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.call import ContractCall
 from quorate.model.codec import V, decode
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.evidence import Signed
-from quorate.model.job import Job
+from quorate.model.job import Job, JobCore
 from quorate.model.offer import Offer
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import ROUNDS_MAX, Digest, JobId
@@ -69,8 +70,10 @@ def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
         _check_offers(record, asked)
     else:
         state, record = _roster(state, call.block.time_ms, call.value.roster, asked.agreement)
+        record = _priced(state, record, asked.job.core)
         _check_offers(record, asked)
         _check_rounds(record, asked.agreement)
+    _check_tier(record, asked)
     _check_term(state, call.block.time_ms, asked.agreement)
     check_signatures((call.value.job,), call.verify)
     agreement, undrawn = asked.agreement, _undrawn(state, call, asked, record)
@@ -186,8 +189,9 @@ def _checked_roster(state: State, now: int, roster: Roster, key: Digest) -> Rost
     late = [offer for offer in offers if offer.expires_ms <= now]
     refuse_if(bool(late), Status.OFFER_EXPIRED, late[0].provider.hex()[:16] if late else "")
     for entry in entries:
-        admitted = state.accounts[entry.provider].operator
-        refuse_if(entry.operator != admitted, Status.OPERATOR_MISMATCH, entry.provider.hex()[:16])
+        admitted = state.accounts[entry.provider]
+        renamed = (entry.operator, entry.neighbourhood) != (admitted.operator, admitted.neighbourhood)
+        refuse_if(renamed, Status.OPERATOR_MISMATCH, entry.provider.hex()[:16])
     return _record(state, roster, key, offers)
 
 
@@ -202,7 +206,7 @@ def _panel(state: State, call: Incoming[OpenEscrow], wanted: ContractCall, agree
     least = least_of(record)
     refuse_if(len(offers) < least, Status.PANEL_TOO_SMALL, f"{len(offers)} members stand, {least} must agree")
     entries = tuple(
-        RosterEntry(offer=remembered_digest(offer), provider=provider, operator=account.operator, weight=1)
+        RosterEntry(remembered_digest(offer), provider, account.operator, account.neighbourhood, weight=1)
         for offer, provider, account in ((offer, offer.provider, state.accounts[offer.provider]) for offer in offers)
     )
     return _record(state, Roster(network=state.network, entries=entries), agreement.roster, offers)
@@ -221,6 +225,24 @@ def _record(state: State, roster: Roster, key: Digest, offers: Sequence[Offer]) 
         fuel_max=min(offer.fuel_max for offer in offers),
         memory_bytes_max=min(offer.memory_bytes_max for offer in offers),
     )
+
+
+def _priced(state: State, record: RosterRecord, core: JobCore) -> RosterRecord:
+    """The roster with the prices of the job's privacy tiers. The kept record serves all jobs, so it has plain ones."""
+    if not core.privacy:
+        return record
+    offers = [state.offers[entry.offer] for entry in record.roster.entries]
+    served = all({tier.name for tier in offer.tiers}.issuperset(core.privacy) for offer in offers)
+    refuse_if(not served, Status.TERMS_MISMATCH, "an offer lacks the privacy tier")
+    return _record(state, record.roster, record.digest, [priced(core, offer) for offer in offers])
+
+
+def _check_tier(record: RosterRecord, asked: _Asked) -> None:
+    try:
+        found = broken_terms(asked.job, asked.agreement, record.roster)
+    except PolicyRefused:
+        raise Refusal(Status.TERMS_MISMATCH, "privacy") from None
+    refuse_if(found is not None, Status.TERMS_MISMATCH, found.field if found else "")
 
 
 def _check_offers(record: RosterRecord, asked: _Asked) -> None:

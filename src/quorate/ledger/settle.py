@@ -11,7 +11,8 @@ all use this code.
     the rest           back to the requester, its bond included
 
 An accepted round is paid only if its result was delivered. A DeliveryAck for the ciphertext of an agreeing member
-proves this, or the ciphertext itself on the ledger. The escrow covers the worst case. If fees of replaced members still
+proves this, or the ciphertext itself on the ledger. The agreement says how many such `results` it takes.
+The escrow covers the worst case. If fees of replaced members still
 exceed it, the first members in draw order are paid.
 """
 
@@ -109,7 +110,7 @@ def judged(terms: JudgedTerms, ballots: Ballots, pay_commits: bool = False) -> J
         unopened += [
             seat.member for seat in ballot.seats if seat.at_stake and not seat.opening and seat.member in members
         ]
-        delivered = ended.outcome == "accepted" and _delivered(ballots, ballot, ended)
+        delivered = ended.outcome == "accepted" and _delivered(ballots, ballot, ended) >= agreement.results
         if delivered:
             dues += _prices(terms, ballot, ended)
             dues += [
@@ -140,13 +141,11 @@ def _vote(ballot: Ballot, ended: Tally) -> Vote | None:
     return vote_of(seat.opening) if seat and seat.opening else None
 
 
-def _delivered(ballots: Ballots, ballot: Ballot, ended: Tally) -> bool:
+def _delivered(ballots: Ballots, ballot: Ballot, ended: Tally) -> int:
+    """How many different results of agreeing members were delivered."""
     agreed = [seat for seat in ballot.seats if seat.member in ended.agreed and seat.opening]
-    return any(
-        seat.delivered or (ballot.number, seat.opening.body.result_digest) in ballots.received
-        for seat in agreed
-        if seat.opening
-    )
+    results = ((seat.opening.body.result_digest, seat.delivered) for seat in agreed if seat.opening)
+    return len({digest for digest, posted in results if posted or (ballot.number, digest) in ballots.received})
 
 
 def _prices(terms: JudgedTerms, ballot: Ballot, ended: Tally) -> Iterator[Due]:

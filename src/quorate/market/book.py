@@ -27,6 +27,7 @@ class Listing(NamedTuple):
     offer: Offer
     signed: Signed
     operator: str = ""
+    neighbourhood: str = ""
 
 
 class Book:
@@ -65,14 +66,14 @@ class Book:
             del self._by_digest[listing.digest]
         return True
 
-    def live(self, now_ms: Millis, standing: Mapping[Digest, str]) -> Iterator[Listing]:
+    def live(self, now_ms: Millis, standing: Mapping[Digest, tuple[str, str]]) -> Iterator[Listing]:
         """The newest offer of each provider, sorted by provider, if it is valid on the ledger and has not expired.
-        `standing` has the operator of each valid offer, by the offer's digest."""
+        `standing` has operator and neighbourhood of each valid offer, by the offer's digest."""
         for provider in sorted(self._held):
             listing = self._held[provider][-1]
-            operator = standing.get(listing.digest)
-            if listing.offer.expires_ms > now_ms and operator is not None:
-                yield listing._replace(operator=operator)
+            admitted = standing.get(listing.digest)
+            if listing.offer.expires_ms > now_ms and admitted is not None:
+                yield listing._replace(operator=admitted[0], neighbourhood=admitted[1])
 
     def get(self, provider: NodeId) -> Listing | None:
         """The newest offer of `provider`, expired or not."""

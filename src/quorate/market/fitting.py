@@ -9,7 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from quorate.model.job import JobCore
+from quorate.model.agreement import Agreement, Roster
+from quorate.model.demands import Demands
+from quorate.model.job import Job, JobCore
 from quorate.model.offer import TIER_CLASSES, Offer, tiers_of
 from quorate.model.program import Program
 from quorate.privacy.tiers import tier_of
@@ -29,6 +31,37 @@ def misfit(core: JobCore, offer: Offer) -> Misfit | None:
     for rule, field, why in RULES:
         if sentence := why(core, offer):
             return Misfit(rule, field, sentence)
+    return None
+
+
+def unwanted(demands: Demands, operator: str) -> str:
+    """Why the job excludes this operator, or an empty text. The text continues "the provider ..."."""
+    if operator in demands.shunned:
+        return f"belongs to {operator}, whom the job shuns"
+    is_other = demands.operators and operator not in demands.operators
+    return f"belongs to {operator}, whom the job does not name" if is_other else ""
+
+
+def broken_terms(job: Job, terms: Agreement, roster: Roster) -> Misfit | None:
+    """What agreement and roster do against the job's tier or its choice of operators, as a whole sentence. The ledger
+    asks this too. Raises PolicyRefused for a privacy tier that is not built."""
+    tier, demands = tier_of(job.core), job.core.demands
+    if (terms.results, terms.by_neighbourhood) != (tier.results, tier.is_joint):
+        return Misfit("terms", "privacy", "the agreement draws or delivers otherwise than the privacy tier")
+    if len(job.parts) != (terms.proof.replicas if tier.is_joint else 0):
+        return Misfit("terms", "parts", f"the input has {len(job.parts)} parts")
+    for entry in roster.entries if demands.operators or demands.shunned else ():
+        if why := unwanted(demands, entry.operator):
+            return Misfit("operators", "operators", f"provider {entry.provider.hex()[:8]} {why}")
+    if not tier.is_joint:
+        return None
+    if (terms.rounds, terms.reserves) != (1, 0):
+        return Misfit("terms", "rounds", "members that compute together have one round and no reserves")
+    homes = {(entry.operator, entry.neighbourhood) for entry in roster.entries}
+    if len(dict(homes)) < len(homes):
+        return Misfit("terms", "roster", "the roster puts an operator into two neighbourhoods")
+    if len({home for _, home in homes}) < terms.proof.replicas:
+        return Misfit("terms", "roster", f"the roster has fewer than {terms.proof.replicas} neighbourhoods")
     return None
 
 
@@ -68,7 +101,7 @@ def _region(core: JobCore, offer: Offer) -> str:
 
 
 def _privacy(core: JobCore, offer: Offer) -> str:
-    lacking = [word for word in core.privacy if f"privacy:{word}" not in offer.capabilities]
+    lacking = [word for word in core.privacy if word not in {tier.name for tier in offer.tiers}]
     return f"does not offer privacy tier {', '.join(lacking)}" if lacking else tier_of(core).public.unfit(offer)
 
 

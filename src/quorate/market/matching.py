@@ -23,9 +23,9 @@ from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import digest, remembered_digest
 from quorate.execute.kinds import agreed_engine, kind_of
 from quorate.market.book import Listing
-from quorate.market.fitting import misfit
+from quorate.market.fitting import misfit, unwanted
 from quorate.market.majority import DEAR_FACTOR, common_engine, dear_above, no_common_engine
-from quorate.market.pricing import price_at_most, term_ms_least
+from quorate.market.pricing import price_at_most, priced, term_ms_least
 from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.demands import Timeouts
 from quorate.model.identity import POST_QUANTUM, Suite
@@ -34,6 +34,7 @@ from quorate.model.network import Genesis, Windows
 from quorate.model.offer import Prices
 from quorate.model.reach import UNREACHABLE, out_of_reach
 from quorate.model.units import ROSTER_MAX, ROUNDS_MAX, Digest, JobId, MicroCredits, Millis, NodeId
+from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
 OPENING_MARGIN_MS = 10_000
@@ -109,18 +110,20 @@ def match(request: MatchRequest, listings: Sequence[Listing], standing: Scores) 
         if removal:
             removed.append(removal)
         else:
-            fitting.append(listing)
+            fitting.append(listing._replace(offer=priced(request.job.core, listing.offer)))
     if request.job.core.call:
         return _match_call(request, fitting, removed, standing)
+    if absent := _absent_operator(request, listings):
+        return NoMatch("CohortTooLarge", absent, tuple(removed))
     alike = _alike(request, fitting)
     removed += alike.removed
     if alike.divided:
         return NoMatch("CohortTooLarge", alike.divided, tuple(removed))
     fitting, others = _largest_roster(alike.listings, standing)
     removed += others
-    if operators(fitting) < method_of(request.job.core.proof).places:
+    if _independent(request, fitting) < method_of(request.job.core.proof).places:
         dear = sum(removal.rule == "price" for removal in removed)
-        detail = _too_few(request, operators(fitting), listings) + (f", and {dear} for {TOO_DEAR}" if dear else "")
+        detail = _too_few(request, fitting, listings) + (f", and {dear} for {TOO_DEAR}" if dear else "")
         detail += out_of_reach(sum(removal.rule == UNREACHABLE for removal in removed))
         return NoMatch("CohortTooLarge", detail, tuple(removed))
     found = _within_budget(request, fitting)
@@ -164,6 +167,19 @@ def weight(reputation: int, load_per_mille: int) -> int:
 def operators(listings: Sequence[Listing]) -> int:
     """The number of different operators. A cohort takes only one node of each."""
     return len({listing.operator for listing in listings})
+
+
+def _independent(request: MatchRequest, listings: Sequence[Listing]) -> int:
+    """How many places these offers can fill."""
+    is_joint = tier_of(request.job.core).is_joint
+    return len({listing.neighbourhood for listing in listings}) if is_joint else operators(listings)
+
+
+def _absent_operator(request: MatchRequest, listings: Sequence[Listing]) -> str:
+    """A name that nobody has is probably mistyped, so the job does not go on with the others."""
+    there = {listing.operator for listing in listings}
+    absent = [name for name in request.job.core.demands.operators if name not in there]
+    return f"operator {absent[0]} offers nothing here; these do: {', '.join(sorted(there)[:8])}" if absent else ""
 
 
 def term_ms(timeouts: Timeouts, runs: int, windows: Windows) -> Millis:
@@ -226,6 +242,7 @@ def _unreachable(request: MatchRequest, listing: Listing, standing: Scores) -> s
 OfferRule = Callable[[MatchRequest, Listing, Scores], str]
 VALIDITY: tuple[tuple[str, OfferRule], ...] = (("expired", _expired), ("network", _network))
 PROVIDER: tuple[tuple[str, OfferRule], ...] = (
+    ("operators", lambda request, listing, standing: unwanted(request.job.core.demands, listing.operator)),
     ("suite", _suite),
     ("standing", _standing),
     ("reputation", _reputation),
@@ -327,7 +344,7 @@ def _weight(listing: Listing, standing: Scores) -> int:
     return weight(standing.reputation[provider], standing.load_per_mille.get(provider, 0))
 
 
-def _too_few(request: MatchRequest, found: int, listings: Sequence[Listing]) -> str:
+def _too_few(request: MatchRequest, fitting: Sequence[Listing], listings: Sequence[Listing]) -> str:
     wanted, regions = request.job.core.regions, sorted({listing.offer.region for listing in listings})
     if wanted and regions and not set(wanted) & set(regions):
         return f"no provider is in region {' or '.join(wanted)}; there are: {', '.join(regions)}"
@@ -340,7 +357,12 @@ def _too_few(request: MatchRequest, found: int, listings: Sequence[Listing]) -> 
         return advice
     proof, width = request.job.core.proof, method_of(request.job.core.proof).places
     what = f"{width} replicas need {width}" if width == proof.replicas else f"proof {proof.method} needs {width}"
-    return f"{what} independent operators, {found} offer this"
+    demands, found = request.job.core.demands, _independent(request, fitting)
+    among = " among the named operators" if demands.operators else ""
+    among += f" without {', '.join(demands.shunned)} (shunned; --operators takes them back)" if demands.shunned else ""
+    if tier_of(request.job.core).is_joint:
+        return f"the job needs operators of {width} neighbourhoods, {found} offer this{among}"
+    return f"{what} independent operators, {found} offer this{among}"
 
 
 class _WorstCase(NamedTuple):
@@ -381,7 +403,8 @@ def _worst_case(request: MatchRequest, tariffs: Sequence[Prices], rounds: int) -
 
 def _payable(request: MatchRequest, roster: Sequence[Listing]) -> _WorstCase | None:
     """The cost with as many rounds as roster and budget allow. None if the budget does not cover one round."""
-    allowed = min(ROUNDS_MAX, operators(roster) // method_of(request.job.core.proof).places)
+    most = 1 if tier_of(request.job.core).is_joint else ROUNDS_MAX
+    allowed = min(most, operators(roster) // method_of(request.job.core.proof).places)
     tariffs = _tariffs(roster)
     offered = (_worst_case(request, tariffs, rounds) for rounds in range(allowed, 0, -1))
     return next((terms for terms in offered if terms.total_micro <= request.job.core.budget_micro), None)
@@ -397,7 +420,7 @@ def _within_budget(request: MatchRequest, fitting: Sequence[Listing]) -> _Afford
             roster, key=lambda item: (_cost(request, item) + item.offer.prices.attempt_micro, _provider(item))
         )
         rest = [item for item in roster if item is not dearest]
-        if operators(rest) < width:
+        if _independent(request, rest) < width:
             needed = _worst_case(request, _tariffs(roster), 1).total_micro
             detail = f"the job may cost up to {needed:,} micro-credits, its budget is {budget:,}"
             return _Affordable(roster, None, gone, detail, MicroCredits(needed))
@@ -411,12 +434,16 @@ def _within_budget(request: MatchRequest, fitting: Sequence[Listing]) -> _Afford
 def _entry(listing: Listing, standing: Scores) -> RosterEntry:
     offer = listing.offer
     return RosterEntry(
-        offer=listing.digest, provider=offer.provider, operator=listing.operator, weight=_weight(listing, standing)
+        offer=listing.digest,
+        provider=offer.provider,
+        operator=listing.operator,
+        neighbourhood=listing.neighbourhood,
+        weight=_weight(listing, standing),
     )
 
 
 def _agreement(request: MatchRequest, listings: Sequence[Listing], roster: Roster, terms: _WorstCase) -> Agreement:
-    core, genesis = request.job.core, request.genesis
+    core, genesis, tier = request.job.core, request.genesis, tier_of(request.job.core)
     width, runs = method_of(core.proof).places, method_of(core.proof).runs_in_a_row(terms.rounds)
     term = term_ms(core.timeouts, runs, genesis.windows)
     return Agreement(
@@ -427,7 +454,9 @@ def _agreement(request: MatchRequest, listings: Sequence[Listing], roster: Roste
         roster=remembered_digest(roster),
         proof=method_of(core.proof).agreed(genesis),
         rounds=terms.rounds,
-        reserves=min(width, operators(listings) - terms.rounds * width),
+        reserves=0 if tier.is_joint else min(width, operators(listings) - terms.rounds * width),
+        results=tier.results,
+        by_neighbourhood=tier.is_joint,
         timeouts=core.timeouts,
         price_max_micro=MicroCredits(terms.price_micro),
         attempt_max_micro=MicroCredits(terms.attempt_micro),

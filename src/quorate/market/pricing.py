@@ -11,16 +11,34 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+import msgspec
+
 from quorate.model.agreement import Agreement
 from quorate.model.claim import BY_PROCESSOR_TIME, FUEL_PER_CPU_MS, ClaimBody
 from quorate.model.contract import Contract
 from quorate.model.demands import Timeouts
+from quorate.model.job import JobCore
 from quorate.model.network import Genesis, Windows
-from quorate.model.offer import Prices
-from quorate.model.units import KIB, Fuel, MicroCredits, Millis
+from quorate.model.offer import Offer, Prices
+from quorate.model.units import AMOUNT_MAX, KIB, Fuel, MicroCredits, Millis
 from quorate.verify.methods import method_of
 
 MEGA_FUEL = 10**6
+
+
+def prices_for(core: JobCore, offer: Offer) -> Prices:
+    """The prices of an offer for this job: times the factor of each privacy tier that it asks for, rounded up."""
+    prices = offer.prices
+    for tier in offer.tiers:
+        if tier.name in core.privacy:
+            raised = (-(-amount * tier.per_mille // 1000) for amount in msgspec.structs.astuple(prices))
+            prices = Prices(*(MicroCredits(min(amount, AMOUNT_MAX)) for amount in raised))
+    return prices
+
+
+def priced(core: JobCore, offer: Offer) -> Offer:
+    """A copy of the offer with its prices for this job. Nobody has signed it."""
+    return msgspec.structs.replace(offer, prices=prices_for(core, offer)) if core.privacy else offer
 
 
 def price(prices: Prices, fuel_bucket: int) -> MicroCredits:

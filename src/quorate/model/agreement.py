@@ -10,6 +10,7 @@ import msgspec
 from quorate.model.codec import Part, Value
 from quorate.model.demands import Proof, Timeouts
 from quorate.model.units import (
+    COHORT_MAX,
     LEDGER_KEYS_MAX,
     ROSTER_MAX,
     ROUNDS_MAX,
@@ -26,12 +27,13 @@ from quorate.model.units import (
 
 
 class RosterEntry(Part, frozen=True):
-    """One valid offer, the operator of its provider according to the ledger, and its weight in the draw, which follows
-    from load and reputation (`market.matching.weight`)."""
+    """One valid offer, operator and neighbourhood of its provider according to the ledger, and its weight in the
+    draw, which follows from load and reputation (`market.matching.weight`)."""
 
     offer: Hash
     provider: Node
     operator: Word
+    neighbourhood: Word
     weight: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]
 
 
@@ -55,7 +57,8 @@ class Agreement(Value, frozen=True, tag="agreement"):
     `proof` always says how many members must agree, even if the job leaves this to the network. `audit_commitment`
     fixes the choice of a re-run before any claim is made (R13). `engine` is empty if each member may run another one
     (`execute.kinds`). `roster` is the digest of the roster. For a contract call it is the contract's id, and the
-    ledger names the members."""
+    ledger names the members. A delivery has the `results` of so many agreeing members. With `by_neighbourhood`, the
+    draw takes one member of each neighbourhood."""
 
     network: Hash
     job: Job32
@@ -65,6 +68,8 @@ class Agreement(Value, frozen=True, tag="agreement"):
     proof: Proof
     rounds: Annotated[int, msgspec.Meta(ge=1, le=ROUNDS_MAX)]
     reserves: Annotated[int, msgspec.Meta(ge=0, le=ROSTER_MAX)]
+    results: Annotated[int, msgspec.Meta(ge=1, le=COHORT_MAX)]
+    by_neighbourhood: bool
     timeouts: Timeouts
     price_max_micro: Micro
     attempt_max_micro: Micro
@@ -73,6 +78,11 @@ class Agreement(Value, frozen=True, tag="agreement"):
     ledger_trust: LedgerTrust
     audit_commitment: Hash
     settle_by_ms: Ms
+
+    @property
+    def is_joint(self) -> bool:
+        """Whether the members compute together, so that none has the whole result and none can be replaced."""
+        return self.results > 1
 
 
 class PanelMembers(Part, frozen=True):

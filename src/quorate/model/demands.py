@@ -3,17 +3,20 @@ network."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Annotated, Literal
 
 import msgspec
 
 from quorate.errors import InvalidField
 from quorate.model.codec import Part
+from quorate.model.members import check_name
 from quorate.model.units import COHORT_MAX, Ms, Word
 
 ProofMethod = Literal["trust", "rerun", "quorum"]
 """The registry of proof methods. Each name is a file in `verify/methods/`."""
 ONE_IN_MAX = 1_000_000
+OPERATORS_MAX = 64
 Level = Literal["public", "private"]
 
 OWN_SEQUENCER = "own-sequencer"
@@ -61,9 +64,24 @@ class Timeouts(Part, frozen=True):
 
 class Demands(Part, frozen=True):
     """What the requester demands: post-quantum signatures, jail layers, a least reputation. `allow` names the simulated
-    parts that it accepts, and whether its own side may order the ledger."""
+    parts that it accepts, and whether its own side may order the ledger. If there are `operators`, only they may run
+    the job. The `shunned` operators may not."""
 
     require_post_quantum: bool
     jail_layers_min: Annotated[tuple[Word, ...], msgspec.Meta(max_length=8)]
     allow: Annotated[tuple[Word, ...], msgspec.Meta(max_length=8)]
     reputation_min: Annotated[int, msgspec.Meta(ge=0, le=10_000)]
+    operators: Annotated[tuple[Word, ...], msgspec.Meta(max_length=OPERATORS_MAX)]
+    shunned: Annotated[tuple[Word, ...], msgspec.Meta(max_length=OPERATORS_MAX)]
+
+
+def operators_named(names: str | Iterable[str]) -> tuple[str, ...]:
+    """The operators of a job, from a list or from a text with commas. Raises InvalidField."""
+    given = [name.strip() for name in names.split(",")] if isinstance(names, str) else list(names)
+    if len(given) > OPERATORS_MAX:
+        raise InvalidField(f"{len(given)} names", field="operators", limit=str(OPERATORS_MAX), fix="name fewer")
+    for name in given:
+        check_name(name, "operators")
+        if given.count(name) > 1:
+            raise InvalidField(f"{name} is named twice", field="operators", fix="name each operator once")
+    return tuple(sorted(given))

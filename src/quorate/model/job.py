@@ -24,6 +24,7 @@ from quorate.model.units import (
     MIB,
     Bytes32,
     Count,
+    Digest,
     Fuel,
     FuelAmount,
     Hash,
@@ -37,6 +38,7 @@ from quorate.model.units import (
 
 PrivacyWord = Literal["enclave", "shares", "split"]
 INPUT_BYTES_MAX = 64 * MIB
+PARTS = 3
 ELEMENTS_MAX = 4096
 ELEMENT_FUEL_MIN = 100_000
 """The least fuel that is billed for an element of an array. It pays for the new store that each element needs."""
@@ -97,6 +99,7 @@ def demand_on_members(regions: tuple[str, ...], resources: Resources, demands: D
     field, because its members decide about what belongs to others."""
     asked = {
         "regions": bool(regions),
+        "operators": bool(demands.operators or demands.shunned),
         "resources": resources != PLAIN,
         "jail_layers_min": bool(demands.jail_layers_min),
         "reputation_min": bool(demands.reputation_min),
@@ -202,19 +205,40 @@ class JobCore(Value, frozen=True, tag="job_core"):
         return min(LOG_BYTES_MAX, ARRAY_LOG_BYTES_MAX // self.elements)
 
 
+class InputPart(Part, frozen=True):
+    """The input of one place, where each member gets another: its sealed blob, the salted commitment to the plain
+    bytes, and the commitment to its key."""
+
+    digest: Hash
+    size_bytes: Count
+    salted: Hash
+    key_commitment: Hash
+
+
 class Job(Value, frozen=True, tag="job"):
     """The core, and everything that depends on its digest: the input blob, both commitments to the input, the key
     commitments and the ownership proof. For a public job, all of these except `input_digest` and `input_bytes` are
-    empty. The job id is the digest of this value."""
+    empty. The job id is the digest of this value. With `parts`, `input_digest` is the digest of their list and names no
+    blob, and `input_bytes` is the size of the largest."""
 
     core: JobCore
     input_digest: Hash
     input_bytes: Count
+    parts: Annotated[tuple[InputPart, ...], msgspec.Meta(max_length=PARTS)]
     pedersen: KeyBytes
     salted: KeyBytes
     key_commitment: KeyBytes
     out_key_commitment: KeyBytes
     ownership_proof: KeyBytes
+
+    @property
+    def inputs(self) -> tuple[Digest, ...]:
+        """The blobs of the input: one, or one for each place."""
+        return tuple(part.digest for part in self.parts) or (self.input_digest,)
+
+    def input_of(self, number: int) -> Digest:
+        """The blob for the member in place `number` of the draw, counted from 1."""
+        return self.parts[number - 1].digest if self.parts else self.input_digest
 
     @property
     def stored_bytes_most(self) -> int:

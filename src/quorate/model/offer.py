@@ -38,6 +38,13 @@ class Prices(Part, frozen=True):
     attempt_micro: Micro
 
 
+class TierPrice(Part, frozen=True):
+    """A word of `privacy` that the provider serves. Such a job costs `per_mille` thousandths of its prices."""
+
+    name: Word
+    per_mille: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]
+
+
 class Offer(Value, frozen=True, tag="offer"):
     """`capabilities` has the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`.
     `isolation` has the active jail layers. `simulated` is empty on real machines. In the self-test, a guest filled
@@ -48,6 +55,7 @@ class Offer(Value, frozen=True, tag="offer"):
     network: Hash
     provider: Node
     prices: Prices
+    tiers: Annotated[tuple[TierPrice, ...], msgspec.Meta(max_length=8)]
     seal_key: KeyBytes
     engine: Word
     capabilities: Words

@@ -14,6 +14,7 @@ from quorate.model.codec import Part, Value
 from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
+from quorate.model.program import ShownProgram
 from quorate.model.signature import Stamp
 from quorate.model.transaction import POSTED_RESULT_BYTES_MAX
 from quorate.model.trap import RunStatus
@@ -77,7 +78,8 @@ class Receipt(Value, frozen=True, tag="receipt"):
     """The whole chain of a job: offers, agreement, escrow, rounds, verdict and settlement, with the stamps and key
     bundles to verify it. It also lists every trust assumption, and every simulated part (first, so that no reader
     misses it). `outcome` is the agreed output of a contract call. It is empty for other jobs, or if the node has no
-    copy. `handovers` lead from the genesis to the validators that signed its checkpoints."""
+    copy. `handovers` lead from the genesis to the validators that signed its checkpoints. `program` is the plan of
+    members that compute together, and empty for other jobs."""
 
     size_max = 16 * MIB
     simulated: Annotated[tuple[Word, ...], Many]
@@ -85,12 +87,13 @@ class Receipt(Value, frozen=True, tag="receipt"):
     genesis: Genesis
     handovers: Handovers
     job: Signed
+    program: ShownProgram
     offers: Annotated[tuple[Signed, ...], Many]
     roster: Roster
     agreement: Signed
     escrow: Proven
     rounds: Annotated[tuple[RoundRecord, ...], Many]
-    delivery: Signed | None
+    deliveries: Annotated[tuple[Signed, ...], Many]
     verdict: Verdict
     outcome: Annotated[bytes, msgspec.Meta(max_length=POSTED_RESULT_BYTES_MAX)]
     settlement: Proven | None

@@ -8,6 +8,7 @@ import msgspec
 
 from quorate.errors import InvalidField
 from quorate.model.codec import Value
+from quorate.model.plan import PLAN_BYTES_MAX
 from quorate.model.units import MIB, Count, Hash, Word
 
 PROFILES = ("pure", "command", "contract")
@@ -16,6 +17,8 @@ TIER_LIMITS = {"light": (16 * MIB, 10**8, 5_000), "full": (256 * MIB, 10**10, 30
 DEPENDENCIES_MAX = 16
 GivenWord = Literal["clock", "environment", "files", "random"]
 GIVEN: tuple[GivenWord, ...] = get_args(GivenWord)
+ShownProgram = Annotated[bytes, msgspec.Meta(max_length=PLAN_BYTES_MAX)]
+"""The bytes of a program that others than its members have to check."""
 RUNTIME = "runtime"
 """The kind of programs that providers install beforehand. An offer names each by the beginning of its digest."""
 CONTAINER = "container"

@@ -12,6 +12,7 @@ from quorate.model.codec import Part, Value
 from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.job import JobCore
+from quorate.model.program import ShownProgram
 from quorate.model.signature import Stamp
 from quorate.model.units import MIB, Count, Job32, KeyBytes, Node
 from quorate.model.validators import Handovers
@@ -118,7 +119,10 @@ class Wraps(Value, frozen=True, tag="wraps"):
 
 
 class QuoteRequest(Value, frozen=True, tag="quote_request"):
-    """The core of a job, in which keys and nonce may be zero, and the expected share of colluders in thousandths."""
+    """The core of a job, in which keys and nonce may be zero, and the expected share of colluders in thousandths.
+    `program` is the plan of members that compute together, and empty for other jobs."""
 
+    size_max = 13 * MIB
     core: JobCore
+    program: ShownProgram
     colluders_per_mille: Annotated[int, msgspec.Meta(ge=0, le=1000)]

@@ -288,10 +288,11 @@ class AskOffer(Value, frozen=True, tag="ask_offer"):
 
 
 class StandingEntry(Part, frozen=True):
-    """A provider's valid offer, its reputation (0 to 10,000), and its operator."""
+    """A provider's valid offer, its reputation (0 to 10,000), its operator and its neighbourhood."""
 
     provider: Node
     operator: Word
+    neighbourhood: Word
     offer: Hash
     reputation: Count
 

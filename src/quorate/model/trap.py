@@ -39,6 +39,7 @@ class RunStatus(StrEnum):
     NATIVE_STACK_OVERFLOW = "native_stack_overflow"
     WORKER_DEATH = "worker_death"
     CANCELLED = "cancelled"
+    SESSION_FAILED = "session_failed"
 
 
 FAILURES = frozenset(
@@ -48,6 +49,7 @@ FAILURES = frozenset(
         RunStatus.NATIVE_STACK_OVERFLOW,
         RunStatus.WORKER_DEATH,
         RunStatus.CANCELLED,
+        RunStatus.SESSION_FAILED,
     }
 )
 VOTABLE = frozenset(RunStatus) - FAILURES

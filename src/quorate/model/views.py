@@ -210,6 +210,18 @@ class Risk(msgspec.Struct, frozen=True):
     sentence: str
 
 
+class SessionQuote(msgspec.Struct, frozen=True):
+    """What members that compute together exchange: each sends `sent_bytes` in `rounds`. The client sends
+    `upload_bytes`. `odds_ppb` are the odds, in 10^9, that enough colluders are drawn to read the data; `sentence` says
+    so."""
+
+    rounds: int
+    sent_bytes: int
+    upload_bytes: int
+    odds_ppb: int = 0
+    sentence: str = ""
+
+
 class Setting(msgspec.Struct, frozen=True):
     """One privacy tier or proof method. `state` is `chosen`, `available` or `not built`."""
 
@@ -244,6 +256,7 @@ class Quote(msgspec.Struct, frozen=True, kw_only=True):
     proof: tuple[Setting, ...]
     sentences: tuple[str, ...]
     removed: tuple[str, ...]
+    session: SessionQuote | None = None
 
 
 class DeploymentQuote(msgspec.Struct, frozen=True):

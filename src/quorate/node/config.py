@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -62,6 +62,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     base_micro: int = 100
     per_mega_fuel_micro: int = 10
     attempt_micro: int = 20
+    tier_per_mille: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)] = 1000
+    """A job on shares costs so many thousandths of these prices."""
     free_bytes_min: Count = 64 * MIB
     data_bytes_max: Count = 128 * 1024 * MIB
     keep_days: Count = 0

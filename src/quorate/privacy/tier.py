@@ -6,7 +6,8 @@ result. Everybody else checks what can be checked without keys. Other code asks 
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
+from types import MappingProxyType
 from typing import Annotated, Literal, NamedTuple, Protocol
 
 import msgspec
@@ -15,6 +16,7 @@ from quorate.crypto.digests import body_digest
 from quorate.crypto.sealing import InputSecret, out_key
 from quorate.crypto.signing import RandomBytes
 from quorate.crypto.wrapping import SealKey
+from quorate.errors import InvalidField
 from quorate.execute.engine import Execution
 from quorate.model.claim import ClaimBody
 from quorate.model.codec import Value, decode
@@ -23,6 +25,7 @@ from quorate.model.job import Job, JobCore, PrivacyWord
 from quorate.model.offer import Offer
 from quorate.model.outcome import Outcome
 from quorate.model.units import KIB, Bytes32, Digest, JobId, NodeId
+from quorate.model.views import SessionQuote
 
 OutputPart = Literal["result", "log"]
 OpenCopy = Callable[[OutputPart, NodeId, bytes], tuple[bytes, Digest]]
@@ -75,29 +78,34 @@ class CoreKeys(NamedTuple):
 
 
 class SealedJob(NamedTuple):
-    """A job that is ready to be signed. `blob` is its input as it is sent: ciphertext, or the plain bytes of a public
-    job. A public job has no keys."""
+    """A job that is ready to be signed. `blobs` has its input as it is sent: ciphertext, the sealed parts, or the
+    plain bytes of a public job. A public job has no keys."""
 
     job: Job
     job_id: JobId
     body: bytes
-    blob: bytes
+    blobs: tuple[bytes, ...]
     keys: JobKeys | None
 
 
 class Place(NamedTuple):
-    """The place of a run: the executor, its seal key, and the agreement."""
+    """The place of a run: the executor, its seal key, and the agreement. Where each member has its own input,
+    `number` is its place in the draw, from 1 on."""
 
     member: NodeId
     agreement: Digest
     seal_key: SealKey
+    number: int = 0
 
 
 class OpenedInput(NamedTuple):
-    """The plaintext input for the guest, and the secret that came with it (None for a public job)."""
+    """The plaintext input for the guest, and the secret that came with it (None for a public job). A member of a
+    session also gets the key of the votes, and a seed for each peer, by the peer's number."""
 
     plaintext: bytes
     secret: InputSecret | None
+    tag_key: bytes = b""
+    seeds: Mapping[int, bytes] = MappingProxyType({})
 
 
 class Sealed(NamedTuple):
@@ -108,6 +116,22 @@ class Sealed(NamedTuple):
     log: bytes
 
 
+class PlanInputs(msgspec.Struct, frozen=True):
+    """The plain input of a session, before it is dealt: the plan, and each of its inputs as little-endian integers of
+    64 bits. It never leaves the client."""
+
+    plan: bytes
+    arrays: tuple[bytes, ...]
+
+
+class Dealing(NamedTuple):
+    """What the owner knows about a session: the seed of its shares, the seed of each pair of places, and the parts."""
+
+    seed: bytes
+    pair_seeds: dict[tuple[int, int], bytes]
+    parts: tuple[bytes, ...]
+
+
 class OwnerSide(Protocol):
     """What the requester's client does. `blank_keys` stand for the real keys in a quote."""
 
@@ -116,13 +140,17 @@ class OwnerSide(Protocol):
     def seal(self, core_with: Callable[[CoreKeys], JobCore], plaintext: bytes, draw: RandomBytes) -> SealedJob:
         """Makes the job, with new keys each time (protocol message 2)."""
 
-    def wrap(self, job: Job, keys: JobKeys, agreement: Digest, offer: Offer) -> bytes:
-        """What one member of a verified draw needs to open the input (protocol message 4)."""
+    def wrap(self, job: Job, keys: JobKeys, agreement: Digest, offer: Offer, number: int) -> bytes:
+        """What the member in place `number` of a verified draw needs to open the input (protocol message 4)."""
 
     def opener(self, outcome: Outcome, keys: JobKeys | None) -> OpenCopy:
         """Raises WrongKey if `keys` are not those of the job (protocol message 10)."""
 
     def live_opener(self, keys: JobKeys | None) -> OpenLive: ...
+
+    def dealing(self, keys: JobKeys, blobs: Sequence[bytes] = ()) -> Dealing:
+        """The secrets of a session, and what its sealed parts `blobs` hold. Raises a PeerError for a wrong blob."""
+        raise InvalidField("its members did not compute on shares", field="job")
 
 
 class MemberSide(Protocol):
@@ -149,6 +177,15 @@ class PublicSide(Protocol):
     def verify(self, job: Job) -> None:
         """Raises a PeerError if a proof in the job is wrong."""
 
+    def require_options(self, core: JobCore) -> None:
+        """Raises a UserError for an option that this tier cannot honour."""
+        return
+
+    def session(self, core: JobCore, program: bytes) -> SessionQuote | None:
+        """What the members will exchange, or None if each runs alone. Raises a QuorateError if `program` is not that of
+        the job, or if they cannot run it."""
+        return None
+
     def unfit(self, offer: Offer) -> str:
         """Why the provider cannot serve this tier, or an empty text. The text continues "the provider ..."."""
 
@@ -173,11 +210,14 @@ class TierWords(NamedTuple):
     """What happens if a wrong result was accepted (R12)."""
     others_see: tuple[str, ...] = ()
     caveats: tuple[str, ...] = ()
+    split: str = ""
+    """For the receipt of a session. It has the place `{operators}`."""
 
 
 class Tier(NamedTuple):
     """A job asks for this tier with `level` and `privacy`. If the tier `wraps_keys`, the job waits after the draw until
-    the client has given each member its key, and only those members can read the input."""
+    the client has given each member its key, and only those members can read the input. The client needs the `results`
+    of so many members. A provider offers the words of `privacy` if its self-test has shown the `capability`."""
 
     name: str
     level: Level
@@ -187,3 +227,11 @@ class Tier(NamedTuple):
     member: MemberSide
     public: PublicSide
     words: TierWords
+    results: int = 1
+    capability: str = ""
+
+    @property
+    def is_joint(self) -> bool:
+        """Whether the members compute together, each on its own part of the input. They are then of different
+        neighbourhoods. There is one round and no reserve, because no part may go to a second member."""
+        return self.results > 1

@@ -15,6 +15,7 @@ from quorate.crypto.signing import node_id
 from quorate.errors import BadSignature
 from quorate.ledger.ballots import Ballots, JudgedTerms, gathered, terms_of
 from quorate.ledger.settle import Judgement, judged
+from quorate.market.pricing import prices_for
 from quorate.model.agreement import Agreement, EscrowOpened
 from quorate.model.assignment import Assignment
 from quorate.model.claim import RoundClose
@@ -103,11 +104,17 @@ class Exam:
     @cached_property
     def terms(self) -> JudgedTerms:
         """The terms by which the ledger judges the agreement, with the drawn members."""
-        prices = {provider: offer.prices for provider, offer in self.offers.items()}
+        prices = {provider: prices_for(self.job.core, offer) for provider, offer in self.offers.items()}
         try:
             return terms_of(self.agreement, self.agreement_id, self.receipt.roster, prices, self.opened.beacon)
         except KeyError as missing:
             raise StepFailed(f"the offer of drawn member {short(missing.args[0])} is not in the receipt") from None
+
+    @cached_property
+    def operators(self) -> dict[NodeId, str]:
+        """The operators of the drawn members, in the order of the draw."""
+        names = {entry.provider: entry.operator for entry in self.receipt.roster.entries}
+        return {member: names[member] for member in self.terms.members}
 
     @cached_property
     def assignments(self) -> tuple[tuple[Assignment, ...], ...]:
@@ -128,10 +135,9 @@ class Exam:
     def ballots(self) -> Ballots:
         """All rounds, read by the rules of the ledger. Another step checks the signatures. Raises
         `ledger.status.Refusal`."""
-        delivery = (self.receipt.delivery,) if self.receipt.delivery else ()
         evidence = tuple(signed for record in self.receipt.rounds for signed in statements(record))
         openings = tuple(opening for record in self.receipt.rounds for opening in record.openings)
-        return gathered(self.terms, (*evidence, *delivery), openings, lambda signed: None)
+        return gathered(self.terms, (*evidence, *self.receipt.deliveries), openings, lambda signed: None)
 
     @cached_property
     def ruling(self) -> Judgement:
@@ -169,8 +175,7 @@ def signed_parts(receipt: Receipt) -> tuple[Signed, ...]:
     verified."""
     of_rounds = (signed for record in receipt.rounds for signed in (*statements(record), *record.acks))
     settled = receipt.settlement.checkpoints if receipt.settlement else ()
-    delivered = (receipt.delivery,) if receipt.delivery else ()
-    once = (receipt.job, receipt.agreement, *receipt.escrow.checkpoints, *delivered, *settled)
+    once = (receipt.job, receipt.agreement, *receipt.escrow.checkpoints, *receipt.deliveries, *settled)
     return (*once, *receipt.offers, *of_rounds)
 
 

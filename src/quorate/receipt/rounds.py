@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from quorate.crypto.digests import body_digest, digest
 from quorate.model.assignment import Ack, Assignment
 from quorate.model.claim import Commit, DeliveryAck, RoundAbort, RoundClose
+from quorate.model.evidence import Signed
 from quorate.model.outcome import RoundRecord
 from quorate.model.units import NodeId
 from quorate.privacy.tiers import tier_of
@@ -123,10 +124,17 @@ def check_verdict(exam: Exam) -> str:
 
 
 def check_delivery(exam: Exam) -> str:
-    """Step 11. The result that arrived is an agreeing member's."""
-    verdict, signed = exam.receipt.verdict, exam.receipt.delivery
-    if signed is None:
-        return "the result was not delivered" if verdict.accepted else "nothing to deliver"
+    """Step 11. The results that arrived are those of agreeing members, and as many as the agreement needs."""
+    if not exam.receipt.deliveries:
+        return "the result was not delivered" if exam.receipt.verdict.accepted else "nothing to deliver"
+    results = [_delivered(exam, signed) for signed in exam.receipt.deliveries]
+    require(results == sorted(set(results)), "the deliveries are not sorted, or one is there twice")
+    require(len(results) >= exam.agreement.results, f"a delivery needs {exam.agreement.results} results")
+    return f"result {', '.join(map(short, results))} delivered"
+
+
+def _delivered(exam: Exam, signed: Signed) -> bytes:
+    verdict = exam.receipt.verdict
     ack = body_of(signed, DeliveryAck)
     require(signed.signer == exam.agreement.node, "the delivery is not acknowledged by the requester's node")
     placed = (ack.network, ack.agreement) == (exam.network, exam.agreement_id)
@@ -136,4 +144,4 @@ def check_delivery(exam: Exam) -> str:
         opening.body.result_digest for opening in exam.receipt.rounds[-1].openings if opening.member in ended.agreed
     }
     require(ack.round == ended.round and ack.result_digest in results, "what was delivered is not the agreed result")
-    return f"result {short(ack.result_digest)} delivered"
+    return ack.result_digest

@@ -15,8 +15,8 @@ from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.execute.kinds import agreed_engine, kind_of
 from quorate.ledger.journal import event_leaf
-from quorate.market.fitting import misfit
-from quorate.market.pricing import escrow_micro, price_at_most, spend_at_most
+from quorate.market.fitting import broken_terms, misfit
+from quorate.market.pricing import escrow_micro, price_at_most, prices_for, spend_at_most
 from quorate.model.agreement import RosterEntry
 from quorate.model.codec import decode, encode
 from quorate.model.demands import OWN_SEQUENCER
@@ -90,6 +90,8 @@ def check_job(exam: Exam) -> str:
     check_caps(job, exam.receipt.genesis)
     kind_of(core.program)  # this reader cannot say what an unknown kind leaves to trust
     tier_of(core).public.verify(job)
+    session = tier_of(core).public.session(core, exam.receipt.program)
+    require(session is not None or not exam.receipt.program, "it shows a program that nothing checks")
     return f"{core.privacy_level} job {exam.job_id.hex()} of {short(core.requester)}"
 
 
@@ -125,9 +127,12 @@ def check_roster(exam: Exam) -> str:
     require(bool(providers), "the roster is empty")
     require(all(low < high for low, high in pairwise(providers)), "the roster is not sorted, or names one twice")
     entries = {entry.provider: entry for entry in roster.entries}
-    admitted = {node_id(account.bundle): account.operator for account in exam.receipt.genesis.accounts}
-    renamed = [entry for entry in roster.entries if admitted.get(entry.provider, entry.operator) != entry.operator]
+    admitted = {node_id(account.bundle): account for account in exam.receipt.genesis.accounts}
+    founders = [(entry, admitted[entry.provider]) for entry in roster.entries if entry.provider in admitted]
+    renamed = [one for one, was in founders if (one.operator, one.neighbourhood) != (was.operator, was.neighbourhood)]
     require(not renamed, f"the roster names another operator than the genesis in {len(renamed)} place(s)")
+    if broken := broken_terms(exam.job, terms, roster):
+        raise StepFailed(broken.sentence)
     for signed in exam.receipt.offers:
         _check_offer(exam, signed, entries.get(signed.signer))
     require(len(exam.offers) == len(exam.receipt.offers), "two offers of one provider")
@@ -150,8 +155,9 @@ def _check_offer(exam: Exam, signed: Signed, entry: RosterEntry | None) -> None:
     require(engine == terms.engine, f"{name} offers engine {offer.engine}, agreed was {terms.engine or 'any'}")
     if found := misfit(core, offer):
         raise StepFailed(f"{name} {found.sentence}")
-    dear = price_at_most(offer.prices, core.fuel_most) > terms.price_max_micro
-    dear = dear or offer.prices.attempt_micro > terms.attempt_max_micro
+    prices = prices_for(core, offer)
+    dear = price_at_most(prices, core.fuel_most) > terms.price_max_micro
+    dear = dear or prices.attempt_micro > terms.attempt_max_micro
     require(not dear, f"{name} asks for more than the agreement covers")
     weak = core.demands.require_post_quantum and not exam.keys[offer.provider].suite.post_quantum
     require(not weak, f"{name} signs with {exam.keys[offer.provider].suite}, the job demands post-quantum signatures")

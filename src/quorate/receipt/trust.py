@@ -19,6 +19,7 @@ from quorate.model.resources import PLAIN
 from quorate.model.validators import ValidatorSet
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.exam import Exam, short
+from quorate.receipt.session import session_lines
 from quorate.verify.methods import method_of
 
 OPERATORS = (
@@ -84,6 +85,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
     words = tier_of(core).words
     lines = [
         ledger_trusted(core, receipt.genesis, exam.lineage.of(last_era([receipt.escrow]))),
+        *session_lines(exam),
         words.who_sees,
         words.asked.format(asked=len(exam.asked), drawn=len(exam.offers)),
         method_of(exam.agreement.proof).trusted(receipt.verdict),

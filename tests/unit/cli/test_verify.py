@@ -86,7 +86,14 @@ def test_simulated_parts_have_their_own_exit_code_and_come_first(run: Cli, tmp_p
     from quorate.model.demands import Demands
 
     town = Town(providers=3, offer={"simulated": ("sim-enclave",)})
-    demands = Demands(require_post_quantum=False, jail_layers_min=(), allow=("sim-enclave",), reputation_min=0)
+    demands = Demands(
+        require_post_quantum=False,
+        jail_layers_min=(),
+        allow=("sim-enclave",),
+        reputation_min=0,
+        operators=(),
+        shunned=(),
+    )
     receipt = town.receipt(town.run(town.job(quorum(3), demands=demands)))
     path = tmp_path / "simulated.json"
     path.write_bytes(to_json(receipt))

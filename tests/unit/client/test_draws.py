@@ -116,7 +116,14 @@ def test_a_sequencer_that_the_genesis_does_not_know(scene: Scene) -> None:
 def test_a_ledger_that_is_the_requesters_own_node(desk: BoxedDesk, private_draft: Draft) -> None:
     box = make_box()
     box.node = box.ledger
-    allowing = Demands(require_post_quantum=False, jail_layers_min=(), allow=(OWN_SEQUENCER,), reputation_min=0)
+    allowing = Demands(
+        require_post_quantum=False,
+        jail_layers_min=(),
+        allow=(OWN_SEQUENCER,),
+        reputation_min=0,
+        operators=(),
+        shunned=(),
+    )
     scene = Scene(BoxedDesk(box), dataclasses.replace(private_draft, demands=allowing))
     assert scene.check(scene.draw)
     scene = Scene(BoxedDesk(box), private_draft)
@@ -240,11 +247,15 @@ def _foreign_bundle(scene: Scene) -> Draw:
 
 
 def test_a_policy_for_jail_layers_and_suites(desk: BoxedDesk, private_draft: Draft) -> None:
-    strict = Demands(require_post_quantum=False, jail_layers_min=("landlock",), allow=(), reputation_min=0)
+    strict = Demands(
+        require_post_quantum=False, jail_layers_min=("landlock",), allow=(), reputation_min=0, operators=(), shunned=()
+    )
     scene = Scene(desk, dataclasses.replace(private_draft, demands=strict))
     with pytest.raises(PolicyRefused, match="jail layer"):
         scene.check(scene.draw)
-    quantum = Demands(require_post_quantum=True, jail_layers_min=(), allow=(), reputation_min=0)
+    quantum = Demands(
+        require_post_quantum=True, jail_layers_min=(), allow=(), reputation_min=0, operators=(), shunned=()
+    )
     scene = Scene(desk, dataclasses.replace(private_draft, demands=quantum))
     with pytest.raises(PolicyRefused, match="post-quantum"):
         scene.check(scene.draw)
@@ -266,7 +277,14 @@ def test_members_elsewhere_or_with_too_little_get_no_key(desk: BoxedDesk, privat
 
 
 def test_a_simulated_part_that_is_allowed_by_name(desk: BoxedDesk, private_draft: Draft) -> None:
-    allowing = Demands(require_post_quantum=False, jail_layers_min=(), allow=("sim-enclave",), reputation_min=0)
+    allowing = Demands(
+        require_post_quantum=False,
+        jail_layers_min=(),
+        allow=("sim-enclave",),
+        reputation_min=0,
+        operators=(),
+        shunned=(),
+    )
     scene = Scene(desk, dataclasses.replace(private_draft, demands=allowing))
     assert len(scene.check(scene.rostered(simulated=("sim-enclave",)))) == 4
 

@@ -90,7 +90,7 @@ def published_copies(desk: BoxedDesk, private_draft: Draft, parties: Parties, ra
     copies: list[tuple[NodeId, Any]] = []
     for (party, _), wrap in zip(desk.offers, wraps_of(job, made.keys, Drawn(AGREEMENT, offers)).wraps, strict=False):
         place = Place(party.node_id, AGREEMENT, party.seal_key)
-        opened = SealedMember().open(job, place, wrap.sealed, made.blob)
+        opened = SealedMember().open(job, place, wrap.sealed, made.blobs[0])
         copies.append((party.node_id, SealedMember().seal(job, place, opened, ran, os.urandom)))
     vote = copies[0][1].body.vote
     published = Published(made.keys, made.job_id, (vote.tag, vote.log_tag))

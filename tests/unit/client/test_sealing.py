@@ -56,7 +56,7 @@ def wrapped_for(sealed: SealedJob, desk: BoxedDesk) -> list[tuple[Any, bytes]]:
 def test_a_member_opens_what_was_wrapped_for_it(sealed: SealedJob, desk: BoxedDesk) -> None:
     job = decode(sealed.body, Job)
     for party, wrap in wrapped_for(sealed, desk):
-        opened = SealedMember().open(job, Place(party.node_id, AGREEMENT, party.seal_key), wrap, sealed.blob)
+        opened = SealedMember().open(job, Place(party.node_id, AGREEMENT, party.seal_key), wrap, sealed.blobs[0])
         assert opened.plaintext == b"private words"
 
 
@@ -69,7 +69,7 @@ def test_a_wrap_opens_for_one_member_and_one_agreement(sealed: SealedJob, desk: 
         Place(first.node_id, Digest(bytes(32)), first.seal_key),
     ):
         with pytest.raises(BadSeal):
-            SealedMember().open(job, place, wrap, sealed.blob)
+            SealedMember().open(job, place, wrap, sealed.blobs[0])
 
 
 @pytest.mark.parametrize("field", ["salted", "pedersen"])
@@ -82,14 +82,14 @@ def test_an_input_other_than_the_requester_committed_to_is_refused(
     party, offer = desk.offers[0]
     (wrap,) = wraps_of(false, keys_of(sealed), Drawn(AGREEMENT, (offer,))).wraps
     with pytest.raises(BadCommitment):
-        SealedMember().open(false, Place(party.node_id, AGREEMENT, party.seal_key), wrap.sealed, sealed.blob)
+        SealedMember().open(false, Place(party.node_id, AGREEMENT, party.seal_key), wrap.sealed, sealed.blobs[0])
 
 
 def test_an_altered_ciphertext_does_not_open(sealed: SealedJob, desk: BoxedDesk) -> None:
     (party, wrap), _ = wrapped_for(sealed, desk)
     place = Place(party.node_id, AGREEMENT, party.seal_key)
     with pytest.raises(BadSeal):
-        SealedMember().open(decode(sealed.body, Job), place, wrap, sealed.blob[:-1] + b"\0")
+        SealedMember().open(decode(sealed.body, Job), place, wrap, sealed.blobs[0][:-1] + b"\0")
 
 
 def test_commitments_and_proof_hang_together(sealed: SealedJob) -> None:
@@ -100,18 +100,18 @@ def test_commitments_and_proof_hang_together(sealed: SealedJob) -> None:
     verify(statement, job.ownership_proof)
     with pytest.raises(BadSignature):
         verify(statement._replace(ciphertext=bytes(32)), job.ownership_proof)
-    assert job.input_digest == blob_digest(sealed.blob)
+    assert job.input_digest == blob_digest(sealed.blobs[0])
     assert sealed.job_id == body_digest("job", sealed.body) == keys_of(sealed).job_id
 
 
 def test_everything_is_fresh_for_each_job(private_draft: Draft, parties: Parties) -> None:
     first, second = (seal(private_draft, parties, NOW, os.urandom) for _ in range(2))
     assert first.job_id != second.job_id
-    assert first.blob != second.blob
+    assert first.blobs[0] != second.blobs[0]
     assert keys_of(first).input_secret != keys_of(second).input_secret
     assert keys_of(first).result_key != keys_of(second).result_key
     assert keys_of(first).ownership_secret != keys_of(second).ownership_secret
-    assert b"private words" not in first.body + first.blob
+    assert b"private words" not in first.body + first.blobs[0]
 
 
 @pytest.mark.parametrize("field", ["pedersen", "salted", "key_commitment", "out_key_commitment", "ownership_proof"])
@@ -132,7 +132,7 @@ def test_a_draft_stripped_of_a_protection_is_not_sealed(private_draft: Draft, pa
 def test_a_public_job_has_no_keys_and_travels_plain(public_draft: Draft, parties: Parties) -> None:
     sealed = seal(public_draft, parties, NOW, os.urandom)
     job = decode(sealed.body, Job)
-    assert (sealed.keys, sealed.blob, job.private, job.core.result_key) == (None, b"public words", False, b"")
+    assert (sealed.keys, sealed.blobs[0], job.private, job.core.result_key) == (None, b"public words", False, b"")
 
 
 def test_a_quote_says_nothing_of_the_input(private_draft: Draft, parties: Parties) -> None:
@@ -163,7 +163,7 @@ def returned(sealed: SealedJob, desk: BoxedDesk, shelf: Shelf, output: bytes) ->
     delivered = []
     for party, wrap in wrapped_for(sealed, desk):
         place = Place(party.node_id, AGREEMENT, party.seal_key)
-        opened = SealedMember().open(job, place, wrap, sealed.blob)
+        opened = SealedMember().open(job, place, wrap, sealed.blobs[0])
         made = SealedMember().seal(job, place, opened, execution, secrets.token_bytes)
         shelf |= {blob_digest(blob): blob for blob in (made.result, made.log)}
         delivered.append(
@@ -239,7 +239,7 @@ def test_keys_survive_their_file(sealed: SealedJob, tmp_path: Path) -> None:
     assert loaded == keys_of(sealed)
     assert keyring.has(sealed.job_id)
     assert b"private words" not in encode(loaded)
-    assert sealed.blob not in encode(loaded)
+    assert sealed.blobs[0] not in encode(loaded)
     assert keys_of(sealed).input_secret.hex() not in repr(loaded)
 
 

@@ -53,6 +53,7 @@ def roster_of(weights: Sequence[int], names: Sequence[str] = ()) -> Roster:
             offer=Digest(b"\x02" * 32),
             provider=node(at),
             operator=names[at] if names else f"operator {at}",
+            neighbourhood=names[at] if names else f"operator {at}",
             weight=amount,
         )
         for at, amount in enumerate(weights)

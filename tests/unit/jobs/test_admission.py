@@ -186,7 +186,7 @@ def test_a_private_job_with_keys_that_are_none(name: str) -> None:
     proofs = dict.fromkeys(
         ("pedersen", "salted", "key_commitment", "out_key_commitment", "ownership_proof"), b"\1" * 32
     )
-    job = Job(core=core, input_digest=public.input_digest, input_bytes=MIB // 2, **proofs)
+    job = Job(core=core, parts=(), input_digest=public.input_digest, input_bytes=MIB // 2, **proofs)
     assert refusal(job).field == "result_key"
     keyed = msgspec.structs.replace(core, result_key=SealKey.generate(lambda size: b"\5" * size).public)
     job = msgspec.structs.replace(job, core=keyed)

@@ -100,7 +100,7 @@ def test_what_arrives_after_it_changes_nothing(town: Town, lacks: str) -> None:
     play.let_go()
     assert play.held
     assert (play.state.state, play.state.error) == ("timed_out", "VerifyTimeout")
-    assert (play.state.result_digest, play.state.verdict) == (ended.result_digest, ended.verdict) == (b"", None)
+    assert (play.state.acknowledged, play.state.verdict) == (ended.acknowledged, ended.verdict) == ((), None)
 
 
 def test_a_verify_clock_longer_than_the_wait_for_openings_is_not_what_ends_it(town: Town) -> None:

@@ -76,6 +76,7 @@ def test_nobody_picks_the_members_that_move_anothers_money() -> None:
             offer=value_digest(world.offers[who.node_id]),
             provider=who.node_id,
             operator=operator_of(who),
+            neighbourhood=operator_of(who),
             weight=100,
         )
         for who in friends

@@ -35,7 +35,9 @@ def learn(book: Book, offer: Offer) -> bool:
 
 def live(book: Book, now: int = 0, only: set[Digest] | None = None) -> list[Offer]:
     held = {listing.digest for listing in map(book.named, book._by_digest) if listing}
-    return [listing.offer for listing in book.live(Millis(now), dict.fromkeys(held if only is None else only, ""))]
+    return [
+        listing.offer for listing in book.live(Millis(now), dict.fromkeys(held if only is None else only, ("", "")))
+    ]
 
 
 def test_a_newer_offer_takes_the_place_and_leaves_the_older_known() -> None:

@@ -11,7 +11,7 @@ from tests.support.ledger_world import LIMITS, World
 from quorate.errors import PolicyRefused
 from quorate.market.fitting import misfit
 from quorate.model.job import Job
-from quorate.model.offer import Offer
+from quorate.model.offer import Offer, TierPrice
 from quorate.model.resources import asked
 
 WORLD = World(providers=0)
@@ -24,7 +24,7 @@ def unfit(job: Job, offer: Offer) -> str:
 
 
 def test_an_offer_cannot_bring_a_tier_that_is_not_built() -> None:
-    offer = msgspec.structs.replace(OFFER, capabilities=(*OFFER.capabilities, "privacy:enclave"))
+    offer = msgspec.structs.replace(OFFER, tiers=(TierPrice("enclave", 1000),))
     with pytest.raises(PolicyRefused, match="enclave is not available"):
         unfit(WORLD.job(privacy=("enclave",)), offer)
 

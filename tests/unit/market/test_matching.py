@@ -167,7 +167,7 @@ def test_a_private_job_needs_a_key_to_seal_to() -> None:
     asked = request()
     core = msgspec.structs.replace(asked.job.core, privacy_level="private", result_key=b"k", ownership_key=b"o")
     proven = dict.fromkeys(("pedersen", "salted", "key_commitment", "out_key_commitment", "ownership_proof"), b"p")
-    job = Job(core=core, input_digest=asked.job.input_digest, input_bytes=10, **proven)
+    job = Job(core=core, parts=(), input_digest=asked.job.input_digest, input_bytes=10, **proven)
     listings = [listing(at, seal_key=b"key") for at in range(3)] + [listing(9, seal_key=b"")]
     (removed,) = found(asked._replace(job=job), listings).removed
     assert (removed.provider, removed.rule) == (node(9), "privacy")

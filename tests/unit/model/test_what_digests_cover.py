@@ -113,11 +113,12 @@ def test_the_core_leaves_out_what_is_proven_about_it() -> None:
     own = set(Job.__struct_fields__) - {"core"}
     assert own == {
         "input_digest", "input_bytes", "pedersen", "salted", "key_commitment", "out_key_commitment", "ownership_proof",
+        "parts",
     }  # fmt: skip
     assert not own & set(JobCore.__struct_fields__)
     job = samples(Job)["full"]
     assert isinstance(job, Job)
-    for name in own - {"input_bytes"}:
+    for name in own - {"input_bytes", "parts"}:
         other = msgspec.structs.replace(job, **{name: b"\7" * 32})
         assert value_digest(other.core) == value_digest(job.core)
         assert value_digest(other) != value_digest(job), name

@@ -35,7 +35,9 @@ def trade_of(town: Town, scores: Mapping[NodeId, int], word_of: NodeId | None = 
     for listing in town.listings():
         trade.learn(listing.signed, listing.offer)
         who = listing.offer.provider
-        entries.append(StandingEntry(who, listing.operator, listing.digest, scores.get(who, SCORE)))
+        entries.append(
+            StandingEntry(who, listing.operator, listing.neighbourhood, listing.digest, scores.get(who, SCORE))
+        )
     answer = Standing(network=town.network, height=1, entries=tuple(entries))
     trade.standing(word_of or town.sequencer.node_id, encode(answer))
     return trade

@@ -727,12 +727,14 @@ def an_early_round_is_left_out_of_the_verdict(forge: Forge, some: Receipts) -> R
 @caught_by("delivery")
 def what_was_delivered_is_the_liars(forge: Forge, some: Receipts) -> Receipt:
     wrong = some["liar"].rounds[0].openings[1].body.result_digest
-    return forge.put(some["liar"], delivery=forge.said(some["liar"].delivery, DeliveryAck, result_digest=wrong))
+    return forge.put(
+        some["liar"], deliveries=(forge.said(some["liar"].deliveries[0], DeliveryAck, result_digest=wrong),)
+    )
 
 
 @caught_by("delivery")
 def the_delivery_is_acknowledged_for_another_round(forge: Forge, some: Receipts) -> Receipt:
-    return forge.put(some["split"], delivery=forge.said(some["split"].delivery, DeliveryAck, round=1))
+    return forge.put(some["split"], deliveries=(forge.said(some["split"].deliveries[0], DeliveryAck, round=1),))
 
 
 @caught_by("delivery")
@@ -743,7 +745,7 @@ def a_rejected_job_was_delivered(forge: Forge, some: Receipts) -> Receipt:
         "round": 2,
         "result_digest": result,
     }
-    return forge.put(some["rejected"], delivery=forge.said(some["plain"].delivery, DeliveryAck, **place))
+    return forge.put(some["rejected"], deliveries=(forge.said(some["plain"].deliveries[0], DeliveryAck, **place),))
 
 
 # 12 settlement
@@ -853,7 +855,7 @@ def the_ledgers_log_shrinks(forge: Forge, some: Receipts) -> Receipt:
 
 @caught_by("settlement")
 def a_delivered_result_is_settled_as_undelivered(forge: Forge, some: Receipts) -> Receipt:
-    return forge.put(some["plain"], settlement=some["plain"].settlement, delivery=None)
+    return forge.put(some["plain"], settlement=some["plain"].settlement, deliveries=())
 
 
 # 13 trust
@@ -903,7 +905,9 @@ def test_every_step_has_a_forgery() -> None:
     assert {step for step, _ in TABLE} == set(range(len(STEPS)))
 
 
-@pytest.mark.parametrize("part", ["job", "agreement", "roster", "escrow", "rounds", "delivery", "settlement", "offers"])
+@pytest.mark.parametrize(
+    "part", ["job", "agreement", "roster", "escrow", "rounds", "deliveries", "settlement", "offers"]
+)
 def test_parts_of_another_job_fail(forge: Forge, receipts: Receipts, part: str) -> None:
     """Replay: each part of one valid receipt in the place of another's."""
     other = getattr(receipts["other"], part)

@@ -92,7 +92,7 @@ def test_a_forced_round_is_settled_by_what_stands_on_the_ledger(town: Town, reve
 
 def _told(forge: Forge, receipt: Receipt, **changes: Any) -> ReceiptCheck:
     """The report on a receipt with other rounds, whose verdict and trust list follow from them."""
-    receipt = replace(receipt, delivery=None, **changes)
+    receipt = replace(receipt, deliveries=(), **changes)
     receipt = replace(receipt, verdict=Exam(receipt).ruling.verdict)
     return check(forge.put(receipt, trust=trust_list(receipt)), network=forge.town.network)
 

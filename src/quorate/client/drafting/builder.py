@@ -51,7 +51,9 @@ EXPIRY_SLACK_MS = 600_000
 ROUNDS = 3
 REGIONS_MAX = 16
 
-NO_DEMANDS = Demands(require_post_quantum=False, jail_layers_min=(), allow=(), reputation_min=0)
+NO_DEMANDS = Demands(
+    require_post_quantum=False, jail_layers_min=(), allow=(), reputation_min=0, operators=(), shunned=()
+)
 
 
 class NewJob:

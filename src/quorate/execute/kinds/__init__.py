@@ -44,12 +44,12 @@ def agreed_engine(word: str, engine: str) -> str:
     return "" if word in _ON_ANY_ENGINE else engine
 
 
-def blobs_of(job: Job) -> tuple[tuple[str, Digest], ...]:
-    """All blobs that a member needs to run the job, each with the name of its field."""
+def blobs_of(job: Job, number: int = 0) -> tuple[tuple[str, Digest], ...]:
+    """All blobs that the members need, or the one in place `number`, each with the name of its field."""
     program = job.core.program
     return (
         ("program", program.digest),
         *(("dependencies", digest) for digest in program.dependencies),
         *kind_of(program).blobs(job.core).items(),
-        ("input", job.input_digest),
+        *(("input", digest) for digest in ((job.input_of(number),) if number else job.inputs)),
     )

@@ -129,7 +129,7 @@ def _checked(state: LeaseState, event: Checked, now: Millis) -> LeaseStep:
         state = _to(state, "done", now, refusal=event.refusal)
         return state, (ack(state),)
     state = _to(state, "fetching", now)
-    blobs = tuple(digest for _, digest in blobs_of(state.job))
+    blobs = tuple(digest for _, digest in blobs_of(state.job, state.number))
     return state, (Fetch(blobs, (state.node,)),)
 
 

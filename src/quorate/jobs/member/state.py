@@ -7,10 +7,11 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
+from quorate.cohort.selection import agreed_order, draw_seed, wrapped_members
 from quorate.crypto.digests import body_digest
 from quorate.jobs.bodies import agreement_of, job_of, remembering
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
-from quorate.model.agreement import Agreement
+from quorate.model.agreement import Agreement, EscrowOpened
 from quorate.model.assignment import Assignment, Brief
 from quorate.model.claim import ClaimBody, Opening, RoundClose
 from quorate.model.codec import decode
@@ -19,6 +20,7 @@ from quorate.model.evidence import Proven, Signed
 from quorate.model.job import Job
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.units import Digest, Millis, NodeId
+from quorate.verify.methods import method_of
 
 LeaseStage = Literal["new", "fetching", "running", "stopping", "committed", "opened", "delivered", "done"]
 LeaseStep: TypeAlias = "tuple[LeaseState, tuple[Effect, ...]]"
@@ -66,6 +68,20 @@ class LeaseState(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def job(self) -> Job:
         return job_of(self.context.job.body)
+
+    @property
+    def members(self) -> tuple[NodeId, ...]:
+        """The members that may be asked, in the order of the draw. The member computes it, so that the requester's node
+        cannot choose places."""
+        brief, terms = self.context, self.terms
+        seed = draw_seed(self.agreement_id, decode(brief.escrow.event, EscrowOpened).beacon)
+        order = agreed_order(brief.roster, terms, seed)
+        return wrapped_members(order, method_of(terms.proof).places, terms.rounds, terms.reserves)
+
+    @property
+    def number(self) -> int:
+        """This member's place from 1 on, if each place has its own input. Otherwise 0. The assignment is checked."""
+        return self.members.index(self.order.member) + 1 if self.job.parts else 0
 
     @property
     def node(self) -> NodeId:

@@ -27,6 +27,9 @@ PATIENCE_MS = 3_000
 """How long a round waits at least for its last members, once enough of the others have committed."""
 OPEN_GRACE_MS = 1_000
 """How long the node waits for the remaining openings after the outcome is decided, so that their members are paid."""
+JOINT_PATIENCE_MS = 10_000
+"""Where members compute together, the last one gets so long for its commitment, and again for its result. One of the
+others may have given a wrong share, which only the client can see."""
 OPEN_MS = 10_000
 """How long a committed member may take to open."""
 STOP_MS = 10_000
@@ -43,6 +46,7 @@ ADVICE = {
     "RunTimeout": "raise run_ms",
     "VerifyTimeout": "raise verify_ms",
     "JobFailed": "quorate explain shows why",
+    "SessionFailed": "run it again; quorate shares blame shows who lied",
     "JobRejected": "quorate explain shows who said what",
 }
 """What a requester can do about a job that ended without a result."""
@@ -82,8 +86,13 @@ def patience_ends(state: JobState) -> Millis:
     enough_ms = state.current.enough_ms
     if not enough_ms:
         return Millis(1 << 62)
-    patience_ms = max(PATIENCE_MS, enough_ms - state.stage_ms)
+    patience_ms = max(JOINT_PATIENCE_MS if state.terms.is_joint else PATIENCE_MS, enough_ms - state.stage_ms)
     return Millis(min(enough_ms + patience_ms, _round_deadline(state)))
+
+
+def open_grace_ms(state: JobState) -> int:
+    """After a session the node waits longer, because each opening names a log that may show who lied."""
+    return min(SILENCE_MS, state.terms.timeouts.verify_ms // 2) if state.terms.is_joint else OPEN_GRACE_MS
 
 
 def running_clock(state: JobState) -> str:

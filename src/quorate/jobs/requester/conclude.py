@@ -50,11 +50,11 @@ def receipt(
     offers: Sequence[Signed],
     own: Sequence[Signed],
     keys: KeptKeys,
-    outcome: bytes = b"",
+    shown: bytes = b"",
 ) -> Receipt:
     """`offers` has the signed offers of the drawn members at least. `own` has the signed `own_statements(state)`.
-    `outcome` is the agreed output of a call. `keys` may have more than needed. Raises NotFinished if there is nothing
-    to show yet."""
+    `shown` is the agreed output of a call, or the plan of a session. `keys` may have more than needed. Raises
+    NotFinished if there is nothing to show yet."""
     if state.agreement_signed is None or state.roster is None or state.escrow is None or not state.ended_ms:
         raise NotFinished(
             "a receipt exists only after the job has ended, and only if money was reserved for it",
@@ -72,9 +72,10 @@ def receipt(
         agreement=state.agreement_signed,
         escrow=state.escrow,
         rounds=tuple(_record(past, own) for past in state.rounds),
-        delivery=next((signed for signed in own if signed.noun == "delivery_ack"), None),
+        deliveries=tuple(signed for signed in own if signed.noun == "delivery_ack"),
         verdict=verdict_of(state.terms, state.agreement_id, (), None, reexecuted=False),
-        outcome=outcome,
+        outcome=shown if state.value.core.call else b"",
+        program=shown if state.terms.is_joint else b"",
         settlement=state.settlement,
         bundles=(),
         stamps=(),

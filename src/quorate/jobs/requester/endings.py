@@ -11,12 +11,12 @@ while its members had the ledger pay them, it still asks them for the result, as
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
 from quorate.jobs.events import Received, Settled, TransactionRefused
-from quorate.jobs.requester.clocks import STOP_SILENCE_MS, running_clock
+from quorate.jobs.requester.clocks import JOINT_PATIENCE_MS, STOP_SILENCE_MS, phase_deadline, running_clock
 from quorate.jobs.requester.state import (
     GOODBYE,
     Arrival,
@@ -30,7 +30,7 @@ from quorate.jobs.requester.state import (
 )
 from quorate.jobs.requester.statements import cancel_order, delivery_ack, openings, own_statements
 from quorate.model.assignment import CancelAck
-from quorate.model.effects import Effect, Post, Send
+from quorate.model.effects import Effect, Fetch, Post, Send
 from quorate.model.outcome import Ending
 from quorate.model.settlement import CallSettled, Settlement
 from quorate.model.transaction import Cancel, CloseForced, Settle
@@ -48,6 +48,8 @@ def expire(state: JobState, now: Millis) -> JobStep:
     """Ends a job whose phase clock has run out."""
     if state.stage == "stopping":
         return _conclude(state, now)
+    if state.stage == "delivering" and (last := deliver(state, now))[0].acknowledged:
+        return last
     name = {"match": "MatchTimeout", "transfer": "TransferTimeout", "run": "RunTimeout", "verify": "VerifyTimeout"}
     clock = running_clock(state)
     return give_up(state, now, "timed_out", name[clock], f"the {clock} clock ran out")
@@ -134,9 +136,36 @@ NO_QUORUM = "too few providers returned the same result in time, and no others a
 
 def reject(state: JobState, now: Millis) -> JobStep:
     """Rejects a job when its rounds or members are used up. Every vote is attached (R7)."""
+    if state.terms.is_joint:
+        return _session_failed(state, now)
     reason = NO_PANEL if state.value.core.call else NO_QUORUM + _commonest_refusal(state)
     state = replace(state, ending="rejected", error="JobRejected", detail=reason, verdict=_verdict(state))
     return _conclude(note(state, now, f"rejected: {reason}"), now)
+
+
+def _session_failed(state: JobState, now: Millis) -> JobStep:
+    detail = f"the operators stopped without a result: {_dropouts(state) or 'a message was wrong or did not come'}"
+    state = replace(state, ending="failed", error="SessionFailed", detail=detail, verdict=_verdict(state))
+    return _conclude(note(state, now, detail), now)
+
+
+def break_off(state: JobState, now: Millis) -> JobStep:
+    """Stops members that compute together when one has dropped out, so that they do not wait for it."""
+    return give_up(state, now, "failed", "SessionFailed", f"the operators cannot go on: {_dropouts(state)}")
+
+
+def _dropouts(state: JobState) -> str:
+    names = {entry.provider: entry.operator for entry in state.order}
+    return ", ".join(f"{names[slot.member]} ({ascii(slot.gone)[1:-1][:140]})" for slot in _slots(state) if slot.gone)
+
+
+def missing_logs(state: JobState) -> tuple[Effect, ...]:
+    """Fetches the sealed logs that came with no delivery. With those of a session, the client can find out who lied."""
+    if not state.terms.is_joint:
+        return ()
+    stored = {a.member for a in state.arrivals if a.stored}
+    opened = (slot.opening for slot in _slots(state) if slot.opening and slot.member not in stored)
+    return tuple(Fetch((opening.body.log_digest,), (opening.member,)) for opening in opened)
 
 
 def _commonest_refusal(state: JobState) -> str:
@@ -154,6 +183,8 @@ def undelivered(state: JobState, now: Millis) -> JobStep:
 
 def fail_all(state: JobState, status: str, now: Millis) -> JobStep:
     """Ends a job when every member of the round reports the same failure. Another cohort would fail in the same way."""
+    if status == RunStatus.SESSION_FAILED:
+        return _session_failed(state, now)
     late = status == RunStatus.WALL_CLOCK
     limit_s = state.value.core.run_ms_most / 1000
     detail = f"the program ran longer than its {limit_s:g} s" if late else f"every member reports {status}"
@@ -170,11 +201,19 @@ def fail_all(state: JobState, status: str, now: Millis) -> JobStep:
 
 
 def deliver(state: JobState, now: Millis) -> JobStep:
-    """Completes an accepted job once the store has the delivery of an agreeing member."""
-    ended = state.current.tally
+    """Completes an accepted job once the store has the deliveries of enough agreeing members."""
+    ended, terms = state.current.tally, state.terms
     assert ended is not None
-    arrived = next((a for a in state.arrivals if a.stored and a.member in ended.agreed), None)
-    return _complete(state, arrived, now) if arrived else (state, ())
+    arrived = [a for a in state.arrivals if a.stored and a.member in ended.agreed]
+    if len({a.result_digest for a in arrived}) < terms.results:
+        return state, ()
+    if not terms.is_joint:
+        return _complete(state, arrived[:1], now)
+    is_coming = any(not a.stored for a in state.arrivals)
+    until = phase_deadline(state) if is_coming else min(phase_deadline(state), state.stage_ms + JOINT_PATIENCE_MS)
+    if len(arrived) < len(ended.agreed) + len(ended.silent) and now < until:
+        return state, ()
+    return _complete(state, arrived, now)
 
 
 def passed_on(state: JobState, slot: Slot) -> tuple[Effect, ...]:
@@ -195,17 +234,14 @@ def delivered(state: JobState, event: Stored, now: Millis) -> JobStep:
     return deliver(state, now) if state.stage == "delivering" else (state, ())
 
 
-def _complete(state: JobState, arrived: Arrival, now: Millis) -> JobStep:
-    state = replace(
-        state,
-        result_digest=arrived.result_digest,
-        log_digest=arrived.log_digest,
-        verdict=_verdict(state),
-    )
-    state = note(state, now, f"result of {arrived.member.hex()[:8]} in the store")
-    ended, receipt = state.current.tally, delivery_ack(state)
+def _complete(state: JobState, arrived: Sequence[Arrival], now: Millis) -> JobStep:
+    own = {a.member: a.result_digest for a in arrived}
+    state = replace(state, acknowledged=tuple(sorted(set(own.values()))), verdict=_verdict(state))
+    state = note(state, now, f"result of {', '.join(member.hex()[:8] for member in own)} in the store")
+    ended, receipts = state.current.tally, {result: delivery_ack(state, result) for result in state.acknowledged}
     assert ended is not None
-    acks = tuple(Send(member, receipt) for member in ended.agreed)
+    # A member keeps one acknowledgement. If each has its own, they can show the ledger enough of them together.
+    acks = tuple(Send(member, receipts[own.get(member, state.acknowledged[0])]) for member in ended.agreed)
     # Only the ledger decides whether a call takes effect, so a call is complete only after its settlement.
     state, posts = _settle(state, now) if state.value.core.call else _conclude(state, now)
     return state, (*acks, *posts)
@@ -233,7 +269,7 @@ def _conclude(state: JobState, now: Millis) -> JobStep:
 def _settle(state: JobState, now: Millis) -> JobStep:
     """Asks the ledger to settle, unless the members have already made it do so."""
     state, ruled = replace(state, stage="settling", stage_ms=now), state.settled
-    return (_over(state, ruled, now), ()) if ruled else (state, settling_posts(state))
+    return (_over(state, ruled, now), ()) if ruled else (state, (*settling_posts(state), *missing_logs(state)))
 
 
 def settling_posts(state: JobState) -> tuple[Effect, ...]:

@@ -191,7 +191,7 @@ def _restart(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     if state.stage == "escrow":
         return state, _open(state)
     if state.stage == "settling":
-        return state, endings.settling_posts(state)
+        return state, (*endings.settling_posts(state), *endings.missing_logs(state))
     return rounds.resume(state, now)
 
 
@@ -224,6 +224,8 @@ def _round_tick(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     assert isinstance(event, Tick)
     if state.stage != "round" and now >= phase_deadline(state):
         return endings.expire(state, now)
+    if state.stage == "delivering" and (waited := endings.deliver(state, now))[0].acknowledged:
+        return waited
     # A member whose clock ran out loses its place to a reserve, and the round gets more time.
     state, replaced = goodbyes.without(state, event.departed, now)
     state, effects = rounds.tick(state, event.heard, now)

@@ -17,7 +17,6 @@ from quorate.crypto.digests import remembered_digest
 from quorate.jobs.events import Received
 from quorate.jobs.requester import endings, reserves
 from quorate.jobs.requester.clocks import (
-    OPEN_GRACE_MS,
     OPEN_MS,
     PROBE_MS,
     PROBES_WITHOUT_WORDS,
@@ -26,6 +25,7 @@ from quorate.jobs.requester.clocks import (
     RUN_GRACE_MS,
     SILENCE_MS,
     STOP_PROBE_MS,
+    open_grace_ms,
     patience_ends,
 )
 from quorate.jobs.requester.state import (
@@ -243,6 +243,8 @@ def _fill(state: JobState, now: Millis) -> JobStep:
     """Gives free places to the next members of the draw. If nobody is left, the round goes on with the members it
     has."""
     current = state.current
+    if state.terms.is_joint and not any(slot.commit for slot in current.live):
+        return endings.break_off(state, now)
     spare = reserves.spare(state)[: current.width - len(current.live)]
     fresh = tuple(Slot(member=member, assigned_ms=now, probed_ms=now, heard_ms=now) for member in spare)
     if fresh:
@@ -284,7 +286,7 @@ def _decide(state: JobState, now: Millis) -> JobStep:
     complete = len(opened) == len(current.close.members)
     if result.outcome == "open" and not complete:
         return state, ()
-    if not complete and now < (state.decided_ms or now) + OPEN_GRACE_MS:
+    if not complete and now < (state.decided_ms or now) + open_grace_ms(state):
         return (replace(state, decided_ms=now) if not state.decided_ms else state), ()
     ended = tally(current.number, current.close.members, opened, proof, current.width)
     state = with_round(state, msgspec.structs.replace(current, tally=ended))
@@ -463,7 +465,7 @@ def next_probe(state: JobState) -> Millis:
         due = min(due, patience_ends(state))
     if state.stage == "opening":
         due = min(due, state.current.closed_ms + OPEN_MS)
-        due = min(due, state.decided_ms + OPEN_GRACE_MS) if state.decided_ms else due
+        due = min(due, state.decided_ms + open_grace_ms(state)) if state.decided_ms else due
     return Millis(due)
 
 

@@ -9,7 +9,7 @@ from typing import Any, Literal, TypeAlias
 
 import msgspec
 
-from quorate.cohort.selection import draw_order, draw_seed
+from quorate.cohort.selection import agreed_order, draw_seed
 from quorate.crypto.digests import body_digest, digest
 from quorate.jobs.bodies import agreement_of, job_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
@@ -102,7 +102,7 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that a restarted node needs to continue a job. `stage` is its row in the table of `lifecycle`.
     `ending` is how the protocol will end, and how it ended once `ended_ms` is set; `state` also looks at how the
     program ended. `begun`: some member has started the program. `secret` (32 bytes) never leaves the node; salts and
-    the re-run choice are derived from it."""
+    the re-run choice are derived from it. `acknowledged` has the results that make the delivery."""
 
     job: Signed
     job_id: JobId
@@ -122,8 +122,7 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     begun: bool = False
     arrivals: tuple[Arrival, ...] = ()
     verdict: Verdict | None = None
-    result_digest: bytes = b""
-    log_digest: bytes = b""
+    acknowledged: tuple[Digest, ...] = ()
     error: str = ""
     detail: str = ""
     cancel_acks: tuple[Signed, ...] = ()
@@ -168,7 +167,7 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def order(self) -> tuple[RosterEntry, ...]:
         assert self.roster is not None
-        return order_of(self.roster, draw_seed(self.agreement_id, self.beacon))
+        return order_of(self.roster, self.terms, draw_seed(self.agreement_id, self.beacon))
 
     @property
     def current(self) -> Round:
@@ -210,8 +209,8 @@ def agreement_id_of(body: bytes) -> Digest:
 
 
 @lru_cache(maxsize=256)
-def order_of(roster: Roster, seed: Digest) -> tuple[RosterEntry, ...]:
-    return draw_order(roster, seed)
+def order_of(roster: Roster, terms: Agreement, seed: Digest) -> tuple[RosterEntry, ...]:
+    return agreed_order(roster, terms, seed)
 
 
 class Matched(msgspec.Struct, frozen=True):

@@ -40,12 +40,12 @@ def openings(current: Round) -> dict[NodeId, Opening]:
     return {member: found[member] for member in listed if member in found}
 
 
-def delivery_ack(state: JobState) -> DeliveryAck:
+def delivery_ack(state: JobState, result: Digest) -> DeliveryAck:
     return DeliveryAck(
         network=state.terms.network,
         agreement=state.agreement_id,
         round=state.current.number,
-        result_digest=Digest(state.result_digest),
+        result_digest=result,
     )
 
 
@@ -56,8 +56,7 @@ def own_statements(state: JobState) -> tuple[Value, ...]:
     for past in state.rounds:
         said.extend(assignment(state, past, slot.member) for slot in past.slots)
         said.extend(statement for statement in (past.close, past.abort) if statement is not None)
-    if state.result_digest:
-        said.append(delivery_ack(state))
+    said.extend(delivery_ack(state, result) for result in state.acknowledged)
     return tuple(said)
 
 

@@ -8,14 +8,15 @@ from __future__ import annotations
 from quorate.errors import PolicyRefused
 from quorate.model.demands import Level
 from quorate.model.job import JobCore
+from quorate.model.offer import TierPrice
 from quorate.privacy.tier import JobKeys, Tier
 from quorate.privacy.tiers.open import OPEN
 from quorate.privacy.tiers.sealed import SEALED
+from quorate.privacy.tiers.shares import SHARES
 
-TIERS = (OPEN, SEALED)
+TIERS = (OPEN, SEALED, SHARES)
 PLANNED = {
     "split": "the provider would see activations of a part of a model",
-    "shares": "no single provider would see the data",
     "enclave": "the data would be open inside attested hardware only",
 }
 """A quote lists these as not built, until they are in `TIERS`."""
@@ -24,6 +25,12 @@ PLANNED = {
 def tier_of(core: JobCore) -> Tier:
     """The tier of a job. Raises PolicyRefused if it is not built."""
     return tier_named(core.privacy_level, core.privacy)
+
+
+def tier_prices(capabilities: tuple[str, ...], per_mille: int) -> tuple[TierPrice, ...]:
+    """What an offer with these capabilities says about tiers."""
+    served = (tier for tier in TIERS if tier.capability in capabilities)
+    return tuple(TierPrice(word, per_mille) for tier in served for word in tier.privacy)
 
 
 def tier_of_keys(keys: JobKeys | None) -> Tier:

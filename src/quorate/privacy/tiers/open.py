@@ -39,6 +39,7 @@ class OpenOwner(OwnerSide):
             core=core_with(CoreKeys()),
             input_digest=blob_digest(plaintext),
             input_bytes=len(plaintext),
+            parts=(),
             pedersen=b"",
             salted=b"",
             key_commitment=b"",
@@ -46,9 +47,9 @@ class OpenOwner(OwnerSide):
             ownership_proof=b"",
         )
         body = encode(job)
-        return SealedJob(job, JobId(body_digest("job", body)), body, plaintext, None)
+        return SealedJob(job, JobId(body_digest("job", body)), body, (plaintext,), None)
 
-    def wrap(self, job: Job, keys: JobKeys, agreement: Digest, offer: Offer) -> bytes:
+    def wrap(self, job: Job, keys: JobKeys, agreement: Digest, offer: Offer, number: int) -> bytes:
         return b""
 
     def opener(self, outcome: Outcome, keys: JobKeys | None) -> OpenCopy:

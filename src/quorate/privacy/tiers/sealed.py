@@ -9,6 +9,7 @@ If something does not open, the status is `input_unopenable`, and nobody is puni
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import NamedTuple
 
 from quorate.crypto.commitments import InputCommitment, check_input, commit_input, input_opening
 from quorate.crypto.digests import KEY_BYTES, body_digest, remembered_digest, value_digest
@@ -18,10 +19,12 @@ from quorate.crypto.ristretto import POINT_BYTES, Point
 from quorate.crypto.sealing import (
     InputSecret,
     check_out_key,
+    key_commitment,
     log_tag,
     open_from,
     open_input,
     out_key,
+    out_key_commitment,
     result_tag,
     seal_input,
     seal_to,
@@ -42,7 +45,7 @@ from quorate.crypto.wrapping import (
 from quorate.errors import BadSeal, InvalidField, PeerError, WrongKey
 from quorate.execute.engine import Execution
 from quorate.model.codec import encode
-from quorate.model.job import Job, JobCore
+from quorate.model.job import InputPart, Job, JobCore
 from quorate.model.offer import Offer
 from quorate.model.outcome import Outcome
 from quorate.model.output import Log
@@ -102,6 +105,15 @@ def output_info(job: Job, agreement: Digest, sender: NodeId, role: SealedPart) -
     )
 
 
+class HiddenInput(NamedTuple):
+    """An input as it is sent, the digest by which the job names it, and the owner's secret."""
+
+    secret: InputSecret
+    digest: Digest
+    blobs: tuple[bytes, ...]
+    parts: tuple[InputPart, ...] = ()
+
+
 class SealedOwner(OwnerSide):
     """Makes a new content key, salt, result key and ownership key for each job."""
 
@@ -112,24 +124,26 @@ class SealedOwner(OwnerSide):
         owner = OwnershipKey(ownership_secret)
         core = core_with(CoreKeys(result_key.public, owner.public))
         core_digest = value_digest(core)
-        sealed = seal_input(plaintext, core_digest, draw)
-        committed = commit_input(sealed.salt, plaintext)
+        sealed = self.hide(plaintext, core_digest, draw)
+        secret = sealed.secret
+        committed = commit_input(secret.salt, plaintext)
         statement = OwnershipStatement(
             job_core=core_digest,
             commitment=committed.pedersen,
-            key_commitment=sealed.key_commitment,
-            ciphertext=sealed.ciphertext_digest,
+            key_commitment=key_commitment(secret.content_key, core_digest),
+            ciphertext=sealed.digest,
             owner=owner.public,
         )
         job = Job(
             core=core,
-            input_digest=sealed.ciphertext_digest,
-            input_bytes=len(sealed.ciphertext),
+            input_digest=sealed.digest,
+            input_bytes=max(map(len, sealed.blobs)),
+            parts=sealed.parts,
             pedersen=committed.pedersen,
             salted=committed.salted,
-            key_commitment=sealed.key_commitment,
-            out_key_commitment=sealed.out_key_commitment,
-            ownership_proof=prove(statement, input_opening(sealed.salt, plaintext), owner, draw(KEY_BYTES)),
+            key_commitment=statement.key_commitment,
+            out_key_commitment=out_key_commitment(out_key(secret.content_key)),
+            ownership_proof=prove(statement, input_opening(secret.salt, plaintext), owner, draw(KEY_BYTES)),
         )
         body = encode(job)
         keys = JobKeys(
@@ -138,14 +152,22 @@ class SealedOwner(OwnerSide):
             result_key=result_key.to_bytes(),
             ownership_secret=ownership_secret,
         )
-        return SealedJob(job, JobId(body_digest("job", body)), body, sealed.ciphertext, keys)
+        return SealedJob(job, JobId(body_digest("job", body)), body, sealed.blobs, keys)
 
-    def wrap(self, job: Job, keys: JobKeys, agreement: Digest, offer: Offer) -> bytes:
+    def hide(self, plaintext: bytes, core: Digest, draw: RandomBytes) -> HiddenInput:
+        sealed = seal_input(plaintext, core, draw)
+        return HiddenInput(sealed.secret, sealed.ciphertext_digest, (sealed.ciphertext,))
+
+    def secret_for(self, keys: JobKeys, number: int) -> bytes:
+        """What the wrap of a member holds."""
+        return keys.secret.to_bytes()
+
+    def wrap(self, job: Job, keys: JobKeys, agreement: Digest, offer: Offer, number: int) -> bytes:
         """The wrap is empty if the member's own key is unusable. That member then refuses the job, and the
         next of the draw takes its place."""
         try:
             info = input_info(job, agreement, offer.provider, offer.seal_key)
-            return wrap(offer.seal_key, keys.secret.to_bytes(), info)
+            return wrap(offer.seal_key, self.secret_for(keys, number), info)
         except BadSeal:
             return b""
 

@@ -238,7 +238,7 @@ class LedgerKeeper(Role, ABC):
     def _standing(self) -> Standing:
         now = self.node.ports.clock.now_ms()
         entries = [
-            StandingEntry(provider=provider, operator=account.operator, offer=offer, reputation=account.score)
+            StandingEntry(provider, account.operator, account.neighbourhood, offer, account.score)
             for provider, account in sorted(self.state.accounts.items())
             if not is_absent(account, now)
             for offer in account.offers

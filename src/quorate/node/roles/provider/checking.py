@@ -3,20 +3,18 @@ protocol."""
 
 from __future__ import annotations
 
-from quorate.cohort.selection import draw_order, draw_seed, wrapped_members
 from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import QuorateError
 from quorate.execute.kinds import agreed_engine
 from quorate.jobs.member.lease import LeaseState
 from quorate.mail.postbox import Postbox
-from quorate.market.fitting import misfit
+from quorate.market.fitting import broken_terms, misfit
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import decode
 from quorate.model.offer import Offer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Millis
 from quorate.privacy.tiers import tier_of
-from quorate.verify.methods import method_of
 
 
 def refusal_of(state: LeaseState, offer: Offer, lineage: Lineage, postbox: Postbox, now_ms: Millis) -> str:
@@ -55,8 +53,9 @@ def _escrow(state: LeaseState, offer: Offer, lineage: Lineage, postbox: Postbox)
     mine = next((entry for entry in brief.roster.entries if entry.provider == offer.provider), None)
     if mine is None:
         return "not in the roster"
-    order = draw_order(brief.roster, draw_seed(state.agreement_id, event.beacon))
-    if offer.provider not in wrapped_members(order, method_of(terms.proof).places, terms.rounds, terms.reserves):
+    if found := broken_terms(state.job, terms, brief.roster):
+        return found.sentence[:120]
+    if offer.provider not in state.members:
         return "not drawn"
     return ""
 

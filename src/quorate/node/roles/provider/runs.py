@@ -78,13 +78,13 @@ class Runs:
         try:
             async with program.reading:
                 modules = program.modules = program.modules or await self._modules(state)
-            blob = await self._held.sound(job.input_digest, state.node)
+            blob = await self._held.sound(job.input_of(state.number), state.node)
         except TooLarge as fault:
             return Ended(lease.Unopenable(named(fault)))
         further = await self._further(state, kind)
         if modules is None or blob is None or further is None:
             return Ended(lease.Unopenable("blob_missing"))
-        place = Place(self._node.node_id, state.agreement_id, self._seal_key)
+        place = Place(self._node.node_id, state.agreement_id, self._seal_key, state.number)
         try:
             opened = tier.open(job, place, state.order.wrap, blob)
             guest = guest_of(job.core, opened.plaintext, modules, further)

@@ -25,6 +25,7 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import DAY_MS, Digest, Fuel, MicroCredits, Millis, NodeId
 from quorate.node.config import NodeConfig
 from quorate.node.roles.provider.memory import memory_for_a_guest, power_of_two_in
+from quorate.privacy.tiers import tier_prices
 
 log = logging.getLogger("quorate.node")
 
@@ -93,6 +94,7 @@ async def measured_offer(
             per_mega_fuel_micro=MicroCredits(config.per_mega_fuel_micro),
             attempt_micro=MicroCredits(config.attempt_micro),
         ),
+        tiers=tier_prices(shown.capabilities, config.tier_per_mille),
         seal_key=seal_public,
         engine=shown.engine_version,
         capabilities=shown.capabilities,

@@ -27,7 +27,9 @@ def job_ageing(trade: Trade) -> Ageing[JobState]:
 def _needs(state: JobState) -> Needs:
     copies = (digest for arrival in state.arrivals for digest in (arrival.result_digest, arrival.log_digest))
     given = (digest for _, digest in blobs_of(state.value))
-    return Needs((*given, *copies), state.cancel_acks)
+    slots = state.current.slots if state.rounds and state.terms.is_joint else ()
+    logs = (slot.opening.body.log_digest for slot in slots if slot.opening)
+    return Needs((*given, *copies, *logs), state.cancel_acks)
 
 
 def _receipt_needs(trade: Trade, state: JobState) -> Needs:
@@ -37,7 +39,8 @@ def _receipt_needs(trade: Trade, state: JobState) -> Needs:
         with contextlib.suppress(NoNetwork):  # the ledger names the offers of a call, and one may not have come yet
             statements.append(trade.signed_offer(offer))
     outcomes = [arrival.result_digest for arrival in state.arrivals] if state.value.core.call else []
-    return Needs(outcomes, statements, [("offer", offer) for offer in offers])
+    plans = [state.value.core.program.digest] if state.value.parts else []
+    return Needs(outcomes + plans, statements, [("offer", offer) for offer in offers])
 
 
 def _remains(state: JobState) -> bytes:

@@ -14,7 +14,7 @@ from quorate.jobs.bodies import job_of
 from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped
-from quorate.model.job import Job
+from quorate.model.job import Job, JobCore
 from quorate.model.live import StreamName
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.submission import Accepted, Await, DeployOrder, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
@@ -28,6 +28,7 @@ from quorate.node.roles.requester.ageing import RESULT_DAYS
 from quorate.node.roles.requester.data import DataDesk
 from quorate.node.roles.requester.role import Requester
 from quorate.node.turn import Turn, in_turn
+from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
 CANCEL_MS = 60_000
@@ -116,6 +117,8 @@ class JobDesk:
             for field, digest in blobs_of(job):
                 if digest not in fresh and not await self.blobs.has(digest):
                     raise InvalidField("its bytes are not here", field=field, fix="send the blob first")
+            if (tier := tier_of(job.core)).is_joint:
+                await asyncio.to_thread(tier.public.session, job.core, await self._plan(job.core))
 
     def _begin_all(self, orders: Sequence[Order], turn: Turn) -> list[JobId]:
         self._node.service.require_serving()  # it may have been drained while the orders were checked
@@ -221,8 +224,13 @@ class JobDesk:
 
     async def receipt(self, job: JobId) -> Receipt:
         state = self.state(job)
-        outcome = await self._requester.contracts.agreed_output(state) if state.value.core.call else b""
-        return views.receipt(state, self._node, self._requester.trade, outcome)
+        core = state.value.core
+        shown = await (self._requester.contracts.agreed_output(state) if core.call else self._plan(core))
+        return views.receipt(state, self._node, self._requester.trade, shown)
+
+    async def _plan(self, core: JobCore) -> bytes:
+        """The program, if its members compute together. Node and readers of the receipt check such a program."""
+        return (await self.blobs.get(core.program.digest) or b"") if tier_of(core).is_joint else b""
 
     def result(self, job: JobId) -> Outcome:
         outcome = views.result(self.state(job))

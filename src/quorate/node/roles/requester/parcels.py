@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from quorate.jobs.requester.conclude import drawn_members
+from quorate.jobs.requester.state import JobState
 from quorate.model.effects import Send
 from quorate.model.evidence import PARCEL_BYTES_MAX
-from quorate.model.job import Job
 from quorate.model.units import Digest, NodeId
 from quorate.node.turn import Turn
 from quorate.ports import Blobs
@@ -21,8 +22,13 @@ class Parcels:
         self._blobs = blobs
         self._programs_sent: set[tuple[NodeId, Digest]] = set()
 
-    def send_along(self, job: Job, briefs: Sequence[Send], turn: Turn) -> None:
-        self._send(job.input_digest, briefs, turn)
+    def send_along(self, state: JobState, briefs: Sequence[Send], turn: Turn) -> None:
+        job = state.value
+        if job.parts:
+            for digest, member in zip(job.inputs, drawn_members(state), strict=False):
+                self._send(digest, [brief for brief in briefs if brief.to == member], turn)
+        else:
+            self._send(job.input_digest, briefs, turn)
         if job.core.call:
             return  # a parcel stays in memory, and the members of a contract have to keep its program on their disks
         program = job.core.program.digest

@@ -183,7 +183,7 @@ class Requester(Role):
         job_id, kept = JobId(key), {EMPTY_BLOB}
         briefs = [effect for effect in effects if isinstance(effect, Send) and isinstance(effect.value, Brief)]
         if briefs:
-            self._parcels.send_along(self.jobs.live[key].value, briefs, turn)
+            self._parcels.send_along(self.jobs.live[key], briefs, turn)
             if not self.node.presence.departed.isdisjoint(brief.to for brief in briefs):
                 self.node.put(partial(self.jobs.tick, key))  # it said goodbye after the roster was made
         for effect in effects:

@@ -53,7 +53,7 @@ class Trade:
         self._keys = keys
         self._book = Book()
         self._reputation: dict[NodeId, int] = {}
-        self._standing: dict[Digest, str] = {}
+        self._standing: dict[Digest, tuple[str, str]] = {}
         self._promised_by: dict[Digest, NodeId] = {}
         self._weighed = Scores({}, {})
         self._weighed_ms = Millis(0)
@@ -102,7 +102,7 @@ class Trade:
         answer = decode(body, Standing)
         if answer.network == self._network and answer.height >= self.height:
             self.height, self.has_heard = answer.height, True
-            self._standing = {entry.offer: entry.operator for entry in answer.entries}
+            self._standing = {entry.offer: (entry.operator, entry.neighbourhood) for entry in answer.entries}
             self._promised_by = {entry.offer: entry.provider for entry in answer.entries}
             self._reputation = {entry.provider: entry.reputation for entry in answer.entries}
 
@@ -135,9 +135,8 @@ class Trade:
         asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
         listings = self._live(now_ms)
         found = match(asked, listings, self._weights(jobs, now_ms))
-        return quoted(
-            asked, found, {listing.offer.provider: listing.offer for listing in listings}, request.colluders_per_mille
-        )
+        offers = {listing.offer.provider: listing.offer for listing in listings}
+        return quoted(asked, found, offers, request.colluders_per_mille, request.program)
 
     def _request(self, job: Job, job_id: JobId, seed: Digest, now_ms: Millis) -> MatchRequest:
         return MatchRequest(
@@ -188,6 +187,7 @@ def _as_if(request: QuoteRequest) -> Job:
         core=request.core,
         input_digest=Digest(bytes(32)),
         input_bytes=0,
+        parts=(),
         pedersen=filled,
         salted=filled,
         key_commitment=filled,

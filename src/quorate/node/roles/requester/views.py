@@ -95,8 +95,8 @@ def error_of(state: JobState) -> QuorateError:
     return kind(state.detail or state.state, field="job", fix=ADVICE.get(state.error, ""))
 
 
-def receipt(state: JobState, node: Shell, trade: Trade, outcome: bytes) -> Receipt:
-    """The receipt of the job: all signed statements, the keys and stamps to verify them, and the outcome of a call."""
+def receipt(state: JobState, node: Shell, trade: Trade, shown: bytes) -> Receipt:
+    """The receipt of the job: all signed statements, the keys and stamps to verify them, and the bytes `shown`."""
     if state.agreement_signed is None or state.roster is None or state.escrow is None or not state.ended_ms:
         raise NotFinished(
             "a receipt exists only after the job has ended, and only if money was reserved for it",
@@ -119,7 +119,7 @@ def receipt(state: JobState, node: Shell, trade: Trade, outcome: bytes) -> Recei
             postbox.stamps.of(quoted),
             node.lineage.handovers,
         ),
-        outcome=outcome,
+        shown=shown,
     )
 
 

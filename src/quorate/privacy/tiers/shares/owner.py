@@ -1,0 +1,48 @@
+"""The client splits the input, seals each part under a key of its own, and gives each key to one place."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import combinations
+
+import msgspec
+
+from quorate.crypto.digests import KEY_BYTES
+from quorate.crypto.sealing import SALT_BYTES, InputSecret
+from quorate.crypto.signing import RandomBytes
+from quorate.model.codec import decode
+from quorate.model.plan import Plan
+from quorate.model.units import Digest
+from quorate.privacy.tier import Dealing, JobKeys, PlanInputs
+from quorate.privacy.tiers.sealed import HiddenInput, SealedOwner
+from quorate.privacy.tiers.shares import parts
+
+
+class SharesOwner(SealedOwner):
+    def hide(self, plaintext: bytes, core: Digest, draw: RandomBytes) -> HiddenInput:
+        """Each call deals fresh shares, so the shares of two attempts never fit together."""
+        secret = InputSecret(draw(KEY_BYTES), draw(SALT_BYTES))
+        dealt = _dealt(msgspec.msgpack.decode(plaintext, type=PlanInputs), parts.deal_seed(secret.content_key))
+        sealed = (parts.seal_part(secret.content_key, number, part, core) for number, part in enumerate(dealt, 1))
+        named, blobs = zip(*sealed, strict=True)
+        return HiddenInput(secret, parts.parts_digest(named), blobs, named)
+
+    def secret_for(self, keys: JobKeys, number: int) -> bytes:
+        return parts.member_secret(keys.secret.content_key, number)
+
+    def dealing(self, keys: JobKeys, blobs: Sequence[bytes] = ()) -> Dealing:
+        key = keys.secret.content_key
+        seeds = {pair: parts.pair_seed(key, *pair) for pair in combinations(parts.NUMBERS, 2)}
+        opened = (parts.opened_with(keys.job, at, self.secret_for(keys, at), blob) for at, blob in enumerate(blobs, 1))
+        return Dealing(parts.deal_seed(key), seeds, tuple(part.plaintext for part in opened))
+
+
+def _dealt(given: PlanInputs, seed: bytes) -> Sequence[bytes]:
+    # Every node imports the tiers, and only a client that deals needs numpy.
+    import numpy as np
+
+    from quorate.mpc.dealing import deal
+
+    plan = decode(given.plan, Plan)
+    pairs = zip(given.arrays, plan.inputs, strict=True)
+    return deal(plan, [np.frombuffer(data, "<i8").reshape(named.shape) for data, named in pairs], seed)

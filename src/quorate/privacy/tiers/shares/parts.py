@@ -1,0 +1,71 @@
+"""The three parts of an input, and the secrets that open them.
+
+All secrets of a job grow from its content key, which never leaves the client. The wrap of a member has five of them:
+the key and the salt of its part, the key of the votes, and the seed that it shares with each peer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from io import BytesIO
+
+from quorate.crypto.commitments import salted
+from quorate.crypto.digests import KEY_BYTES, digest, hkdf, remembered_digest
+from quorate.crypto.sealing import InputSecret, check_out_key, open_input, out_key, seal_input
+from quorate.crypto.wrapping import unwrap
+from quorate.errors import BadCommitment, BadSeal
+from quorate.model.job import PARTS, InputPart, Job
+from quorate.model.units import Digest
+from quorate.privacy.tier import OpenedInput, Place
+from quorate.privacy.tiers.sealed import input_info
+
+NUMBERS = range(1, PARTS + 1)
+SECRET_BYTES = 5 * KEY_BYTES
+
+
+def deal_seed(content_key: bytes) -> bytes:
+    return hkdf(content_key, "shares deal")
+
+
+def pair_seed(content_key: bytes, one: int, other: int) -> bytes:
+    return hkdf(content_key, f"shares pair {min(one, other)} {max(one, other)}")
+
+
+def _key_and_salt(content_key: bytes, number: int) -> bytes:
+    return hkdf(content_key, f"shares part {number}", 2 * KEY_BYTES)
+
+
+def member_secret(content_key: bytes, number: int) -> bytes:
+    seeds = (pair_seed(content_key, number, peer) for peer in NUMBERS if peer != number)
+    return b"".join((_key_and_salt(content_key, number), out_key(content_key), *seeds))
+
+
+def seal_part(content_key: bytes, number: int, plain: bytes, core: Digest) -> tuple[InputPart, bytes]:
+    """`content_key` is new for each job, so each derived key seals once."""
+    sealed = seal_input(plain, core, BytesIO(_key_and_salt(content_key, number)).read)
+    size, commitment = len(sealed.ciphertext), salted(sealed.salt, plain)
+    return InputPart(sealed.ciphertext_digest, size, commitment, sealed.key_commitment), sealed.ciphertext
+
+
+def parts_digest(parts: Sequence[InputPart]) -> Digest:
+    rows = (part.digest + part.size_bytes.to_bytes(8, "big") + part.salted + part.key_commitment for part in parts)
+    return digest("input parts", *rows)
+
+
+def open_part(job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
+    """Raises BadSeal or BadCommitment unless wrap and blob are those of this place."""
+    info = input_info(job, place.agreement, place.member, place.seal_key.public)
+    return opened_with(job, place.number, unwrap(place.seal_key, wrapped, info), blob)
+
+
+def opened_with(job: Job, number: int, secrets: bytes, blob: bytes) -> OpenedInput:
+    if len(secrets) != SECRET_BYTES:
+        raise BadSeal(f"{len(secrets)} bytes", field="wrapped secret", limit=f"{SECRET_BYTES} bytes")
+    key, salt, tag_key, *seeds = (secrets[at : at + KEY_BYTES] for at in range(0, SECRET_BYTES, KEY_BYTES))
+    part, secret = job.parts[number - 1], InputSecret(key, salt)
+    plain = open_input(blob, secret, remembered_digest(job.core), part.key_commitment)
+    check_out_key(tag_key, Digest(job.out_key_commitment))
+    if salted(salt, plain) != part.salted:
+        raise BadCommitment("not of this part", field="salted")
+    peers = (peer for peer in NUMBERS if peer != number)
+    return OpenedInput(plain, secret, tag_key, dict(zip(peers, seeds, strict=True)))
