@@ -27,9 +27,9 @@ VENV = ROOT / ".venv"
 STAMP = VENV / "quorate-setup.json"
 LOG = VENV / "setup.log"
 LEVELS = {
-    "base": ["requirements.lock"],
-    "dev": ["requirements-dev.lock"],
-    "guests": ["requirements-dev.lock", "requirements-guests.lock"],
+    "base": ["requirements.lock", "requirements-shares.lock"],
+    "dev": ["requirements-dev.lock", "requirements-shares.lock"],
+    "guests": ["requirements-dev.lock", "requirements-shares.lock", "requirements-guests.lock"],
 }
 PYTHON_MIN = (3, 11)
 PIP_PYTHON_OPTION = (22, 3)  # the first pip that can install into another environment

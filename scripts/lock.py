@@ -1,7 +1,8 @@
-"""Write the three lock files: every package of every install, with the hashes of its files.
+"""Write the four lock files: every package of every install, with the hashes of its files.
 
     requirements.lock          what a user needs: the base install and the build backend
     requirements-dev.lock      the above and what the tests and checks need
+    requirements-shares.lock   the extra `shares`, which a checkout always installs
     requirements-guests.lock   large, so apart: compilers, libraries to compare with, schemas, Ray, an S3 server
 
 The lock files name no package index, so they work behind any mirror. They are universal: one file serves
@@ -43,6 +44,7 @@ def requirements_by_lock(project: dict[str, object]) -> dict[str, list[str]]:
     return {
         "requirements.lock": base,
         "requirements-dev.lock": [*base, *extras["dev"]],
+        "requirements-shares.lock": list(extras["shares"]),
         "requirements-guests.lock": list(extras["guests"]),
     }
 
@@ -71,6 +73,8 @@ def main(arguments: list[str]) -> int:
         uv = resolver(Path(folder) / "venv")
         for name, wanted in requirements_by_lock(project).items():
             options = [] if name == "requirements.lock" else ["--constraint", "requirements.lock"]
+            if name == "requirements-guests.lock":  # both hold numpy, and they are installed together
+                options += ["--constraint", "requirements-shares.lock"]
             compile_lock(uv, ROOT / name, wanted, [*options, *arguments])
             print(f"lock: wrote {name}")
     return 0

@@ -18,6 +18,7 @@ EXTRAS = PROJECT["project"]["optional-dependencies"]
 WANTED = {
     "requirements.lock": BASE,
     "requirements-dev.lock": [*BASE, *EXTRAS["dev"]],
+    "requirements-shares.lock": EXTRAS["shares"],
     "requirements-guests.lock": EXTRAS["guests"],
 }
 HEAVY = {"ziglang", "numpy", "onnxruntime"}
@@ -61,6 +62,7 @@ def test_the_lock_has_what_is_asked_for(name: str) -> None:
 def test_the_locks_agree() -> None:
     base, dev = versions("requirements.lock"), versions("requirements-dev.lock")
     assert {package: dev.get(package) for package in base} == base
+    assert versions("requirements-shares.lock")["numpy"] == versions("requirements-guests.lock")["numpy"]
 
 
 @pytest.mark.parametrize("name", WANTED)
@@ -79,6 +81,6 @@ def test_what_is_large_is_not_in_the_lock_of_users_and_tests() -> None:
 
 def test_every_dependency_has_its_reason() -> None:
     record = (ROOT / "docs" / "adr" / "0001-dependencies.md").read_text()
-    names = [Requirement(text).name for text in [*BASE, *EXTRAS["dev"], *EXTRAS["guests"]]]
+    names = [Requirement(text).name for text in [*BASE, *EXTRAS["dev"], *EXTRAS["shares"], *EXTRAS["guests"]]]
     unexplained = [name for name in names if not re.search(rf"^\| {re.escape(name)} \|", record, re.MULTILINE)]
     assert unexplained == []

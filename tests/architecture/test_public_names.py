@@ -15,7 +15,7 @@ import quorate
 NAMES_MAX = 25
 OPTIONAL = {  # the extras, by the name under which they are imported
     "alembic", "dcap_qvl", "dp_accounting", "nats", "numpy", "obstore", "onnx", "onnxruntime", "opentelemetry.sdk",
-    "pqcrypto", "psycopg", "sqlalchemy", "strawberry", "tokenizers", "ziglang",
+    "numba", "pqcrypto", "pyarrow", "psycopg", "sqlalchemy", "strawberry", "tokenizers", "ziglang",
 }  # fmt: skip
 FOR_TESTS = {"hypothesis", "importlinter", "mypy", "pytest"}
 FOR_DOORS = {"fastapi", "starlette", "uvicorn", "zenoh"}

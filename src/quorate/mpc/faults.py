@@ -1,0 +1,29 @@
+"""How a computation on shares fails. This file needs no numpy, so a node can import it."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from quorate.errors import PeerError
+
+AbortReason = Literal["part", "shares", "message", "opening", "product", "gone"]
+SENTENCES: dict[AbortReason, str] = {
+    "part": "the client's part does not fit the plan",
+    "shares": "the client's shares do not fit together, or a party lied about its share",
+    "message": "a party sent a message of the wrong size, or a number outside the field",
+    "opening": "the three shares of an opened value do not fit together",
+    "product": "the check of the products failed: a party lied",
+    "gone": "another party has stopped",
+}
+
+
+class Abort(PeerError):
+    """A party stops. The sentence holds nothing that depends on the data."""
+
+    def __init__(self, reason: AbortReason) -> None:
+        super().__init__(SENTENCES[reason])
+        self.reason = reason
+
+
+class NoHonestPair(PeerError):
+    """No two shares of a result fit the result's key."""
