@@ -115,6 +115,8 @@ def _read(path: Path) -> bytes:
 def print_report(report: ReceiptCheck, source: str) -> None:
     """Prints the outcome first, then the steps and the trust list."""
     render.console().print(report.line, style=f"bold {COLOURS[report.outcome]}", soft_wrap=True)
+    for sentence in report.session:
+        render.say_wrapped(sentence)
     if report.network:
         render.say(f"network    {report.network}" + (f" (pinned by {source})" if source else " (not pinned)"))
         render.say(f"job        {report.job}")
@@ -127,7 +129,8 @@ def print_report(report: ReceiptCheck, source: str) -> None:
     if report.trust:
         render.title("What you still trust")
         for sentence in report.trust:
-            render.say_wrapped(sentence)
+            if sentence not in report.session:
+                render.say_wrapped(sentence)
     for line in report.notes:
         render.note(f"note: {line}")
     if report.outcome == "unauthenticated" and not source:

@@ -18,6 +18,7 @@ from quorate.client.keyring import USER
 from quorate.client.live import Live
 from quorate.client.results import Result
 from quorate.client.sealing import Parties
+from quorate.client.shares.attempts import ATTEMPTS, OnSubmitted
 from quorate.language.state import EMPTY_STATE
 from quorate.model.admission_views import (
     USUAL_MINUTES,
@@ -93,6 +94,12 @@ class Quorate:
 
     def submit(self, draft: Draft, key: str = "") -> str:
         return self._run(self._client.submit(draft, key))
+
+    def run(self, draft: Draft, attempts: int = ATTEMPTS, submitted: OnSubmitted | None = None) -> Result:
+        return self._run(self._client.run(draft, attempts, submitted))
+
+    def operators_of(self, job: str) -> tuple[str, ...]:
+        return self._client.operators_of(job)
 
     def submit_many(self, drafts: Sequence[Draft]) -> tuple[str, ...]:
         return self._run(self._client.submit_many(drafts))

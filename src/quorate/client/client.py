@@ -31,13 +31,15 @@ from quorate.client.keyring import USER, Keyring
 from quorate.client.live import Live, LiveReader
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
-from quorate.client.sealing import Parties, quoted_core
+from quorate.client.sealing import Parties
+from quorate.client.shares.attempts import ATTEMPTS, OnSubmitted, attempted
+from quorate.client.shares.sessions import OwnSessions
 from quorate.client.submitting import Submitter
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.doors import verbs
 from quorate.doors.problems import error_named
 from quorate.doors.verbs import JobName, Newest, digest_named, require_job_id
-from quorate.errors import BadCommitment, InvalidField, MissingKey, NoNetwork, PolicyRefused, QuorateError, WorldError
+from quorate.errors import BadCommitment, MissingKey, NoNetwork, PolicyRefused, QuorateError, WorldError
 from quorate.execute.declared import contract_of
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.guard import CONTRACTS
@@ -60,9 +62,9 @@ from quorate.model.leaving import DepartureView, ServiceView
 from quorate.model.money import AccountView, Move
 from quorate.model.network import Genesis
 from quorate.model.outcome import Outcome, Receipt
-from quorate.model.submission import Await, DeployOrder, QuoteRequest
+from quorate.model.submission import Await, DeployOrder
 from quorate.model.transaction import AskContract, ContractHead, DepositStake, TakeStake, TransferCredits
-from quorate.model.units import DIGEST_BYTES, Digest, JobId, Millis, NodeId
+from quorate.model.units import DIGEST_BYTES, Digest, JobId, NodeId
 from quorate.model.views import (
     DeploymentQuote,
     Explanation,
@@ -127,6 +129,7 @@ class Client:
         self._notary = notary
         self._draw = secrets.token_bytes
         self._data = DataSets(notary.identity, keyring, courier, secrets.token_bytes)
+        self.shares = OwnSessions(parties.network, keyring, courier)
         self._submitter = Submitter(parties, notary, keyring, courier, self._draw)
 
     async def __aenter__(self) -> Client:
@@ -144,6 +147,14 @@ class Client:
         """Seals, signs and sends the job. Returns its id once the node no longer needs this client to run it. The same
         `key` always gives the same job."""
         return (await self._submitter.submit(draft, key)).hex()
+
+    async def run(self, draft: Draft, attempts: int = ATTEMPTS, submitted: OnSubmitted | None = None) -> Result:
+        """Submits and waits. After a failed session it tries again with fresh shares: see `shares/attempts.py`."""
+        return await attempted(self, draft, attempts, submitted)
+
+    def operators_of(self, job: str) -> tuple[str, ...]:
+        """Who got the shares of a job, by the draw that this client has checked. Empty for other jobs."""
+        return self.shares.operators(_id(job))
 
     async def submit_many(self, drafts: Sequence[Draft]) -> tuple[str, ...]:
         """Submits many jobs in batches, which is faster. If a job cannot be matched, its state says so."""
@@ -263,6 +274,8 @@ class Client:
 
         try:
             keys = self._keys(view)
+            if keys and keys.job.parts:
+                return await self.shares.result(found, keys, fetch)
             if view.elements > 1:
                 return Result(found, await read_array(found, keys, fetch, view.elements))
             return Result(found, await read_output(found, keys, fetch))
@@ -284,6 +297,8 @@ class Client:
         view = await self.status(job)
         found = await self._courier.ask(verbs.result, JobName(view.job))
         keys, fetch = self._keys(view), self._courier.get
+        if keys and keys.job.parts:
+            return (b"",)  # a plan prints nothing
         if view.elements > 1:
             return await read_array_log(found, keys, fetch, view.elements)
         return ((await read_log(found, keys, fetch)).stderr,)
@@ -430,13 +445,7 @@ class Client:
     async def quote(self, draft: Draft, colluders_per_mille: int = COLLUDERS_PER_MILLE) -> Quote:
         """The price, who can read what, and the odds of a wrong result if that share of the operators colludes. The
         input is not sent."""
-        if not 0 <= colluders_per_mille <= 1000:
-            raise InvalidField(
-                str(colluders_per_mille), field="colluders", limit="0 to 1000 per mille", fix="such as 200"
-            )
-        core = quoted_core(draft, self.parties, Millis(time.time_ns() // 1_000_000))
-        shown = draft.module if draft.tier.is_joint else b""
-        return await self._courier.ask(verbs.quote, QuoteRequest(core, shown, colluders_per_mille))
+        return await self._submitter.quote(draft, colluders_per_mille)
 
     async def fit(self, draft: Draft) -> Fitted:
         """Fits what the draft leaves open to this network: see `client/drafting/defaults.py`. Raises CohortTooLarge."""

@@ -84,6 +84,8 @@ class Draft:
     left_open: frozenset[str] = frozenset()
     name: str = field(default="", repr=False)
     """For the user's list of jobs. It stays with the client."""
+    finish: bytes = field(default=b"", repr=False)
+    """What the client does with the outputs of a plan. It stays beside the job's keys."""
     data: tuple[DataUse, ...] = ()
     choices: tuple[tuple[Program, bytes], ...] = field(default=(), repr=False)
 

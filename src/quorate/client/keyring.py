@@ -5,6 +5,9 @@ this folder.
     client/jobs/<job>.key          the secrets of one private job: content key, salt, result key, ownership secret;
                                    and the job as it was signed
     client/names/<job>             the name of the job's program, which the node must not learn
+    client/plans/<job>             the plan of a job on shares, and the steps that finish its result
+    client/places/<job>            who got which of its shares, by a draw that the client has checked
+    client/shunned/<operator>      the job in which this operator gave a wrong share; delete the file to forgive it
     client/data/<name>.key         the key of one data set, the names of its files and the digests of its chunks
     client/submitted/<digest>.ref  the job that was submitted under a client key of the user
 
@@ -14,9 +17,11 @@ data set goes when its name gets other content.
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Iterable, Mapping
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 
@@ -35,12 +40,14 @@ from quorate.errors import (
 )
 from quorate.model.codec import Value, decode, encode
 from quorate.model.dataset import DataSet
-from quorate.model.units import MIB, Digest, Hash, Job32, JobId
+from quorate.model.members import is_name
+from quorate.model.units import MIB, Digest, Hash, Job32, JobId, Node
 from quorate.privacy.tier import JobKeys
 
 USER = "client"
 """The folder whose keys are used by default."""
 DATA_KEYS_BYTES_MAX = 32 * MIB
+KEPT_BYTES_MAX = 256 * MIB
 _DATA_NAME = re.compile(r"\w[\w.-]{0,47}")
 
 
@@ -64,6 +71,22 @@ class Submitted(Value, frozen=True, tag="submitted"):
 
     job: Job32
     fingerprint: Hash
+
+
+class KeptPlan(msgspec.Struct, frozen=True):
+    plan: bytes
+    finish: bytes
+
+
+class KeptPlaces(msgspec.Struct, frozen=True):
+    """The members of a session and their operators, in the order of their places."""
+
+    agreement: Hash
+    members: tuple[Node, ...]
+    operators: tuple[str, ...]
+
+
+_Kept = TypeVar("_Kept", KeptPlan, KeptPlaces)
 
 
 class Keyring:
@@ -103,13 +126,46 @@ class Keyring:
         except MissingKey:
             return ""
 
+    def save_plan(self, job: JobId, kept: KeptPlan) -> None:
+        write_secret(self._folder / "plans" / job.hex(), msgspec.msgpack.encode(kept), KEPT_BYTES_MAX)
+
+    def plan(self, job: JobId) -> KeptPlan:
+        return self._kept("plans", job, KeptPlan)
+
+    def save_places(self, job: JobId, kept: KeptPlaces) -> None:
+        """Raises PolicyRefused for a second draw of the job: in it, a member could get a second share."""
+        try:
+            write_secret(self._folder / "places" / job.hex(), msgspec.msgpack.encode(kept))
+        except PolicyRefused:
+            if self.places(job) != kept:
+                raise PolicyRefused("the job was drawn twice", field="draws", fix="check node and ledger") from None
+
+    def places(self, job: JobId) -> KeptPlaces:
+        return self._kept("places", job, KeptPlaces)
+
+    def _kept(self, folder: str, job: JobId, kind: type[_Kept]) -> _Kept:
+        path = self._folder / folder / job.hex()
+        try:
+            return msgspec.msgpack.decode(read_secret(path, KEPT_BYTES_MAX), type=kind)
+        except (msgspec.MsgspecError, UnicodeDecodeError):
+            raise WrongKey(f"{path} is damaged", field="key", fix="restore it from a copy") from None
+
+    def shun(self, operator: str, job: JobId) -> None:
+        if is_name(operator):
+            with contextlib.suppress(PolicyRefused):  # it is shunned already
+                write_secret(self._folder / "shunned" / operator, f"{job.hex()}\n".encode())
+
+    def shunned(self) -> set[str]:
+        return {path.name for path in (self._folder / "shunned").glob("*") if is_name(path.name)}
+
     def has(self, job: JobId) -> bool:
         return self._job_path(job).exists()
 
     def drop(self, job: JobId) -> None:
         """Deletes the keys of a job that was refused before anyone took it."""
         self._job_path(job).unlink(missing_ok=True)
-        (self._folder / "names" / job.hex()).unlink(missing_ok=True)
+        for folder in ("names", "plans"):
+            (self._folder / folder / job.hex()).unlink(missing_ok=True)
 
     def claim(self, key: str) -> ProcessLock:
         """Locks `key`, so that no other process of this user submits under it. The lock ends when it is released or

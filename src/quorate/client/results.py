@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from hmac import compare_digest
+from typing import Any
 
 from quorate.client.elements import Element, by_path, elements_of
 from quorate.crypto.digests import EMPTY_BLOB
@@ -16,6 +17,7 @@ from quorate.errors import (
     BadCommitment,
     BadSeal,
     InvalidField,
+    JobFailed,
     MalformedBytes,
     NotFinished,
     PeerError,
@@ -36,7 +38,11 @@ FetchBlob = Callable[[Digest], Awaitable[bytes]]
 
 class Result:
     """The result of a job: the `outcome` that the node reported, and the output that was opened here. `status` says how
-    the program ended, as the members agreed (`success`, `nonzero_exit`, `out_of_fuel` ...)."""
+    the program ended, as the members agreed (`success`, `nonzero_exit`, `out_of_fuel` ...). For a job on shares,
+    `operators` have computed it, and those in `wrong` gave a share that did not fit."""
+
+    operators: tuple[str, ...] = ()
+    wrong: tuple[str, ...] = ()
 
     def __init__(self, outcome: Outcome, opened: Output | ArrayOutcome | QuorateError) -> None:
         self.outcome = outcome
@@ -67,6 +73,17 @@ class Result:
         """What the program wrote to standard output, or returned. Raises MissingKey, WrongKey, or PeerError if no copy
         is good. Raises InvalidField for an array: use `elements` there."""
         return self._output().stdout
+
+    def arrays(self) -> tuple[Any, ...]:
+        """The outputs of a plan, as numpy arrays of integers. Raises the errors of `decrypt`."""
+        self._any_output()
+        if self.status != "success":
+            raise JobFailed(f"the program ended with {self.status.replace('_', ' ')}", field="job")
+        raise InvalidField("the job did not run on shares", field="result", fix="use decrypt()")
+
+    def value(self) -> Any:
+        """What the function of a job on shares has returned. Raises the errors of `arrays`."""
+        return self.arrays()
 
     def files(self) -> dict[str, bytes]:
         """The files that the program made or changed, by their paths. Raises the errors of `decrypt`."""

@@ -12,20 +12,24 @@ import contextlib
 import time
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+
+import msgspec
 
 from quorate.client.courier import Courier
 from quorate.client.draft import Draft
-from quorate.client.draws import Notary
-from quorate.client.keyring import Keyring
-from quorate.client.sealing import Parties, seal, wraps_of
+from quorate.client.draws import Drawn, Notary
+from quorate.client.keyring import KeptPlaces, KeptPlan, Keyring
+from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
 from quorate.doors import verbs
 from quorate.doors.problems import error_named
 from quorate.doors.verbs import JobName, NamedBlob
 from quorate.errors import IdempotencyConflict, InvalidField, PeerError, QuorateError, UnknownJob, UserError, WorldError
+from quorate.model.demands import OPERATORS_MAX
 from quorate.model.job import Job
-from quorate.model.submission import Accepted, Await, Draws, JobIds, JobWraps, Order, Submission, Wraps
+from quorate.model.submission import Accepted, Await, Draws, JobIds, JobWraps, Order, QuoteRequest, Submission, Wraps
 from quorate.model.units import KIB, MIB, Digest, JobId, Millis
-from quorate.model.views import Ids, JobView
+from quorate.model.views import Ids, JobView, Quote
 from quorate.privacy.tier import JobKeys, SealedJob
 
 BATCH_JOBS = 64
@@ -134,7 +138,32 @@ class Submitter:
             return None
         return job
 
+    async def quote(self, draft: Draft, colluders_per_mille: int) -> Quote:
+        if not 0 <= colluders_per_mille <= 1000:
+            limit = "0 to 1000 per mille"
+            raise InvalidField(str(colluders_per_mille), field="colluders", limit=limit, fix="such as 200")
+        core = quoted_core(self._wary(draft), self._parties, Millis(time.time_ns() // 1_000_000))
+        draft.tier.public.require_options(core)
+        shown = draft.module if draft.tier.is_joint else b""
+        return await self._courier.ask(verbs.quote, QuoteRequest(core, shown, colluders_per_mille))
+
+    def _wary(self, draft: Draft) -> Draft:
+        """Who has given a wrong share gets no more shares, unless the user names the operators."""
+        if not draft.tier.is_joint or draft.demands.operators:
+            return draft
+        shunned = dict.fromkeys((*draft.demands.shunned, *sorted(self._keyring.shunned())))
+        return replace(draft, demands=msgspec.structs.replace(draft.demands, shunned=tuple(shunned)[:OPERATORS_MAX]))
+
+    async def _require_members(self, draft: Draft) -> None:
+        """Refuses a job that cannot get the operators that it needs, before anything of its input is sent."""
+        quoted = await self.quote(draft, 0)
+        if quoted.error:
+            raise error_named(quoted.error, quoted.detail)
+
     async def _send_batch(self, drafts: Sequence[Draft], key: str, wait_ms: int = 0) -> Accepted:
+        for draft in drafts:
+            if draft.tier.is_joint or draft.demands.operators:
+                await self._require_members(draft)
         sealed = await asyncio.to_thread(self._seal_all, drafts)
         if key:
             self._keyring.remember(key, sealed[0].job_id, drafts[0].fingerprint)
@@ -161,12 +190,15 @@ class Submitter:
     def _seal_all(self, drafts: Sequence[Draft]) -> list[SealedJob]:
         """Seals the drafts and saves their keys to disk."""
         now = Millis(time.time_ns() // 1_000_000)
-        sealed = [seal(draft, self._parties, now, self._draw) for draft in drafts]
+        sealed = [seal(self._wary(draft), self._parties, now, self._draw) for draft in drafts]
         fresh = {each.job_id: (each.job, each.keys) for each in sealed if each.keys is not None}
         if fresh:
             self._keyring.save(keys for _, keys in fresh.values())
         if names := {each.job_id: draft.name for each, draft in zip(sealed, drafts, strict=True) if draft.name}:
             self._keyring.save_names(names)
+        for each, draft in zip(sealed, drafts, strict=True):
+            if each.job.parts:
+                self._keyring.save_plan(each.job_id, KeptPlan(draft.module, draft.finish))
         self._fresh |= fresh
         return sealed
 
@@ -271,10 +303,16 @@ class Submitter:
             try:
                 fresh = self._fresh.pop(job, None)
                 value, keys = fresh or self._loaded(job)
-                wraps.append(wraps_of(value, keys, self._notary.check(draw, evidence, value, job)))
+                wraps.append(self._wraps(value, keys, self._notary.check(draw, evidence, value, job)))
             except QuorateError as fault:
                 faults[job] = fault
         return wraps, faults
+
+    def _wraps(self, job: Job, keys: JobKeys, drawn: Drawn) -> JobWraps:
+        if job.parts:
+            members = tuple(offer.provider for offer in drawn.offers)
+            self._keyring.save_places(keys.job_id, KeptPlaces(drawn.agreement, members, drawn.operators))
+        return wraps_of(job, keys, drawn)
 
     def _loaded(self, job: JobId) -> tuple[Job, JobKeys]:
         keys = self._keyring.load(job)

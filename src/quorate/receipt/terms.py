@@ -92,7 +92,7 @@ def check_job(exam: Exam) -> str:
     tier_of(core).public.verify(job)
     session = tier_of(core).public.session(core, exam.receipt.program)
     require(session is not None or not exam.receipt.program, "it shows a program that nothing checks")
-    return f"{core.privacy_level} job {exam.job_id.hex()} of {short(core.requester)}"
+    return f"{' '.join(core.privacy) or core.privacy_level} job {exam.job_id.hex()} of {short(core.requester)}"
 
 
 def check_agreement(exam: Exam) -> str:

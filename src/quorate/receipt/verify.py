@@ -37,6 +37,7 @@ from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.exam import Exam, StepFailed, require
 from quorate.receipt.rounds import check_ballots, check_delivery, check_members, check_verdict
+from quorate.receipt.session import session_lines
 from quorate.receipt.settlement import PENDING, check_settlement
 from quorate.receipt.terms import (
     check_agreement,
@@ -69,7 +70,7 @@ class StepResult(msgspec.Struct, frozen=True):
 class ReceiptCheck(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a check. `step` is the number of the step that failed, or -1. Show `line` first. `accepted` says
     whether the job has a result, by this receipt or by the word of the ledger. `given` is what the program
-    could use beside its input."""
+    could use beside its input. `session` has the lines of `trust` about members that computed together."""
 
     outcome: Finding
     step: int
@@ -82,6 +83,7 @@ class ReceiptCheck(msgspec.Struct, frozen=True, kw_only=True):
     settled: bool = False
     height: int = 0
     given: tuple[str, ...] = ()
+    session: tuple[str, ...] = ()
     simulated: tuple[str, ...] = ()
     trust: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
@@ -178,6 +180,7 @@ def _consistent(exam: Exam, pins: Pins, steps: tuple[StepResult, ...], now_ms: M
         settled=settlement is not None,
         height=decode(proven.checkpoints[0].body, Checkpoint).height,
         given=exam.job.core.program.given,
+        session=session_lines(exam),
         simulated=simulated,
         trust=exam.receipt.trust,
         notes=_notes(exam, now_ms),

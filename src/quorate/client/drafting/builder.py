@@ -29,7 +29,7 @@ from quorate.errors import (
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.linking import import_name
 from quorate.model import job as model
-from quorate.model.demands import Demands, ProofMethod, Timeouts
+from quorate.model.demands import Demands, ProofMethod, Timeouts, operators_named
 from quorate.model.job import demand_on_members
 from quorate.model.media import is_of_media, require_media
 from quorate.model.program import DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
@@ -266,6 +266,12 @@ class Builder:
         self._rest["regions"] = names
         return self
 
+    def operators(self, *names: str) -> Builder:
+        """Allows only providers of these operators."""
+        demands = self._rest.get("demands", NO_DEMANDS)
+        self._rest["demands"] = msgspec.structs.replace(demands, operators=operators_named(names))
+        return self
+
     def priority(self, priority: int) -> Builder:
         """Always refused: no provider gives one job priority over another."""
         raise PolicyRefused(
@@ -274,8 +280,9 @@ class Builder:
 
     def demands(self, demands: Demands) -> Builder:
         """What the requester demands of providers and of the network."""
+        named = demands.operators or self._rest.get("demands", NO_DEMANDS).operators
         self._rest["demands"] = demands
-        return self
+        return self.operators(*named)
 
     def privacy(self, *tiers: str) -> Builder:
         """Privacy tiers beyond sealing. One that is not built is refused. A job never gets a weaker tier."""

@@ -36,6 +36,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
     public: bool = False
     proof: ProofMethod | None = None
     replication: _Positive | None = None
+    operators: list[str] = []
     budget: _Positive | None = None
     home: str | None = None
     here: bool = False
@@ -69,6 +70,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def applied(self, builder: Builder) -> Builder:
+        builder.operators(*self.operators)
         if self.proof is not None:
             builder.proof(self.proof)
         if self.replication is not None:

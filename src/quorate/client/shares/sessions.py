@@ -1,0 +1,173 @@
+"""Reads what the three members of a session have left: the shares of the result, and the sealed logs.
+
+The key of the result shows which shares are right, so a result needs no signature. An accusation does: anybody can
+seal something to the job's result key, also the requester's node. So only bytes that a member has claimed under its
+signature count against it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+import msgspec
+
+from quorate.client.courier import Courier
+from quorate.client.keyring import Keyring
+from quorate.client.results import FetchBlob, Result
+from quorate.crypto.digests import EMPTY_BLOB, blob_digest
+from quorate.doors import verbs
+from quorate.errors import BadCommitment, InvalidField, MissingKey, PeerError, SessionFailed, UnknownBlob
+from quorate.model.claim import ClaimBody
+from quorate.model.codec import decode
+from quorate.model.outcome import Outcome
+from quorate.model.output import Log, Output
+from quorate.model.plan import Plan
+from quorate.model.trap import RunStatus
+from quorate.model.units import Digest, JobId, MicroCredits
+from quorate.privacy.tier import JobKeys, OutputPart
+from quorate.privacy.tiers import tier_of_keys
+
+LOG_PAUSES_S = (0.1, 0.2, 0.5, 1.0, 2.0, 4.0, 8.0)
+"""The node fetches the logs of a failed session after it has reported the failure."""
+
+
+class SessionEvidence(NamedTuple):
+    """Everything that is needed to replay a session. Places are 1, 2 and 3. `statuses` has each place that opened a
+    claim. `logs` and `results` have what it claimed, if the node has it. What does not open is empty."""
+
+    plan: bytes
+    agreement: Digest
+    members: tuple[bytes, ...]
+    operators: tuple[str, ...]
+    parts: tuple[bytes, ...]
+    seeds: dict[tuple[int, int], bytes]
+    deal_seed: bytes
+    logs: dict[int, bytes]
+    results: dict[int, bytes]
+    statuses: dict[int, str]
+
+
+class JoinedResult(Result):
+    """The result of a job on shares. `finish` has the steps that the client does after the plan."""
+
+    def __init__(self, outcome: Outcome, outputs: tuple[Any, ...], finish: bytes) -> None:
+        super().__init__(outcome, Output(status=outcome.accepted.status, exit_code=0, stdout=b"", files=()))
+        self._outputs = outputs
+        self.finish = finish
+
+    def arrays(self) -> tuple[Any, ...]:
+        return self._outputs
+
+    def value(self) -> Any:
+        from quorate.client.shares.finishing import finished
+
+        return finished(self.finish, self._outputs) if self.finish else self._outputs
+
+    def decrypt(self) -> bytes:
+        """The value as a line of JSON."""
+        return msgspec.json.encode(self.value(), enc_hook=lambda array: array.tolist()) + b"\n"
+
+
+class OwnSessions:
+    """The jobs on shares of one user. Imports are late, because other jobs need neither numpy nor a receipt."""
+
+    def __init__(self, network: Digest, keyring: Keyring, courier: Courier) -> None:
+        self._network = network
+        self._keyring = keyring
+        self._courier = courier
+
+    def operators(self, job: JobId) -> tuple[str, ...]:
+        try:
+            return self._keyring.places(job).operators
+        except MissingKey:
+            return ()
+
+    async def result(self, outcome: Outcome, keys: JobKeys, fetch: FetchBlob) -> Result:
+        """Joins the shares, and remembers who gave a wrong one. Raises SessionFailed if no two fit."""
+        from quorate.mpc.dealing import join
+
+        job, status = keys.job_id, outcome.accepted.status
+        if status != RunStatus.SUCCESS:
+            return Result(outcome, Output(status=status, exit_code=0, stdout=b"", files=()))
+        places, kept = self._keyring.places(job), self._keyring.plan(job)
+        copies = {copy.member: copy.result_digest for copy in outcome.delivered}
+        named = {place: copies[member] for place, member in enumerate(places.members, 1) if member in copies}
+        shares = await self._opened(keys, "result", named, fetch)
+        seed = tier_of_keys(keys).owner.dealing(keys).seed
+        try:
+            joined = await asyncio.to_thread(join, decode(kept.plan, Plan), seed, shares)
+        except PeerError:
+            what = f"no two of the {len(shares)} delivered shares of the result fit together"
+            raise SessionFailed(what, field="job", fix=f"quorate shares blame {job.hex()[:12]}") from None
+        claims = await self._claims(job) if joined.wrong else {}
+        signed = (place for place in joined.wrong if place in claims and claims[place].result_digest == named[place])
+        result = JoinedResult(outcome, joined.outputs, kept.finish)
+        result.operators, result.wrong = places.operators, tuple(places.operators[place - 1] for place in signed)
+        for operator in result.wrong:
+            self._keyring.shun(operator, job)
+        return result
+
+    async def evidence(self, job: str) -> SessionEvidence:
+        """Raises NotFinished while the job runs, and InvalidField if it is not a job on shares."""
+        verbs.require_job_id(job)
+        view = await self._courier.ask(verbs.status, verbs.JobName(job))
+        job_id, get = JobId(bytes.fromhex(view.job)), self._courier.get
+        keys = self._keyring.load(job_id) if view.private else None
+        if keys is None or not keys.job.parts:
+            raise InvalidField("it did not run on shares", field="job", fix="quorate explain shows who said what")
+        claims, places = await self._claims(job_id), self._keyring.places(job_id)
+        dealing = tier_of_keys(keys).owner.dealing(keys, [await get(digest) for digest in keys.job.inputs])
+        return SessionEvidence(
+            plan=self._keyring.plan(job_id).plan,
+            agreement=places.agreement,
+            members=places.members,
+            operators=places.operators,
+            parts=dealing.parts,
+            seeds=dealing.pair_seeds,
+            deal_seed=dealing.seed,
+            logs=await self._opened(keys, "log", {at: one.log_digest for at, one in claims.items()}, self._awaited),
+            results=await self._opened(keys, "result", {at: one.result_digest for at, one in claims.items()}, get),
+            statuses={at: one.vote.status for at, one in claims.items()},
+        )
+
+    async def _awaited(self, digest: Digest) -> bytes:
+        for pause_s in LOG_PAUSES_S:
+            with contextlib.suppress(UnknownBlob):
+                return await self._courier.get(digest)
+            await asyncio.sleep(pause_s)
+        return await self._courier.get(digest)
+
+    async def _claims(self, job: JobId) -> dict[int, ClaimBody]:
+        """The opened claims by place, from a receipt that verifies."""
+        from quorate.receipt.verify import check
+
+        receipt, places = await self._courier.ask(verbs.receipt, verbs.JobName(job.hex())), self._keyring.places(job)
+        checked = check(receipt, network=self._network)
+        if checked.agreement != places.agreement.hex():
+            raise BadCommitment(f"it does not prove this job: {checked.line}", field="receipt", fix="check your node")
+        bodies = {opening.member: opening.body for record in receipt.rounds for opening in record.openings}
+        return {place: bodies[member] for place, member in enumerate(places.members, 1) if member in bodies}
+
+    async def _opened(
+        self, keys: JobKeys, part: OutputPart, named: Mapping[int, Digest], fetch: FetchBlob
+    ) -> dict[int, bytes]:
+        places, found = self._keyring.places(keys.job_id), {}
+        # Not the node's outcome: under another agreement, the copies of honest members would not open.
+        own = Outcome(keys.job_id, places.agreement, "completed", None, (), MicroCredits(0), b"")
+        open_copy = tier_of_keys(keys).owner.opener(own, keys)
+        for place, digest in named.items():
+            try:
+                blob = b"" if digest == EMPTY_BLOB else await fetch(digest)
+            except UnknownBlob:
+                continue
+            if blob_digest(blob) != digest:
+                continue
+            try:
+                plain, _ = open_copy(part, places.members[place - 1], blob)
+                found[place] = decode(plain, Output).stdout if part == "result" else decode(plain, Log).stderr
+            except PeerError:
+                found[place] = b""
+        return found
