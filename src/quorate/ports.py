@@ -32,6 +32,9 @@ Handler = Callable[[NodeId, bytes], Awaitable[None]]
 """A transport calls this for each message, with the sender and the bytes. The transport guarantees who the sender is.
 Messages that others have to believe too are signed as well."""
 
+FrameHandler = Callable[[NodeId, bytes], None]
+"""Gets each frame of the second channel at once, with its sender. It must neither wait nor raise."""
+
 BlobSource = Callable[[Digest, int, int], Awaitable[bytes | None]]
 """Answers a peer's request for bytes [offset, offset + size) of a blob; None when the blob is not here."""
 
@@ -43,6 +46,10 @@ class Transport(Protocol):
     lost, repeated or reordered, but it never arrives altered. `fetch` asks a peer for a byte range of a blob and raises
     WorldError when it does not answer in time. Closing is idempotent.
 
+    Frames are a second channel, for the parties of a shares job. They pass beside the messages and never hold them up.
+    The frames of one sender keep their order. They are lost if the peer is out of reach, if nobody hears frames there,
+    or if this transport is closed.
+
     `set_members` names the nodes that may take part, before or after the start. From then on nobody else is heard,
     served or written to, and a node that is not among them has no peers. `reload_credentials` takes up a renewed
     certificate, and raises if it is unusable. Neither waits, and the other peers stay in `peers` meanwhile.
@@ -51,6 +58,10 @@ class Transport(Protocol):
     async def start(self, handler: Handler, blobs: BlobSource) -> None: ...
 
     async def send(self, peer: NodeId, message: bytes) -> None: ...
+
+    def hear_frames(self, handler: FrameHandler) -> None: ...
+
+    def send_frame(self, peer: NodeId, frame: bytes) -> None: ...
 
     async def fetch(self, peer: NodeId, digest: Digest, offset: int, size: int, timeout_ms: Millis) -> bytes | None: ...
 

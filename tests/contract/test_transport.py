@@ -85,6 +85,25 @@ async def test_messages_of_one_sender_keep_their_order(stage: Stage) -> None:
     assert [message for _, message in second.messages] == sent
 
 
+async def test_frames_reach_a_later_member_in_order_and_beside_the_messages(stage: Stage) -> None:
+    one, _ = await stage.enter(0)
+    one.set_members(nodes(0, *HUBS))
+    other, second = await stage.enter(1)
+    frames: list[tuple[NodeId, bytes]] = []
+    other.hear_frames(lambda sender, frame: frames.append((sender, frame)))
+    one.send_frame(node(1), b"it is no member yet")
+    one.set_members(nodes(0, 1, *HUBS))
+    await until(lambda: node(1) in one.peers() and node(0) in other.peers(), 90)
+    sent = [bytes([number]) * size for number, size in enumerate([0, 1, 1 << 20, 5] * 3)]
+    for frame in sent:
+        one.send_frame(node(1), frame)
+    with pytest.raises(TooLarge):
+        one.send_frame(node(1), bytes(MESSAGE_BYTES_MAX + 1))
+    await until(lambda: len(frames) == len(sent), 90)
+    assert frames == [(node(0), frame) for frame in sent]
+    assert second.messages == []
+
+
 async def test_a_large_message_arrives_whole_and_a_larger_one_is_refused(stage: Stage) -> None:
     (one, _), (_, second) = await stage.pair()
     large = bytes(range(256)) * (MESSAGE_BYTES_MAX // 256)

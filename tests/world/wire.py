@@ -6,7 +6,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
 from random import Random
 
 from tests.world.schedule import Network
@@ -20,6 +21,7 @@ Tap = Callable[[NodeId, NodeId, bytes], None]
 """Sees each envelope as it leaves: source, target, bytes."""
 Meddler = Callable[[NodeId, NodeId, bytes], "bytes | None"]
 """What becomes of an envelope on its way: other bytes, or None when it is lost."""
+FRAME_DELAY_S = 0.002
 
 
 class Wire:
@@ -29,6 +31,9 @@ class Wire:
         self.network = Network(FAIR.network, dice)
         self.taps: list[Tap] = []
         self.meddlers: list[Meddler] = []
+        self.frame_meddler: Callable[[NodeId, NodeId, bytes], Iterable[bytes]] = lambda source, target, frame: [frame]
+        """What arrives in place of a frame. Of the weather, frames feel only cuts."""
+        self._frames: deque[tuple[NodeId, NodeId, bytes]] = deque()
         self.altered = 0
         self._alter_per_mille = 0
         self._dice = dice
@@ -75,6 +80,17 @@ class Wire:
                 envelope = MESSAGE + changed
         self.network.send(self._now_ms(), source, target, envelope)
         self._plan()
+
+    def send_frame(self, source: NodeId, target: NodeId, frame: bytes) -> None:
+        for arriving in self.frame_meddler(source, target, frame):
+            if target in self.reachable(source):
+                self._frames.append((source, target, arriving))
+                asyncio.get_running_loop().call_later(FRAME_DELAY_S, self._deliver_frame)
+
+    def _deliver_frame(self) -> None:
+        source, target, frame = self._frames.popleft()
+        if target in self._ends:
+            self._ends[target].frames(source, frame)
 
     def slip(self, source: NodeId, target: NodeId, envelope: bytes) -> None:
         """A message that no tap hears: a lie to one node alone."""

@@ -10,7 +10,7 @@ from quorate.adapters.transport.handler_queue import HandlerQueue
 from quorate.adapters.transport.limits import check_message, check_node, check_range
 from quorate.errors import QuorateError, WorldError
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.ports import BlobSource, Handler
+from quorate.ports import BlobSource, FrameHandler, Handler
 
 if TYPE_CHECKING:
     from tests.world.wire import Wire
@@ -31,6 +31,7 @@ class WireEnd:
         self._blobs: BlobSource | None = None
         self._replies: dict[int, _Reply] = {}
         self._tickets = 0
+        self.frames: FrameHandler = lambda sender, frame: None
         self._members: frozenset[NodeId] | None = None
         self._serving: set[asyncio.Task[None]] = set()
 
@@ -45,6 +46,14 @@ class WireEnd:
         check_message(peer, message)
         if self.admits(peer):
             self._wire.send(self._node, peer, MESSAGE + message)
+
+    def hear_frames(self, handler: FrameHandler) -> None:
+        self.frames = handler
+
+    def send_frame(self, peer: NodeId, frame: bytes) -> None:
+        check_message(peer, frame)
+        if self._wire.has(self._node, self):
+            self._wire.send_frame(self._node, peer, frame)
 
     async def fetch(self, peer: NodeId, digest: Digest, offset: int, size: int, timeout_ms: Millis) -> bytes | None:
         self._require_open()

@@ -25,7 +25,7 @@ READ_BYTES = 64 * KIB
 much as half of a small run."""
 EXIT_REFUSED = 65
 """The exit code of a compiler process whose output is a RefusedTask."""
-_PREFIX_BYTES = 4
+PREFIX_BYTES = 4
 
 
 class Frame(msgspec.Struct, frozen=True, array_like=True, tag=True, forbid_unknown_fields=True):
@@ -187,7 +187,7 @@ def refusal_of(number: int, fault: QuorateError, field: str) -> RefusedTask:
 
 def encode(frame: Frame) -> bytes:
     body = _encoder.encode(frame)
-    return len(body).to_bytes(_PREFIX_BYTES, "little") + body
+    return len(body).to_bytes(PREFIX_BYTES, "little") + body
 
 
 class FrameReader:
@@ -202,14 +202,14 @@ class FrameReader:
         """Yields the frames that `data` completes. Take all of them before you call it again."""
         self._buffer += data
         at = 0
-        while len(self._buffer) - at >= _PREFIX_BYTES:
-            size = int.from_bytes(self._buffer[at : at + _PREFIX_BYTES], "little")
+        while len(self._buffer) - at >= PREFIX_BYTES:
+            size = int.from_bytes(self._buffer[at : at + PREFIX_BYTES], "little")
             if size > self._size_max:
                 raise MalformedBytes(f"a frame of {size} bytes", field="frame", limit=f"{self._size_max} bytes")
-            end = at + _PREFIX_BYTES + size
+            end = at + PREFIX_BYTES + size
             if len(self._buffer) < end:
                 break
-            yield self._decode(bytes(self._buffer[at + _PREFIX_BYTES : end]))
+            yield self._decode(bytes(self._buffer[at + PREFIX_BYTES : end]))
             at = end
         del self._buffer[:at]
 

@@ -23,10 +23,11 @@ PAUSE, BYE = "pause", "bye"
 
 
 class Channel(IntEnum):
-    """Letters overtake blobs."""
+    """Letters overtake blobs, and the frames that the parties of a shares job exchange."""
 
     LETTERS = 0
     BLOBS = 1
+    PARTIES = 2
 
 
 def node_named(text: str) -> NodeId | None:

@@ -27,7 +27,7 @@ from quorate.adapters.transport.routes import Above, Routes
 from quorate.adapters.transport.stream import KEPT_BYTES_MAX, NAME_BYTES, Stream
 from quorate.errors import WorldError
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.ports import BlobSource, Handler
+from quorate.ports import BlobSource, FrameHandler, Handler
 
 Observer = Callable[[bytes], None]
 """Gets every message that is sent, for tests. A letter has `LETTER` before it."""
@@ -46,12 +46,14 @@ class ZenohTransport:
         self._observer = observer
         self._post: _Post | None = None
         self._started = False
+        self._frames: FrameHandler = lambda sender, frame: None
 
     async def start(self, handler: Handler, blobs: BlobSource) -> None:
         if self._started:
             raise WorldError("the transport is already started", fix="start it once")
         check_settings(self._settings, _now_ms())
         self._started, self._post = True, _Post(self._settings, HandlerQueue(handler), blobs, self._observer)
+        self._post.frames = self._frames
         try:
             await self._post.start()
         except BaseException:
@@ -63,6 +65,16 @@ class ZenohTransport:
         post = self._open_post()
         check_message(peer, message)
         post.send(Channel.LETTERS, peer, message)
+
+    def hear_frames(self, handler: FrameHandler) -> None:
+        self._frames = handler
+        if self._post is not None:
+            self._post.frames = handler
+
+    def send_frame(self, peer: NodeId, frame: bytes) -> None:
+        check_message(peer, frame)
+        if self._post is not None and peer != self._settings.node:
+            self._post.send(Channel.PARTIES, peer, frame)
 
     async def fetch(self, peer: NodeId, digest: Digest, offset: int, size: int, timeout_ms: Millis) -> bytes | None:
         post = self._open_post()
@@ -113,6 +125,8 @@ class ZenohTransport:
 
 class _Post:
     """A transport between its start and its end."""
+
+    frames: FrameHandler
 
     def __init__(
         self, settings: MeshSettings, inbox: HandlerQueue, blobs: BlobSource, observer: Observer | None
@@ -167,10 +181,12 @@ class _Post:
                 return
             if channel is Channel.BLOBS:
                 self._ranges.receive(sender, message, congested=stream.kept_bytes > KEPT_BYTES_MAX // 2)
-            elif len(message) <= MESSAGE_BYTES_MAX:
-                self._inbox.post(sender, message)
-            else:
+            elif len(message) > MESSAGE_BYTES_MAX:
                 self.routes.refused += 1
+            elif channel is Channel.PARTIES:
+                self.frames(sender, message)
+            else:
+                self._inbox.post(sender, message)
         except ValueError:
             self.routes.refused += 1
 
@@ -190,7 +206,7 @@ class _Post:
                     del self._streams[peer]
             self._ranges.give_up(self._is_gone)
             self.routes.tick(
-                {peer: _TICK_S * both[Channel.LETTERS].silent_ticks for peer, both in self._streams.items()}
+                {peer: _TICK_S * max(streams[Channel.LETTERS].silent_ticks, streams[Channel.PARTIES].silent_ticks) for peer, streams in self._streams.items()}
             )
 
     def _observe(self, payload: bytes) -> None:

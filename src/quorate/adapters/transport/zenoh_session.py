@@ -28,7 +28,6 @@ _READ_AHEAD_FRAMES = 64
 _SENDER_THREADS = 4
 _FULL_PAUSE_S = 0.005
 _LAST_WORD_S = 0.03
-_PRIORITIES = {Channel.LETTERS: zenoh.Priority.DATA, Channel.BLOBS: zenoh.Priority.DATA_LOW}
 _SOURCE_PLACE = re.compile(r" at \S+\.rs:\d+\.?")
 """The place in Zenoh's source code in its error texts. It is removed, because it does not help a user."""
 
@@ -91,7 +90,7 @@ class Session:
         lane = self._lanes.get((peer, side, channel))
         if lane is None:
             key = zenoh.KeyExpr(self._keys.inbox(peer, side, channel, self._node))
-            priority = _PRIORITIES[channel]
+            priority = zenoh.Priority.DATA if channel is Channel.LETTERS else zenoh.Priority.DATA_LOW
 
             def put(payload: bytes) -> None:
                 with contextlib.suppress(zenoh.ZError):

@@ -1,0 +1,127 @@
+"""Starts the jailed processes of parties. None exists before the first shares job; after it, they stay for a while."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+import subprocess
+import sys
+from collections.abc import AsyncIterator
+from importlib.util import find_spec
+from typing import Any
+
+import msgspec
+
+from quorate.errors import WorldError
+from quorate.execute import frames, jail
+from quorate.execute.parties.task import AskParty, PartyEnded, PartyRound, PartySetup, PartyTask
+from quorate.execute.pool.child import SEND_BUFFER_BYTES
+from quorate.execute.pool.placement import PoolSettings
+from quorate.model.units import MIB
+
+COMMAND = (sys.executable, "-I", "-B", "-m", "quorate.execute.parties.process")
+ENVIRONMENT = {
+    "OPENBLAS_NUM_THREADS": "1",  # the jail takes a process with one thread
+    "MALLOC_MMAP_THRESHOLD_": str(32 * MIB),  # fresh pages for each array would cost more than the arithmetic
+    "MALLOC_TRIM_THRESHOLD_": str(128 * MIB),
+}
+LIBRARY_BYTES = 512 * MIB
+COMPILED_FROM_BYTES = 4_000_000
+"""A plan that sends less is done before the compiled kernels are loaded."""
+WARM_S = 600.0
+
+
+class _Worker:
+    def __init__(self, settings: PoolSettings, compiled: bool) -> None:
+        self.setup = PartySetup(os.getpid(), settings.memory_bytes_max + LIBRARY_BYTES, settings.niceness, compiled)
+        self.is_idle = False
+        self._socket, theirs = socket.socketpair()
+        with theirs, contextlib.ExitStack() as undo:
+            undo.callback(self._socket.close)
+            for end in (self._socket, theirs):
+                end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
+            nowhere, environment = subprocess.DEVNULL, dict(settings.environment) | ENVIRONMENT
+            self.process = subprocess.Popen(
+                COMMAND, stdin=theirs.fileno(), stdout=nowhere, stderr=nowhere, env=environment, cwd="/"
+            )
+            undo.pop_all()
+        self._socket.setblocking(False)
+
+    async def ask(self, message: frames.Frame, answers: Any = PartyRound | PartyEnded) -> Any:
+        self.is_idle = False
+        try:
+            await asyncio.get_running_loop().sock_sendall(self._socket, frames.encode(message))
+            size = int.from_bytes(await self._read(frames.PREFIX_BYTES), "little")
+            if size > self.setup.data_bytes:
+                raise WorldError(f"it announced {size} bytes", field="worker")
+            answer = msgspec.msgpack.decode(await self._read(size), type=answers)
+        except (OSError, msgspec.MsgspecError, UnicodeDecodeError) as fault:
+            raise WorldError(type(fault).__name__, field="worker") from None
+        self.is_idle = isinstance(answer, PartyEnded)
+        return answer
+
+    async def _read(self, size: int) -> bytearray:
+        data = bytearray(size)
+        rest = memoryview(data)
+        while rest:
+            if not (count := await asyncio.get_running_loop().sock_recv_into(self._socket, rest)):
+                raise WorldError("it has ended", field="worker")
+            rest = rest[count:]
+        return data
+
+    def end(self) -> asyncio.Future[int]:
+        self.process.kill()
+        self._socket.close()
+        return asyncio.get_running_loop().run_in_executor(None, self.process.wait)
+
+
+class JailedParties:
+    """`PartyWorkers` on this machine. The caller limits how many it uses at once."""
+
+    def __init__(self, settings: PoolSettings) -> None:
+        self.lack = "" if find_spec("numpy") else "numpy is missing; fix: pip install 'quorate[shares]'"
+        self._settings = settings
+        self._idle: dict[_Worker, asyncio.TimerHandle] = {}
+
+    @contextlib.asynccontextmanager
+    async def worker(self, task: PartyTask) -> AsyncIterator[AskParty]:
+        compiled = task.sent_bytes >= COMPILED_FROM_BYTES
+        try:
+            worker = self._warm(compiled) or _Worker(self._settings, compiled)
+        except OSError as fault:
+            raise WorldError(f"it cannot be started: {fault}", field="worker") from None
+        try:
+            if not worker.is_idle:
+                await self._lock_in(worker)
+            yield worker.ask
+        finally:
+            if worker.is_idle:
+                self._idle[worker] = asyncio.get_running_loop().call_later(WARM_S, self._retire, worker)
+            else:
+                await worker.end()
+
+    async def close(self) -> None:
+        await asyncio.gather(*map(self._retire, list(self._idle)))
+
+    def _warm(self, compiled: bool) -> _Worker | None:
+        for worker in reversed(list(self._idle)):
+            if worker.process.poll() is None and worker.setup.compiled >= compiled:
+                self._idle.pop(worker).cancel()
+                return worker
+            self._retire(worker)
+        return None
+
+    def _retire(self, worker: _Worker) -> asyncio.Future[int]:
+        self._idle.pop(worker).cancel()
+        return worker.end()
+
+    async def _lock_in(self, worker: _Worker) -> None:
+        answer = await worker.ask(worker.setup, frames.WorkerReady | frames.Unfit)
+        if isinstance(answer, frames.Unfit):
+            self.lack = answer.message
+        elif missing := jail.missing(answer.layers, self._settings.minimum):
+            self.lack = f"the jail of a party lacks {missing[0]}"
+        if self.lack:
+            raise WorldError(self.lack, field="worker")

@@ -1,0 +1,116 @@
+"""The frames between two parties, and the keys of an attempt (ADR 0081).
+
+A frame is a head, a body and 16 bytes that prove both. The keys grow from the pair seed, which only the two parties and
+the client have. So neither a hub nor the transport has to be trusted.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from hmac import compare_digest
+from typing import NamedTuple
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from quorate.crypto.digests import blob_digest, hkdf, keyed
+from quorate.errors import BadSeal
+from quorate.model.codec import decode, encode
+from quorate.model.session import MARK_BYTES, MARKED_ROUNDS_MAX, Greeting, LineRecord
+from quorate.model.units import MIB, Digest, NodeId
+
+PIECE_BYTES = MIB
+"""A larger message is cut. Two pieces of each session must fit into what the transport keeps for a peer."""
+GREETING, PIECE, LAST_PIECE = range(3)
+HEAD = struct.Struct(">32sBBQ")
+TAG_BYTES = 16
+OVERHEAD_BYTES = HEAD.size + TAG_BYTES
+
+
+class FrameHead(NamedTuple):
+    """`number` counts the pieces of one attempt in one direction."""
+
+    agreement: bytes
+    kind: int
+    attempt: int = 0
+    number: int = 0
+
+
+def head_of(frame: bytes) -> FrameHead | None:
+    """Nothing in it is proven yet. None if no frame has this size."""
+    return FrameHead(*HEAD.unpack_from(frame)) if 0 <= len(frame) - OVERHEAD_BYTES <= PIECE_BYTES else None
+
+
+@dataclass(frozen=True)
+class Trio:
+    """The members of an agreement as the one at `place` knows them. `seeds` has its pair seed with each other place."""
+
+    agreement: Digest
+    members: tuple[NodeId, ...]
+    place: int
+    seeds: Mapping[int, bytes] = field(repr=False)
+
+    @property
+    def peers(self) -> tuple[int, ...]:
+        return tuple(sorted(self.seeds))
+
+    def key(self, peer: int, nonces: Sequence[bytes], use: str) -> bytes:
+        """A key of one pair in one attempt. It is new if only one of the three nonces is."""
+        return hkdf(keyed(self.seeds[peer], "session attempt", self.agreement, *self.members, *nonces), use)
+
+    def masks(self, nonces: Sequence[bytes]) -> dict[int, bytes]:
+        """The secrets from which the party's masks and coins grow."""
+        return {peer: self.key(peer, nonces, "session masks") for peer in self.peers}
+
+    def greet(self, peer: int, greeting: Greeting) -> bytes:
+        said = HEAD.pack(*FrameHead(self.agreement, GREETING)) + encode(greeting)
+        return said + self._tag(peer, self.place, said)
+
+    def greeting_in(self, peer: int, frame: bytes) -> Greeting:
+        """Raises a PeerError."""
+        said = frame[:-TAG_BYTES]
+        if not compare_digest(frame[-TAG_BYTES:], self._tag(peer, peer, said)):
+            raise BadSeal("it was not made with the pair seed", field="greeting")
+        return decode(said[HEAD.size :], Greeting)
+
+    def _tag(self, peer: int, sender: int, said: bytes) -> bytes:
+        return keyed(self.seeds[peer], "session greeting", bytes([sender]), said)[:TAG_BYTES]
+
+
+def mark_of(message: bytes) -> bytes:
+    return blob_digest(message)[:MARK_BYTES]
+
+
+class SealedLine:
+    """One attempt between this party and one peer: AES-256-GCM with a key and a counter for each direction."""
+
+    def __init__(self, trio: Trio, peer: int, attempt: int, nonces: Sequence[bytes]) -> None:
+        self._agreement, self._attempt = trio.agreement, attempt
+        self._out, self._in = (AESGCM(trio.key(peer, nonces, f"session frames {by}")) for by in (trio.place, peer))
+        self.sealed = self._opened = 0
+        self.sent: list[bytes] = []
+        self.received: list[bytes] = []
+        """The marks of whole messages."""
+
+    def seal(self, message: bytes, start: int) -> bytes:
+        """The frame with the piece of `message` that begins at `start`. It is empty after the end."""
+        kind = PIECE if start + PIECE_BYTES < len(message) else LAST_PIECE
+        head, counter = HEAD.pack(self._agreement, kind, self._attempt, self.sealed), self.sealed.to_bytes(12)
+        self.sealed += 1
+        return head + self._out.encrypt(counter, memoryview(message)[start : start + PIECE_BYTES], head)
+
+    def open(self, frame: bytes) -> tuple[bytes, bool]:
+        """The next piece, and whether it is the last of its message. Raises BadSeal for any other frame."""
+        head = frame[: HEAD.size]
+        try:
+            piece = self._in.decrypt(self._opened.to_bytes(12), memoryview(frame)[HEAD.size :], head)
+        except InvalidTag:
+            raise BadSeal("it is not the next one of this attempt", field="frame") from None
+        self._opened += 1
+        return piece, FrameHead(*HEAD.unpack(head)).kind != PIECE or len(piece) < PIECE_BYTES
+
+    def record(self) -> LineRecord:
+        sent, received = (b"".join(marks[:MARKED_ROUNDS_MAX]) for marks in (self.sent, self.received))
+        return LineRecord(sent=sent, received=received)

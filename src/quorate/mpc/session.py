@@ -1,0 +1,184 @@
+"""One party's side of a session: when the three begin, begin again, and give up (ADR 0081).
+
+    greeting ──all three are ready──▶ working ──Worked──▶ ended
+        ▲───── a lost frame, a restart ──┘
+
+The frames of the computation pass beside this machine. It is never saved: a party that restarts begins with a new
+`seed`, and so with new nonces. A party asks for its slot only when the peers `ahead` of it have theirs. All providers
+use one order for that, so two sessions never wait for each other's slots.
+"""
+
+from __future__ import annotations
+
+from typing import Literal, TypeAlias
+
+import msgspec
+from msgspec.structs import replace
+
+from quorate.crypto.digests import keyed
+from quorate.model.session import Greeting, PartyStage, SessionFault
+from quorate.model.units import Digest
+
+ATTEMPTS_MAX = 3
+TICK_MS = 1_000
+SILENT_TICKS_MAX = 5
+"""Silence is counted in ticks, so that a node that was held up itself does not blame its peers."""
+LEFT_TICKS_MAX = 2
+"""A party works on this long after a peer has given up. It may find the same lie, and then the liar can be named."""
+
+
+class PartyPeer(msgspec.Struct, frozen=True):
+    """`said` is its newest greeting."""
+
+    said: Greeting | None = None
+    quiet_ticks: int = 0
+
+    @property
+    def has_ended(self) -> bool:
+        return self.said is not None and self.said.stage in ("done", "failed")
+
+
+class SessionState(msgspec.Struct, frozen=True, kw_only=True):
+    """`ticks_left` is the time for greetings. `peer` is the place that `fault` names, or 0."""
+
+    plan: Digest
+    place: int
+    seed: bytes
+    peers: dict[int, PartyPeer]
+    ahead: tuple[int, ...]
+    ticks_left: int
+    stage: Literal["greeting", "working", "ended"] = "greeting"
+    slot: Literal["", "asked", "held"] = ""
+    attempt: int = 1
+    fault: SessionFault = ""
+    peer: int = 0
+
+
+class Greeted(msgspec.Struct, frozen=True):
+    peer: int
+    greeting: Greeting
+
+
+class SlotHeld(msgspec.Struct, frozen=True):
+    pass
+
+
+class FrameLost(msgspec.Struct, frozen=True):
+    pass
+
+
+class Worked(msgspec.Struct, frozen=True):
+    """This party has finished, or has found `fault`."""
+
+    fault: SessionFault = ""
+    peer: int = 0
+
+
+class SessionTick(msgspec.Struct, frozen=True):
+    """`heard` have sent a piece since the last tick. The transport does not reach those that are `gone`."""
+
+    heard: frozenset[int]
+    gone: frozenset[int]
+
+
+SessionEvent: TypeAlias = Greeted | SlotHeld | FrameLost | Worked | SessionTick
+
+
+def step(state: SessionState, event: SessionEvent) -> tuple[SessionState, tuple[int, ...]]:
+    """The next state, and the peers to greet. The state itself says when to take a slot and when to compute."""
+    if state.stage == "ended":
+        return state, (event.peer,) if isinstance(event, Greeted) and not PartyPeer(event.greeting).has_ended else ()
+    after = _advanced(_after(state, event))
+    if isinstance(event, SessionTick) or greeting_of(after) != greeting_of(state):
+        return after, tuple(state.peers)
+    # A peer that began later has missed what was said so far.
+    is_behind = isinstance(event, Greeted) and state.peers[event.peer].said is None
+    return after, tuple(state.peers) if is_behind else ()
+
+
+def nonce_of(state: SessionState) -> bytes:
+    """New for every attempt, whoever caused it. Otherwise a liar repeats its own, and knows the coins beforehand."""
+    return keyed(state.seed, "session nonce", bytes([state.attempt]))
+
+
+def nonces_of(state: SessionState) -> tuple[bytes, ...]:
+    """Those of a working session, in the order of the places."""
+    known = {place: peer.said.nonce for place, peer in state.peers.items() if peer.said}
+    return tuple(nonce for _, nonce in sorted({**known, state.place: nonce_of(state)}.items()))
+
+
+def greeting_of(state: SessionState, frames: int = 0) -> Greeting:
+    stage: PartyStage = "ready" if state.slot == "held" else "queued"
+    if state.stage == "ended":
+        stage = "failed" if state.fault else "done"
+    return Greeting(plan=state.plan, attempt=state.attempt, nonce=nonce_of(state), stage=stage, frames=frames)
+
+
+def _after(state: SessionState, event: SessionEvent) -> SessionState:
+    match event:
+        case Greeted(peer, greeting):
+            return _greeted(state, peer, greeting)
+        case SlotHeld():
+            return replace(state, slot="held")
+        case FrameLost():
+            return _again(state, state.attempt + 1)
+        case Worked(fault, peer):
+            return _ended(state, fault, peer)
+        case SessionTick():
+            return _ticked(state, event)
+
+
+def _ended(state: SessionState, fault: SessionFault, peer: int = 0) -> SessionState:
+    return replace(state, stage="ended", fault=fault, peer=peer)
+
+
+def _again(state: SessionState, attempt: int) -> SessionState:
+    return _ended(state, "attempts") if attempt > ATTEMPTS_MAX else replace(state, stage="greeting", attempt=attempt)
+
+
+def _greeted(state: SessionState, place: int, greeting: Greeting) -> SessionState:
+    if greeting.plan != state.plan:
+        return _ended(state, "other_plan", place)
+    if state.peers[place].has_ended:
+        return state
+    before = state.peers[place].said
+    state = replace(state, peers={**state.peers, place: PartyPeer(greeting)})
+    if greeting.attempt > state.attempt:
+        return _again(state, greeting.attempt)
+    has_restarted = before is not None and before.attempt == state.attempt and before.nonce != greeting.nonce
+    return _again(state, state.attempt + 1) if has_restarted else state
+
+
+def _awaited(state: SessionState) -> list[int]:
+    """The peers that are not ready for this attempt. One that never spoke comes first, and then the others in their
+    order for slots: a later one may only be waiting too."""
+    late = [
+        place
+        for place, peer in state.peers.items()
+        if not peer.said or peer.said.attempt != state.attempt or peer.said.stage in ("queued", "failed")
+    ]
+    return sorted(late, key=lambda place: state.peers[place].said is not None)
+
+
+def _advanced(state: SessionState) -> SessionState:
+    if state.stage != "greeting":
+        return state
+    awaited = _awaited(state)
+    if left := [place for place in awaited if state.peers[place].has_ended]:
+        return _ended(state, "left", left[0])
+    if not state.slot and all(peer.said for peer in state.peers.values()) and not set(awaited) & set(state.ahead):
+        return replace(state, slot="asked")
+    return replace(state, stage="working") if state.slot == "held" and not awaited else state
+
+
+def _ticked(state: SessionState, tick: SessionTick) -> SessionState:
+    peers = {}
+    for place, peer in state.peers.items():
+        # A peer that is connected and has not spoken yet may still be fetching its part.
+        is_due = peer.said.stage != "done" if peer.said else place in tick.gone
+        peers[place] = replace(peer, quiet_ticks=peer.quiet_ticks + 1 if is_due and place not in tick.heard else 0)
+        if peers[place].quiet_ticks > (LEFT_TICKS_MAX if peer.has_ended else SILENT_TICKS_MAX):
+            return _ended(state, "left" if peer.has_ended else "silent", place)
+    if state.stage == "greeting" and state.ticks_left <= 0:
+        return _ended(state, "worker") if state.slot == "asked" else _ended(state, "absent", _awaited(state)[0])
+    return replace(state, peers=peers, ticks_left=state.ticks_left - (state.stage == "greeting"))

@@ -1,0 +1,142 @@
+"""The engine of a provider that serves shares jobs. It joins a party's worker to the two other members, and passes all
+other tasks on (ADR 0081). Frames take no turn of the node, and nothing of a session is saved before its claim."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import OrderedDict
+
+from quorate.errors import InvalidField, WorldError
+from quorate.execute.engine import Engine, Execution, Glimpse, Task
+from quorate.execute.parties.task import AskParty, PartyEnded, PartyRound, PartyTask, PartyWorkers, RunParty
+from quorate.model.codec import encode
+from quorate.model.trap import RunStatus
+from quorate.model.units import DIGEST_BYTES, NodeId
+from quorate.mpc.session import TICK_MS, SlotHeld, Worked
+from quorate.node.roles.provider.conversation import Conversation
+from quorate.node.shell import Ports
+
+log = logging.getLogger("quorate.node")
+
+ENDED_MAX = 64
+"""So many ended sessions still answer a peer that comes late, so that it need not wait for its clock."""
+
+
+class WithSessions:
+    """An `Engine`. Up to `slots` parties compute at once."""
+
+    def __init__(self, others: Engine, workers: PartyWorkers, ports: Ports, slots: int) -> None:
+        self._others, self.workers, self._ports = others, workers, ports
+        self._slots = asyncio.Semaphore(slots)
+        self._runs: dict[bytes, asyncio.Task[PartyEnded]] = {}
+        self._talks: dict[bytes, Conversation] = {}
+        self._ended: OrderedDict[bytes, Conversation] = OrderedDict()
+        self._begun: set[bytes] = set()
+
+    async def start(self) -> None:
+        self._ports.transport.hear_frames(self._arrived)
+        await self._others.start()
+
+    async def run(self, task: Task) -> Execution:
+        return await (self._session(task) if isinstance(task, PartyTask) else self._others.run(task))
+
+    def is_running(self, task_id: bytes) -> bool:
+        return task_id in self._begun or self._others.is_running(task_id)
+
+    def glimpse(self, task_id: bytes) -> Glimpse | None:
+        return Glimpse() if task_id in self._begun else self._others.glimpse(task_id)
+
+    async def cancel(self, task_id: bytes) -> bool:
+        if task_id not in self._runs:
+            return await self._others.cancel(task_id)
+        if not self._runs[task_id].cancelling():  # a second time would interrupt the wait for its worker
+            self._runs[task_id].cancel()
+        await asyncio.wait([self._runs[task_id]])
+        return True
+
+    async def close(self) -> None:
+        await asyncio.gather(*map(self.cancel, self._runs))
+        await self.workers.close()
+        await self._others.close()
+
+    def _arrived(self, sender: NodeId, frame: bytes) -> None:
+        """Nothing is kept for a session that has not begun here. Its peers speak again when they are greeted."""
+        agreement = frame[:DIGEST_BYTES]
+        if talk := self._talks.get(agreement) or self._ended.get(agreement):
+            talk.arrived(sender, frame)
+
+    async def _session(self, task: PartyTask) -> Execution:
+        if task.id in self._runs:
+            raise InvalidField("a party with this id is already running", field="id")
+        talk = self._talks[task.trio.agreement] = Conversation(task, self._ports.transport, self._ports.entropy.draw(32))
+        running = self._runs[task.id] = asyncio.create_task(self._take_part(task, talk))
+        try:
+            while not running.done() and (task.id in self._begun or talk.state.stage != "ended"):
+                talk.tick()
+                await asyncio.wait([running], timeout=TICK_MS / 1000)
+            if running.cancelled():
+                return Execution(status=RunStatus.CANCELLED)
+            return _execution(task, talk, running.result() if running.done() else PartyEnded())
+        finally:
+            talk.step(Worked("worker"))  # tells the peers, unless they know of another end
+            if not running.done():
+                await self.cancel(task.id)
+            self._forget(task)
+
+    def _forget(self, task: PartyTask) -> None:
+        del self._runs[task.id]
+        self._begun.discard(task.id)
+        self._ended[task.trio.agreement] = self._talks.pop(task.trio.agreement)
+        if len(self._ended) > ENDED_MAX:
+            self._ended.popitem(last=False)
+
+    async def _take_part(self, task: PartyTask, talk: Conversation) -> PartyEnded:
+        if not await talk.until(lambda: talk.state.slot):
+            return PartyEnded()
+        async with self._slots:
+            talk.step(SlotHeld())
+            if not await talk.until(lambda: talk.state.stage == "working"):
+                return PartyEnded()
+            self._begun.add(task.id)
+            try:
+                async with asyncio.timeout(task.limits.run_ms / 1000), self.workers.worker(task) as ask:
+                    return await _attempts(task, talk, ask)
+            except TimeoutError:
+                talk.step(Worked("stalled", talk.awaited[0]) if talk.awaited else Worked("worker"))
+            except WorldError as fault:
+                log.error("party of %s failed: %s", task.id.hex()[:8], fault)
+                talk.step(Worked("worker"))
+            return PartyEnded()
+
+
+async def _attempts(task: PartyTask, talk: Conversation, ask: AskParty) -> PartyEnded:
+    """Only an interrupted attempt is followed by another. A failed check ends the session."""
+    ended = PartyEnded()
+    while await talk.until(lambda: talk.state.stage == "working"):
+        said = await ask(RunParty(task.module, task.trio.place, task.stdin, talk.begin_attempt()))
+        was_dropped = False
+        while isinstance(said, PartyRound):
+            answers = await talk.exchange(said.messages)
+            said, was_dropped = await ask(PartyRound(answers)), not answers
+        ended = said
+        if not was_dropped:
+            talk.step(Worked("" if ended.opened else "check"))
+    return ended
+
+
+def _execution(task: PartyTask, talk: Conversation, ended: PartyEnded) -> Execution:
+    record = talk.record(bool(ended.opened))
+    if record.fault:
+        log.info("session of %s failed: %s, place %d", task.id.hex()[:8], record.fault, record.peer)
+    return Execution(
+        status=RunStatus.SUCCESS if ended.opened else RunStatus.SESSION_FAILED,
+        output=ended.result,
+        log=encode(record),
+        opened=ended.opened,
+        fuel_used=task.fuel if ended.opened else 0,
+        memory_peak_bytes=ended.memory_peak_bytes,
+        cpu_ms=ended.cpu_ms,
+        in_bytes=len(task.stdin),
+        layers=ended.layers,
+    )
