@@ -1,0 +1,160 @@
+"""Who lied in a session (ADR 0081).
+
+The client has all parts and seeds, so it can compute every message that honest parties would have sent. It compares
+them with the records of the three. A liar may forge its record too. So each party in turn is taken for the liar, and is
+cleared if the two others then cannot both be honest. A single liar is never cleared in this way.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache
+from typing import Literal, NamedTuple, TypeAlias
+
+import msgspec
+
+from quorate.errors import QuorateError
+from quorate.model.codec import decode
+from quorate.model.session import FAULTS, MARK_BYTES, MARKED_ROUNDS_MAX, SessionRecord
+
+PLACES = (1, 2, 3)
+NEVER = MARKED_ROUNDS_MAX + 1
+_ACCUSING = ("garbled", "other_plan")
+_MISSING = ("silent", "absent", "stalled")
+
+
+class HonestRun(NamedTuple):
+    """The marks of all messages by sender and receiver, and the share of the result of each party that finished."""
+
+    marks: Mapping[tuple[int, int], bytes]
+    results: Mapping[int, bytes]
+
+
+Replayer: TypeAlias = Callable[[tuple[bytes, ...]], HonestRun]
+"""Runs three honest parties with these nonces."""
+
+
+class Blame(msgspec.Struct, frozen=True):
+    """What `finding` says of `operators`, if at most one of the three is dishonest:
+
+    liar: it lied, for certain. pair: one of the two lied. accused: others say so, and records are missing that could
+    confirm it. silent: others heard nothing from it, which a network can cause too. nobody: no record shows a lie.
+    several: one liar cannot explain the records.
+    """
+
+    finding: Literal["liar", "pair", "accused", "silent", "nobody", "several"]
+    operators: tuple[str, ...]
+    sentence: str
+
+
+class _Witness(NamedTuple):
+    """A record beside the honest run. `misled` has the round of the first false message from each peer. A party
+    `is_sound` unless it strayed, or cried out, before anybody had misled it."""
+
+    record: SessionRecord
+    sent: dict[int, bytes]
+    received: dict[int, bytes]
+    misled: dict[int, int]
+    is_sound: bool
+
+
+def records_of(logs: Mapping[int, bytes]) -> dict[int, SessionRecord]:
+    """A log that is no record counts as missing."""
+    found = {}
+    for place, log in sorted(logs.items()):
+        with contextlib.suppress(QuorateError):
+            record = decode(log, SessionRecord)
+            if (len(record.nonces), len(record.lines)) in ((0, 0), (3, 2)) and record.peer != place:
+                found[place] = record
+    return found
+
+
+def account(logs: Mapping[int, bytes], names: Sequence[str]) -> str:
+    """Why the parties say that they gave up, in one line. `names` are in the order of the places."""
+    told: dict[str, list[str]] = {}
+    failed = {place: record for place, record in records_of(logs).items() if record.fault}
+    for place, record in failed.items():
+        if record.fault != "left" or all(other.fault == "left" for other in failed.values()):
+            text = FAULTS[record.fault].format(peer=("a peer", *names)[record.peer])
+            told.setdefault(text, []).append(names[place - 1])
+    return "; ".join(f"{' and '.join(who)} {text}" for text, who in told.items())
+
+
+def blame(logs: Mapping[int, bytes], results: Mapping[int, bytes], names: Sequence[str], replay: Replayer) -> Blame:
+    """`logs` and `results` are those that the members have claimed and delivered, by place."""
+    replay = cache(replay)
+    seen = {place: _witness(place, record, results, replay) for place, record in records_of(logs).items()}
+    suspects = tuple(names[place - 1] for place in PLACES if _could_be_the_liar(place, seen))
+    if not suspects:
+        return Blame("several", tuple(names), "More than one operator broke the rules. Two could have read your data.")
+    if len(suspects) == 1:
+        sentence = f"{suspects[0]} lied. This is certain, unless the two others work together."
+        return Blame("liar", suspects, sentence)
+    if len(suspects) == 2:
+        sentence = f"The lie happened between {' and '.join(suspects)}. The records cannot show which of them lied."
+        return Blame("pair", suspects, sentence)
+    if accused := tuple(names[place - 1] for place in _accused(seen)):
+        sentence = f"The first false message is said to come from {' or '.join(accused)}. This is not certain: "
+        return Blame("accused", accused, f"{sentence}a record of that attempt is missing.")
+    if any(one.record.nonces and len(replay(one.record.nonces).results) < len(PLACES) for one in seen.values()):
+        return Blame("nobody", (), "Nobody is blamed: the shares that this client made do not fit together.")
+    return _without_a_lie(seen, names, account(logs, names))
+
+
+def _without_a_lie(seen: Mapping[int, _Witness], names: Sequence[str], said: str) -> Blame:
+    records = [one.record for one in seen.values()]
+    missed = [record.peer for record in records if record.fault in _MISSING]
+    missed += [place for place in PLACES if seen and said and place not in seen]
+    most = max(map(missed.count, PLACES))
+    sentence = f"No lie shows in the {len(records)} of 3 records that arrived{f': {said}' if said else ''}."
+    if any(record.rounds > MARKED_ROUNDS_MAX for record in records):
+        sentence += f" They cover only the first {MARKED_ROUNDS_MAX} rounds."
+    if silent := tuple(names[place - 1] for place in PLACES if most and missed.count(place) == most):
+        return Blame("silent", silent, f"{sentence} {' or '.join(silent)} fell silent, or the network failed.")
+    return Blame("nobody", (), sentence)
+
+
+def _first_false(marks: bytes, honest: bytes) -> int:
+    starts = range(0, len(marks), MARK_BYTES)
+    return next((at // MARK_BYTES for at in starts if not honest.startswith(marks[at : at + MARK_BYTES], at)), NEVER)
+
+
+def _witness(place: int, record: SessionRecord, results: Mapping[int, bytes], replay: Replayer) -> _Witness:
+    if not record.nonces:
+        return _Witness(record, {}, {}, {}, is_sound=record.fault not in ("", "check"))
+    honest = replay(record.nonces)
+    lines = dict(zip((peer for peer in PLACES if peer != place), record.lines, strict=True))
+    sent = {peer: line.sent for peer, line in lines.items()}
+    received = {peer: line.received for peer, line in lines.items()}
+    misled = {peer: _first_false(received[peer], honest.marks[peer, place]) for peer in lines}
+    strayed = min(_first_false(sent[peer], honest.marks[place, peer]) for peer in lines)
+    if min(misled.values()) < NEVER:
+        is_sound = strayed > min(misled.values())
+    elif place not in honest.results or len(honest.marks[place, min(lines)]) > MARK_BYTES * MARKED_ROUNDS_MAX:
+        is_sound = strayed == NEVER
+    else:
+        is_false = not record.fault and results.get(place, honest.results[place]) != honest.results[place]
+        is_sound = strayed == NEVER and record.fault != "check" and not is_false
+    return _Witness(record, sent, received, misled, is_sound)
+
+
+def _could_be_the_liar(liar: int, seen: Mapping[int, _Witness]) -> bool:
+    others = {place: one for place, one in seen.items() if place != liar}
+    if not all(one.is_sound for one in others.values()):
+        return False
+    # Honest parties may have records of different attempts: one has restarted, or the liar has told them two nonces.
+    if len(others) < 2 or len({one.record.nonces for one in others.values()}) > 1:
+        return True
+    first, second = others
+    return all(
+        others[sender].sent.get(receiver, b"").startswith(others[receiver].received.get(sender, b""))
+        and not (others[receiver].record.fault in _ACCUSING and others[receiver].record.peer == sender)
+        for sender, receiver in ((first, second), (second, first))
+    )
+
+
+def _accused(seen: Mapping[int, _Witness]) -> list[int]:
+    charges = [(at, peer) for one in seen.values() for peer, at in one.misled.items() if at < NEVER]
+    charges += [(one.record.rounds, one.record.peer) for one in seen.values() if one.record.fault in _ACCUSING]
+    return sorted({peer for at, peer in charges if peer and at == min(charges)[0]})
