@@ -14,7 +14,7 @@ from quorate.crypto.signing import Identity
 from quorate.crypto.vrf_proving import public_key
 from quorate.model.job import JobLimits
 from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Joining, Windows
-from quorate.model.offer import Offer, Prices
+from quorate.model.offer import Offer, Prices, TierPrice
 from quorate.model.units import DAY_MS, MIB, Digest, Fuel, MicroCredits, Millis, NodeId
 from quorate.model.validators import SeatKeys
 
@@ -101,6 +101,7 @@ class Promise(NamedTuple):
                 per_mega_fuel_micro=MicroCredits(3),
                 attempt_micro=MicroCredits(10 + self.number % 3),
             ),
+            tiers=(TierPrice("shares", 1000),),
             seal_key=seal_key,
             engine=ENGINE,
             capabilities=("bytecode:contract", "wasm:pure", "wasm:command", "tier:light", "tier:full"),

@@ -12,6 +12,7 @@ from tests.world import cheats, liars
 from tests.world.engines import Engines, WorldEngine
 from tests.world.genesis import Promise, draw_seed, genesis_of, seat_keys
 from tests.world.guests import Guests
+from tests.world.parties import ThreadParties
 from tests.world.weather import Weather
 
 from quorate.crypto.digests import value_digest
@@ -36,7 +37,7 @@ class Cast:
     honest. Every `shared`-th provider has the operator of the one before it (0: none). `strangers` have an account
     and a certificate, and no node. `draw_blocks` is a rule of the genesis. The first `both` nodes of requesters are
     providers too. `pace` is that of the sequencer. `roles` gives nodes one more role, by their names. With
-    `validators`, the genesis names so many (`v0`) in place of the sequencer."""
+    `validators`, the genesis names so many (`v0`) in place of the sequencer. With `shares`, providers run plans."""
 
     providers: int = 6
     nodes: int = 1
@@ -46,6 +47,7 @@ class Cast:
     draw_blocks: int = 0
     puzzle_bits: int = 0
     validators: int = 0
+    shares: bool = False
     pace: HistoryPace = USUAL_PACE
     roles: Mapping[str, Callable[[Shell], Role]] = field(default_factory=dict)
     members: Mapping[str, int] = field(default_factory=dict)
@@ -139,7 +141,7 @@ class Town:
         async def measure(started: Engine) -> Offer:
             return promise.dated(ports.clock.now_ms(), seal_key.public)
 
-        return Duty(engine, seal_key, measure)
+        return Duty(engine, seal_key, measure, None, ThreadParties() if self.cast.shares else None)
 
 
 @cache

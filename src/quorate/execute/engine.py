@@ -155,6 +155,8 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
     layers: tuple[str, ...] = ()
     files: RunFiles = ()
     ends: tuple[RunEnd, ...] = ()
+    opened: bytes = b""
+    """Of a party: the digest of all values that its session has opened."""
 
 
 class Tail(NamedTuple):

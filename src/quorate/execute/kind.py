@@ -22,6 +22,7 @@ from quorate.model.program import Program
 from quorate.model.resources import Resources
 from quorate.model.units import MIB, Digest
 from quorate.model.workspace import NO_WORKSPACE, RUN_INPUT, RunInput, Workspace
+from quorate.mpc.frames import Trio
 
 SELF_TEST_LIMITS = Limits(memory_bytes=MIB, fuel=10**6, run_ms=30_000)
 """The time is generous, because the machine may be busy while a provider starts."""
@@ -45,6 +46,7 @@ class Guest(NamedTuple):
     workspace: Workspace = NO_WORKSPACE
     arguments: tuple[str, ...] = ()
     blocks: BlockSource | None = None
+    trio: Trio | None = None
 
 
 def guest_of(core: JobCore, plaintext: bytes, modules: tuple[Module, ...], blobs: dict[str, bytes]) -> Guest:

@@ -14,7 +14,9 @@ MARKED_ROUNDS_MAX = 900
 """A record has marks of so many rounds, so that it fits into a log."""
 Marks = Annotated[bytes, msgspec.Meta(max_length=MARK_BYTES * MARKED_ROUNDS_MAX)]
 PartyStage = Literal["queued", "ready", "done", "failed"]
-SessionFault = Literal["", "check", "garbled", "other_plan", "silent", "absent", "stalled", "left", "attempts", "worker"]
+SessionFault = Literal[
+    "", "check", "garbled", "other_plan", "silent", "absent", "stalled", "left", "attempts", "worker"
+]
 FAULTS: dict[SessionFault, str] = {
     "": "finished",
     "check": "found shares that do not fit together",

@@ -155,6 +155,10 @@ def _could_be_the_liar(liar: int, seen: Mapping[int, _Witness]) -> bool:
 
 
 def _accused(seen: Mapping[int, _Witness]) -> list[int]:
+    told = zip(*(one.record.nonces for one in seen.values() if one.record.nonces), strict=True)
+    two_faced = [place for place, nonces in enumerate(told, 1) if len(set(nonces)) > 1]
+    if len(two_faced) == 1 and any(one.record.fault in _ACCUSING for one in seen.values()):
+        return two_faced
     charges = [(at, peer) for one in seen.values() for peer, at in one.misled.items() if at < NEVER]
     charges += [(one.record.rounds, one.record.peer) for one in seen.values() if one.record.fault in _ACCUSING]
     return sorted({peer for at, peer in charges if peer and at == min(charges)[0]})

@@ -30,6 +30,7 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import ContradictoryOptions, InvalidField, UnreadableFile
 from quorate.execute.containers.engine import Containers, WithContainers
 from quorate.execute.engine import FULL, Engine
+from quorate.execute.parties.workers import JailedParties
 from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.shelf import RuntimeShelf
@@ -119,7 +120,7 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
         offer = await measured_offer(config, node.network, node.node_id, started, seal_key.public, now_ms)
         return msgspec.structs.replace(offer, capabilities=offer.capabilities + containers.capabilities)
 
-    return Provider(node, Duty(engine, seal_key, measure, runtimes))
+    return Provider(node, Duty(engine, seal_key, measure, runtimes, JailedParties(settings)))
 
 
 def _provider_on_ray(config: NodeConfig, node: Shell, seal_key: SealKey, settings: PoolSettings) -> Provider:

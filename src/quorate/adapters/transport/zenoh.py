@@ -206,7 +206,10 @@ class _Post:
                     del self._streams[peer]
             self._ranges.give_up(self._is_gone)
             self.routes.tick(
-                {peer: _TICK_S * max(streams[Channel.LETTERS].silent_ticks, streams[Channel.PARTIES].silent_ticks) for peer, streams in self._streams.items()}
+                {
+                    peer: _TICK_S * max(streams[Channel.LETTERS].silent_ticks, streams[Channel.PARTIES].silent_ticks)
+                    for peer, streams in self._streams.items()
+                }
             )
 
     def _observe(self, payload: bytes) -> None:

@@ -10,6 +10,9 @@ from quorate.execute.engine import Task
 from quorate.execute.frames import Frame
 from quorate.mpc.frames import Trio
 
+RUNS_PLANS = "plan:pure"
+"""The capability in an offer."""
+
 
 class PartyTask(Task, frozen=True, kw_only=True):
     """`module` is the plan, and `stdin` this member's part. The plan makes each party send `sent_bytes`."""

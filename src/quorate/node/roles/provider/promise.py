@@ -23,6 +23,7 @@ from quorate.model.units import DIGEST_BYTES, Millis, NodeId
 from quorate.node.roles.provider.selftest import same_but_dates, still_true
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
+from quorate.privacy.tiers import tier_prices
 
 UNSTAKED_PAUSE_MS = 120_000
 """How often a provider without a stake offers again. It does so at once if the stake came through its own door."""
@@ -32,13 +33,19 @@ MADE_MAX = 256
 """How many of its offers a provider remembers. It makes a few in the longest term of an agreement."""
 
 
+def _able_to(offer: Offer, capabilities: tuple[str, ...]) -> Offer:
+    """The offer with these capabilities, and without the privacy tiers that need others."""
+    tiers = tuple(price for price in offer.tiers if price in tier_prices(capabilities, price.per_mille))
+    return msgspec.structs.replace(offer, capabilities=capabilities, tiers=tiers)
+
+
 class Promise:
     """`offer` is the present offer. Its capabilities are the measured ones and the installed `runtimes`."""
 
     def __init__(self, node: Shell, measured: Offer, runtimes: tuple[str, ...]) -> None:
         self._node = node
         self._measured, self.runtimes = measured.capabilities, runtimes
-        measured = msgspec.structs.replace(measured, capabilities=self._measured + runtimes)
+        measured = _able_to(measured, self._measured + runtimes)
         self._saved, made = (
             b"" if node.service.is_recovering else node.ports.store.load("own_offer", key) or b""
             for key in (b"offer", b"made")
@@ -105,7 +112,7 @@ class Promise:
         if not set(self.runtimes).issubset(runtimes):
             self.withdraw(self.offer.issued_ms, turn)
         self.runtimes = runtimes
-        self.offer = msgspec.structs.replace(self.offer, capabilities=self._measured + runtimes)
+        self.offer = _able_to(self.offer, self._measured + runtimes)
         self.renew(turn)
 
     def reconsider(self, turn: Turn) -> None:

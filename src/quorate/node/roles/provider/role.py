@@ -18,6 +18,7 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import WorldError
 from quorate.execute.arrays import Arrays
 from quorate.execute.engine import Engine
+from quorate.execute.parties.task import RUNS_PLANS, PartyWorkers
 from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.jobs.events import Abandoned
 from quorate.jobs.member import lease
@@ -67,6 +68,7 @@ from quorate.node.roles.provider.held import HeldBlobs
 from quorate.node.roles.provider.promise import Promise
 from quorate.node.roles.provider.pulses import Pulses
 from quorate.node.roles.provider.runs import Ended, Runs, named
+from quorate.node.roles.provider.sessions import WithSessions
 from quorate.node.rows import pack
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
@@ -92,12 +94,13 @@ LEASE: MachineKind[LeaseState, LeaseEvent, Effect] = MachineKind(
 
 class Duty(NamedTuple):
     """What only a provider has: an engine for guests, the private key that opens their inputs, and `measure`, which
-    makes the offer from a self-test. `runtimes` has those that the operator installs."""
+    makes the offer from a self-test. `runtimes` has those that the operator installs. `parties` compute on shares."""
 
     engine: Engine
     seal_key: SealKey
     measure: Callable[[Engine], Awaitable[Offer]]
     runtimes: RuntimeShelf | None = None
+    parties: PartyWorkers | None = None
 
 
 class Provider(Role):
@@ -107,7 +110,7 @@ class Provider(Role):
 
     def __init__(self, node: Shell, duty: Duty) -> None:
         self.node = node
-        self.engine, self._seal_key, self._measure, self._runtimes = duty
+        self.engine, self._seal_key, self._measure, self._runtimes, self._parties = duty
         self.promise: Promise
         self.runs: Runs
         self.held = HeldBlobs(node)
@@ -122,6 +125,8 @@ class Provider(Role):
     async def open(self) -> None:
         await self.engine.start()
         measured = await self._measure(self.engine)
+        if self._parties is not None:
+            self.engine = WithSessions(self.engine, self._parties, self.node.ports, measured.slots)
         self.promise = Promise(self.node, measured, self._installed(measured))
         arrays = Arrays(self.engine, self.promise.offer.slots)
         self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)
@@ -132,10 +137,11 @@ class Provider(Role):
             self.node.spawn(self._watch_runtimes())
 
     def _installed(self, offer: Offer) -> tuple[str, ...]:
-        return self._runtimes.capabilities(offer.memory_bytes_max) if self._runtimes else ()
+        plans = (RUNS_PLANS,) if self._parties and not self._parties.lack else ()
+        return plans + (self._runtimes.capabilities(offer.memory_bytes_max) if self._runtimes else ())
 
     async def _watch_runtimes(self) -> None:
-        """The operator adds and removes runtimes while the provider runs."""
+        """The operator adds and removes runtimes while the provider runs. A party's worker may turn out unfit."""
         while True:
             await asyncio.sleep(RUNTIMES_LOOK_S)
             if (installed := self._installed(self.promise.offer)) != self.promise.runtimes:

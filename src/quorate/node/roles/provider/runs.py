@@ -20,6 +20,7 @@ from quorate.execute.wasm.guard import DEFAULT as GUARD
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseState
 from quorate.model.program import Program
+from quorate.mpc.frames import Trio
 from quorate.node.roles.provider.data import DataUnavailable, MemberData, wanted_set
 from quorate.node.roles.provider.held import HeldBlobs
 from quorate.node.shell import Shell
@@ -88,6 +89,8 @@ class Runs:
         try:
             opened = tier.open(job, place, state.order.wrap, blob)
             guest = guest_of(job.core, opened.plaintext, modules, further)
+            if opened.seeds:
+                guest = guest._replace(trio=Trio(state.agreement_id, state.members, state.number, opened.seeds))
             if job.core.data or guest.workspace.data:
                 guest = await self._with_data(key, state, guest, is_wanted)
         except DataUnavailable as fault:

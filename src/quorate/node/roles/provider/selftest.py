@@ -19,6 +19,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.execute.engine import WASM_PAGE_BYTES, Engine, Execution, Limits, Task
 from quorate.execute.kind import SELF_TEST_LIMITS, KnownProgram
 from quorate.execute.kinds import KINDS
+from quorate.execute.parties.task import RUNS_PLANS
 from quorate.model.offer import Offer, Prices, tiers_of
 from quorate.model.program import TIER_LIMITS
 from quorate.model.trap import RunStatus
@@ -94,7 +95,7 @@ async def measured_offer(
             per_mega_fuel_micro=MicroCredits(config.per_mega_fuel_micro),
             attempt_micro=MicroCredits(config.attempt_micro),
         ),
-        tiers=tier_prices(shown.capabilities, config.tier_per_mille),
+        tiers=tier_prices((*shown.capabilities, RUNS_PLANS), config.tier_per_mille),
         seal_key=seal_public,
         engine=shown.engine_version,
         capabilities=shown.capabilities,

@@ -27,15 +27,15 @@ class WithSessions:
     """An `Engine`. Up to `slots` parties compute at once."""
 
     def __init__(self, others: Engine, workers: PartyWorkers, ports: Ports, slots: int) -> None:
-        self._others, self.workers, self._ports = others, workers, ports
+        self._others, self._workers, self._ports = others, workers, ports
         self._slots = asyncio.Semaphore(slots)
         self._runs: dict[bytes, asyncio.Task[PartyEnded]] = {}
         self._talks: dict[bytes, Conversation] = {}
         self._ended: OrderedDict[bytes, Conversation] = OrderedDict()
         self._begun: set[bytes] = set()
+        ports.transport.hear_frames(self._arrived)
 
     async def start(self) -> None:
-        self._ports.transport.hear_frames(self._arrived)
         await self._others.start()
 
     async def run(self, task: Task) -> Execution:
@@ -57,7 +57,7 @@ class WithSessions:
 
     async def close(self) -> None:
         await asyncio.gather(*map(self.cancel, self._runs))
-        await self.workers.close()
+        await self._workers.close()
         await self._others.close()
 
     def _arrived(self, sender: NodeId, frame: bytes) -> None:
@@ -69,7 +69,9 @@ class WithSessions:
     async def _session(self, task: PartyTask) -> Execution:
         if task.id in self._runs:
             raise InvalidField("a party with this id is already running", field="id")
-        talk = self._talks[task.trio.agreement] = Conversation(task, self._ports.transport, self._ports.entropy.draw(32))
+        talk = self._talks[task.trio.agreement] = Conversation(
+            task, self._ports.transport, self._ports.entropy.draw(32)
+        )
         running = self._runs[task.id] = asyncio.create_task(self._take_part(task, talk))
         try:
             while not running.done() and (task.id in self._begun or talk.state.stage != "ended"):
@@ -100,7 +102,7 @@ class WithSessions:
                 return PartyEnded()
             self._begun.add(task.id)
             try:
-                async with asyncio.timeout(task.limits.run_ms / 1000), self.workers.worker(task) as ask:
+                async with asyncio.timeout(task.limits.run_ms / 1000), self._workers.worker(task) as ask:
                     return await _attempts(task, talk, ask)
             except TimeoutError:
                 talk.step(Worked("stalled", talk.awaited[0]) if talk.awaited else Worked("worker"))

@@ -2,12 +2,35 @@
 
 from __future__ import annotations
 
+import msgspec
+
+from quorate.crypto.digests import remembered_digest
+from quorate.crypto.sealing import log_tag, result_tag, seal_to
+from quorate.crypto.signing import RandomBytes
+from quorate.execute.engine import Execution
+from quorate.model.codec import decode
 from quorate.model.job import Job
-from quorate.privacy.tier import OpenedInput, Place
-from quorate.privacy.tiers.sealed import SealedMember
+from quorate.model.session import SessionRecord
+from quorate.privacy.claims import claim, plain_outcome
+from quorate.privacy.tier import OpenedInput, Place, Sealed
+from quorate.privacy.tiers.sealed import SealedMember, output_info
 from quorate.privacy.tiers.shares.parts import open_part
 
 
 class SharesMember(SealedMember):
     def open(self, job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
         return open_part(job, place, wrapped, blob)
+
+    def seal(self, job: Job, place: Place, opened: OpenedInput, execution: Execution, draw: RandomBytes) -> Sealed:
+        """Each member has another share and another record. So they vote on what they have in common: the attempt,
+        and all that was opened in it. The bytes that a member has sent follow from the plan, and need no rounding."""
+        record = decode(execution.log, SessionRecord)
+        common = b"".join((job.core.program.digest, *record.nonces, execution.opened))
+        context = opened.tag_key, remembered_digest(job), place.agreement
+        output, log = plain_outcome(execution)
+        blobs = (
+            seal_to(job.core.result_key, output, output_info(job, place.agreement, place.member, "result"), draw),
+            seal_to(job.core.result_key, log, output_info(job, place.agreement, place.member, "log"), draw),
+        )
+        body = claim(execution, (result_tag(*context, common), log_tag(*context, b"")), blobs)
+        return Sealed(msgspec.structs.replace(body, out_bucket_bytes=record.sent_bytes), *blobs)

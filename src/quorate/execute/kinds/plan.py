@@ -1,0 +1,70 @@
+"""Plans: the program is plain data, and three members compute it together on shares. `execute/parties/` runs them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+import msgspec
+
+from quorate.errors import BadPlan, ContradictoryOptions
+from quorate.execute.engine import PURE, Task
+from quorate.execute.kind import Guest, KnownProgram, ProgramKind
+from quorate.execute.parties.task import PartyTask
+from quorate.model.codec import decode
+from quorate.model.job import JobCore
+from quorate.model.plan import Plan
+from quorate.model.program import Program
+
+
+class PlanKind(ProgramKind):
+    word = "plan"
+    suffix = ".py"
+    profiles = (PURE,)
+    any_engine = True
+    other_engines = "A plan computes with whole numbers, so its result is the same on every machine."
+
+    def self_tests(self) -> tuple[KnownProgram, ...]:
+        """None at the start, so that a provider without such jobs never loads numpy. If the first worker cannot load
+        it, or cannot lock itself in, the provider withdraws that part of its offer."""
+        return ()
+
+    def admit(self, core: JobCore) -> None:
+        self.require_options(core)
+
+    def require_options(self, core: JobCore) -> None:
+        program = core.program
+        if "shares" not in core.privacy:
+            raise ContradictoryOptions("a plan runs only on shares", field="privacy", fix="add --privacy shares")
+        for field, asked in (
+            ("arguments", core.arguments),
+            ("dependencies", program.dependencies),
+            ("tier", program.wasm_tier != "none"),
+        ):
+            if asked:
+                raise ContradictoryOptions("a plan has none", field=field, fix="leave the option out")
+
+    def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
+        return "no provider computes on shares; fix: pip install 'quorate[shares]' at the providers, and restart them"
+
+    def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
+        """A member checks the plan itself: the requester's node may have left that out, or priced another one."""
+        from quorate.mpc.plans.checker import check
+        from quorate.mpc.plans.cost import cost_of
+
+        self.require_options(core)
+        assert guest.trio is not None
+        task = super().task(key, core, guest)
+        cost = cost_of(check(decode(task.module, Plan)))
+        for field, needed, allowed in (
+            ("fuel", cost.fuel, core.limits.fuel),
+            ("memory_bytes", cost.memory_bytes, core.limits.memory_bytes),
+        ):
+            if needed > allowed:
+                raise BadPlan(f"the plan needs {needed}", field=field, limit=str(allowed), fix="leave the limit out")
+        return PartyTask(
+            **msgspec.structs.asdict(task),
+            trio=guest.trio,
+            transfer_ms=core.timeouts.transfer_ms,
+            sent_bytes=cost.sent_bytes,
+            fuel=cost.fuel,
+        )
