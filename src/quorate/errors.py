@@ -53,7 +53,7 @@
     │   ├── BadCommitment         an opening that does not match its commitment
     │   └── BadSeal               a ciphertext that does not open or is not committed to its key
     ├── JobError              the job ended without a result; the receipt says why
-    │   ├── JobFailed  JobRejected  JobCancelled
+    │   ├── JobFailed  SessionFailed  JobRejected  JobCancelled
     │   ├── StateConflict         another call was settled on the same head of a contract first
     │   ├── TransferRefused       a contract pays an id that no account has
     │   └── MatchTimeout  TransferTimeout  RunTimeout  VerifyTimeout

@@ -94,7 +94,7 @@ def test_both_dials_are_shown_whole(town: Town) -> None:
         "none": "available",
         "sealed": "chosen",
         "split": "not built",
-        "shares": "not built",
+        "shares": "available",
         "enclave": "not built",
     }
     assert {row.name: row.state for row in found.proof} == {

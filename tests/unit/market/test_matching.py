@@ -249,6 +249,7 @@ def test_classical_signatures_are_refused_where_the_job_demands_more() -> None:
 
 def test_every_rule_is_tried_here() -> None:
     tried = {item[0] for item in REMOVALS} | {"privacy", "jail", "suite", "standing", "reputation", "party"}
+    tried.add("operators")  # tests/world/test_operators.py
     tried.add("unreachable")  # needs nodes: tests/world/test_goodbyes.py
     assert {name for name, *_ in (*VALIDITY, *RULES, *PROVIDER)} == tried
 
@@ -271,9 +272,10 @@ def test_criteria_that_only_one_node_meets_find_that_node() -> None:
         answer = found(asked, [*fleet, listing(9, **offer)])
         assert [entry.provider for entry in answer.roster.entries] == [node(9)]
         assert {item.rule for item in answer.removed} == {rule}
-    contradictory = request(proof=quorum(1), regions=("west",), privacy=("split",))
+    demands = msgspec.structs.replace(WORLD.job().core.demands, jail_layers_min=("landlock",))
+    contradictory = request(proof=quorum(1), regions=("west",), demands=demands)
     removed = refused(contradictory, [listing(1, region="west"), listing(2)]).removed
-    assert [(item.provider, item.rule) for item in removed] == [(node(1), "privacy"), (node(2), "region")]
+    assert [(item.provider, item.rule) for item in removed] == [(node(1), "jail"), (node(2), "region")]
 
 
 # Rules for all together
