@@ -4,28 +4,146 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from quorate.mpc.plans.circuit import MASKED, PRODUCTS, Circuit
+from quorate.model.units import MIB
+from quorate.mpc.plans.circuit import Circuit, Gate
+from quorate.mpc.plans.schedule import (
+    COIN_ELEMENTS,
+    COMPARED_BITS_MIN,
+    ELEMENT_BYTES,
+    FOLD,
+    UNFOLDED_MAX,
+    order_of,
+)
+
+# A unit of fuel stands for about a nanosecond of a party without numba.
+FUEL_OF_GATE = 50_000
+FUEL_OF_ROUND = 1_000_000
+FUEL_OF_ELEMENT = 10
+FUEL_OF_SENT_OR_CHECKED = 50
+FUEL_OF_MASKED = 1000
+COPIES = 8
+"""While a party works on an array, it holds at most this many of that size."""
+MASKED_BYTES = 512
+"""An opened value and the parts of its mask are Python integers."""
+SCRATCH_BYTES = 24 * MIB
 
 
 class PlanCost(NamedTuple):
+    """Rounds and sizes are exact. `part_bytes` is for places 2 and 3; place 1 gets a seed.
+
+    `memory_bytes` is an upper bound for the party's arrays, without the interpreter and its libraries.
+    """
+
     rounds: int
     sent_bytes: int
     input_elements: int
     output_elements: int
     memory_bytes: int
     fuel: int
+    part_bytes: int
+    result_bytes: int
+
+
+class _Tally:
+    """Goes through the steps of a party and only counts. A word is one residue of one prime."""
+
+    def __init__(self, lanes: int) -> None:
+        self.lanes = lanes
+        self.rounds = self.sent_words = self.fuel = self.peak_words = 0
+        self.live_words = 0
+        self.unchecked_terms = 0
+        self.unchecked_words = 0
+
+    def hold(self, words: int) -> None:
+        self.peak_words = max(self.peak_words, self.live_words + self.unchecked_words + words)
+
+    def send(self, rounds: int, words: int) -> None:
+        self.rounds += rounds
+        self.sent_words += words
+        self.fuel += FUEL_OF_ROUND * rounds + FUEL_OF_SENT_OR_CHECKED * words
+
+    def coin(self) -> None:
+        self.send(2, 2 * COIN_ELEMENTS)
+
+    def gate(self, gate: Gate, operands: list[Gate]) -> None:
+        words = self.lanes * max(x.size for x in (gate, *operands))
+        self.fuel += FUEL_OF_GATE + FUEL_OF_ELEMENT * words
+        if gate.kind == "matmul":
+            self.fuel += self.lanes * gate.size * operands[0].shape[1]
+        self.hold(COPIES // 2 * words)
+        self.live_words += self.lanes * gate.size
+
+    def products(self, gates: list[tuple[Gate, list[Gate]]]) -> None:
+        for gate, (x, y) in gates:
+            self.unchecked_terms += {"multiply": gate.size, "dot": x.size}.get(gate.kind) or x.shape[1]
+            self.unchecked_words += self.lanes * (x.size + y.size + gate.size)
+        words = self.lanes * sum(gate.size for gate, _ in gates)
+        self.send(1, words)
+        self.hold(COPIES // 2 * words)
+
+    def check(self, lanes: int) -> None:
+        terms = self.unchecked_terms
+        if not terms:
+            return
+        self.hold(COPIES * lanes * terms)
+        self.fuel += FUEL_OF_SENT_OR_CHECKED * lanes * terms
+        self.coin()
+        while terms > UNFOLDED_MAX:
+            terms = -(-terms // FOLD)
+            self.send(1, lanes * (FOLD * FOLD - 1))
+            self.coin()
+        self.coin()
+        self.send(3, lanes * (1 + 2 * terms + 2))
+        self.unchecked_terms = self.unchecked_words = 0
+
+    def masked(self, gates: list[Gate]) -> None:
+        self.check(self.lanes)
+        elements = sum(gate.size for gate in gates)
+        self.live_words += elements * MASKED_BYTES // ELEMENT_BYTES
+        self.hold(0)
+        self.fuel += FUEL_OF_MASKED * elements
+        self.send(1, 2 * self.lanes * elements)
+        if signs := [(g.size, max(g.attributes[0], COMPARED_BITS_MIN)) for g in gates if g.kind == "negative"]:
+            products = sum(size * (5 * bits - 6) for size, bits in signs)
+            self.send(max(4 + (bits - 3).bit_length() for _, bits in signs), products)
+            self.fuel += FUEL_OF_ROUND * len(signs)
+            self.unchecked_terms += products
+            if self.lanes > 1:
+                self.check(1)
+                self.send(1, 2 * sum(size for size, _ in signs))
+        self.live_words -= elements * MASKED_BYTES // ELEMENT_BYTES
 
 
 def cost_of(circuit: Circuit) -> PlanCost:
-    """An estimate: one round and one element for each product and each opening."""
-    gates, width = circuit.gates, 8 * circuit.primes
-    talking = [g for g in gates if g.kind in MASKED | PRODUCTS and all(gates[at].secret for at in g.operands)]
-    elements = sum(gate.size for gate in gates)
+    gates, lanes, order = circuit.gates, circuit.primes, order_of(circuit)
+    tally = _Tally(lanes)
+    for group in order.groups:
+        members = [(gates[number], [gates[at] for at in gates[number].operands]) for number in group.gates]
+        for gate, operands in members:
+            tally.gate(gate, operands)
+        if group.kind == "products":
+            tally.products(members)
+        elif group.kind == "masked":
+            tally.masked([gate for gate, _ in members])
+        tally.live_words -= lanes * sum(gates[at].size for at in group.spent)
+    result_words = lanes * (order.output_elements + order.tag_elements)
+    tally.live_words += COPIES // 2 * result_words
+    tally.hold(0)
+    if order.silent:
+        tally.fuel *= 2  # the circuit runs again for the tags
+    else:
+        tally.send(2, 2 * COIN_ELEMENTS + 2 * lanes)  # the check of the client's shares
+        tally.send(1, lanes * order.tag_elements)
+        tally.unchecked_terms += order.key_elements
+        tally.check(lanes)
+    part_bytes = ELEMENT_BYTES * lanes * order.part_elements
     return PlanCost(
-        rounds=len(talking),
-        sent_bytes=width * sum(gate.size for gate in talking),
-        input_elements=sum(gate.size for gate in gates if gate.kind == "input"),
-        output_elements=sum(gates[at].size for at in circuit.outputs),
-        memory_bytes=width * elements,
-        fuel=width * elements,
+        rounds=tally.rounds,
+        sent_bytes=ELEMENT_BYTES * tally.sent_words,
+        input_elements=order.input_elements,
+        output_elements=order.output_elements,
+        memory_bytes=SCRATCH_BYTES + part_bytes + ELEMENT_BYTES * tally.peak_words,
+        fuel=tally.fuel + FUEL_OF_ELEMENT * result_words,
+        part_bytes=part_bytes,
+        result_bytes=ELEMENT_BYTES * result_words,
     )

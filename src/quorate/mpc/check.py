@@ -1,0 +1,104 @@
+"""The checks against a liar: of all products at once, and of the client's shares.
+
+Random weights turn all products into one claim, <x, y> = z, which is false if any product was. The claim is folded
+until it is short, and then tested against a random vector (after Goyal and Song, 2020). Each coin lets a false claim
+become true with a probability of at most 2^-60.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+
+from quorate.mpc import field
+from quorate.mpc.faults import Abort
+from quorate.mpc.field import Residues
+from quorate.mpc.plans.schedule import BLOCK, FOLD, UNFOLDED_MAX
+from quorate.mpc.rounds import CheckedShare, Factors, Peers, PendingShare
+from quorate.mpc.sharing import Noise
+
+
+class _Claim(NamedTuple):
+    """The inner product of x and y is z."""
+
+    x: Residues
+    y: Residues
+    z: Residues
+
+
+def check(peers: Peers, shares: Sequence[PendingShare]) -> list[CheckedShare]:
+    """Rule 1: checks every product since the last check, or raises Abort. Without products it sends nothing."""
+    if peers.unchecked:
+        claim = _one_claim(peers.unchecked, peers.coin())
+        while claim.x.shape[1] > UNFOLDED_MAX:
+            claim = _folded(peers, claim)
+        if _error(peers, claim).any():
+            raise Abort("product")
+    return [CheckedShare(share.residues) for share in shares]
+
+
+def check_part(peers: Peers, part: Residues) -> None:
+    """Raises Abort unless the client's shares lie on lines. Otherwise a client could make a party look like a liar."""
+    coin = peers.coin()
+    while part.shape[1] > 1:
+        part = field.dots(part, coin.residues(len(part), min(part.shape[1], BLOCK)))
+    peers.open(CheckedShare(field.combine((1, part), (1, peers.random(*part.shape)))), "shares")
+
+
+def _terms(product: Factors, z: Residues) -> int:
+    return int(product.x.shape[2] if product.kind == "matmul" else max(product.x[0].size, z[0].size))
+
+
+def _one_claim(products: list[tuple[Factors, Residues]], coin: Noise) -> _Claim:
+    """Empties the list, so that the memory of each product is free as soon as it is weighed."""
+    lanes, length = len(products[0][1]), sum(_terms(*each) for each in products)
+    xs, ys = np.zeros((2, lanes, length + (-length % FOLD if length > UNFOLDED_MAX else 0)), np.uint64)
+    sums = []
+    while products:
+        (kind, x, y), z = each = products.pop()
+        piece = slice(length - _terms(*each), length)
+        length = piece.start
+        if kind == "matmul":
+            xs[:, piece], ys[:, piece], weighed = _of_matrices(x, y, z, coin)
+        else:
+            x, y = np.broadcast_arrays(x, y)
+            weights = coin.residues(lanes, z[0].size)
+            field.times(x.reshape(*weights.shape, -1), weights[:, :, None], out=xs[:, piece])
+            ys[:, piece], weighed = field.joined([y]), field.dot(weights, field.joined([z]))
+        sums.append(weighed)
+    return _Claim(xs, ys, field.total(field.joined(sums), 1)[:, None])
+
+
+def _of_matrices(x: Residues, y: Residues, z: Residues, coin: Noise) -> _Claim:
+    """If x y = z, then <a x, y b> = a z b for all vectors a and b (Freivalds)."""
+    lanes, rows, columns = z.shape
+    a, b = coin.residues(lanes, rows)[:, None], coin.residues(lanes, columns)[:, :, None]
+    return _Claim(field.matmul(a, x)[:, 0], field.matmul(y, b)[:, :, 0], field.matmul(field.matmul(a, z), b)[:, 0])
+
+
+def _folded(peers: Peers, claim: _Claim) -> _Claim:
+    """Cuts x and y into pieces and multiplies each with each. The diagonal of that matrix adds up to z.
+
+    The first entry is computed from z, so a false claim makes the matrix false.
+    """
+    lanes = len(claim.x)
+    x, y = (field.padded(vector, FOLD).reshape(lanes, FOLD, -1) for vector in (claim.x, claim.y))
+    y = y.swapaxes(1, 2)
+    rest = peers.reshare(field.joined([field.matmul(x, y)])[:, 1:]).residues
+    first = field.combine((1, claim.z), (-1, field.total(rest[:, FOLD :: FOLD + 1], 1)[:, None]))
+    return _of_matrices(x, y, field.joined([first, rest]).reshape(lanes, FOLD, FOLD), peers.coin())
+
+
+def _error(peers: Peers, claim: _Claim) -> Residues:
+    """Opens e = t x + r for a coin t, and then <e, y> - t z - <r, y>, which is zero if the claim holds.
+
+    Both are safe to open even after a lie. r is uniform in the whole field, so e is noise. The second depends only on
+    the coins and on the errors that the liar chose.
+    """
+    r = peers.random(*claim.x.shape)
+    ry = peers.reshare(field.dot(r, claim.y)).residues
+    t = peers.coin().residues(len(r), 1)
+    e = peers.open(CheckedShare(field.combine((1, field.times(t, claim.x)), (1, r))))
+    return peers.open(CheckedShare(field.combine((1, field.dot(e, claim.y)), (-1, field.times(t, claim.z)), (-1, ry))))

@@ -1,0 +1,79 @@
+"""The sign of secret values. Plans build comparison, maximum, argmax, ReLU and lookup from it.
+
+An opened value minus the three parts of its mask is the secret. One pair knows each part, so shares of their bits cost
+nothing, and an adder computes the highest bit. Its gates are ordinary products, which the one check covers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Sequence
+
+import numpy as np
+
+from quorate.mpc import field
+from quorate.mpc.check import check
+from quorate.mpc.field import Residues
+from quorate.mpc.fixed import shifted
+from quorate.mpc.plans.circuit import PRIMES
+from quorate.mpc.rounds import PLACES, Factors, MaskedValue, Peers, PendingShare
+
+_Adder = Generator[tuple[Residues, Residues], Residues, Residues]
+"""Yields two factors for each round and is sent their product. So adders of different widths can share rounds."""
+
+
+def negative(peers: Peers, values: Sequence[MaskedValue], lanes: int) -> list[PendingShare]:
+    """Shares of 1 where a value is below zero, and of 0 elsewhere."""
+    signs = _in_step(peers, [_highest_bit_is_clear(*_addends(peers, value)) for value in values])
+    if lanes == 1 or not signs:
+        return signs
+    # Bits need only one prime. One more masked opening brings the signs into both, at half the traffic.
+    return [shifted(peers, sign, 0, lanes) for sign in peers.open_masked(check(peers, signs), [2] * len(signs))]
+
+
+def _in_step(peers: Peers, adders: list[_Adder]) -> list[PendingShare]:
+    waiting, done = dict(enumerate(map(next, adders))), {}
+    while waiting:
+        products = peers.multiply([Factors("multiply", *factors) for factors in waiting.values()])
+        for number, product in zip(list(waiting), products, strict=True):
+            try:
+                waiting[number] = adders[number].send(product.residues)
+            except StopIteration as end:
+                done[number] = PendingShare(end.value)
+                del waiting[number]
+    return [done[number] for number in sorted(done)]
+
+
+def _addends(peers: Peers, value: MaskedValue) -> Residues:
+    """Shares of the bits of three numbers whose sum is x + 2^(bits-1). Axes: number, lane, bit, element."""
+    shares = np.zeros((3, 1, value.bits, len(value.opened)), np.uint64)
+    for peer, part in value.parts.items():
+        absent = sum(PLACES) - peers.place - peer
+        addend = value.opened - part if absent == 1 else -part
+        for start in range(0, value.bits, 64):
+            word, rows = (addend >> start & (1 << 64) - 1).astype(np.uint64), shares[absent - 1, 0, start : start + 64]
+            np.right_shift(word, np.arange(len(rows), dtype=np.uint64)[:, None], out=rows)
+            rows &= 1
+            rows *= peers.pair_weight(peer) % PRIMES[0]
+    return shares
+
+
+def _xor(x: Residues, y: Residues, xy: Residues) -> Residues:
+    return field.combine((1, x), (1, y), (-2, xy))
+
+
+def _highest_bit_is_clear(a: Residues, b: Residues, c: Residues) -> _Adder:
+    """A carry-save adder makes two numbers of three, and a tree finds their last carry: 5 * bits - 6 products."""
+    ab = yield a, b
+    half = _xor(a, b, ab)
+    half_c = yield half, c
+    sums, carries = _xor(half, c, half_c)[:, 1:], field.combine((1, ab), (1, half_c))[:, :-1]
+    makes = yield sums, carries
+    passes = _xor(sums, carries, makes)
+    highest, makes, passes = passes[:, -1], makes[:, :-1], passes[:, :-1]
+    while (width := makes.shape[1]) > 1:
+        lower, upper, odd = slice(0, width - 1, 2), slice(1, width, 2), slice(width - width % 2, width)
+        both = yield passes[:, None, upper], np.stack([makes[:, lower], passes[:, lower]], axis=1)
+        makes = np.concatenate([field.combine((1, makes[:, upper]), (1, both[:, 0])), makes[:, odd]], axis=1)
+        passes = np.concatenate([both[:, 1], passes[:, odd]], axis=1)
+    both = yield highest, makes[:, 0]
+    return field.combine((-1, _xor(highest, makes[:, 0], both)), plus=1)

@@ -1,0 +1,94 @@
+"""The functions of `numpy_kernels`, compiled by numba.
+
+The import compiles every kernel for one fixed signature, or loads it from numba's cache. Nothing is compiled later,
+when the jail forbids files. Products are added up in 128 bits and reduced once.
+"""
+
+# mypy: disallow-untyped-decorators=False
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import numpy as np
+from llvmlite import ir
+from numba import njit, types, uint64
+from numba.extending import intrinsic
+
+TERMS_MAX = 64
+"""So many products and one more element fit into 128 bits."""
+_VECTOR = types.Array(uint64, 1, "C", readonly=True)
+_MATRIX = types.Array(uint64, 2, "A", readonly=True)
+
+
+def _kernel(signature: Any) -> Callable[[Any], Any]:
+    def compiled(function: Any) -> Any:
+        try:
+            return njit(signature, cache=True)(function)
+        except (RuntimeError, OSError):  # no folder can hold the cache
+            return njit(signature)(function)
+
+    return compiled
+
+
+@intrinsic
+def _add_product(_: Any, high: Any, low: Any, x: Any, y: Any) -> Any:
+    """Returns the two halves of high * 2^64 + low + x * y. numba passes the first argument itself."""
+
+    def emit(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
+        wide, word = ir.IntType(128), ir.IntType(64)
+        high, low, x, y = (builder.zext(argument, wide) for argument in arguments)
+        total = builder.add(builder.or_(builder.shl(high, wide(64)), low), builder.mul(x, y))
+        halves = builder.trunc(builder.lshr(total, wide(64)), word), builder.trunc(total, word)
+        return context.make_tuple(builder, signature.return_type, halves)
+
+    return types.UniTuple(uint64, 2)(uint64, uint64, uint64, uint64), emit
+
+
+@njit
+def _reduced(high: Any, low: Any, prime: Any) -> Any:
+    gap = uint64(1 << 61) - prime
+    high, low = _add_product(0, low, high, gap << uint64(3))
+    x = (low & uint64((1 << 61) - 1)) + (high << uint64(3) | low >> uint64(61)) * gap
+    return min(x, x - prime)
+
+
+@_kernel(types.void(_VECTOR, _VECTOR, uint64[::1], uint64))
+def times(x: Any, y: Any, out: Any, prime: Any) -> None:
+    for at in range(len(out)):
+        high, low = _add_product(0, 0, x[at], y[at])
+        out[at] = _reduced(high, low, prime)
+
+
+@_kernel([types.void(types.UniTuple(_VECTOR, count), _VECTOR, uint64[::1], uint64) for count in (1, 2, 3, 4)])
+def _combine(vectors: Any, factors: Any, out: Any, prime: Any) -> None:
+    for at in range(len(out)):
+        high, low = uint64(0), factors[len(vectors)]
+        for term in range(len(vectors)):
+            high, low = _add_product(high, low, factors[term], vectors[term][at])
+        out[at] = _reduced(high, low, prime)
+
+
+def combine(terms: Sequence[tuple[int, np.ndarray]], plus: int, out: np.ndarray, prime: int) -> None:
+    vectors = tuple(x.view() for _, x in terms)
+    for vector in vectors:
+        vector.flags.writeable = False  # so that all have one type
+    _combine(vectors, np.array([*(factor for factor, _ in terms), plus], np.uint64), out, prime)
+
+
+@_kernel(types.void(_MATRIX, _MATRIX, uint64[:, ::1], uint64))
+def _gram(x: Any, y: Any, out: Any, prime: Any) -> None:
+    for start in range(0, x.shape[1], TERMS_MAX):
+        stop = min(start + TERMS_MAX, x.shape[1])
+        for row, column in np.ndindex(out.shape):
+            high, low = uint64(0), out[row, column] if start else uint64(0)
+            for at in range(uint64(start), uint64(stop)):
+                high, low = _add_product(high, low, x[row, at], y[column, at])
+            out[row, column] = _reduced(high, low, prime)
+
+
+def gram(x: np.ndarray, y: np.ndarray, out: np.ndarray, prime: int) -> None:
+    if min(out.shape) > 1:  # each row is read many times, so a copy pays
+        x, y = np.ascontiguousarray(x), np.ascontiguousarray(y)
+    _gram(x, y, out, prime)

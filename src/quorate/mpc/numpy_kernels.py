@@ -1,0 +1,87 @@
+"""Arithmetic modulo one prime a little below 2^61, in numpy. `numba_kernels` must give the same numbers.
+
+Each function writes into `out`. All numbers are uint64 and below the prime.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import product
+
+import numpy as np
+
+PIECE = 8192
+"""Temporary arrays of this length stay in the processor's cache."""
+LIMB_BITS = 21
+TERMS_EXACT = 2048
+"""So many products of two limbs add up to less than 2^53. Floats hold that exactly, so every BLAS gives the same."""
+_LOW_30, _LOW_31, _LOW_61 = (1 << 30) - 1, (1 << 31) - 1, (1 << 61) - 1
+
+
+def _reduced(x: np.ndarray, prime: int) -> np.ndarray:
+    x = (x & _LOW_61) + (x >> 61) * ((1 << 61) - prime)
+    return np.minimum(x, x - prime)  # below the prime, the difference wraps around
+
+
+def _product(x: np.ndarray, y: np.ndarray | int, prime: int) -> np.ndarray:
+    """A number below 6 * 2^61 that is congruent to x * y."""
+    gap = (1 << 61) - prime
+    x1, x0, y1, y0 = x >> 31, x & _LOW_31, y >> 31, y & _LOW_31
+    middle = x1 * y0 + x0 * y1
+    high = x1 * (y1 << 1) + (middle >> 30)  # in units of 2^61, which is congruent to the gap
+    if gap != 1:
+        top = (high >> 31) * gap
+        high = ((top >> 30) + (high & _LOW_31)) * gap + ((top & _LOW_30) << 31)
+    return high + ((middle & _LOW_30) << 31) + x0 * y0
+
+
+def _scaled(x: np.ndarray, factor: int, prime: int) -> np.ndarray:
+    """Like `_product`. Most factors of the protocol are small, and those are cheaper."""
+    if factor <= 6:
+        return x * factor
+    if prime - factor <= 6:
+        return (prime - x) * (prime - factor)
+    return _product(x, factor, prime)
+
+
+def times(x: np.ndarray, y: np.ndarray, out: np.ndarray, prime: int) -> None:
+    for start in range(0, len(out), PIECE):
+        piece = slice(start, start + PIECE)
+        out[piece] = _reduced(_product(x[piece], y[piece], prime), prime)
+
+
+def combine(terms: Sequence[tuple[int, np.ndarray]], plus: int, out: np.ndarray, prime: int) -> None:
+    for start in range(0, len(out), PIECE):
+        total = plus
+        for factor, x in terms:
+            total = _reduced(_scaled(x[start : start + PIECE], factor, prime) + total, prime)
+        out[start : start + PIECE] = total
+
+
+def _limbs(x: np.ndarray) -> np.ndarray:
+    """The rows of the lowest limbs, then those of the middle and the highest."""
+    signed, limbs = x.view(np.int64), np.empty((3, *x.shape))
+    for index in range(3):
+        limbs[index] = (signed >> LIMB_BITS * index) & ((1 << LIMB_BITS) - 1)
+    return limbs.reshape(-1, x.shape[1])
+
+
+def _tile(x: np.ndarray, y: np.ndarray, prime: int) -> np.ndarray:
+    sums = np.zeros((5, len(x), len(y)), np.uint64)
+    for start in range(0, x.shape[1], TERMS_EXACT):
+        piece = slice(start, start + TERMS_EXACT)
+        exact = (_limbs(x[:, piece]) @ _limbs(y[:, piece]).T).astype(np.int64).view(np.uint64)
+        for index, rows in enumerate(exact.reshape(3, len(x), 3, len(y))):
+            sums[index : index + 3] += rows.swapaxes(0, 1)
+        if start:
+            sums = _reduced(sums, prime)
+    out = np.empty(len(x) * len(y), np.uint64)
+    combine([(pow(2, LIMB_BITS * index, prime), part.ravel()) for index, part in enumerate(sums)], 0, out, prime)
+    return out.reshape(len(x), len(y))
+
+
+def gram(x: np.ndarray, y: np.ndarray, out: np.ndarray, prime: int) -> None:
+    """The inner product of each row of x with each row of y."""
+    side = max(128, min(4 * PIECE // x.shape[1], PIECE // max(min(out.shape), 1)))
+    for row, column in product(range(0, len(x), side), range(0, len(y), side)):
+        out[row : row + side, column : column + side] = _tile(x[row : row + side], y[column : column + side], prime)

@@ -1,0 +1,125 @@
+"""One of the three parties: it runs a plan on its shares. It has no IO, and its arguments decide every byte."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+import numpy as np
+
+from quorate.model.plan import Plan
+from quorate.model.units import Digest
+from quorate.mpc import field
+from quorate.mpc.check import check, check_part
+from quorate.mpc.compare import negative
+from quorate.mpc.dealing import read_part
+from quorate.mpc.field import Residues
+from quorate.mpc.fixed import shifted
+from quorate.mpc.plans import checker
+from quorate.mpc.plans.arrays import constant_array, moved
+from quorate.mpc.plans.circuit import MOVES, PRODUCTS, Circuit, Gate
+from quorate.mpc.plans.schedule import COMPARED_BITS_MIN, GateOrder, order_of
+from quorate.mpc.rounds import Exchange, Factors, Peers, PendingShare
+from quorate.mpc.sharing import Noise
+
+
+class Finished(NamedTuple):
+    """`result` is this party's share. `opened` is a digest of all opened values, which honest parties agree on."""
+
+    result: bytes
+    opened: Digest
+    rounds: int
+    sent_bytes: int
+
+
+def warm_up() -> None:
+    """Loads what the libraries load at their first use. After this, `run` opens no file."""
+    square = Noise(bytes(32), "warm up").residues(1, 4).reshape(1, 2, 2)
+    field.matmul(square, square)
+
+
+def run(plan: Plan, place: int, part: bytes, secrets: Mapping[int, bytes], exchange: Exchange) -> Finished:
+    """Raises Abort if a check fails. `secrets` has 32 bytes for each peer, which must be new for every attempt."""
+    circuit = checker.check(plan)  # rule 4: the widths of all masks come from here
+    order, lanes, peers = order_of(circuit), circuit.primes, Peers(place, secrets, exchange)
+    shares = read_part(place, part, lanes, order.part_elements)
+    inputs, key, keyed_inputs = np.split(shares, [order.input_elements, order.input_elements + order.key_elements], 1)
+    if order.silent:
+        outputs = _Evaluation(circuit, peers, inputs).outputs(order)
+        tags = _Evaluation(circuit, peers, keyed_inputs, key).outputs(order)
+    else:
+        check_part(peers, shares)
+        outputs = _Evaluation(circuit, peers, inputs).outputs(order)
+        blocks = field.padded(outputs.residues, order.key_elements).reshape(lanes, -1, order.key_elements)
+        (tags,) = peers.multiply([Factors("matmul", blocks, key[:, :, None])])
+    result = field.joined([share.residues for share in check(peers, [outputs, tags])])
+    return Finished(field.to_bytes(result), peers.opened_digest, peers.rounds, peers.sent_bytes)
+
+
+class _Evaluation:
+    """One pass through a circuit. A public value is its own share.
+
+    With `key`, the circuit is linear, and every secret value is the key times the true one.
+    """
+
+    def __init__(self, circuit: Circuit, peers: Peers, inputs: Residues, key: Residues | None = None) -> None:
+        self._circuit, self._peers, self._key = circuit, peers, key
+        self._inputs = field.cut(inputs, [given.shape for given in circuit.plan.inputs])
+        self._values: dict[int, Residues] = {}
+
+    def outputs(self, order: GateOrder) -> PendingShare:
+        for group in order.groups:
+            gates = [self._circuit.gates[number] for number in group.gates]
+            if group.kind == "products":
+                shares = self._peers.multiply([Factors(gate.kind, *self._operands(gate)) for gate in gates])
+            elif group.kind == "masked":
+                shares = self._masked(gates)
+            else:
+                shares = [PendingShare(self._local(gate)) for gate in gates]
+            for number, gate, share in zip(group.gates, gates, shares, strict=True):
+                self._values[number] = share.residues.reshape(self._circuit.primes, *gate.shape)
+            for number in group.spent:
+                del self._values[number]
+        return PendingShare(field.joined([self._values[at] for at in self._circuit.outputs]))
+
+    def _operands(self, gate: Gate) -> list[Residues]:
+        operands = []
+        for at in gate.operands:
+            x = self._values[at]
+            joins_secret = gate.secret and gate.kind in ("add", "subtract", "concatenate")
+            if self._key is not None and joins_secret and not self._circuit.gates[at].secret:
+                x = field.times(field.joined([x]), self._key).reshape(x.shape)
+            if gate.kind in ("add", "subtract", "multiply"):  # numpy would put the missing axes before the lane
+                x = x.reshape(len(x), *[1] * (len(gate.shape) + 1 - x.ndim), *x.shape[1:])
+            operands.append(x)
+        return operands
+
+    def _local(self, gate: Gate) -> Residues:
+        of, lanes = self._operands(gate), self._circuit.primes
+        if gate.kind in MOVES:
+            return np.stack([moved(gate, [x[lane, ...] for x in of]) for lane in range(lanes)])
+        if gate.kind in PRODUCTS:
+            return Factors(gate.kind, *of).local()
+        match gate.kind:
+            case "input":
+                return self._inputs[gate.attributes[0]]
+            case "constant":
+                return field.of_integers(constant_array(self._circuit.plan.constants[gate.attributes[0]]), lanes)
+            case "number":
+                return field.of_integers(np.array([gate.low], object), lanes)
+            case "add" | "subtract":
+                return field.combine((1, of[0]), (1 if gate.kind == "add" else -1, of[1]))
+            case "sum" | "cumsum":
+                return field.total(of[0], gate.attributes[0] + 1, running=gate.kind == "cumsum")
+        raise ValueError(f"a party has no gate {gate.kind}")
+
+    def _masked(self, gates: list[Gate]) -> list[PendingShare]:
+        peers, lanes = self._peers, self._circuit.primes
+        operands = [PendingShare(self._values[gate.operands[0]]) for gate in gates]
+        widths = [max(gate.attributes[0], COMPARED_BITS_MIN) for gate in gates]
+        opened = list(zip(gates, peers.open_masked(check(peers, operands), widths), strict=True))
+        signs = iter(negative(peers, [value for gate, value in opened if gate.kind == "negative"], lanes))
+        return [
+            next(signs) if gate.kind == "negative" else shifted(peers, value, gate.attributes[1], lanes)
+            for gate, value in opened
+        ]

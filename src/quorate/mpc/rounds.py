@@ -1,0 +1,164 @@
+"""All that a party says to its peers: products, openings and coins. ADR 0079 states the four rules."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple, final
+
+import numpy as np
+
+from quorate.crypto.digests import digest
+from quorate.mpc import field
+from quorate.mpc.faults import Abort, AbortReason
+from quorate.mpc.field import Residues
+from quorate.mpc.plans.circuit import MASK_BITS, MASKED_BITS_MAX
+from quorate.mpc.plans.schedule import COIN_ELEMENTS
+from quorate.mpc.sharing import Noise, value_at, weight
+
+Exchange = Callable[[Mapping[int, bytes]], Mapping[int, bytes]]
+"""Sends one message to each peer and returns one of each. It must wait for both, even if they are empty."""
+PLACES = (1, 2, 3)
+
+
+@final
+@dataclass(frozen=True)
+class PendingShare:
+    """A share that may depend on a product with a lie in it. It cannot be opened."""
+
+    residues: Residues
+
+
+@final
+@dataclass(frozen=True)
+class CheckedShare:
+    """A share that may be opened. Only `check` makes one of a PendingShare."""
+
+    residues: Residues
+
+
+class Factors(NamedTuple):
+    """`kind` is multiply, dot or matmul, as in a circuit. Both sides have the same number of axes."""
+
+    kind: str
+    x: Residues
+    y: Residues
+
+    def local(self) -> Residues:
+        """The product of this party's numbers. If both are shares, it lies on a polynomial of degree 2."""
+        if self.kind == "matmul":
+            return field.matmul(self.x, self.y)
+        each = field.times(self.x, self.y)
+        return field.total(each, -1) if self.kind == "dot" else each
+
+
+class MaskedValue(NamedTuple):
+    """`opened` is x + 2^(bits-1) + three parts. This party knows one part together with each peer."""
+
+    bits: int
+    opened: np.ndarray
+    parts: dict[int, np.ndarray]
+
+
+class Peers:
+    """One party's side of a session. `following` and `previous` are its peers in the circle 1, 2, 3."""
+
+    def __init__(self, place: int, secrets: Mapping[int, bytes], exchange: Exchange) -> None:
+        self.place, self.following, self.previous = place, place % 3 + 1, (place + 1) % 3 + 1
+        self.rounds = self.sent_bytes = 0
+        self.opened_digest = digest("opened shares")
+        self.unchecked: list[tuple[Factors, Residues]] = []
+        self._exchange = exchange
+        self._noise = {peer: Noise(secrets[peer], "pair") for peer in (self.following, self.previous)}
+
+    def _talk(self, to_following: bytes, to_previous: bytes) -> Mapping[int, bytes]:
+        heard = self._exchange({self.following: to_following, self.previous: to_previous})
+        self.rounds += 1
+        self.sent_bytes += len(to_following) + len(to_previous)
+        if (len(heard[self.previous]), len(heard[self.following])) != (len(to_following), len(to_previous)):
+            raise Abort("message")
+        return heard
+
+    def pair_weight(self, peer: int) -> int:
+        """A number that this party and `peer` know, times this, is a share of it. The third party's share is 0."""
+        return weight(0, (0, sum(PLACES) - self.place - peer), self.place)
+
+    def sum_of_parts(self, parts: Mapping[int, Residues]) -> Residues:
+        """A share of the sum of three parts, each of which one pair knows."""
+        return field.combine(*((self.pair_weight(peer), part) for peer, part in parts.items()))
+
+    def random(self, lanes: int, count: int) -> Residues:
+        """Shares of uniform numbers that nobody knows. They cost no message."""
+        return self.sum_of_parts({peer: noise.residues(lanes, count) for peer, noise in self._noise.items()})
+
+    def reshare(self, local: Residues) -> PendingShare:
+        """Turns a vector of degree 2 into degree 1, in one round. All that a liar can do is add an error.
+
+        Each party shares its term of the sum. The share of the following party is their common noise, so only the
+        previous party needs a message.
+        """
+        term, line = weight(self.place, PLACES, 0), (0, self.following)
+        given = self._noise[self.following].residues(*local.shape)
+
+        def share_of(place: int) -> list[tuple[int, Residues]]:
+            return [(term * weight(0, line, place), local), (weight(self.following, line, place), given)]
+
+        heard = self._talk(b"", field.to_bytes(field.combine(*share_of(self.previous))))
+        others = _read(heard[self.following], local), self._noise[self.previous].residues(*local.shape)
+        return PendingShare(field.combine(*share_of(self.place), *((1, share) for share in others)))
+
+    def multiply(self, products: Sequence[Factors]) -> list[PendingShare]:
+        """Any number of products in one round. They are remembered for the next check."""
+        local = [product.local() for product in products]
+        shapes = [each.shape[1:] for each in local]
+        local = [field.joined(local)]
+        shares = field.cut(self.reshare(*local).residues, shapes)
+        self.unchecked += zip(products, shares, strict=True)
+        return [PendingShare(share) for share in shares]
+
+    def open(self, share: CheckedShare, reason: AbortReason = "opening") -> Residues:
+        """Rule 2: both peers get this vector, and each party tests that the three shares lie on a line."""
+        message = field.to_bytes(share.residues)
+        heard = self._talk(message, message)
+        line = {self.place: share.residues, self.following: _read(heard[self.following], share.residues)}
+        if not np.array_equal(value_at(line, self.previous), _read(heard[self.previous], share.residues)):
+            raise Abort(reason)
+        value = value_at(line, 0)
+        self.opened_digest = digest("opened shares", self.opened_digest, field.to_bytes(value))
+        return value
+
+    def coin(self) -> Noise:
+        """Common randomness that nobody knew while it could still choose an earlier message.
+
+        A product goes to one peer only. A liar could hold it back, get the other peer's share of the coin, and then
+        choose errors that cancel. The empty round tells each party that both peers have all earlier messages.
+        """
+        if self.rounds:
+            self._talk(b"", b"")
+        return Noise(field.to_bytes(self.open(CheckedShare(self.random(1, COIN_ELEMENTS)))), "coin")
+
+    def open_masked(self, shares: Sequence[CheckedShare], widths: Sequence[int]) -> list[MaskedValue]:
+        """Opens signed values of proven widths in one round. Rule 3: each gets a new mask from the pairs' noise."""
+        hidden, masks = [], []
+        for share, bits in zip(shares, widths, strict=True):
+            x = field.joined([share.residues])
+            lanes, count = x.shape
+            if bits > MASKED_BITS_MAX[lanes]:
+                raise ValueError(f"a mask for {bits} bits does not fit into the field")
+            parts = {peer: _naturals(noise, count, bits + MASK_BITS) for peer, noise in self._noise.items()}
+            mask = self.sum_of_parts({peer: field.of_integers(part, lanes) for peer, part in parts.items()})
+            hidden.append(field.combine((1, x), (1, mask), plus=1 << bits - 1))
+            masks.append(parts)
+        opened = field.cut(self.open(CheckedShare(field.joined(hidden))), [x.shape[1:] for x in hidden])
+        return [MaskedValue(*each) for each in zip(widths, map(field.to_naturals, opened), masks, strict=True)]
+
+
+def _naturals(noise: Noise, count: int, bits: int) -> np.ndarray:
+    low = noise.words(count, min(bits, 64)).astype(object)
+    return low if bits <= 64 else noise.words(count, bits - 64).astype(object) << 64 | low
+
+
+def _read(message: bytes, like: Residues) -> Residues:
+    if (vector := field.of_bytes(message, *like.shape)) is None:
+        raise Abort("message")
+    return vector

@@ -1,0 +1,96 @@
+"""Shamir shares: the secret is a polynomial's value at 0, and place i holds its value at i."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from math import prod
+
+import numpy as np
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+
+from quorate.crypto.digests import KEY_BYTES, keyed
+from quorate.errors import InvalidField
+from quorate.mpc import field
+from quorate.mpc.field import Residues
+from quorate.mpc.plans.circuit import PRIMES
+
+HOLDERS_MAX = 255
+_ZEROS = memoryview(bytes(1 << 17))
+
+
+class Noise:
+    """Random numbers from AES-256-CTR. All who know the seed draw the same, and no number is drawn twice."""
+
+    def __init__(self, seed: bytes, use: str) -> None:
+        if len(seed) != KEY_BYTES:
+            raise InvalidField(f"it has {len(seed)} bytes", field="seed", limit=f"{KEY_BYTES} random bytes")
+        key = keyed(seed, "share noise", use.encode())
+        self._cipher = Cipher(algorithms.AES(key), modes.CTR(bytes(16))).encryptor()
+
+    def words(self, count: int, bits: int) -> np.ndarray:
+        """Uniform numbers of 0 to 64 bits."""
+        out, step = np.empty(count, field.WORD), len(_ZEROS) // 8
+        for start in range(0, count, step):
+            piece = out[start : start + step]
+            self._cipher.update_into(_ZEROS[: piece.nbytes], piece.view(np.uint8).data)
+            piece &= (1 << bits) - 1
+        return out.astype(np.uint64, copy=False)
+
+    def residues(self, lanes: int, count: int) -> Residues:
+        """A uniform vector."""
+        out = self.words(lanes * count, 61).reshape(lanes, count)
+        for lane, prime in zip(out, PRIMES, strict=False):
+            while lane.max(initial=0) >= prime:
+                lane[lane.argmax()] = self.words(1, 61)[0]
+        return out
+
+
+def weight(point: int, points: tuple[int, ...], at: int) -> int:
+    """The factor of the value at `point` in the value at `at`, for the polynomial through `points` (Lagrange)."""
+    others = [other for other in points if other != point]
+    return field.ratio(prod(at - other for other in others), prod(point - other for other in others))
+
+
+def value_at(known: Mapping[int, Residues], at: int) -> Residues:
+    """The value at `at` of the polynomial of lowest degree through the known points."""
+    terms = [(weight(point, tuple(known), at), values) for point, values in known.items()]
+    while len(terms) > 4:
+        terms = [(1, field.combine(*terms[:4])), *terms[4:]]
+    return field.combine(*terms)
+
+
+def split(integers: np.ndarray, holders: int, threshold: int, seed: bytes) -> dict[int, Residues]:
+    """Shares for the places 1 to `holders`. Any `threshold` of them give the integers back, and fewer are noise.
+
+    `seed` is 32 random bytes that are used once.
+    """
+    if not 1 <= threshold <= holders <= HOLDERS_MAX:
+        limit = f"1 <= threshold <= holders <= {HOLDERS_MAX}"
+        raise InvalidField(f"{threshold} of {holders} is not possible", field="threshold", limit=limit)
+    secret = field.of_integers(_exact(np.asarray(integers)), len(PRIMES))
+    noise, known = Noise(seed, "split"), {0: secret}
+    for place in range(1, threshold):
+        known[place] = noise.residues(len(secret), secret[0].size).reshape(secret.shape)
+    return {place: value_at(known, place) for place in range(1, holders + 1)}
+
+
+def join(shares: Mapping[int, Residues], threshold: int) -> np.ndarray:
+    """Undoes `split`. A wrong share is noticed only if there are more shares than `threshold`."""
+    if not 1 <= threshold <= len(shares):
+        raise InvalidField(f"there are {len(shares)}", field="shares", limit=f"at least the threshold, {threshold}")
+    places = sorted(shares)
+    known = {place: shares[place] for place in places[:threshold]}
+    if len({share.shape for share in shares.values()}) > 1 or not all(
+        np.array_equal(value_at(known, place), shares[place]) for place in places[threshold:]
+    ):
+        raise InvalidField("they do not fit together", field="shares", fix="give unchanged shares of one split")
+    secret = value_at(known, 0)
+    return field.to_integers(field.joined([secret])).reshape(secret.shape[1:])
+
+
+def _exact(values: np.ndarray) -> np.ndarray:
+    if np.can_cast(values.dtype, np.int64):
+        return values.astype(np.int64, copy=False)
+    if not all(isinstance(value, int | np.integer) and abs(int(value)) < 1 << 120 for value in values.flat):
+        raise InvalidField("a value cannot be shared", field="integers", limit="integers between -2^120 and 2^120")
+    return np.array([int(value) for value in values.flat], object).reshape(values.shape)
