@@ -26,13 +26,14 @@ from quorate.model.evidence import Envelope
 from quorate.model.ledger_events import Slashed
 from quorate.model.network import Genesis
 from quorate.model.settlement import Settlement
+from quorate.model.transaction import OpenEscrow
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.ports import Row
 
 RANK = {"pending": 0, "assigned": 1, "running": 2}
 TERMINAL_RANK = 3
 WALK_EVERY_BLOCKS = 100
-FAILURES = {"wall_clock", "compile_clock", "native_stack_overflow", "worker_death", "cancelled"}
+FAILURES = {"wall_clock", "compile_clock", "native_stack_overflow", "worker_death", "cancelled", "session_failed"}
 
 
 class Violation(AssertionError):
@@ -218,6 +219,7 @@ class Statements:
     def __init__(self, liars: frozenset[NodeId]) -> None:
         self._liars = liars
         self._said: dict[tuple[Any, ...], bytes] = {}
+        self._joint: set[Digest] = set()
         self.counts: Counter[str] = Counter()
         self.closings: dict[Digest, set[bytes]] = {}
         """Different closings of the first round that were shown, by agreement."""
@@ -227,6 +229,9 @@ class Statements:
         opened, found = decode(envelope, Envelope), []
         for said in (*opened.plain, *opened.leaves):
             self.counts[said.noun] += 1
+            if said.noun == "open_escrow" and source not in self._liars:
+                terms = decode(said.body, OpenEscrow).agreement
+                self._joint |= {value_digest(terms)} if terms.is_joint else set()
             if said.noun not in PLACES and said.noun != "opening":
                 continue
             value = decode(said.body, VALUES[said.noun])
@@ -235,6 +240,7 @@ class Statements:
                 self.closings.setdefault(value.agreement, set()).add(said.body)
             if said.noun in PLACES and source not in self._liars:
                 noun = "round end" if said.noun.startswith("round") else said.noun
-                first = self._said.setdefault((source, noun, *PLACES[said.noun](value)), said.body)
+                whose = value.result_digest if noun == "delivery_ack" and value.agreement in self._joint else b""
+                first = self._said.setdefault((source, noun, whose, *PLACES[said.noun](value)), said.body)
                 must(first == said.body, "one statement for one place", noun)
         return found

@@ -72,7 +72,7 @@ def blobs(computer: Computer) -> set[bytes]:
 
 def result_of(world: World, job: str) -> bytes:
     """The digest of a public result."""
-    return world.jobs.states[JobId(bytes.fromhex(job))].result_digest
+    return world.jobs.states[JobId(bytes.fromhex(job))].acknowledged[0]
 
 
 def rows(computer: Computer) -> Counter[str]:

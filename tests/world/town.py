@@ -132,7 +132,7 @@ class Town:
 
     def _operator(self, number: int) -> str:
         shared = self.cast.shared
-        return f"operator {number - 1 if shared and number % shared == shared - 1 else number}"
+        return f"operator-{number - 1 if shared and number % shared == shared - 1 else number}"
 
     def _duty(self, name: str, engine: Engine, ports: Ports) -> Duty:
         promise = Promise(self.network, self.identities[name].node_id, self.offering.index(name))

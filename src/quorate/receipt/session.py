@@ -35,14 +35,18 @@ def session_lines(exam: Exam) -> tuple[str, ...]:
     if session is None:
         return ()
     *first, last = exam.operators.values()
-    times = {opening.member: opening.body.cpu_bucket_ms for record in receipt.rounds for opening in record.openings}
-    used = ", ".join(f"{name} {times[member] / 1000:g} s" for member, name in exam.operators.items() if member in times)
+    claims = {exam.operators[one.member]: one.body for record in receipt.rounds for one in record.openings}
+    times = [body.cpu_bucket_ms for body in claims.values()]
     sizes = [part.size_bytes for part in exam.job.parts]
     lines = (
         tier.words.split.format(operators=f"{', '.join(first)} and {last}"),
         f"By the plan, each operator sends {session.sent_bytes:,} bytes to the others in {session.rounds} round(s).",
         f"The client sent them {' + '.join(f'{size:,}' for size in sizes)} bytes, {_times(sizes)} the largest part.",
-        used and f"Processor time as reported, rounded up: {used}; together {_times([*times.values()])} the longest.",
+        *(
+            f"{name} reports {body.out_bucket_bytes:,} bytes sent, and up to {body.cpu_bucket_ms / 1000:g} s of CPU."
+            for name, body in claims.items()
+        ),
+        f"Together they report {_times(times)} the CPU of the busiest one." if any(times) else "",
         collusion(receipt.roster, exam.agreement, core.demands, COLLUDERS_PER_MILLE)[1],
     )
     return tuple(filter(None, lines))

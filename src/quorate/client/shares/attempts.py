@@ -12,6 +12,7 @@ from typing import Protocol
 
 from quorate.client.draft import Draft
 from quorate.client.results import Result
+from quorate.client.shares.sessions import OwnSessions
 from quorate.errors import CohortTooLarge, InvalidField, SessionFailed, VerifyTimeout
 
 ATTEMPTS = 3
@@ -22,6 +23,8 @@ OnSubmitted = Callable[[str, tuple[str, ...]], None]
 
 
 class RunsJobs(Protocol):
+    shares: OwnSessions
+
     async def submit(self, draft: Draft) -> str: ...
 
     async def wait(self, job: str, *, final: bool = True) -> Result: ...
@@ -44,7 +47,8 @@ async def attempted(client: RunsJobs, draft: Draft, attempts: int, submitted: On
         except (SessionFailed, VerifyTimeout) as fault:
             what, fix = f"attempt {made} of {attempts}: {fault.message}", f"quorate shares blame {job[:12]}"
         if made == attempts:
-            raise SessionFailed(what, field="job", fix=fix)
+            said = await client.shares.reasons(job)
+            raise SessionFailed(f"{what} ({said})" if said else what, field="job", fix=fix)
         try:
             job, made = await _again(client, draft), made + 1
         except CohortTooLarge as fault:

@@ -50,7 +50,7 @@ class SessionEvidence(NamedTuple):
     statuses: dict[int, str]
 
 
-class JoinedResult(Result):
+class SharesResult(Result):
     """The result of a job on shares. `finish` has the steps that the client does after the plan."""
 
     def __init__(self, outcome: Outcome, outputs: tuple[Any, ...], finish: bytes) -> None:
@@ -104,7 +104,7 @@ class OwnSessions:
             raise SessionFailed(what, field="job", fix=f"quorate shares blame {job.hex()[:12]}") from None
         claims = await self._claims(job) if joined.wrong else {}
         signed = (place for place in joined.wrong if place in claims and claims[place].result_digest == named[place])
-        result = JoinedResult(outcome, joined.outputs, kept.finish)
+        result = SharesResult(outcome, joined.outputs, kept.finish)
         result.operators, result.wrong = places.operators, tuple(places.operators[place - 1] for place in signed)
         for operator in result.wrong:
             self._keyring.shun(operator, job)
@@ -132,6 +132,14 @@ class OwnSessions:
             results=await self._opened(keys, "result", {at: one.result_digest for at, one in claims.items()}, get),
             statuses={at: one.vote.status for at, one in claims.items()},
         )
+
+    async def reasons(self, job: str) -> str:
+        """Why the members of a failed session say that they gave up. Empty if none does."""
+        from quorate.mpc.blame import account
+
+        keys = self._keyring.load(JobId(bytes.fromhex(job)))
+        named = {at: one.log_digest for at, one in (await self._claims(keys.job_id)).items()}
+        return account(await self._opened(keys, "log", named, self._awaited), self.operators(keys.job_id))
 
     async def _awaited(self, digest: Digest) -> bytes:
         for pause_s in LOG_PAUSES_S:
