@@ -70,12 +70,11 @@ def test_quote_result_and_payment_agree() -> None:
         result = await client.run(product(operators=THREE))
         assert (result.decrypt(), sorted(result.operators), result.wrong) == (ANSWER, [*THREE], ())
         assert earned(world, result.job) == ["price"] * 3
-        assert quote.least_micro < result.paid_micro <= 3 * max(offer.most_micro for offer in quote.offers)
-        assert result.paid_micro >= quote.most_micro
+        assert quote.least_micro < result.paid_micro == quote.most_micro
         assert quote.session.upload_bytes == sum(part.size_bytes for part in state_of(world, result.job).value.parts)
         first, second, _ = (await client.receipt(result.job)).deliveries
         report = Equivocation(network=world.town.network, first=first, second=second)
-        assert await world.post("node0", report) == "not_contradictory", "each result has its own acknowledgement"
+        assert await world.post("node0", report) == "not_equivocation", "each result has its own acknowledgement"
 
     play(story, providers=7, shares=True)
 

@@ -12,8 +12,6 @@ from msgspec.structs import replace
 
 pytest.importorskip("numpy", reason="needs the extra [shares]")
 
-from quorate.mpc.dealing import read_part
-from quorate.mpc.sharing import value_at
 from tests.support.values import NO_DEMANDS
 from tests.world.share_jobs import ANSWER, DATA, PLAN, THREE, product, state_of
 from tests.world.world import World, play
@@ -26,8 +24,10 @@ from quorate.ledger import escrow
 from quorate.ledger.status import refuse_if
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.codec import encode
+from quorate.mpc.dealing import read_part
 from quorate.mpc.plans.checker import check as check_plan
 from quorate.mpc.plans.cost import cost_of
+from quorate.mpc.sharing import value_at
 from quorate.node.roles.provider import checking
 from quorate.privacy.tier import Place
 from quorate.privacy.tiers.shares.parts import open_part
@@ -128,7 +128,7 @@ def test_ledger_client_member_and_receipt_each_refuse(name: str, monkeypatch: py
         await asyncio.sleep(3)
         cheats(world, change)
         for judge, error, said in (
-            (escrow, PolicyRefused, "terms_mismatch"),
+            (escrow, PolicyRefused, "demands_unmet"),
             (draws, PolicyRefused, why),
             (checking, SessionFailed, why),
         ):

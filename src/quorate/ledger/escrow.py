@@ -67,13 +67,14 @@ def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
     if asked.job.core.call:
         check_call(state, call.block.time_ms, asked.job.core)
         record = _panel(state, call, asked.job.core.call, asked.agreement)
+        _check_tier(record, asked)
         _check_offers(record, asked)
     else:
         state, record = _roster(state, call.block.time_ms, call.value.roster, asked.agreement)
+        _check_tier(record, asked)
         record = _priced(state, record, asked.job.core)
         _check_offers(record, asked)
         _check_rounds(record, asked.agreement)
-    _check_tier(record, asked)
     _check_term(state, call.block.time_ms, asked.agreement)
     check_signatures((call.value.job,), call.verify)
     agreement, undrawn = asked.agreement, _undrawn(state, call, asked, record)
@@ -233,7 +234,7 @@ def _priced(state: State, record: RosterRecord, core: JobCore) -> RosterRecord:
         return record
     offers = [state.offers[entry.offer] for entry in record.roster.entries]
     served = all({tier.name for tier in offer.tiers}.issuperset(core.privacy) for offer in offers)
-    refuse_if(not served, Status.TERMS_MISMATCH, "an offer lacks the privacy tier")
+    refuse_if(not served, Status.DEMANDS_UNMET, "an offer lacks the privacy tier")
     return _record(state, record.roster, record.digest, [priced(core, offer) for offer in offers])
 
 
@@ -241,8 +242,8 @@ def _check_tier(record: RosterRecord, asked: _Asked) -> None:
     try:
         found = broken_terms(asked.job, asked.agreement, record.roster)
     except PolicyRefused:
-        raise Refusal(Status.TERMS_MISMATCH, "privacy") from None
-    refuse_if(found is not None, Status.TERMS_MISMATCH, found.field if found else "")
+        raise Refusal(Status.DEMANDS_UNMET, "privacy") from None
+    refuse_if(found is not None, Status.DEMANDS_UNMET, found.field if found else "")
 
 
 def _check_offers(record: RosterRecord, asked: _Asked) -> None:

@@ -5,7 +5,7 @@ Equivocation is two different canonical statements of one signer for one place i
 
     commit         one member, one assignment
     round end      RoundClose or RoundAbort of one round, by the requester's node
-    delivery_ack   one round, by the requester's node
+    delivery_ack   one round, by the requester's node; but not in a session, where each member has another result
 
 Only the statements are compared, never their signatures. A member loses the agreement's bond, or its whole stake if
 that is smaller; the requester gets it. The requester's side loses its bond from the escrow, or from the requester's
@@ -81,6 +81,7 @@ def punish_equivocation(state: State, call: Incoming[Equivocation]) -> Done:
     refuse_if(of_member and expected not in escrow.terms.members, Status.NOT_DRAWN)
     same_place = first.place == second.place
     refuse_if(not same_place or first.value == second.value, Status.NOT_EQUIVOCATION)
+    refuse_if(agreement.is_joint and isinstance(first.value, DeliveryAck), Status.NOT_EQUIVOCATION)
     offender = expected if of_member else agreement.requester
     refuse_if(offender in escrow.slashed, Status.ALREADY_SLASHED)
     check_signatures((call.value.first, call.value.second), call.verify)

@@ -80,6 +80,7 @@ class Status(StrEnum):
     OFFER_EXPIRED = "offer_expired"
     PANEL_TOO_SMALL = "panel_too_small"
     OPERATOR_MISMATCH = "operator_mismatch"
+    DEMANDS_UNMET = "demands_unmet"
     ENGINE_MISMATCH = "engine_mismatch"
     OFFER_TOO_SMALL = "offer_too_small"
     PRICE_BELOW_OFFER = "price_below_offer"

@@ -144,6 +144,8 @@ def plant(order: Order, status: Status) -> None:
         order.wait_ms = 5
     elif status is Status.OPERATOR_MISMATCH:
         order.entry["operator"] = "somebody else"
+    elif status is Status.DEMANDS_UNMET:
+        order.terms["results"] = 2
     elif status is Status.ENGINE_MISMATCH:
         order.terms["engine"] = "engine 2"
     elif status is Status.OFFER_TOO_SMALL:
@@ -184,6 +186,7 @@ ORDER_FAULTS = [
     Status.OFFER_NOT_STANDING,
     Status.OFFER_EXPIRED,
     Status.OPERATOR_MISMATCH,
+    Status.DEMANDS_UNMET,
     Status.ENGINE_MISMATCH,
     Status.OFFER_TOO_SMALL,
     Status.PRICE_BELOW_OFFER,

@@ -12,15 +12,17 @@ from numpy.typing import NDArray
 from quorate.client.draft import Draft, ResourceLimits
 from quorate.client.drafting.builder import NO_DEMANDS, Builder
 from quorate.crypto.digests import blob_digest
-from quorate.errors import InvalidField
+from quorate.crypto.sealing import sealed_bytes
+from quorate.errors import InvalidField, TooLarge
 from quorate.model.codec import encode
 from quorate.model.demands import operators_named
-from quorate.model.job import DEFAULT_LIMITS, PARTS
+from quorate.model.job import DEFAULT_LIMITS, INPUT_BYTES_MAX, PARTS
 from quorate.model.plan import Plan
 from quorate.model.program import Program
 from quorate.mpc.plans.arrays import require_inputs
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import cost_of
+from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket
 from quorate.privacy.tier import PlanInputs
 from quorate.privacy.tiers import tier_named
 
@@ -53,13 +55,16 @@ def draft_of(plan: Plan, arrays: Sequence[NDArray[Any]], finish: bytes = b"", **
         raise InvalidField(f"{len(operators)} named", field="operators", limit=limit, fix=fix)
     cost, code, tier = cost_of(check(plan)), encode(plan), tier_named("private", ("shares",))
     require_inputs(plan, arrays)
+    if (size := sealed_bytes(cost.part_bytes)) > INPUT_BYTES_MAX:
+        limit, fix = f"{INPUT_BYTES_MAX:,} bytes", "use fewer rows or columns"
+        raise TooLarge(f"the shares of one operator take {size:,} bytes", field="input", limit=limit, fix=fix)
     if (run_ms := options.get("run_ms")) is None:
         run_ms = RUN_MS + ROUND_MS * cost.rounds + cost.sent_bytes // SENT_BYTES_PER_MS + cost.fuel // FUEL_PER_MS
     limits = ResourceLimits(
         memory_bytes=max(cost.memory_bytes, DEFAULT_LIMITS.memory_bytes),
-        fuel=cost.fuel,
+        fuel=bucket(cost.fuel, FUEL_BUCKET_MIN),
         run_ms=run_ms,
-        output_bytes=max(32 * cost.output_elements, DEFAULT_LIMITS.output_bytes),
+        output_bytes=max(cost.result_bytes, DEFAULT_LIMITS.output_bytes),
     )
     given = PlanInputs(code, tuple(array.astype("<i8", copy=False).tobytes() for array in arrays))
     builder = (

@@ -62,9 +62,11 @@ class SharesResult(Result):
         return self._outputs
 
     def value(self) -> Any:
+        if not self.finish:
+            return self._outputs
         from quorate.client.shares.finishing import finished
 
-        return finished(self.finish, self._outputs) if self.finish else self._outputs
+        return finished(self.finish, self._outputs)
 
     def decrypt(self) -> bytes:
         """The value as a line of JSON."""

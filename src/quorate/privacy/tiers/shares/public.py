@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from quorate.crypto.digests import blob_digest
+from quorate.crypto.digests import KEY_BYTES, blob_digest
+from quorate.crypto.sealing import sealed_bytes
 from quorate.errors import BadCommitment, BadPlan, ContradictoryOptions, InvalidField
 from quorate.model.codec import decode
 from quorate.model.job import PARTS, Job, JobCore
 from quorate.model.plan import Plan
 from quorate.model.units import Digest
 from quorate.model.views import SessionQuote
+from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket
 from quorate.privacy.tiers.sealed import SealedPublic
 from quorate.privacy.tiers.shares.parts import parts_digest
 
@@ -43,9 +45,9 @@ class SharesPublic(SealedPublic):
             raise BadPlan("these bytes are not the plan of the job", field="program", fix="send the plan with it")
         circuit = check(decode(program, Plan))
         cost = cost_of(circuit)
-        if core.limits.fuel != cost.fuel:
-            raise BadPlan(str(core.limits.fuel), field="fuel", limit=f"{cost.fuel}, by the plan", fix="leave it out")
-        return SessionQuote(cost.rounds, cost.sent_bytes, 2 * 8 * circuit.primes * cost.input_elements)
+        if core.limits.fuel != (fuel := bucket(cost.fuel, FUEL_BUCKET_MIN)):
+            raise BadPlan(str(core.limits.fuel), field="fuel", limit=f"{fuel}, by the plan", fix="leave it out")
+        return SessionQuote(cost.rounds, cost.sent_bytes, sealed_bytes(KEY_BYTES) + 2 * sealed_bytes(cost.part_bytes))
 
     def result_tag(self, job: Job, agreement: Digest, output: bytes, disclosed: bytes) -> Digest:
         raise InvalidField("no operator saw it, so none has voted on it", field="output", fix="leave it out")
