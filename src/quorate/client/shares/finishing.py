@@ -1,0 +1,216 @@
+"""The steps that the client does after the result is opened: division, roots, logarithms, solving.
+
+They are plain data, kept beside the keys of the job, so that another process can finish it. A step names a function
+of a fixed table. Small arrays are computed in fractions, so a difference of large sums loses nothing.
+"""
+
+from __future__ import annotations
+
+import math
+import operator
+from collections.abc import Callable, Sequence
+from fractions import Fraction
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from quorate.errors import InvalidField
+from quorate.guest.values import pack, unpack
+
+EXACT_ELEMENTS_MAX = 4096
+EXACT_EQUATIONS_MAX = 24
+EXACT_BITS_MAX = 4096
+"""A loop can double the digits of a fraction in each turn. A longer one becomes a float."""
+_DENOMINATOR_MAX = 10**6
+
+
+class Earlier(NamedTuple):
+    """In a step or in the result: the value of an output of the plan, or of a step before."""
+
+    number: int
+
+
+def fraction_of(number: Any) -> Fraction:
+    """A float means what was written for it: 0.1 is a tenth, and 1 / 3 is a third."""
+    if isinstance(number, float | np.floating):
+        written = Fraction(str(number))
+        simple = written.limit_denominator(_DENOMINATOR_MAX)
+        return simple if float(simple) == float(written) else written
+    return Fraction(number.item() if isinstance(number, np.generic) else number)
+
+
+def sigmoid(x: Any) -> Any:
+    return np.exp(-np.logaddexp(0, np.negative(x)))
+
+
+def _solve(a: Any, b: Any) -> Any:
+    """In fractions, equations that depend on each other are always noticed. In floats they may give any number."""
+    if a.dtype != object or a.ndim != 2 or b.ndim > 2 or len(a) > EXACT_EQUATIONS_MAX:
+        if np.any(np.linalg.matrix_rank(_balanced(a.astype(float))) < a.shape[-1]):
+            raise np.linalg.LinAlgError("the matrix is not square, or singular")
+        return np.linalg.solve(a.astype(float), b.astype(float))
+    rows = np.column_stack([a, b])
+    for at in range(len(a)):
+        pivot = at + int(np.argmax(abs(rows[at:, at])))
+        if not rows[pivot, at]:
+            raise np.linalg.LinAlgError
+        chosen = rows[pivot, at:] / rows[pivot, at]
+        rows[pivot] = rows[at]
+        rows[:, at:] -= np.outer(rows[:, at], chosen)
+        rows[at, at:] = chosen
+    return rows[:, len(a) :].reshape(b.shape)
+
+
+def _balanced(a: Any) -> Any:
+    """Columns in very different units must not look singular."""
+    for axis in (-1, -2):
+        a = a / np.maximum(abs(a).max(axis, keepdims=True), np.finfo(float).tiny)
+    return a
+
+
+def _of_numpy(names: str) -> dict[str, Callable[..., Any]]:
+    return {name: getattr(np, name) for name in names.split()}
+
+
+_IN_FRACTIONS = _of_numpy(
+    "add subtract multiply divide floor_divide remainder power negative absolute floor ceil trunc matmul "
+    "less less_equal greater greater_equal equal not_equal maximum minimum where sum cumsum var max min argmax argmin"
+) | {"solve": _solve}
+_IN_FLOATS = _of_numpy("sqrt cbrt exp exp2 expm1 log log2 log10 log1p tanh sin cos tan arctan rint") | {
+    "sigmoid": sigmoid,
+    "det": np.linalg.det,
+}
+_AS_THEY_ARE = _of_numpy("reshape transpose broadcast_to concatenate") | {
+    "sliding_window_view": np.lib.stride_tricks.sliding_window_view,
+    "getitem": operator.getitem,
+    "astype": lambda x, dtype: x.astype(dtype),
+    "round": lambda a, decimals=0: np.round(a.astype(float) if a.dtype == object else a, decimals),
+    "rescale": lambda x, places: x,
+}
+ON_CLIENT: dict[str, Callable[..., Any]] = _IN_FRACTIONS | _IN_FLOATS | _AS_THEY_ARE
+
+
+def operand_count(name: str) -> int:
+    """How many of the first arguments are arrays. The others are axes, shapes and the like."""
+    return getattr(ON_CLIENT[name], "nin", {"where": 3, "solve": 2}.get(name, 1))
+
+
+def packed(values: Sequence[tuple[Any, ...]], result: Any) -> bytes:
+    """Each value is (kind, "output", its number, its unit) or (kind, function, arguments, keywords)."""
+    return pack(([_tagged(value) for value in values], _tagged(result)), "the result")
+
+
+def finished(finish: bytes, arrays: Sequence[Any]) -> Any:
+    """What the program returns, from the integer outputs of its plan."""
+    steps, result = unpack(finish)
+    values: list[Any] = []
+    kinds = []
+    for step in steps:
+        kind, name, first, second = _untagged(step, values.__getitem__)
+        found = _opened(np.asarray(arrays[first]), second, kind) if name == "output" else _done(name, first, second)
+        values.append(np.asarray(found) if kind == "f" else _as_kind(found, kind))
+        kinds.append(kind)
+
+    def shown(number: int) -> Any:
+        array = _as_kind(values[number], kinds[number])
+        return array if array.ndim else array.item()
+
+    return _untagged(result, shown)
+
+
+def _opened(integers: Any, unit: Fraction, kind: str) -> Any:
+    if kind != "f":
+        return integers if unit == 1 else integers.astype(object) * int(unit)
+    if integers.size <= EXACT_ELEMENTS_MAX:
+        return integers.astype(object) * unit
+    if max(unit.numerator, unit.denominator) < 2**53:  # 7 / 100 is 0.07, but 7 * 0.01 is not
+        return integers.astype(float) * unit.numerator / unit.denominator
+    return integers.astype(float) * float(unit)
+
+
+def _as_kind(value: Any, kind: str) -> Any:
+    array = np.asarray(value)
+    try:
+        return array.astype({"b": bool, "i": np.int64, "f": float}[kind])
+    except OverflowError:
+        return np.asarray(np.frompyfunc(int if kind == "i" else _float_of, 1, 1)(array), object if kind == "i" else float)
+
+
+def _float_of(number: Any) -> float:
+    try:
+        return float(number)
+    except OverflowError:
+        return math.inf if number > 0 else -math.inf
+
+
+def _done(name: str, arguments: Sequence[Any], keywords: dict[str, Any]) -> Any:
+    if name in _AS_THEY_ARE:
+        return ON_CLIENT[name](*arguments, **keywords)
+    count = operand_count(name)
+    operands, options = [np.asarray(x) for x in arguments[:count]], arguments[count:]
+    try:
+        with np.errstate(all="ignore"):
+            return _computed(name, operands, options, keywords)
+    except np.linalg.LinAlgError:
+        fix = "leave out a column that is constant, or that follows from the others"
+        raise InvalidField("the equations have no single solution", field=name, fix=fix) from None
+
+
+def _computed(name: str, operands: list[Any], options: Sequence[Any], keywords: dict[str, Any]) -> Any:
+    is_root = name == "power" and operands[1].dtype.kind not in "iu"
+    if name in _IN_FRACTIONS and not is_root and all(map(_can_be_exact, operands)):
+        try:
+            return ON_CLIENT[name](*map(_exact, operands), *options, **keywords)
+        except ZeroDivisionError:  # numpy answers with inf or nan, and with 0 for integers
+            if all(x.dtype != object for x in operands):
+                return ON_CLIENT[name](*operands)
+    return ON_CLIENT[name](*(_as_kind(x, "f") for x in operands), *options, **keywords)
+
+
+def _can_be_exact(x: Any) -> bool:
+    if x.dtype != object:
+        return x.dtype.kind != "f" or (x.size <= EXACT_ELEMENTS_MAX and bool(np.isfinite(x).all()))
+    return all(
+        isinstance(cell, int | Fraction) and (abs(cell.numerator) | cell.denominator).bit_length() < EXACT_BITS_MAX
+        for cell in x.flat
+    )
+
+
+def _exact(x: Any) -> Any:
+    if x.size > EXACT_ELEMENTS_MAX:
+        return x.astype(object)
+    return np.array([fraction_of(cell) for cell in x.flat], object).reshape(x.shape)
+
+
+def _tagged(value: Any) -> tuple[str, Any]:
+    match value:
+        case Earlier():
+            return "earlier", value.number
+        case dict():
+            return "dict", [_tagged(pair) for pair in value.items()]
+        case list() | tuple():
+            return "list" if isinstance(value, list) else "tuple", [_tagged(item) for item in value]
+        case slice():
+            return "slice", [_tagged(part) for part in (value.start, value.stop, value.step)]
+        case Fraction():
+            return "fraction", [_tagged(part) for part in value.as_integer_ratio()]
+        case range():
+            return "plain", list(value)
+    return ("ellipsis", []) if value is ... else ("plain", value.item() if isinstance(value, np.generic) else value)
+
+
+_OF_PARTS: dict[str, Callable[[list[Any]], Any]] = {
+    "dict": dict,
+    "list": list,
+    "tuple": tuple,
+    "slice": lambda parts: slice(*parts),
+    "fraction": lambda parts: Fraction(*parts),
+    "ellipsis": lambda _: ...,
+}
+
+
+def _untagged(tagged: tuple[str, Any], earlier: Callable[[int], Any]) -> Any:
+    tag, body = tagged
+    if tag in _OF_PARTS:
+        return _OF_PARTS[tag]([_untagged(part, earlier) for part in body])
+    return earlier(body) if tag == "earlier" else body

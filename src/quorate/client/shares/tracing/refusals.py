@@ -1,0 +1,60 @@
+"""What a program may not do with a secret, and what to write instead."""
+
+from __future__ import annotations
+
+import difflib
+import inspect
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cache
+from typing import Any
+
+from quorate.errors import NotOnShares, SecretInPython
+
+_INSTEAD = {
+    "histogram": "median nanmedian percentile quantile unique bincount digitize value_counts histogram2d mode",
+    "max": "sort partition sort_values nanmax",
+    "argmax": "argsort argpartition idxmax",
+    "where": "nonzero argwhere flatnonzero select choose compress extract piecewise heaviside loc groupby apply map",
+    "matmul": "einsum tensordot inner vdot vecdot fft cross",
+    "linalg.solve": "lstsq pinv polyfit svd eig eigh qr cholesky",
+    "concatenate": "pad insert block",
+    "less": "searchsorted isclose allclose between",
+    "multiply": "left_shift",
+    "divide": "right_shift reciprocal",
+}
+_NEAREST = {name: instead for instead, names in _INSTEAD.items() for name in names.split()}
+_PREFIXES = {
+    **dict.fromkeys(("lookup", "one_hot", "sigmoid", "rescale"), "qs"),
+    **dict.fromkeys(("solve", "inv", "det", "norm"), "np.linalg"),
+    "sliding_window_view": "np.lib.stride_tricks",
+}
+_signature = cache(inspect.signature)
+
+
+def unsupported(name: str, supported: Iterable[str]) -> NotOnShares:
+    nearest = _NEAREST.get(name) or difflib.get_close_matches(name, set(supported) - {"getitem"}, 1, 0)[0]
+    fix = f"the nearest function that does is {_PREFIXES.get(nearest, 'np')}.{nearest}"
+    return NotOnShares(f"{name} does not work on secret values", fix=fix)
+
+
+def require_options(name: str, function: Callable[..., Any], given: Sequence[Any], named: Mapping[str, Any]) -> None:
+    signature = _signature(function)
+    try:
+        signature.bind(*given, **named)
+    except TypeError as fault:
+        fix = f"call {name}({', '.join(signature.parameters)})"
+        raise NotOnShares(f"{name} on secret values: {fault}", fix=fix) from None
+
+
+def needs_value(what: str, instead: str = "return it to see it") -> SecretInPython:
+    return SecretInPython(
+        f"{what} needs a secret value, which nobody knows while the program runs",
+        fix=f"choose with qs.where(condition, a, b), or {instead}",
+    )
+
+
+def too_early(step: str, name: str) -> NotOnShares:
+    return NotOnShares(
+        f"{step} runs on your machine after the operators have finished, so they cannot compute {name} of its result",
+        fix=f"use {step} after {name}, or on the plain data before you share it",
+    )
