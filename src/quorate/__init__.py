@@ -22,6 +22,7 @@ The parts, in the order in which a job passes them:
     doors/        the HTTP door
     guest/        what a script imports inside a job
     client/       the Python client
+    shares.py     the names of `import quorate.shares as qs`
     cli/          the command line
 
 Names are loaded when they are first used, so that `import quorate` is cheap.

@@ -133,7 +133,9 @@ def _as_kind(value: Any, kind: str) -> Any:
     try:
         return array.astype({"b": bool, "i": np.int64, "f": float}[kind])
     except OverflowError:
-        return np.asarray(np.frompyfunc(int if kind == "i" else _float_of, 1, 1)(array), object if kind == "i" else float)
+        return np.asarray(
+            np.frompyfunc(int if kind == "i" else _float_of, 1, 1)(array), object if kind == "i" else float
+        )
 
 
 def _float_of(number: Any) -> float:

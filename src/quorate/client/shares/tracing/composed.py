@@ -29,7 +29,9 @@ def _truth(x: Any) -> Any:
 def _bitwise(logical: Any) -> Callable[..., Any]:
     def on_truth_values(*operands: Any) -> Any:
         if any(_array(x).dtype != bool for x in operands):
-            raise NotOnShares("& | ^ ~ take only truth values", fix="put each comparison in brackets: (a > 1) & (b > 2)")
+            raise NotOnShares(
+                "& | ^ ~ take only truth values", fix="put each comparison in brackets: (a > 1) & (b > 2)"
+            )
         return logical(*operands)
 
     return on_truth_values
@@ -99,7 +101,8 @@ def _count_nonzero(a: Any, axis: Any = None, *, keepdims: bool = False) -> Any:
 def _clip(a: Any, a_min: Any = None, a_max: Any = None, *, min: Any = None, max: Any = None) -> Any:  # noqa: A002
     for limit, bound in ((np.maximum, a_min), (np.maximum, min), (np.minimum, a_max), (np.minimum, max)):
         is_open = isinstance(bound, float) and bound == (np.inf if limit is np.minimum else -np.inf)
-        a = a if bound is None or is_open else limit(a, bound)
+        if bound is not None:
+            a = a * 1.0 if is_open else limit(a, bound)
     return a
 
 
@@ -148,7 +151,9 @@ def lookup(table: Any, index: Any) -> Any:
 
 def _histogram(a: Any, bins: Any = 10, range: Any = None) -> tuple[Any, Any]:  # noqa: A002
     if not np.ndim(bins) and range is None:
-        raise NotOnShares("the edges of a histogram cannot depend on secrets", fix="give range=(low, high), or the edges")
+        raise NotOnShares(
+            "the edges of a histogram cannot depend on secrets", fix="give range=(low, high), or the edges"
+        )
     edges, x = np.histogram_bin_edges([], bins, range), a.reshape(-1, 1)
     return np.diff(np.concatenate([np.sum(x < edges[:-1], 0), np.sum(x <= edges[-1], 0)])), edges
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from quorate.client.shares.finishing import fraction_of
+from quorate.client.shares.finishing import EXACT_ELEMENTS_MAX, fraction_of
 from quorate.client.shares.tracing.recording import Recording, Scaled
 from quorate.errors import BadPlan
 
@@ -28,6 +28,11 @@ def public_array(value: Any) -> tuple[Any, str]:
     if kind not in "bif" or not array.size or (kind == "f" and not np.isfinite(array.astype(float)).all()):
         raise BadPlan(f"{repr(value)[:60]} is not made of finite numbers", fix="give numbers")
     return array, kind
+
+
+def finite_bounds(value: Any) -> Any:
+    """In a comparison, the largest float is as good as infinity. Only a small array is compared number by number."""
+    return np.nan_to_num(value, nan=np.nan) if np.size(value) <= EXACT_ELEMENTS_MAX else value
 
 
 def scaled_of(recording: Recording, value: Any) -> Scaled:

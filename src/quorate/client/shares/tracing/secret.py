@@ -19,7 +19,7 @@ from quorate.client.shares.finishing import ON_CLIENT, operand_count
 from quorate.client.shares.tables import Column, column_of
 from quorate.client.shares.tracing import arithmetic, axes, composed, refusals
 from quorate.client.shares.tracing.composed import COMPOSED
-from quorate.client.shares.tracing.numbers import public_array, scaled_of
+from quorate.client.shares.tracing.numbers import finite_bounds, public_array, scaled_of
 from quorate.client.shares.tracing.recording import Recording, Scaled
 from quorate.errors import BadPlan, NotOnShares, SecretInPython
 
@@ -91,7 +91,9 @@ class Secret:
 
     __pandas_priority__ = 5000
 
-    def __init__(self, tracing: Tracing, value: Scaled | ClientStep, raw: bool, categories: tuple[Any, ...] = ()) -> None:
+    def __init__(
+        self, tracing: Tracing, value: Scaled | ClientStep, raw: bool, categories: tuple[Any, ...] = ()
+    ) -> None:
         self.tracing, self.value, self.categories = tracing, value, categories
         self.shape, self.dtype = value.shape, _DTYPES[value.kind]
         self.ndim, self.size = len(value.shape), prod(value.shape)
@@ -314,6 +316,8 @@ def _on_shares(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any], 
     count = operand_count(name)
     if secrets_in((arguments[count:], keywords)):
         raise NotOnShares(f"an option of {name} is secret", fix="give arrays by position, and public options")
+    if name == "less":
+        arguments = tuple(x if isinstance(x, Secret) else finite_bounds(x) for x in arguments)
     operands = [list(map(scaled, arguments[0]))] if name == "concatenate" else map(scaled, arguments[:count])
     return ON_SHARES[name](*operands, *arguments[count:], **keywords)
 

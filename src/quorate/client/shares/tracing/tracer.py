@@ -32,7 +32,7 @@ from quorate.model.plan import Plan
 
 USUAL_PLACES = 4
 EXTRA_BITS = (16, 12, 8, 4, 0)
-"""If the exact plan has no room, numbers are rounded: to the first of these more bits than the places need that fits."""
+"""If the exact plan has no room, numbers are rounded. They keep as many bits beyond their places as fit."""
 
 
 @dataclass(frozen=True)
@@ -184,7 +184,9 @@ def _once(function: Callable[..., Any], call: inspect.BoundArguments, fraction_b
     try:
         encode(plan)
     except MalformedBytes as fault:
-        raise BadPlan("the public arrays are too large", limit=fault.limit, fix="pass the largest as a secret") from None
+        raise BadPlan(
+            "the public arrays are too large", limit=fault.limit, fix="pass the largest as a secret"
+        ) from None
     return Traced(plan, arrays, finish)
 
 
