@@ -176,7 +176,7 @@ class World:
             reputation_gate=gate,
             draw_blocks=draw_blocks,
             accounts=tuple(accounts),
-            joining=Joining(self.node.node_id, self.node.node_id, LENT, GIFT, puzzle_bits=8),
+            joining=Joining(self.node.node_id, self.node.node_id, LENT, GIFT, MicroCredits(0), puzzle_bits=8),
             created_ms=START_MS,
             seed=b"\x01" * 32,
         )

@@ -55,7 +55,9 @@ def genesis_of(identities: Mapping[str, Identity], operators: Mapping[str, str],
             for name, identity in identities.items()
             if name != "sequencer"
         ),
-        joining=Joining(founder, founder, MicroCredits(STAKE_MICRO), MicroCredits(BALANCE_MICRO), puzzle_bits=0),
+        joining=Joining(
+            founder, founder, MicroCredits(STAKE_MICRO), MicroCredits(BALANCE_MICRO), MicroCredits(0), puzzle_bits=0
+        ),
         created_ms=Millis(START_MS - 1_000),
         seed=digest("world"),
     )

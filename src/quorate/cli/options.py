@@ -44,8 +44,10 @@ OPTION_OF_FIELD = {
 
 
 def whole_number(_: object, tokens: Sequence[Token]) -> int:
-    """Reads 100000000000 and 1e11 alike."""
+    """Reads 5000, 5,000 and 5e3 alike. A comma that may be a decimal one, as in 5,5, is refused."""
     text = tokens[0].value.replace("_", "")
+    if re.fullmatch(r"[1-9]\d{0,2}(,\d{3})+", text):
+        text = text.replace(",", "")
     if not re.fullmatch(r"-?\d{1,30}(\.\d{1,30})?([eE]\+?\d{1,2})?", text) or Fraction(text).denominator > 1:
         raise ValueError("give a whole number, such as 5000 or 1e11")
     return int(Fraction(text))

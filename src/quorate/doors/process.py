@@ -17,6 +17,7 @@ from quorate.doors import rest
 from quorate.doors.desks import desks_of
 from quorate.errors import QuorateError
 from quorate.node.config import NodeConfig, load_config
+from quorate.node.site.processes import LastError, leave_error
 from quorate.node.starting import start
 from quorate.node.wiring import build
 
@@ -65,7 +66,9 @@ def main() -> None:
         config = load_config(Path(sys.argv[1]))
         code = _profiled(config) if os.environ.get("QUORATE_PROFILE") else uvloop.run(serve(config))
     except QuorateError as fault:
-        sys.exit(f"quorate: {type(fault).__name__}: {fault}")  # the command that waits for the start reads this line
+        error = LastError(type(fault).__name__, fault.message, fault.field, fault.limit, fault.fix)
+        leave_error(Path(sys.argv[1]).parent, error)
+        sys.exit(f"quorate: {error.kind}: {fault}")
     sys.exit(code)
 
 

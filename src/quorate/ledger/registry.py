@@ -23,7 +23,6 @@ from quorate.model.transaction import Register, Remove
 from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis
 
 ROLES = ("provider", "requester", "node", "validator")
-STAKED_ROLES = ("provider", "validator")
 
 
 def register(state: State, call: Incoming[Register]) -> Done:
@@ -66,12 +65,12 @@ def _with_new(state: State, account: Account) -> State:
 
 
 def _admit(state: State, call: Incoming[Register]) -> Done:
-    """The first stake is only lent, and a puzzle earns nothing. So nobody gains by joining again and again."""
+    """The first stake is only lent, and a puzzle earns nothing. Each gift costs a use of an invitation."""
     value, rule, key = call.value, state.genesis.joining, node_id(call.value.bundle)
-    invited = value.operator != UNINVITED
-    stake = MicroCredits(rule.stake_micro if invited and value.role in STAKED_ROLES else 0)
-    gift = MicroCredits(rule.credits_micro if invited and value.user else 0)
-    after = _with_new(state, Account(value.bundle, value.role, value.operator, 0, stake))
+    stake = gift = MicroCredits(0)
+    if value.operator != UNINVITED:
+        stake, gift = rule.funds(value.role, has_user=value.user is not None)
+    after = _with_new(state, Account(value.bundle, value.role, value.operator, 0 if value.user else gift, stake))
     if value.user:
         after = _with_new(after, Account(value.user, "requester", "", gift, 0))
     _check_words(state, value)

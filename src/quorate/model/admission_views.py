@@ -9,7 +9,7 @@ import msgspec
 USUAL_MINUTES = 15
 MINUTES_MAX = 366 * 24 * 60
 MACHINES_MAX = 4096
-MemberState = Literal["this node", "reachable", "unreachable", "removed"]
+MemberState = Literal["this node", "reachable", "drained", "recovering", "left", "unreachable", "removed"]
 InvitationState = Literal["open", "used", "expired", "revoked"]
 
 
@@ -53,7 +53,8 @@ class NewInvitation(InvitationView, frozen=True):
 
 
 class MemberView(msgspec.Struct, frozen=True):
-    """A member as one node sees it. Two members that are both behind NAT see each other as `unreachable`."""
+    """A member as one node sees it. Two members that are both behind NAT see each other as `unreachable`.
+    `drained`, `recovering` and `left` are the member's own word."""
 
     id: str
     name: str

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import cache
-from typing import Annotated, get_args, get_type_hints
+from typing import Annotated, Literal, get_args, get_type_hints
 
 import msgspec
 
@@ -68,13 +68,17 @@ class Envelope(Value, frozen=True, tag="envelope"):
     parcels: Annotated[tuple[Parcel, ...], msgspec.Meta(max_length=4096)]
 
 
+ServiceState = Literal["serving", "drained", "left", "recovering"]
+
+
 class Hello(Value, frozen=True, tag="hello"):
     """Introduces a signer, with its key bundle, whose digest is its NodeId, and the time of its clock, so that the
-    receiver can notice a wrong clock."""
+    receiver can notice a wrong clock. `service` says whether it takes new work."""
 
     bundle: KeyBundle
     role: Word
     now_ms: Count
+    service: ServiceState
 
 
 class Proven(Value, frozen=True, tag="proven"):

@@ -20,6 +20,7 @@ from quorate.model.units import (
     Fuel,
     Hash,
     Micro,
+    MicroCredits,
     Millis,
     Ms,
     Node,
@@ -54,14 +55,22 @@ class GenesisAccount(Part, frozen=True):
 
 class Joining(Part, frozen=True):
     """How members join. Only `authority` admits them. `treasury` lends `stake_micro` to each invited provider or
-    validator, and gives `credits_micro` to the user of each invited node. Both are accounts of the genesis. If
-    `puzzle_bits` is not 0, the authority also admits without an invitation, for a puzzle of this difficulty."""
+    validator, and gives `credits_micro` to the user of each invited node, and `provider_credits_micro` to each invited
+    provider. Both are accounts of the genesis. If `puzzle_bits` is not 0, the authority also admits without an
+    invitation, for a puzzle of this difficulty."""
 
     authority: Node
     treasury: Node
     stake_micro: Micro
     credits_micro: Micro
+    provider_credits_micro: Micro
     puzzle_bits: Annotated[int, msgspec.Meta(ge=0, le=PUZZLE_BITS_MAX)]
+
+    def funds(self, role: str, *, has_user: bool) -> tuple[MicroCredits, MicroCredits]:
+        """The stake and the credits of an invited newcomer."""
+        stake = self.stake_micro if role in ("provider", "validator") else 0
+        gift = self.credits_micro if has_user else self.provider_credits_micro if role == "provider" else 0
+        return MicroCredits(stake), MicroCredits(gift)
 
 
 class Caps(Part, frozen=True):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from quorate.model.evidence import ServiceState
 from quorate.model.units import Millis, NodeId
 
 FLAP_MS = 3_000
@@ -11,6 +12,9 @@ FLAP_MS = 3_000
 that has just started has none yet."""
 GOODBYE_MS = 10_000
 """A peer that is still connected so long after its goodbye has started again, and its Hello was lost."""
+WITHDRAWAL_MS = 10_000
+"""So long a peer's own word that it takes no work counts. Then the ledger's list of offers decides alone, because the
+Hello that takes the word back may be lost."""
 
 
 class Presence:
@@ -24,6 +28,7 @@ class Presence:
         self._missed_ms: dict[NodeId, Millis] = {}
         self._said_ms: dict[NodeId, int] = {}
         self._goodbyes: dict[NodeId, Millis] = {}
+        self._services: dict[NodeId, tuple[ServiceState, Millis]] = {}
 
     def look(self, now: Millis) -> frozenset[NodeId]:
         """Returns the peers that have appeared since the last look."""
@@ -36,8 +41,10 @@ class Presence:
             self._goodbyes.pop(peer, None)
         return fresh
 
-    def hello(self, peer: NodeId, said_ms: int) -> None:
+    def hello(self, peer: NodeId, said_ms: int, service: ServiceState = "serving") -> None:
         """Letters may overtake each other, so only a later Hello takes a goodbye back."""
+        if said_ms >= self._said_ms.get(peer, 0) and service != self.service_of(peer):
+            self._services[peer] = service, self._looked_ms
         if said_ms > self._said_ms.get(peer, 0):
             self._said_ms[peer] = said_ms
             self._goodbyes.pop(peer, None)
@@ -53,6 +60,14 @@ class Presence:
     def departed(self) -> frozenset[NodeId]:
         """The peers that have said goodbye and have not come back."""
         return frozenset(self._goodbyes)
+
+    def service_of(self, peer: NodeId) -> ServiceState:
+        """What the peer has said last since this node started."""
+        return self._services[peer][0] if peer in self._services else "serving"
+
+    def is_withdrawing(self, peer: NodeId) -> bool:
+        """Whether the peer has just stopped taking work, so that the ledger may still list its offer."""
+        return self.service_of(peer) != "serving" and self._looked_ms < self._services[peer][1] + WITHDRAWAL_MS
 
     def absence(self, peer: NodeId) -> str:
         """Why a peer should not be drawn; the text continues "it ...". Empty if it may be."""

@@ -38,16 +38,16 @@ class Purse:
         node.read(AccountNews, self._told)
 
     def named(self, text: str) -> NodeId:
-        """The account with this whole id, or of the member with this name. A node that joined with a user stands for
-        the user."""
+        """The account with this whole id, or of the member with this name or short id. A node that joined with a user
+        stands for the user."""
         if _ID.fullmatch(text):
             return NodeId(bytes.fromhex(text))
-        members = list(self._node.members.all())
-        named = next((one for one in members if one.name == text and not one.removed_ms), None)
+        fitting = [one for one in self._node.members.all() if _may_mean(text, one)]
+        named = next((one for one in fitting if not one.removed_ms), None)
         if named is None:
             raise _unknown(text)
-        # A newcomer chooses its name, and must not get what was meant for somebody else.
-        if any(_may_mean(text, one) for one in members if one.operator != named.operator):
+        # A newcomer chooses its name and can search for a short id. It must not get what was meant for somebody else.
+        if any(one is not named and (not one.removed_ms or one.operator != named.operator) for one in fitting):
             fix = "give the whole id that quorate account shows to its owner"
             raise errors.UnknownAccount(f"{text} also fits another member, or a former one", field="account", fix=fix)
         return named.user or named.account
@@ -127,7 +127,7 @@ def _may_mean(text: str, member: KnownMember) -> bool:
 
 
 def _unknown(name: str) -> errors.UnknownAccount:
-    fix = "give the name of a member, or the whole id that quorate account shows to its owner"
+    fix = "give a name or an id from quorate network members, or the whole id from quorate account"
     return errors.UnknownAccount(f"no account {name[:64]!a} on this ledger", field="account", fix=fix)
 
 

@@ -8,7 +8,7 @@ is made. It keeps its machines with `node.host.Machines`, sets its clocks with `
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import ClassVar, TypeAlias
+from typing import ClassVar, NamedTuple, TypeAlias
 
 from quorate.mail.postbox import Letter
 from quorate.model.codec import Value
@@ -19,6 +19,17 @@ from quorate.model.units import NodeId
 from quorate.node.turn import Turn
 
 LetterReader: TypeAlias = Callable[[Letter, Turn], None]
+
+
+class RoleCondition(NamedTuple):
+    """What one role adds to the `NodeView`. `height` is that of the newest block that it has applied."""
+
+    waits_for: str = ""
+    jobs_open: int = 0
+    capabilities: tuple[str, ...] = ()
+    offers: int = 0
+    offers_missing: int = 0
+    height: int = 0
 
 
 class Role:
@@ -62,6 +73,10 @@ class Role:
     def under_way(self) -> int:
         """How many jobs keep this role from leaving, whether the ledger knows them or not."""
         return 0
+
+    def condition(self) -> RoleCondition:
+        """What this role does and lacks, for `quorate node status`."""
+        return RoleCondition()
 
     # The ledger
 

@@ -18,8 +18,9 @@ from typing import Literal, Protocol
 from quorate.errors import NoNetwork, NotServing
 from quorate.mail.postbox import Letter
 from quorate.model.codec import decode
+from quorate.model.evidence import Hello, ServiceState
 from quorate.model.leaving import AskObligations, Obligations
-from quorate.model.units import Digest
+from quorate.model.units import Digest, NodeId
 from quorate.node.inbox import Work
 from quorate.node.role import Role
 from quorate.node.turn import Turn, in_turn
@@ -51,6 +52,10 @@ class ServedNode(Protocol):
     network: Digest
     roles: list[Role]
 
+    def peers(self) -> frozenset[NodeId]: ...
+
+    def hello(self) -> Hello: ...
+
     def put(self, work: Work) -> None: ...
 
     def spawn(self, work: Awaitable[None]) -> None: ...
@@ -68,7 +73,7 @@ class Service:
         self._asked: dict[bytes, asyncio.Future[Obligations]] = {}
 
     @property
-    def state(self) -> str:
+    def state(self) -> ServiceState:
         return "recovering" if self.is_recovering else self.wish
 
     @property
@@ -91,8 +96,14 @@ class Service:
     def _change(self, wish: ServiceWish, turn: Turn) -> None:
         took_work, self.wish = self.takes_work, wish
         turn.save(*_WISH, wish.encode())
+        self._tell_peers(turn)
         if self.takes_work != took_work:
             self._tell_roles(turn)
+
+    def _tell_peers(self, turn: Turn) -> None:
+        hello = self._node.hello()
+        for peer in sorted(self._node.peers()):
+            turn.send(peer, hello, after_save=True)
 
     def _tell_roles(self, turn: Turn) -> None:
         log.info("this node is now %s", self.state)
@@ -103,16 +114,14 @@ class Service:
         """Asks until nothing is left. Each answer lets the roles act."""
         while not self.takes_work:
             with contextlib.suppress(NoNetwork):
-                found = await self.obligations()
-                if not found.agreements and not found.offered_ms:
+                if _is_nothing(await self.obligations()):
                     break
             await asyncio.sleep(ASK_AGAIN_S)
-        if self.is_recovering:
-            self._node.put(self._recovered)
 
     def _recovered(self, turn: Turn) -> None:
         self.is_recovering = False
         turn.save(RESTORED.kind, RESTORED.key, None)
+        self._tell_peers(turn)
         self._tell_roles(turn)
 
     async def obligations(self) -> Obligations:
@@ -141,3 +150,9 @@ class Service:
         if not self.takes_work:
             for role in self._node.roles:
                 role.wind_up(found, turn)
+        if self.is_recovering and _is_nothing(found):  # whoever has asked, so a node that has left has also recovered
+            self._recovered(turn)
+
+
+def _is_nothing(found: Obligations) -> bool:
+    return not found.agreements and not found.offered_ms

@@ -427,7 +427,7 @@ class Shell:
                 role.met(peer, turn)
 
     def hello(self) -> Hello:
-        return Hello(bundle=self.identity.bundle, role=self.role_names, now_ms=self.ports.clock.now_ms())
+        return Hello(self.identity.bundle, self.role_names, self.ports.clock.now_ms(), self.service.state)
 
     @property
     def role_names(self) -> str:
@@ -469,9 +469,9 @@ class Shell:
 
     def _greeted(self, letter: Letter, turn: Turn) -> None:
         """Checks the clock of a peer. Offers and jobs have dates, so the clocks of nodes must roughly agree."""
-        said_ms = decode(letter.body, Hello).now_ms
-        self.presence.hello(letter.sender, said_ms)
-        skew = said_ms - self.ports.clock.now_ms()
+        said = decode(letter.body, Hello)
+        self.presence.hello(letter.sender, said.now_ms, said.service)
+        skew = said.now_ms - self.ports.clock.now_ms()
         if abs(skew) > CLOCK_SKEW_MS_MAX and letter.sender not in self.skewed:
             log.warning("the clock of %s differs by %d ms: set the clocks", letter.sender.hex()[:8], skew)
         if abs(skew) > CLOCK_SKEW_MS_MAX:

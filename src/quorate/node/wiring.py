@@ -39,6 +39,7 @@ from quorate.model.consensus import Voter
 from quorate.model.endpoints import parse_endpoint
 from quorate.model.network import Genesis
 from quorate.model.offer import RAY_WEAKENS, Offer
+from quorate.node.addresses import host_towards
 from quorate.node.admission.renewal import Papers
 from quorate.node.config import BUCKET_KEY, NodeConfig, load_genesis
 from quorate.node.role import Role
@@ -50,7 +51,6 @@ from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer import Sequencer
 from quorate.node.shell import Ports, Shell
-from quorate.node.site.addresses import host_towards
 
 
 def build(config: NodeConfig) -> Shell:

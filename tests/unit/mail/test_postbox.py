@@ -142,7 +142,7 @@ def test_leaves_need_their_stamp_and_their_own_bytes() -> None:
 
 
 def hello(bundle: Any) -> Hello:
-    return Hello(bundle=bundle, role="provider", now_ms=1)
+    return Hello(bundle=bundle, role="provider", now_ms=1, service="serving")
 
 
 def test_a_stranger_is_known_after_a_hello_with_its_own_keys() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import socket
 from pathlib import Path
 
@@ -11,7 +12,7 @@ from tests.support.sites import unused_address
 from quorate.cli.main import main
 from quorate.errors import AlreadyJoined, InvalidField, PortTaken
 from quorate.model.endpoints import parse_endpoint
-from quorate.node.site.addresses import in_a_row, kept_or_free
+from quorate.node.addresses import in_a_row, kept_or_free
 from quorate.node.site.configs import AS_BEFORE, configure
 from quorate.node.site.founding import Founding, create, found
 
@@ -74,9 +75,22 @@ def test_localnet_does_not_purge_what_other_machines_depend_on(home: Path, capsy
     found(home, unused_address())
     assert main(["localnet", "down", "--purge"]) != 0
     assert "quorate node stop" in capsys.readouterr().err
+    assert main(["node", "stop", "--purge"]) != 0
+    assert "add --yes" in capsys.readouterr().err
     assert (home / "authority.key").exists()
-    assert main(["node", "stop", "--purge"]) == 0
+    assert main(["node", "stop", "--purge", "--yes"]) == 0
     assert not home.exists()
+
+
+@pytest.mark.parametrize("typed", ["yes", "", "no"])
+def test_a_founder_is_asked_before_its_purge(home: Path, monkeypatch: pytest.MonkeyPatch, typed: str) -> None:
+    found(home, unused_address())
+    keyboard, terminal = os.openpty()
+    with open(keyboard, "w") as keys, open(terminal) as stdin:
+        print(typed, file=keys, flush=True)
+        monkeypatch.setattr("sys.stdin", stdin)
+        main(["node", "stop", "--purge"])
+    assert home.exists() == (typed != "yes")
 
 
 def test_install_needs_a_site_and_replaces_no_other_unit(home: Path, tmp_path: Path) -> None:

@@ -59,6 +59,7 @@ def test_a_process_that_always_ends_is_tried_again_and_its_last_line_is_kept(
     assert seen.last_end is not None
     assert seen.last_end.how == "ended with exit status 1"
     assert "config.json" in seen.last_end.last_line
+    assert (seen.last_end.error.kind, seen.last_end.error.field) == ("InvalidField", "config")
     supervisor.terminate()
     assert supervisor.wait(10) == 0
 

@@ -97,9 +97,9 @@ def create(
     from quorate.doors import verbs
     from quorate.model.admission_views import InvitationOrder
     from quorate.model.network import PUZZLE_BITS_MAX
+    from quorate.node.addresses import is_loopback
     from quorate.node.config import home_folder
     from quorate.node.site import control
-    from quorate.node.site.addresses import is_loopback
     from quorate.node.site.extras import extras_of
     from quorate.node.site.founding import found
 

@@ -17,20 +17,27 @@ from quorate.cli.machines.founding import no_main_network
 from quorate.cli.machines.running import INVITATION_VARIABLE, say_node
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
+    from quorate.model.admission import Welcome
     from quorate.node.admission.invitation import Invitation
+    from quorate.node.site.joining import Wishes
 
 LINE_BYTES_MAX = 4_096
+JOIN_REFUSALS = (
+    errors.InvitationRefused,
+    errors.WrongNetwork,
+    errors.NameTaken,
+    errors.AlreadyJoined,
+    errors.PortTaken,
+    errors.ClockSkew,
+)
 
 join_app = App(
     name="join",
     help_epilogue=epilogue(
         "quorate node join 10.0.0.1:7700/HASH/SECRET\nquorate node join invitation.txt --role requester --name laptop",
-        errors.InvitationRefused,
-        errors.WrongNetwork,
-        errors.NameTaken,
-        errors.AlreadyJoined,
-        errors.PortTaken,
-        errors.ClockSkew,
+        *JOIN_REFUSALS,
         errors.UnsupportedMachine,
         errors.MissingExtra,
         errors.WorldError,
@@ -89,11 +96,7 @@ def join(
     home, invited = home_folder(), read_invitation(invitation)
     wishes = joining.Wishes(options.role, options.name, "" if options.listen == "none" else options.listen, options.hub)
     wishes = wishes._replace(extras=extras.extras_of(options.bucket, options.ray))
-    foreground.on_interruption("interrupted; the same command finishes the join, with the same invitation")
-    render.note_field("asking", f"{invited.address}, with keys that are made here")
-    welcome = joining.join(home, invited, wishes)
-    foreground.on_interruption("interrupted; this machine is a member: quorate node start")
-    render.note_field("admitted", f"as {welcome.name}, with a certificate and an account on the ledger")
+    welcome = become_member(home, invited, wishes)
     if no_start:
         if output.json:
             render.say_json({"home": str(home), "name": welcome.name, "operator": welcome.operator})
@@ -103,6 +106,18 @@ def join(
     control.start(home)
     say_node(home, control.await_service(home, render.note), output)
     return 0
+
+
+def become_member(home: Path, invited: Invitation, wishes: Wishes) -> Welcome:
+    """Joins in any role, and says at each step what an interruption leaves."""
+    from quorate.node.site import joining
+
+    foreground.on_interruption("interrupted; the same command finishes the join, with the same invitation")
+    render.note_field("asking", f"{invited.address}, with keys that are made here")
+    welcome = joining.join(home, invited, wishes)
+    foreground.on_interruption("interrupted; this machine is a member: quorate node start")
+    render.note_field("admitted", f"as {welcome.name}, with a certificate and an account on the ledger")
+    return welcome
 
 
 def read_invitation(given: str) -> Invitation:

@@ -12,7 +12,7 @@ from quorate.cli import foreground, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.admission import REFUSALS, say_invitation
-from quorate.cli.machines.joining import read_invitation
+from quorate.cli.machines.joining import JOIN_REFUSALS, become_member, read_invitation
 from quorate.model.admission_views import USUAL_MINUTES, InvitationOrder
 
 if TYPE_CHECKING:
@@ -26,12 +26,8 @@ join_app = App(
     help_epilogue=epilogue(
         "quorate ledger join 10.0.0.1:7700/HASH/SECRET --listen 10.0.0.4:7700",
         errors.MissingEngine,
-        errors.InvitationRefused,
-        errors.WrongNetwork,
-        errors.NameTaken,
-        errors.AlreadyJoined,
+        *JOIN_REFUSALS,
         errors.PolicyRefused,
-        errors.PortTaken,
         errors.WorldError,
         done="this machine votes",
     ),
@@ -93,10 +89,8 @@ def join(
     from quorate.node.site import control, joining
 
     home, invited = home_folder(), read_invitation(invitation)
-    foreground.on_interruption("interrupted; the same command finishes the join, with the same invitation")
-    welcome = joining.join(home, invited, joining.Wishes("validator", name, listen, consensus_key=consensus_key))
-    foreground.on_interruption("interrupted; this machine is a member: quorate node start")
-    render.note_field("admitted", f"as {welcome.name}; it votes when it has caught up")
+    become_member(home, invited, joining.Wishes("validator", name, listen, consensus_key=consensus_key))
+    render.note_field("starting", "it votes when it has caught up")
     control.start(home)
     control.await_service(home, render.note, SEAT_S)
     _say(foreground.ask(verbs.ledger_state, None), output)

@@ -13,6 +13,7 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.options import whole_number
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
     from quorate.model.money import AccountView
 
 LEAVING_LINES = 3
-Amount = Annotated[int, Parameter(help="How many micro-credits.")]
+Amount = Annotated[int, Parameter(help="How many micro-credits, such as 5000 or 5,000.", converter=whole_number)]
 Owner = Annotated[
     str,
     Parameter(
@@ -59,7 +60,7 @@ def send(amount: Amount, /, *, to: str, of: Owner = "", output: OutputOptions = 
     Parameters
     ----------
     to
-        The name of a member, or the whole id that `quorate account` shows to the receiver.
+        A name or an id from `quorate network members`, or the whole id that `quorate account` shows to the receiver.
     """
     return _done(of, output, lambda client: client.send(amount, to), lambda _: f"sent {render.money(amount)} to {to}")
 

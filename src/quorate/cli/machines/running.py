@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -24,6 +25,7 @@ from quorate.cli.localnet import (
 )
 from quorate.doors.problems import exit_code
 from quorate.model.reach import NAT_ADVICE
+from quorate.node.home import spans_machines
 
 if TYPE_CHECKING:
     from quorate.model.views import NodeView
@@ -52,7 +54,10 @@ status_app = App(
         done="the node runs and lacks nothing",
     ),
 )
-stop_app = App(name="stop", help_epilogue=epilogue("quorate node stop", errors.WorldError, done="nothing is running"))
+stop_app = App(
+    name="stop",
+    help_epilogue=epilogue("quorate node stop", errors.PolicyRefused, errors.WorldError, done="nothing is running"),
+)
 
 
 @start_app.default
@@ -111,20 +116,37 @@ def status(*, output: OutputOptions = PLAIN) -> int:
 
 
 @stop_app.default
-def stop(*, purge: bool = False, output: OutputOptions = PLAIN) -> int:
+def stop(*, purge: bool = False, yes: bool = False, output: OutputOptions = PLAIN) -> int:
     """Stop the processes of this machine. It stays a member, and keeps its keys and stores.
 
     Parameters
     ----------
     purge
         Also remove keys, stores and results. Their credits and stake are lost. On the founder, this ends the network.
+    yes
+        Do not ask before a purge ends the network.
     """
     from quorate.node.config import home_folder
 
     home = home_folder()
+    if purge and not yes:
+        _confirm_end(home)
     on_interruption("interrupted; run quorate node stop again")
     farewell = f"removed keys and stores under {home}" if purge else "quorate node start starts it again"
     return stop_site(home, farewell, purge=purge, as_json=output.json)
+
+
+def _confirm_end(home: Path) -> None:
+    """Asks if the members on other machines depend on what a purge removes."""
+    if not (home / "authority.key").exists() or not spans_machines(str(home)):
+        return
+    loss = "this is the founder: a purge ends the network for all members, with their credits and stakes"
+    if sys.stdin is not None and sys.stdin.isatty():
+        on_interruption("interrupted; nothing was stopped or removed")
+        print(f"{loss}. Type yes to go on: ", end="", file=sys.stderr, flush=True)
+        if sys.stdin.readline().strip() == "yes":
+            return
+    raise errors.PolicyRefused(loss, field="purge", fix="add --yes, or leave --purge out")
 
 
 def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:

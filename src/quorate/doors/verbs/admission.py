@@ -57,7 +57,10 @@ async def revoke_invitation(desk: AuthorityRole, caller: Caller, ask: Invitation
 @verb("GET", "/v1/members", Who.ANYBODY, role=EVERY_NODE)
 async def members(desk: Shell, caller: Caller, ask: None) -> list[MemberView]:
     """The members that this node knows, with those that were removed."""
-    states: dict[bytes, MemberState] = dict.fromkeys(desk.peers(), "reachable")
+    reached, states = desk.peers(), dict[bytes, MemberState]()
+    for peer in desk.members.ids:
+        if (service := desk.presence.service_of(peer)) == "left" or peer in reached:
+            states[peer] = "reachable" if service == "serving" else service
     states[desk.node_id] = "this node"
     return [
         MemberView(

@@ -28,7 +28,7 @@ async def network(desk: JobDesk, caller: Caller, ask: None) -> NetworkView:
 @verb("GET", "/v1/node", Who.ANYBODY, role=EVERY_NODE)
 async def node_state(desk: Shell, caller: Caller, ask: None) -> NodeView:
     """Who this node is, and whether it does its work."""
-    from quorate.node.roles.condition import condition_of
+    from quorate.node.condition import condition_of
 
     return condition_of(desk)
 
@@ -36,7 +36,7 @@ async def node_state(desk: Shell, caller: Caller, ask: None) -> NodeView:
 @verb("GET", "/v1/ledger", Who.ANYBODY, role=EVERY_NODE)
 async def ledger_state(desk: Shell, caller: Caller, ask: None) -> LedgerView:
     """Who orders the ledger, and whether it goes on."""
-    from quorate.node.roles.condition import ledger_of
+    from quorate.node.condition import ledger_of
 
     return ledger_of(desk)
 

@@ -30,9 +30,9 @@ from quorate.errors import (
     UnreadableFile,
     UserError,
 )
+from quorate.node.addresses import require_free
 from quorate.node.config import load_config, load_genesis
 from quorate.node.serving import RESTORED
-from quorate.node.site.addresses import require_free
 from quorate.node.site.configs import save_config
 from quorate.node.site.control import alone
 

@@ -14,10 +14,10 @@ from quorate.errors import (
     InvalidField,
     NetworkRunning,
 )
+from quorate.node.addresses import LOOPBACK, host_towards, kept_or_free, require_free
 from quorate.node.config import NodeConfig, load_config
 from quorate.node.home import is_local, start_command, stop_command
 from quorate.node.roles.provider.memory import slots_for_each
-from quorate.node.site.addresses import LOOPBACK, host_towards, kept_or_free, require_free
 
 KEEP_DAYS_MAX = 36_500
 LEDGER_FOLDERS = ("sequencer", "validator")

@@ -157,7 +157,7 @@ def _await_start(home: Path, *, patient: bool) -> None:
         for process in recorded(home):
             keeps_ending = process.ends - ends_before.get(process.name, 0) >= ENDS_MAX
             if process.last_end and (keeps_ending or not patient):
-                raise _failed_start(home, process.name, process.last_end.last_line or "its log is empty")
+                raise _failed_start(home, process.name, process.last_end)
         view = node_view(home)
         # Offers stand over a restart, but only providers that are connected are drawn. One peer is the sequencer.
         if view and min(view.offers, max(0, view.peers - 1)) >= len(providers.difference(view.removed_founders)):
@@ -172,13 +172,15 @@ def _await_start(home: Path, *, patient: bool) -> None:
     )
 
 
-def _failed_start(home: Path, name: str, why: str) -> QuorateError:
+def _failed_start(home: Path, name: str, end: ProcessEnd) -> QuorateError:
     """A process that got no certificate hands the class of its error on."""
-    for kind in (ClockSkew, NoNetwork, NotAMember, OtherVersion, WrongNetwork):
-        if why.startswith(beginning := f"quorate: {kind.__name__}: "):
-            return kind(f"{name} cannot start: {why.removeprefix(beginning)}")
-    fix = "" if "fix:" in why else f"see {home / name / 'log.txt'}, then {start_command(home)}"
-    return WorldError(f"{name} ended at its start: {why}", field=name, fix=fix)
+    error, fix = end.error, f"see {home / name / 'log.txt'}, then {start_command(home)}"
+    if error is None:
+        return WorldError(f"{name} ended at its start: {end.last_line or 'its log is empty'}", field=name, fix=fix)
+    kinds = (ClockSkew, NoNetwork, NotAMember, OtherVersion, WrongNetwork)
+    kind = next((kind for kind in kinds if kind.__name__ == error.kind), WorldError)
+    message = f"{error.message}, so {name} ended at its start"
+    return kind(message, field=error.field or name, limit=error.limit, fix=error.fix or fix)
 
 
 def await_service(home: Path, progress: Callable[[str], None], patience_s: float = START_TIMEOUT_S) -> NodeView:

@@ -23,9 +23,9 @@ from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.network import LIMITS_MAX, PROTOCOL_VERSION, TERM_MS, Caps, Genesis, GenesisAccount, Joining, Windows
 from quorate.model.units import MIB, MicroCredits, Millis
 from quorate.model.validators import SeatKeys
+from quorate.node.addresses import LOOPBACK, in_a_row, require_free
 from quorate.node.config import NodeConfig
 from quorate.node.home import start_command
-from quorate.node.site.addresses import LOOPBACK, in_a_row, require_free
 from quorate.node.site.configs import LEDGER_FOLDERS, first_config, linked, save_config
 from quorate.node.site.control import alone, disk_errors, remove_site
 from quorate.node.site.extras import NO_EXTRAS, Extras
@@ -38,6 +38,8 @@ EPOCH_MS = 60_000
 STAKE_MICRO = 10**9
 VOTING_STAKE_MICRO, VOTING_CREDITS_MICRO = 10**12, 10**9
 """What newcomers get under validators. Stake is power there, so a requester's gift must be far below a first stake."""
+PROVIDER_CREDITS_MICRO = 200_000
+"""Enough to try `account send` and `stake add`. The largest invitation costs a millionth of the treasury."""
 BOND_MICRO = 1_000
 KIBIBYTE_MICRO = 1_000
 WINDOWS = Windows(commit_ms=Millis(10_000), reveal_ms=Millis(60_000), cancel_ms=Millis(10_000))
@@ -207,6 +209,7 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
             treasury=identities["node"].node_id,
             stake_micro=MicroCredits(VOTING_STAKE_MICRO if founding.validators else STAKE_MICRO),
             credits_micro=MicroCredits(VOTING_CREDITS_MICRO if founding.validators else CREDITS_MICRO),
+            provider_credits_micro=MicroCredits(PROVIDER_CREDITS_MICRO),
             puzzle_bits=founding.puzzle_bits,
         ),
         hubs=founding.hubs,

@@ -31,10 +31,10 @@ from quorate.model.endpoints import parse_endpoint
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.network import read_genesis
 from quorate.model.units import Millis
+from quorate.node.addresses import LOOPBACK, host_towards, in_a_row, kept_or_free, require_free
 from quorate.node.admission import newcomer
 from quorate.node.admission.invitation import Invitation
 from quorate.node.config import NodeConfig
-from quorate.node.site.addresses import LOOPBACK, host_towards, in_a_row, kept_or_free, require_free
 from quorate.node.site.configs import first_config, save_config
 from quorate.node.site.control import alone, disk_errors, remove_site
 from quorate.node.site.extras import NO_EXTRAS, Extras

@@ -21,11 +21,22 @@ import msgspec
 from quorate.node.home import WARM
 
 RECORD = "localnet.json"
+LAST_ERROR = "error.json"
 ENTRY = ("-m", "quorate.doors.process")
 """The arguments with which Python starts a process of the network. The path of its configuration follows."""
 STOP_TIMEOUT_S = 6.0
 LOG_TAIL_BYTES = 4_096
 LINE_CHARACTERS_MAX = 300
+
+
+class LastError(msgspec.Struct, frozen=True):
+    """The error with which a process has given up. `kind` is the name of its class."""
+
+    kind: str
+    message: str
+    field: str
+    limit: str
+    fix: str
 
 
 class ProcessEnd(msgspec.Struct, frozen=True):
@@ -36,6 +47,7 @@ class ProcessEnd(msgspec.Struct, frozen=True):
     after_s: float
     how: str
     last_line: str
+    error: LastError | None = None
 
 
 class Process(msgspec.Struct, frozen=True):
@@ -79,6 +91,7 @@ def record_warm(home: Path, pid: int) -> None:
 def spawn(home: Path, process: Process, entry: Sequence[str] = ENTRY) -> tuple[Process, subprocess.Popen[bytes]]:
     """Starts `process` in its own session, so that neither Ctrl-C nor the end of the terminal stops it."""
     folder = home / process.name
+    (folder / LAST_ERROR).unlink(missing_ok=True)
     with (folder / "log.txt").open("ab") as log:
         child = subprocess.Popen(
             [sys.executable, *entry, str(folder / "config.json")],
@@ -126,6 +139,19 @@ def start_time(pid: int) -> int:
     except OSError:
         return 0
     return 0 if fields[0] in ("Z", "X") and int(fields[17]) <= 1 else int(fields[19])
+
+
+def leave_error(folder: Path, error: LastError) -> None:
+    """On a full disk, the supervisor only learns the exit status."""
+    with contextlib.suppress(OSError):
+        (folder / LAST_ERROR).write_bytes(msgspec.json.encode(error))
+
+
+def last_error(folder: Path) -> LastError | None:
+    try:
+        return msgspec.json.decode((folder / LAST_ERROR).read_bytes(), type=LastError)
+    except (OSError, msgspec.MsgspecError):
+        return None
 
 
 def last_line(folder: Path) -> str:

@@ -31,6 +31,7 @@ from quorate.node.site.processes import (
     Process,
     ProcessEnd,
     is_alive,
+    last_error,
     last_line,
     record,
     recorded,
@@ -75,6 +76,7 @@ class Watched:
             after_s=round(ran_s, 1),
             how=how,
             last_line=last_line(self.home / self.process.name),
+            error=last_error(self.home / self.process.name),
         )
         self.process = msgspec.structs.replace(self.process, ends=self.process.ends + 1, last_end=end)
         self.pause_s = next_pause_s(self.pause_s, ran_s)

@@ -20,6 +20,7 @@ from quorate.model.evidence import Signed
 from quorate.model.offer import Offer
 from quorate.model.transaction import Answer, AskOffer, PostOffer, WithdrawOffer
 from quorate.model.units import DIGEST_BYTES, Millis, NodeId
+from quorate.model.views import NO_STAKE
 from quorate.node.roles.provider.selftest import same_but_dates, still_true
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
@@ -66,6 +67,13 @@ class Promise:
         if not same_but_dates(last, self.offer) and last.issued_ms < self.offer.issued_ms:
             self.withdraw(last.issued_ms, turn)
         self._post(turn)
+
+    def awaited(self) -> str:
+        """What keeps the offer from standing, if it should stand."""
+        if self.status == "ok" or not self._node.service.takes_work:
+            return ""
+        refused = f" (refused: {self.status})" if self.status else ""
+        return NO_STAKE if self.status == "stake_too_low" else f"the ledger to take its offer{refused}"
 
     def is_in(self, roster: Roster) -> bool:
         """Whether the roster names this provider by an offer that this store has made."""

@@ -60,7 +60,7 @@ from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.complaints import ends_node
 from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after, hold_until_newer_head
-from quorate.node.role import LetterReader, Role
+from quorate.node.role import LetterReader, Role, RoleCondition
 from quorate.node.roles.provider.ageing import LEASE_AGEING
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.checking import refusal_of
@@ -160,6 +160,10 @@ class Provider(Role):
 
     def room_changed(self, turn: Turn) -> None:
         self.promise.reconsider(turn)
+
+    def condition(self) -> RoleCondition:
+        offered = self.promise.offer.capabilities if self.promise.status == "ok" else ()
+        return RoleCondition(self.promise.awaited(), len(self.leases.live), offered)
 
     def service_changed(self, turn: Turn) -> None:
         self.promise.reconsider(turn)

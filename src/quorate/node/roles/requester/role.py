@@ -41,7 +41,7 @@ from quorate.model.transaction import Answer, AskContract, Cancel, ContractHead,
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after
-from quorate.node.role import LetterReader, Role
+from quorate.node.role import LetterReader, Role, RoleCondition
 from quorate.node.roles.requester.ageing import job_ageing
 from quorate.node.roles.requester.contracts import ContractDesk
 from quorate.node.roles.requester.history import JobHistory, listing
@@ -74,6 +74,7 @@ class Requester(Role):
             node.postbox.directory,
         )
         self.trade.absence = node.presence.absence
+        self.trade.is_withdrawing = node.presence.is_withdrawing
         self.offers = Offers(node, self.trade)
         self.contracts = ContractDesk(node)
         self.waiting = Waiting()
@@ -113,6 +114,14 @@ class Requester(Role):
         for job_id, state in list(self.jobs.live.items()):
             if state.rounds and slot_of(state.current, peer):
                 self.node.attempt(job_id, partial(self.jobs.tick, job_id), turn)
+
+    def condition(self) -> RoleCondition:
+        return RoleCondition(
+            waits_for="" if self.trade.has_heard else "the ledger's list of offers",
+            jobs_open=len(self.jobs.live),
+            offers=self.trade.standing_offers(),
+            offers_missing=len(list(self.trade.unknown())),
+        )
 
     def under_way(self) -> int:
         return len(self.jobs.live)

@@ -61,6 +61,7 @@ class Trade:
         self.has_heard = False
         self.absence: Callable[[NodeId], str] = lambda provider: ""
         """Says why a provider cannot be reached."""
+        self.is_withdrawing: Callable[[NodeId], bool] = lambda provider: False
 
     def learn(self, signed: Signed, offer: Offer) -> None:
         self._book.learn(signed, offer)
@@ -150,7 +151,8 @@ class Trade:
         )
 
     def _live(self, now_ms: Millis) -> tuple[Listing, ...]:
-        return tuple(self._book.live(now_ms, self._standing))
+        listed = self._book.live(now_ms, self._standing)
+        return tuple(one for one in listed if not self.is_withdrawing(one.offer.provider))
 
     def _weights(self, jobs: Iterable[JobState], now_ms: Millis) -> Scores:
         """The scores of providers. The load is updated only a few times a second, so that jobs that arrive together

@@ -25,6 +25,7 @@ from quorate.model.evidence import quoted
 from quorate.model.transaction import Answer
 from quorate.model.units import Millis, NodeId
 from quorate.model.validators import ENTRY_TRANSACTIONS_MAX, Endorse, SeatKeys, TakeSeat, ValidatorPulse
+from quorate.node.role import RoleCondition
 from quorate.node.roles.ledger.keeper import ROLL_AGAIN_MS, Brought, LedgerKeeper, answer_to
 from quorate.node.roles.ledger.pace import USUAL_PACE, HistoryPace
 from quorate.node.roles.validator.application import LedgerApplication
@@ -178,6 +179,18 @@ class Validator(LedgerKeeper):
         return ValidatorPulse(newest.era, stalled=now > min(self._company_ms + ALONE_MS, self._block_ms + NO_BLOCK_MS))
 
     # Its seat
+
+    def condition(self) -> RoleCondition:
+        return RoleCondition(waits_for=self._awaited(), height=self.application.height)
+
+    def _awaited(self) -> str:
+        if self.node.node_id in self.state.council.banned:
+            return "its removal: it has voted twice, and has lost its seat and its stake"
+        if not self.has_caught_up:
+            return "the newest blocks" if self.application.height else "a snapshot or the first block"
+        if self.node.node_id not in self.node.lineage.newest.accounts:
+            return "a seat" + (f" (refused: {self.refusal})" if self.refusal else "")
+        return ""
 
     async def _catch_up(self) -> None:
         while self.node.node_id not in self.state.accounts or not await self.consensus.caught_up():

@@ -1,0 +1,61 @@
+"""What a node says about itself, whatever its roles are."""
+
+from __future__ import annotations
+
+from quorate.crypto.checkpoints import faults_tolerated, tolerance
+from quorate.errors import LedgerHalted
+from quorate.model.views import LedgerView, NodeView, ValidatorView
+from quorate.node.shell import Shell
+
+
+def condition_of(node: Shell) -> NodeView:
+    own = node.members.get(node.node_id)
+    parts = [role.condition() for role in node.roles]
+    founders = (one for one in node.members.all() if one.joined_ms == node.genesis.created_ms)
+    return NodeView(
+        network=node.network.hex(),
+        node=node.node_id.hex(),
+        name=own.name if own else "",
+        operator=own.operator if own else "",
+        roles=tuple(role.name for role in node.roles),
+        removed=node.members.is_removed,
+        service=node.service.state,
+        waits_for=_awaited(node) or next((part.waits_for for part in parts if part.waits_for), ""),
+        peers=len(node.peers() - {node.node_id}),
+        jobs_open=sum(part.jobs_open for part in parts),
+        capabilities=tuple(word for part in parts for word in part.capabilities),
+        offers=sum(part.offers for part in parts),
+        offers_missing=sum(part.offers_missing for part in parts),
+        removed_founders=tuple(one.name for one in founders if one.removed_ms),
+        copies=(node.ports.copies.backlog() or "up to date") if node.ports.copies else "",
+    )
+
+
+def _awaited(node: Shell) -> str:
+    if node.disk.lack:
+        return f"room: {node.disk.lack}"
+    reached = filter(None, map(node.members.get, node.peers() | {node.node_id}))
+    if not any(one.role in ("sequencer", "validator") for one in reached):
+        return "a connection to the ledger"
+    if node.members.get(node.node_id) is None:
+        return "the ledger's list of members"
+    return ""
+
+
+def ledger_of(node: Shell) -> LedgerView:
+    if not node.genesis.validators:
+        return LedgerView("sequencer", 0, (), 0, "One sequencer orders this ledger, and everybody trusts it.", "", 0)
+    newest, reached = node.lineage.newest, node.peers() | {node.node_id}
+    admitted = {one.account: one for one in node.members.all() if one.role == "validator"}
+    seats = {key: (one.operator, 0) for key, one in admitted.items() if not one.removed_ms}
+    seats |= {seat.account: (seat.operator, seat.power) for seat in newest.seats}
+    validators = tuple(
+        ValidatorView(key.hex(), admitted[key].name if key in admitted else "", *seat, key in reached)
+        for key, seat in seats.items()
+    )
+    halted, height = "", max(role.condition().height for role in node.roles)
+    try:
+        node.voices.require_quorum()
+    except LedgerHalted as halt:
+        halted = str(halt)
+    return LedgerView("validators", newest.era, validators, faults_tolerated(newest), tolerance(newest), halted, height)
