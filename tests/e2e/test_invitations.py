@@ -18,8 +18,9 @@ from quorate.crypto.signing import Identity
 from quorate.errors import InvitationRefused, NotAMember
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.units import DAY_MS
+from quorate.node.admission.forms import Newcomer
 from quorate.node.admission.invitation import Invitation
-from quorate.node.admission.newcomer import Newcomer, join
+from quorate.node.admission.newcomer import join
 from quorate.node.site import control, localnet
 
 

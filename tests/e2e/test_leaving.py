@@ -4,6 +4,7 @@ network, and the last one ends it."""
 from __future__ import annotations
 
 import os
+import shutil
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,9 +18,10 @@ from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_add
 
 from quorate import Job, connect
 from quorate.client.draft import Draft
-from quorate.errors import JobsUnderWay
+from quorate.errors import JobsUnderWay, NetworkRunning
 from quorate.node.config import load_genesis
 from quorate.node.site import control
+from quorate.node.site.backup import restore_backup, write_backup
 
 
 @pytest.fixture(scope="module")
@@ -50,6 +52,35 @@ def lose(home: Path) -> None:
     for process in control.status(home):
         os.kill(process.pid, signal.SIGKILL)
     control.down(home, purge=True)
+
+
+def test_a_provider_that_has_just_joined_sends_and_stakes(sites: Path) -> None:
+    with connect(sites / "a") as client:
+        short_id = next(one.id[:8] for one in client.members() if one.name == "r")
+        before = client.account("r").balance_micro
+        answer(sites / "p", "account", "send", "5,000", "--to", short_id)
+        assert client.account("r").balance_micro == before + 5_000
+    with connect(sites / "p", user="node") as provider:
+        provider.add_stake(100_000)
+        assert provider.take_stake(50_000).leaving[0].amount_micro == 50_000
+
+
+def test_a_founder_is_restored_beside_its_ledger_but_not_beside_itself(sites: Path) -> None:
+    home, file = sites / "a", sites / "a.zip"
+    write_backup(home, file)
+    with pytest.raises(NetworkRunning, match="still runs under"):
+        restore_backup(sites / "twin", file)
+    assert not (sites / "twin").exists()
+    with connect(home) as client:
+        left = client.send(7, "p").balance_micro
+    control.down(home)
+    for name in ("node", "client"):
+        shutil.rmtree(home / name)
+    answer(home, "node", "restore", str(file))
+    with connect(home) as client:
+        until(lambda: client.node_state().service == "serving", COMMAND_S, 0.2)
+        assert client.account().balance_micro == left
+        assert client.wait(client.submit(short()), COMMAND_S).decrypt() == b"cba"
 
 
 def test_provider_and_requester_are_restored_from_backups_with_50_jobs_under_way(sites: Path) -> None:

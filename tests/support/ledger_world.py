@@ -49,7 +49,7 @@ from quorate.verify.claims import commit_digest
 from quorate.verify.methods import method_of
 
 START_MS = 1_000_000
-LENT, GIFT = MicroCredits(12_000), MicroCredits(7_000)
+LENT, GIFT, POCKET = MicroCredits(12_000), MicroCredits(7_000), MicroCredits(30)
 BOND = 5_000
 BALANCE = 10_000_000
 LIMITS = JobLimits(memory_bytes=1 << 20, fuel=10_000_000, run_ms=1_000, output_bytes=1 << 16)
@@ -176,7 +176,7 @@ class World:
             reputation_gate=gate,
             draw_blocks=draw_blocks,
             accounts=tuple(accounts),
-            joining=Joining(self.node.node_id, self.node.node_id, LENT, GIFT, MicroCredits(0), puzzle_bits=8),
+            joining=Joining(self.node.node_id, self.node.node_id, LENT, GIFT, POCKET, puzzle_bits=8),
             created_ms=START_MS,
             seed=b"\x01" * 32,
         )

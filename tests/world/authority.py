@@ -18,8 +18,9 @@ from quorate.errors import NoNetwork
 from quorate.model.admission import MemberRole, Welcome
 from quorate.model.identity import Suite
 from quorate.model.units import Millis
+from quorate.node.admission.forms import Newcomer
 from quorate.node.admission.invitation import Invitation
-from quorate.node.admission.newcomer import Newcomer, join_through
+from quorate.node.admission.newcomer import join_through
 from quorate.node.role import Role
 from quorate.node.roles.authority.desk import answer
 from quorate.node.roles.authority.role import AuthorityRole, Office

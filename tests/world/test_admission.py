@@ -24,9 +24,9 @@ from quorate.model.codec import decode, encode
 from quorate.model.network import PROTOCOL_VERSION
 from quorate.model.transaction import TransferCredits
 from quorate.node.admission import puzzle
-from quorate.node.admission.forms import read_answer, signed_request
+from quorate.node.admission.forms import Newcomer, read_answer, signed_request
 from quorate.node.admission.invitation import Invitation
-from quorate.node.admission.newcomer import Newcomer, join_through
+from quorate.node.admission.newcomer import join_through
 from quorate.node.roles.authority.role import AuthorityRole
 
 ANN, BEN, REX = newcomer("ann"), newcomer("ben"), newcomer("rex", "requester")
@@ -81,6 +81,19 @@ def test_the_invitation_names_operator_and_neighbourhood_and_the_authority_keeps
         assert (await founder.invite(operator="acme")).neighbourhood == "north"
         first, second = await founder.invite(), await founder.invite()
         assert first.operator == first.neighbourhood != second.operator
+
+    told(story)
+
+
+def test_a_member_that_has_gone_gives_no_use_of_its_invitation_back() -> None:
+    """Otherwise it could fetch the treasury's gift again and again."""
+
+    async def story(world: World) -> None:
+        made = await world.customers[0].invite()
+        await join(world, made.line, ANN)
+        await world.customers[0].remove_member("ann", keep_invitation=True)
+        with pytest.raises(errors.InvitationRefused, match="already used"):
+            await join(world, made.line, newcomer("ann", keys="new"))
 
     told(story)
 

@@ -9,7 +9,7 @@ import pytest
 from tests.world.customers import customer
 from tests.world.genesis import STAKE_MICRO
 from tests.world.test_goodbyes import RUNS, until
-from tests.world.test_restore import BUSY, RUSH
+from tests.world.test_restore import BUSY, RUSH, restore
 from tests.world.world import World, play
 
 from quorate.client.client import Client
@@ -138,5 +138,43 @@ def test_the_founder_and_the_ledger_cannot_leave(tmp_path: Path) -> None:
             await world.customers[0].leave()
         with pytest.raises(PolicyRefused, match="a sequencer takes no jobs"):
             await owner(world, "sequencer", tmp_path).leave()
+
+    play(story, providers=1)
+
+
+def test_peers_know_of_a_drain_before_the_ledger_lists_its_offers_again(tmp_path: Path) -> None:
+    async def story(world: World) -> None:
+        user, provider, draft = world.customers[0], owner(world, "p00", tmp_path), world.draft(b"abc")
+
+        async def seen() -> tuple[str, int]:
+            state = next(one.state for one in await user.members() if one.name == "p00")
+            return state, len((await user.quote(draft)).offers)
+
+        for pause_s in (3, 3.3, 3.6):
+            await asyncio.sleep(pause_s)
+            assert await seen() == ("reachable", 4)
+            await provider.drain()
+            assert await seen() == ("drained", 3)
+            await provider.resume()
+        await asyncio.sleep(3)
+        await provider.leave()
+        await world.computers["p00"].stop()
+        await asyncio.sleep(30)
+        assert await seen() == ("left", 3)
+        await world.computers["p00"].start()
+
+    play(story, providers=4)
+
+
+def test_a_node_that_leaves_right_after_its_restore_has_recovered(tmp_path: Path) -> None:
+    async def story(world: World) -> None:
+        computer = world.computers["p00"]
+        await restore(world, computer, computer.backup())
+        await owner(world, "p00", tmp_path).leave()
+        await computer.stop()
+        await computer.start()
+        assert computer.node.service.state == "left"
+        await asyncio.sleep(3)
+        assert "fix: quorate network invite" in (await world.customers[0].quote(world.draft(b"abc"))).detail
 
     play(story, providers=1)

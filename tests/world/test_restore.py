@@ -8,15 +8,20 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from functools import partial
 
 import pytest
 from tests.support.long_mode import LONG
+from tests.world.authority import WITH_AUTHORITY, ask_desk, join, newcomer
 from tests.world.computers import Computer
 from tests.world.test_goodbyes import RUNS, state_of, until
 from tests.world.weather import Weather
 from tests.world.world import Habits, World, play
 
-from quorate.errors import JobError, NotServing, ResultGone
+from quorate.errors import BadSignature, InvitationRefused, JobError, NetworkRunning, NotServing, ResultGone
+from quorate.model.admission import PresenceAnswer, PresenceRequest
+from quorate.node.admission.forms import read_answer, signed_request
+from quorate.node.admission.returning import await_absence
 from quorate.ports import Row
 from quorate.receipt.verify import check
 
@@ -150,3 +155,35 @@ def test_validators_end_the_jobs_of_restored_nodes_too() -> None:
 
     world = play(story, weather=RUNS, providers=3, validators=4)
     assert [one.cause for one in world.money.settlements.values()] == ["settle", "cancel", "settle"]
+
+
+def test_a_restore_waits_for_a_dead_node_and_is_refused_beside_a_living_one() -> None:
+    async def story(world: World) -> None:
+        old, network = world.computers["p00"], world.town.network
+        check = partial(await_absence, partial(ask_desk, world), network, old.identity, old.clock.now_ms)
+        with pytest.raises(NetworkRunning, match="still runs"):
+            await check()
+        forged = PresenceRequest(network, old.identity.bundle, old.clock.now_ms())
+        with pytest.raises(BadSignature):
+            read_answer(await ask_desk(world, signed_request(forged, [newcomer("spy").identity])), PresenceAnswer)
+        await old.kill()
+        await check()
+        await old.start()
+
+    play(story, providers=1, roles=WITH_AUTHORITY)
+
+
+def test_a_restored_founder_honours_no_invitation_twice_and_keeps_later_members() -> None:
+    async def story(world: World) -> None:
+        founder = world.customers[0]
+        made = await founder.invite()
+        rows = world.nodes[0].backup()
+        await join(world, made.line, newcomer("ann"))
+        await restore(world, world.nodes[0], rows)
+        await asyncio.sleep(10)
+        with pytest.raises(InvitationRefused, match="revoked"):
+            await join(world, made.line, newcomer("ben"))
+        await join(world, (await founder.invite()).line, newcomer("ben"))
+        assert [one.name for one in await founder.members() if one.state != "removed"][-2:] == ["ann", "ben"]
+
+    play(story, providers=1, roles=WITH_AUTHORITY)

@@ -17,7 +17,8 @@ from typing import IO
 from blake3 import blake3
 
 from quorate.adapters.files import FILE_MODE, create_private_file, make_private_folder, sync_folder
-from quorate.errors import BadBackup, DiskFull
+from quorate.errors import DiskFull
+from quorate.model.leaving import bad_backup
 
 FORM = b"quorate backup 1 "
 PIECE_BYTES = 1 << 20
@@ -57,10 +58,6 @@ def read_archive(source: IO[bytes], folder: Path, names: re.Pattern[str]) -> int
     for parent in {(folder / entry.filename).parent for entry in entries}:
         sync_folder(parent)
     return len(entries)
-
-
-def bad_backup(why: str) -> BadBackup:
-    return BadBackup(why, field="backup", fix="name a whole file that quorate node backup wrote")
 
 
 def _check(archive: zipfile.ZipFile, size: int, folder: Path, names: re.Pattern[str]) -> None:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from quorate.cli import render
 from quorate.errors import QuorateError
+from quorate.model.reach import NO_PROVIDERS
 
 if TYPE_CHECKING:
     from quorate.model.views import Explanation, Member, OfferLine, Quote, Risk
@@ -107,7 +108,9 @@ def refusal(found: Quote) -> QuorateError | None:
         return error_named(found.error, found.detail, field="region", fix="name one of them, or leave --region out")
     reason, _, advice = found.detail.partition("; fix: ")
     if advice:
-        return error_named(found.error, reason, field="program", fix=advice)
+        return error_named(
+            found.error, reason, field="providers" if found.detail == NO_PROVIDERS else "program", fix=advice
+        )
     if offered := re.findall(r"offers (\d+) bytes of memory", " ".join(() if found.needed_micro else found.removed)):
         most = min(map(int, offered)) >> 20
         said = f"{found.detail}; {render.plural(len(offered), 'provider')} without enough memory"

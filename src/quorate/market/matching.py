@@ -32,7 +32,7 @@ from quorate.model.identity import POST_QUANTUM, Suite
 from quorate.model.job import Job
 from quorate.model.network import Genesis, Windows
 from quorate.model.offer import Prices
-from quorate.model.reach import UNREACHABLE, out_of_reach
+from quorate.model.reach import NO_PROVIDERS, UNREACHABLE, out_of_reach
 from quorate.model.units import ROSTER_MAX, ROUNDS_MAX, Digest, JobId, MicroCredits, Millis, NodeId
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
@@ -125,7 +125,7 @@ def match(request: MatchRequest, listings: Sequence[Listing], standing: Scores) 
         dear = sum(removal.rule == "price" for removal in removed)
         detail = _too_few(request, fitting, listings) + (f", and {dear} for {TOO_DEAR}" if dear else "")
         detail += out_of_reach(sum(removal.rule == UNREACHABLE for removal in removed))
-        return NoMatch("CohortTooLarge", detail, tuple(removed))
+        return NoMatch("CohortTooLarge", detail if listings or removed else NO_PROVIDERS, tuple(removed))
     found = _within_budget(request, fitting)
     removed += found.removed
     if found.terms is None:

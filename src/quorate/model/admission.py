@@ -63,8 +63,29 @@ class RenewRequest(Value, frozen=True, tag="renew_request"):
     now_ms: Ms
 
 
+class PresenceRequest(Value, frozen=True, tag="presence_request"):
+    """A member asks whether a node with its keys is connected to the founder's."""
+
+    size_max = 8 * KIB
+
+    network: Hash
+    bundle: KeyBundle
+    now_ms: Ms
+
+
+class PresenceAnswer(Value, frozen=True, tag="presence_answer"):
+    """The answer to a PresenceRequest."""
+
+    size_max = KIB
+
+    is_present: bool
+
+
+DeskQuestion = JoinRequest | RenewRequest | PresenceRequest
+
+
 class DeskRequest(Value, frozen=True, tag="desk_request"):
-    """`body` is a JoinRequest or a RenewRequest. The node has signed its digest, and then the user, if it names one."""
+    """`body` is a DeskQuestion. The node has signed its digest, and then the user, if it names one."""
 
     size_max = 32 * KIB
 

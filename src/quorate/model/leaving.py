@@ -6,6 +6,7 @@ from typing import Annotated
 
 import msgspec
 
+from quorate.errors import BadBackup
 from quorate.model.codec import Part, Value
 from quorate.model.transaction import SealedOpening
 from quorate.model.units import Bytes32, Count, Hash
@@ -63,3 +64,7 @@ class DepartureView(msgspec.Struct, frozen=True):
     free_micro: int
     stake_micro: int
     due_ms: int
+
+
+def bad_backup(why: str) -> BadBackup:
+    return BadBackup(why, field="backup", fix="name a whole file that quorate node backup wrote")

@@ -2,6 +2,7 @@
 
 UNREACHABLE = "unreachable"
 """The rule of matching that leaves them out."""
+NO_PROVIDERS = "no provider has a standing offer; fix: quorate network invite on the founder; a vote needs three"
 NAT_ADVICE = "two machines behind two NATs do not meet, so put them and the founder into WireGuard or Tailscale"
 
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping
+import re
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
+from typing import IO, NamedTuple
 
 import msgspec
 
@@ -19,7 +21,7 @@ from quorate.adapters.copies.s3 import Bucket
 from quorate.adapters.entropy import SystemEntropy
 from quorate.adapters.files import lack_of_room, replace_file
 from quorate.adapters.keys import read_secret
-from quorate.adapters.storage.sqlite import SqliteStore
+from quorate.adapters.storage.sqlite import SqliteStore, copy_store
 from quorate.adapters.transport.limits import check_room
 from quorate.adapters.transport.mesh_settings import Credentials, MeshSettings
 from quorate.adapters.transport.zenoh import ZenohTransport
@@ -51,6 +53,7 @@ from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer import Sequencer
 from quorate.node.shell import Ports, Shell
+from quorate.ports import Store
 
 
 def build(config: NodeConfig) -> Shell:
@@ -178,6 +181,21 @@ def _engine_address(config: NodeConfig) -> str:
     if config.desk_listen:
         return str(own._replace(host=parse_endpoint(config.desk, "desk").host))
     return str(own._replace(host=host_towards(config.desk) or own.host) if own.is_wildcard else own)
+
+
+class BackupTools(NamedTuple):
+    """How a backup reaches the store of a node that another process runs, and the form of its file."""
+
+    open_store: Callable[[Path], Store]
+    copy_store: Callable[[Path, Path], None]
+    write_archive: Callable[[IO[bytes], Iterable[tuple[str, Path]]], int]
+    read_archive: Callable[[IO[bytes], Path, re.Pattern[str]], int]
+
+
+def backup_tools() -> BackupTools:
+    from quorate.adapters.zip_archive import read_archive, write_archive
+
+    return BackupTools(SqliteStore, copy_store, write_archive, read_archive)
 
 
 def papers_of(config: NodeConfig) -> Papers:

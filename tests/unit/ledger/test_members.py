@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 from tests.support.ledger_members import admission, deposit, removal, take
-from tests.support.ledger_world import BALANCE, BOND, GIFT, LENT, Deal, Notes, World, seeded
+from tests.support.ledger_world import BALANCE, BOND, GIFT, LENT, POCKET, Deal, Notes, World, seeded
 
 from quorate.cohort.selection import operators
 from quorate.ledger.accounts import holdings_of
@@ -39,7 +39,8 @@ def test_one_transaction_makes_a_provider_that_can_offer() -> None:
     event = decode(world.post(world.node, wish).events[0].event, Joined)
     assert world.status(world.node, wish) == "ok"
     assert (event.number, event.operator, event.neighbourhood, event.stake_micro) == (1, "acme", "north", LENT)
-    assert (world.stake(world.stranger), world.balance(world.node)) == (LENT, BALANCE - LENT)
+    assert (world.stake(world.stranger), world.balance(world.node)) == (LENT, BALANCE - LENT - POCKET)
+    assert world.balance(world.stranger) == event.credits_micro == POCKET
     world.stand(world.stranger)
 
 
@@ -73,7 +74,7 @@ def test_all_who_solved_a_puzzle_are_one_operator_and_bring_their_own_stake() ->
     assert world.status(world.node, validator) == "not_admitted"
 
 
-def test_joining_taking_and_leaving_gains_nothing() -> None:
+def test_joining_taking_and_leaving_gains_only_the_gift_of_each_invitation() -> None:
     world = World()
     farmers = [seeded(f"farmer {number}") for number in range(3)]
     for who in farmers:
@@ -82,7 +83,7 @@ def test_joining_taking_and_leaving_gains_nothing() -> None:
         assert world.status(who, removal(world, who)) == "ok"
         assert world.status(world.node, admission(world, who, name="again")) == "already_registered"
     wait_until(world, stake_due_ms(world.genesis, world.now))
-    assert [world.balance(who) for who in (*farmers, world.node)] == [0, 0, 0, BALANCE]
+    assert [world.balance(who) for who in (*farmers, world.node)] == [POCKET] * 3 + [BALANCE - 3 * POCKET]
 
 
 def test_taken_stake_answers_for_the_longest_job_until_its_dispute_is_over() -> None:

@@ -6,6 +6,7 @@ import asyncio
 import os
 import shutil
 import zipfile
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -13,24 +14,28 @@ import pytest
 from msgspec.structs import replace
 from tests.support.book import rows_of
 from tests.support.sites import unused_address
+from tests.world.authority import CERTIFIER
 from tests.world.town import Cast, Town
 from tests.world.weather import FAIR
 
 from quorate.adapters.keys import write_secret
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.adapters.zip_archive import write_archive
-from quorate.errors import AlreadyJoined, BadBackup, InvalidField, PolicyRefused
+from quorate.errors import AlreadyJoined, BadBackup, InvalidField, NoNetwork, PolicyRefused
 from quorate.model.codec import encode
 from quorate.node.config import NodeConfig, load_config
 from quorate.node.serving import RESTORED
-from quorate.node.site.backup import STORE, restore_backup, write_backup
+from quorate.node.site import backup
+from quorate.node.site.backup import STORE, write_backup
 from quorate.node.site.configs import save_config
+from quorate.node.site.founding import found
 from quorate.ports import Row
 
 OTHERS = (
-    *("authority.pem", "node/tls.pem", "node/tls.key", "client/identity.key", "client/data/größe.key"),
+    *("node/tls.pem", "node/tls.key", "client/identity.key", "client/data/größe.key"),
     *(f"client/jobs/{'a' * 64}.key", f"node/blobs/ab/{'c' * 62}", f"node/data/{'d' * 64}/0"),
 )
+restore_backup = partial(backup.restore_backup, old_node_is_gone=True)
 
 
 @pytest.fixture
@@ -40,7 +45,10 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Path:
     write_secret(folder / "node" / "identity.key", town.identities["node0"].to_bytes())
     for name in (*OTHERS, "node/log.txt"):
         write_secret(folder / name, os.urandom(40))
-    save_config(NodeConfig(roles=("requester",), name="node", home=str(folder), listen="", connect=()))
+    write_secret(folder / "authority.pem", CERTIFIER.certificate_pem)
+    save_config(
+        NodeConfig(roles=("requester",), name="node", home=str(folder), listen="", connect=(), desk=unused_address())
+    )
     asyncio.run(SqliteStore(folder / STORE).close())
     return folder
 
@@ -134,10 +142,45 @@ def test_an_address_of_the_old_machine_must_be_replaced(home: Path) -> None:
     assert load_config(new / "node" / "config.json").listen == address
 
 
-def test_a_founder_and_a_validator_are_refused(home: Path) -> None:
+def test_without_the_founder_the_owner_must_say_that_the_old_node_is_gone(home: Path) -> None:
+    with pytest.raises(NoNetwork, match="--old-node-is-gone"):
+        backup.restore_backup(home.with_name("new"), backup_of(home))
+    assert not home.with_name("new").exists()
+
+
+def test_the_backup_of_a_validator_has_neither_its_ledger_nor_its_last_vote(home: Path) -> None:
     save_config(replace(load_config(home / "node" / "config.json"), roles=("validator",)))
-    with pytest.raises(PolicyRefused, match="a validator has no backup"):
+    for name in ("consensus.key", "consensus.signed"):
+        write_secret(home / "node" / name, b"x")
+    with zipfile.ZipFile(backup_of(home)) as archive:
+        assert {STORE, "node/consensus.signed", "node/consensus.key"} & {*archive.namelist()} == {"node/consensus.key"}
+
+
+def test_a_founder_is_restored_only_beside_its_key_and_its_ledger(home: Path) -> None:
+    old, new = home.with_name("founder"), home.with_name("new")
+    found(old, unused_address())
+    for name in ("node", "sequencer"):
+        asyncio.run(SqliteStore(old / name / "store.db").close())
+    file = backup_of(old)
+    assert (old / "authority.key").read_bytes() not in file.read_bytes()
+    new.mkdir()
+    for name in ("authority.key", "sequencer"):
+        with pytest.raises(PolicyRefused, match=f"^{name}: is in no backup"):
+            restore_backup(new, file)
+        (old / name).rename(new / name)
+    with pytest.raises(InvalidField, match="old address"):
+        restore_backup(new, file, unused_address())
+    shutil.copy(home / "network.cbor", new)
+    with pytest.raises(AlreadyJoined, match="another site"):
+        restore_backup(new, file)
+    (new / "network.cbor").unlink()
+    assert restore_backup(new, file).kept_apart == ("authority.key", "sequencer")
+
+
+def test_a_store_that_has_a_ledger_and_a_local_network_are_refused(home: Path) -> None:
+    save_config(replace(load_config(home / "node" / "config.json"), roles=("requester", "sequencer")))
+    with pytest.raises(PolicyRefused, match="would sign twice"):
         backup_of(home)
-    (home / "authority.key").touch()
-    with pytest.raises(PolicyRefused, match="a founder has no backup"):
+    (home / "provider-1").mkdir()
+    with pytest.raises(PolicyRefused, match="a local network has no backup"):
         backup_of(home)

@@ -10,7 +10,7 @@ import pytest
 from tests.support.sites import unused_address
 
 from quorate.cli.main import main
-from quorate.errors import AlreadyJoined, InvalidField, PortTaken
+from quorate.errors import AlreadyJoined, InvalidField, NameTaken, PortTaken
 from quorate.model.endpoints import parse_endpoint
 from quorate.node.addresses import in_a_row, kept_or_free
 from quorate.node.site.configs import AS_BEFORE, configure
@@ -109,3 +109,9 @@ def test_the_gifts_of_many_requesters_do_not_buy_one_of_four_validators_a_third_
     stake, gifts = genesis.joining.stake_micro, 400 * genesis.joining.credits_micro
     assert genesis.accounts[-1].stake_micro == stake
     assert 3 * (stake + gifts) < 4 * stake + gifts
+
+
+@pytest.mark.parametrize(("name", "refusal"), [("provider-1", NameTaken), ("provider 2", InvalidField)])
+def test_local_providers_pass_the_rules_of_admission(home: Path, name: str, refusal: type[Exception]) -> None:
+    with pytest.raises(refusal):
+        create(home, ["sequencer", "node", "provider-1", name])

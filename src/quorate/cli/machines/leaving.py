@@ -23,7 +23,14 @@ leave_app = App(
 backup_app = App(name="backup", help_epilogue=epilogue("quorate node backup node.zip", errors.PolicyRefused, *WORLD))
 restore_app = App(
     name="restore",
-    help_epilogue=epilogue("quorate node restore node.zip", errors.BadBackup, errors.AlreadyJoined, *WORLD),
+    help_epilogue=epilogue(
+        "quorate node restore node.zip",
+        errors.BadBackup,
+        errors.AlreadyJoined,
+        errors.NetworkRunning,
+        errors.PolicyRefused,
+        *WORLD,
+    ),
 )
 
 
@@ -122,11 +129,19 @@ def backup(file: Path, /, *, output: OutputOptions = PLAIN) -> int:
         return 0
     render.say(f"wrote {file}: {render.plural(made.files, 'file')} of node {made.node[:8]}, {made.size_bytes:,} bytes")
     render.note("it has the node's keys and is not encrypted: keep it secret")
+    if "authority.key" in made.kept_apart:
+        render.note("it lacks authority.key, which a restore needs: keep one copy of that file offline")
+    if "sequencer" in made.kept_apart:
+        render.note("it lacks the ledger, because an older one would pay twice: mirror the folder sequencer")
+    if made.has_validator:
+        render.note("it lacks the ledger: a restore needs other validators with over two thirds of the votes")
     return 0
 
 
 @restore_app.default
-def restore(file: Path, /, *, listen: str | None = None, output: OutputOptions = PLAIN) -> int:
+def restore(
+    file: Path, /, *, listen: str | None = None, old_node_is_gone: bool = False, output: OutputOptions = PLAIN
+) -> int:
     """Make the node of a backup under an empty QUORATE_HOME, and start it. Stop the old node first.
 
     It gives up the jobs that were open, lets the ledger end them, and only then takes work.
@@ -134,16 +149,21 @@ def restore(file: Path, /, *, listen: str | None = None, output: OutputOptions =
     Parameters
     ----------
     file
-        A file that quorate node backup wrote. Stop the old node first. Its open jobs are given up.
+        A file that quorate node backup wrote. It is refused while the old node runs.
     listen
         HOST:PORT, if the node had a fixed address that this machine does not have.
+    old_node_is_gone
+        Go on although the founder cannot be asked about the old node. Two copies of a validator lose its stake.
     """
     from quorate.node.config import home_folder
     from quorate.node.site import control
     from quorate.node.site.backup import restore_backup
 
-    made = restore_backup(home_folder(), file, listen)
+    render.note("checking the file, and that the old node has stopped")
+    made = restore_backup(home_folder(), file, listen, old_node_is_gone=old_node_is_gone)
     foreground.on_interruption("interrupted; the node is restored: quorate node start")
     render.note(f"restored {render.plural(made.files, 'file')}; starting the node")
     control.start(home_folder())
+    if made.has_validator:
+        control.await_service(home_folder(), render.note, control.SEAT_S)
     return _show_node(output)

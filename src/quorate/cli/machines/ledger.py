@@ -18,7 +18,6 @@ from quorate.model.admission_views import USUAL_MINUTES, InvitationOrder
 if TYPE_CHECKING:
     from quorate.model.views import LedgerView
 
-SEAT_S = 300.0
 
 invite_app = App(name="invite", help_epilogue=epilogue("quorate ledger invite --operator acme", *REFUSALS))
 join_app = App(
@@ -92,7 +91,7 @@ def join(
     become_member(home, invited, joining.Wishes("validator", name, listen, consensus_key=consensus_key))
     render.note_field("starting", "it votes when it has caught up")
     control.start(home)
-    control.await_service(home, render.note, SEAT_S)
+    control.await_service(home, render.note, control.SEAT_S)
     _say(foreground.ask(verbs.ledger_state, None), output)
     return 0
 

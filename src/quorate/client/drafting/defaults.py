@@ -102,7 +102,7 @@ def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[s
     if not offers:
         return draft  # its own quote says why nobody fits
     if "proof" in draft.left_open:
-        fix = "wait for more providers, or say --proof trust: nobody checks the result then"
+        fix = "add providers (quorate network invite), or say --proof trust: nobody checks the result then"
         away = out_of_reach(sum(line.startswith(f"rule {UNREACHABLE} ") for line in removed))
         draft = dataclasses.replace(draft, proof=usual_quorum(_operators(offers), f"the job{away}", fix))
     return _lowered(draft, fuel=_fuel_bought(draft, offers))

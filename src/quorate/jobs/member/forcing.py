@@ -173,23 +173,18 @@ def _evidence(state: LeaseState, with_close: bool) -> tuple[Signed, ...]:
 
 
 def _force(state: LeaseState, with_close: bool) -> Post:
-    order, evidence = state.order, _evidence(state, with_close)
-    return Post(
-        ForceRound(
-            network=order.network,
-            agreement=state.agreement_id,
-            round=order.round,
-            sealed_opening=b"",
-            evidence=evidence,
-        )
-    )
+    return _with_evidence(ForceRound, state, with_close)
 
 
 def _commit(state: LeaseState, with_close: bool = True) -> Post:
     """Posts the commitment, with the RoundClose if there is one. It fixes whose claims count."""
+    return _with_evidence(ForceCommit, state, with_close)
+
+
+def _with_evidence(kind: type[ForceRound | ForceCommit], state: LeaseState, with_close: bool) -> Post:
     order, evidence = state.order, _evidence(state, with_close)
     return Post(
-        ForceCommit(
+        kind(
             network=order.network,
             agreement=state.agreement_id,
             round=order.round,

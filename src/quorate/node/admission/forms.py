@@ -2,16 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import TypeVar
+from collections.abc import Callable, Sequence
+from typing import NamedTuple, TypeVar
 
 from quorate import errors
+from quorate.crypto.credentials import TlsKey
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity, node_id, verify
-from quorate.model.admission import DeskRefusal, DeskRequest, JoinRequest, RenewRequest
-from quorate.model.codec import Value, decode, encode, noun, noun_in
+from quorate.model.admission import (
+    DeskQuestion,
+    DeskRefusal,
+    DeskRequest,
+    DeskTerms,
+    JoinRequest,
+    MemberRole,
+    PresenceRequest,
+    RenewRequest,
+)
+from quorate.model.codec import Value, decode, encode, entry_in, noun, noun_in
 from quorate.model.identity import KeyBundle
 from quorate.model.network import PROTOCOL_VERSION
+from quorate.model.units import Digest, Millis
 
 V = TypeVar("V", bound=Value)
 
@@ -33,14 +44,56 @@ _TOLD: tuple[type[errors.QuorateError], ...] = (
 """The errors whose text a stranger may read. Others may name paths of the founder's machine."""
 
 
-def signed_request(request: JoinRequest | RenewRequest, signers: Sequence[Identity]) -> bytes:
+class Newcomer(NamedTuple):
+    """A machine that wants to join, with the keys that it has made. Only a requester has a `user`, who signs jobs.
+    `check_terms` raises if the network does not suit it. Nothing is spent by then."""
+
+    name: str
+    role: MemberRole
+    identity: Identity
+    tls_key: TlsKey
+    user: Identity | None = None
+    check_terms: Callable[[DeskTerms], None] | None = None
+
+    def question(self, network: Digest, secret: bytes, solution: int, now_ms: Millis) -> bytes:
+        """Its signed request to join."""
+        request = JoinRequest(
+            network=network,
+            name=self.name,
+            role=self.role,
+            bundle=self.identity.bundle,
+            user=self.user.bundle if self.user else None,
+            tls_key=self.tls_key.public_pem,
+            secret=secret,
+            solution=solution,
+            now_ms=now_ms,
+        )
+        return signed_request(request, [signer for signer in (self.identity, self.user) if signer])
+
+
+def signed_request(request: DeskQuestion, signers: Sequence[Identity]) -> bytes:
     signatures = tuple(signer.sign(noun(request), request.network, value_digest(request)) for signer in signers)
     return encode(DeskRequest(version=PROTOCOL_VERSION, body=encode(request), signatures=signatures))
 
 
-def check_signed(
-    request: JoinRequest | RenewRequest, signers: Sequence[KeyBundle], signatures: Sequence[bytes]
-) -> None:
+def read_request(question: bytes) -> tuple[DeskQuestion, tuple[bytes, ...]]:
+    if len(question) > DeskRequest.size_max:
+        raise errors.MalformedBytes(f"{len(question)} bytes", field="size", limit=f"{DeskRequest.size_max} bytes")
+    version = entry_in(question, "version")
+    if isinstance(version, int) and version != PROTOCOL_VERSION:
+        message = f"this network speaks version {PROTOCOL_VERSION}, this program version {version}"
+        raise errors.OtherVersion(
+            message, field="version", fix=f"install a Quorate that speaks version {PROTOCOL_VERSION}"
+        )
+    signed = decode(question, DeskRequest)
+    if noun_in(signed.body) == noun(RenewRequest):
+        return decode(signed.body, RenewRequest), signed.signatures
+    if noun_in(signed.body) == noun(PresenceRequest):
+        return decode(signed.body, PresenceRequest), signed.signatures
+    return decode(signed.body, JoinRequest), signed.signatures
+
+
+def check_signed(request: DeskQuestion, signers: Sequence[KeyBundle], signatures: Sequence[bytes]) -> None:
     """Raises BadSignature unless each of `signers` has signed the whole request, and so its TLS key."""
     if len(signatures) != len(signers):
         raise errors.BadSignature(str(len(signatures)), field="signatures", limit=f"exactly {len(signers)}")

@@ -6,13 +6,11 @@ import asyncio
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import NamedTuple
 
-from quorate.crypto.credentials import TlsKey, check_own_certificate, fingerprint_of
+from quorate.crypto.credentials import check_own_certificate, fingerprint_of
 from quorate.crypto.digests import value_digest
-from quorate.crypto.signing import Identity
 from quorate.errors import WrongNetwork
-from quorate.model.admission import DeskTerms, JoinRequest, MemberRole, Welcome
+from quorate.model.admission import DeskTerms, Welcome
 from quorate.model.codec import entry_in
 from quorate.model.members import check_name
 from quorate.model.network import read_genesis, require_spoken
@@ -20,23 +18,11 @@ from quorate.model.units import Millis, NodeId
 from quorate.node.admission import puzzle
 from quorate.node.admission.calling import AskDesk, call_desk
 from quorate.node.admission.checks import ASK_FOR_ONE, NEWCOMER_SKEW_MS_MAX, check_clock, check_uninvited
-from quorate.node.admission.forms import read_answer, signed_request
+from quorate.node.admission.forms import Newcomer, read_answer
 from quorate.node.admission.invitation import Invitation
 
 TRIES_AT_ONCE = 20_000
 """After so many tries of the puzzle, Ctrl-C gets its turn."""
-
-
-class Newcomer(NamedTuple):
-    """A machine that wants to join, with the keys that it has made. Only a requester has a `user`, who signs jobs.
-    `check_terms` raises if the network does not suit it. Nothing is spent by then."""
-
-    name: str
-    role: MemberRole
-    identity: Identity
-    tls_key: TlsKey
-    user: Identity | None = None
-    check_terms: Callable[[DeskTerms], None] | None = None
 
 
 async def join(invitation: Invitation, newcomer: Newcomer) -> Welcome:
@@ -59,19 +45,7 @@ async def join_through(ask: AskDesk, invitation: Invitation, newcomer: Newcomer,
     if not invitation.secret:
         check_uninvited(newcomer.role, terms.puzzle_bits)
         solution = await _solved(terms, node)
-    request = JoinRequest(
-        network=terms.network,
-        name=newcomer.name,
-        role=newcomer.role,
-        bundle=newcomer.identity.bundle,
-        user=newcomer.user.bundle if newcomer.user else None,
-        tls_key=newcomer.tls_key.public_pem,
-        secret=invitation.secret,
-        solution=solution,
-        now_ms=now(),
-    )
-    signers = [signer for signer in (newcomer.identity, newcomer.user) if signer]
-    welcome = read_answer(await ask(signed_request(request, signers)), Welcome)
+    welcome = read_answer(await ask(newcomer.question(terms.network, invitation.secret, solution, now())), Welcome)
     network = value_digest(read_genesis(welcome.genesis))
     if (network, fingerprint_of(welcome.authority_pem)) != (terms.network, invitation.fingerprint):
         raise WrongNetwork("the desk has answered for another network", field="authority", fix=ASK_FOR_ONE)

@@ -1,6 +1,7 @@
 """Writes the site of a member into one file while it runs, and makes a site from such a file (docs/adr/0073).
 
 The store in a backup is marked. A node that starts from it recovers first (`node/serving.py`), however it was unpacked.
+No backup has a ledger, the record of a vote, or the authority's key (docs/adr/0085).
 """
 
 from __future__ import annotations
@@ -17,10 +18,6 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from quorate.adapters.files import create_private_file, sync_folder, world_error
-from quorate.adapters.keys import read_secret
-from quorate.adapters.storage.sqlite import SqliteStore, copy_store
-from quorate.adapters.zip_archive import bad_backup, read_archive, write_archive
-from quorate.crypto.signing import Identity
 from quorate.errors import (
     AlreadyJoined,
     InvalidField,
@@ -30,94 +27,114 @@ from quorate.errors import (
     UnreadableFile,
     UserError,
 )
-from quorate.node.addresses import require_free
+from quorate.model.leaving import bad_backup
+from quorate.node.addresses import in_a_row, require_free
 from quorate.node.config import load_config, load_genesis
+from quorate.node.home import is_local
 from quorate.node.serving import RESTORED
 from quorate.node.site.configs import save_config
-from quorate.node.site.control import alone
+from quorate.node.site.control import alone, is_up
+from quorate.node.site.original import identity_under, require_stopped
+from quorate.node.site.seat_keys import engine_for
+from quorate.node.wiring import backup_tools
 
-STORE, GENESIS = "node/store.db", "network.cbor"
+STORE, CONFIG, GENESIS = "node/store.db", "node/config.json", "network.cbor"
 _NAME = r"\w[\w.-]{0,79}"
 KEPT = re.compile(
-    r"network\.cbor|authority\.pem|artefact\.key|node/(config\.json|store\.db|tls\.pem|(identity|seal|tls|bucket)\.key)"
+    r"network\.cbor|authority\.pem|artefact\.key|node/store\.db"
+    r"|(node|validator)/(config\.json|tls\.pem|(identity|seal|tls|bucket|consensus|draw)\.key)"
     r"|node/blobs/[0-9a-f]{2}/[0-9a-f]{62,64}|node/data/[0-9a-f]{64}/[0-9]{1,12}"
     rf"|client/identity\.key|client/(jobs|names|data|submitted)/{_NAME}"
 )
 """The files of a backup. Logs, locks, compiled programs and unfinished downloads are left out."""
-_NEEDED = (GENESIS, STORE, "authority.pem", "node/config.json", "node/identity.key", "node/tls.pem", "node/tls.key")
-_NEEDED_BY = {"provider": ("node/seal.key", "artefact.key"), "requester": ("client/identity.key",)}
+_PAPERS, _SEAT = ("config.json", "identity.key", "tls.pem", "tls.key"), ("consensus.key", "draw.key")
+_NEEDED = (GENESIS, "authority.pem", *(f"node/{name}" for name in _PAPERS))
+_SURVIVORS = (GENESIS, "authority.pem", "artefact.key", "validator")
+_NEEDED_BY = {
+    "provider": (STORE, "node/seal.key", "artefact.key"),
+    "requester": (STORE, "client/identity.key"),
+    "authority": (STORE,),
+    "validator": tuple(f"node/{name}" for name in _SEAT),
+}
 
 
 class Backup(NamedTuple):
+    """A restore also needs the files `kept_apart`. With `has_validator` it needs others that still make blocks."""
+
     node: str
     network: str
     files: int
     size_bytes: int
+    kept_apart: tuple[str, ...]
+    has_validator: bool
 
 
 def write_backup(home: Path, target: Path) -> Backup:
     """Writes a file of mode 0600 that has the node's keys. It never replaces a file, and never leaves half of one."""
-    network = load_genesis(home).name
-    _require_member(home)
+    load_genesis(home)
+    roles, tools = _roles(home), backup_tools()
     if os.path.lexists(target):
         raise InvalidField(f"{target} exists", field="file", fix="name a new file")
     try:
         with tempfile.TemporaryDirectory(prefix=".backup-", dir=target.parent) as folder:
             store, whole = Path(folder, "store.db"), Path(folder, "backup")
             # The store comes first: blobs and keys of jobs are on disk before the rows that name them.
-            copy_store(home / STORE, store)
-            asyncio.run(_mark(store))
+            if "validator" not in roles:
+                tools.copy_store(home / STORE, store)
+                asyncio.run(_mark(store))
             with os.fdopen(create_private_file(whole), "wb") as out:
-                files = write_archive(out, _files(home, store))
+                files = tools.write_archive(out, _files(home, store))
                 out.flush()
                 os.fsync(out.fileno())
             whole.rename(target)
         sync_folder(target.parent)
     except OSError as fault:
         raise world_error(fault, target, "writing") from None
-    return Backup(_node_id(home), network, files, target.stat().st_size)
+    return _described(home, files, target)
 
 
 def _files(home: Path, store: Path) -> Iterator[tuple[str, Path]]:
-    for pattern in ("*", "node/*", "node/blobs/*/*", "node/data/*/*", "client/*", "client/*/*"):
+    for pattern in ("*", "node/*", "node/blobs/*/*", "node/data/*/*", "client/*", "client/*/*", "validator/*"):
         for path in home.glob(pattern):
-            if KEPT.fullmatch(name := path.relative_to(home).as_posix()):
+            if KEPT.fullmatch(name := path.relative_to(home).as_posix()) and (name != STORE or store.exists()):
                 yield name, store if name == STORE else path
 
 
-def _require_member(home: Path) -> None:
-    if (home / "authority.key").exists() or (home / "sequencer").exists():
-        raise PolicyRefused(
-            "a founder has no backup: an older ledger would undo payments, and the authority's key stays here",
-            field="node",
-            limit="providers and requesters that joined",
-            fix="keep QUORATE_HOME on a mirrored disk, or let several validators keep the ledger",
-        )
-    for role in load_config(home / "node" / "config.json").roles:
-        if role not in _NEEDED_BY:
-            raise PolicyRefused(
-                f"a {role} has no backup: with an older store it could sign twice and lose its stake",
-                field="node",
-                limit="providers and requesters that joined",
-                fix="if its disk is lost, remove it and join with a new invitation",
-            )
+def _roles(home: Path) -> tuple[str, ...]:
+    """Those of the process `node`. Raises PolicyRefused if no backup can restore it safely."""
+    roles = load_config(home / CONFIG).roles
+    if is_local(str(home)):
+        fix = "quorate localnet down, then move the whole QUORATE_HOME"
+        raise PolicyRefused("a local network has no backup", field="node", fix=fix)
+    if not _NEEDED_BY.keys() >= set(roles) or ("validator" in roles and len(roles) > 1):
+        why = f"a {'+'.join(roles)} has no backup: with an older ledger it would sign twice"
+        raise PolicyRefused(why, field="roles", fix="give the ledger a process of its own")
+    return roles
+
+
+def _kept_apart(home: Path) -> tuple[str, ...]:
+    """What a restore needs and no backup has."""
+    if "authority" not in _roles(home):
+        return ()
+    return ("authority.key",) if load_genesis(home).validators else ("authority.key", "sequencer")
+
+
+def _described(home: Path, files: int, file: Path) -> Backup:
+    node, network = identity_under(home).node_id.hex(), load_genesis(home).name
+    return Backup(node, network, files, file.stat().st_size, _kept_apart(home), any(home.glob("*/consensus.key")))
 
 
 async def _mark(path: Path) -> None:
-    store = SqliteStore(path)
+    store = backup_tools().open_store(path)
     try:
         await store.save([RESTORED])
     finally:
         await store.close()
 
 
-def _node_id(home: Path) -> str:
-    return Identity.from_bytes(read_secret(home / "node" / "identity.key")).node_id.hex()
-
-
-def restore_backup(home: Path, source: Path, listen: str | None = None) -> Backup:
+def restore_backup(home: Path, source: Path, listen: str | None = None, *, old_node_is_gone: bool = False) -> Backup:
     """Makes a site under `home`, which must have none, and does not start it. After an error, nothing is left.
-    `listen` replaces the address in the backup."""
+    `listen` replaces the address in the backup. `old_node_is_gone` counts only if the founder cannot be asked."""
     if not source.is_file():
         raise UnreadableFile(f"{source} is no file", field="backup", fix="name a file that quorate node backup wrote")
     is_new = not home.exists()
@@ -128,8 +145,10 @@ def restore_backup(home: Path, source: Path, listen: str | None = None) -> Backu
             tempfile.TemporaryDirectory(prefix=".restore-", dir=home) as folder,
         ):
             _require_no_node(home)
-            files = read_archive(file, Path(folder), KEPT)
-            node, network = _checked(Path(folder))
+            files = backup_tools().read_archive(file, Path(folder), KEPT)
+            _check(Path(folder))
+            require_stopped(Path(folder), is_promised=old_node_is_gone)
+            _require_rest(Path(folder), home)
             _place(Path(folder), listen)
             _move_in(Path(folder), home)
     except OSError as fault:
@@ -138,43 +157,66 @@ def restore_backup(home: Path, source: Path, listen: str | None = None) -> Backu
         if is_new:
             with contextlib.suppress(OSError):
                 home.rmdir()
-    return Backup(node, network, files, source.stat().st_size)
+    return _described(home, files, source)
 
 
 def _require_no_node(home: Path) -> None:
-    if any(os.path.lexists(home / name) for name in (GENESIS, "node", "client")):
-        fix = f"quorate node stop, then move {home} away or choose another QUORATE_HOME"
+    if is_up(home) or any(os.path.lexists(home / name) for name in ("node", "client")):
+        away = "its folders node and client" if (home / "authority.key").exists() else home
+        fix = f"quorate node stop, then move {away} away or choose another QUORATE_HOME"
         raise AlreadyJoined(f"{home} has a node, and a restore replaces nothing", field="QUORATE_HOME", fix=fix)
 
 
+def _require_rest(folder: Path, home: Path) -> None:
+    """A founder is restored beside what its backup lacks. All other nodes need a home without a network."""
+    apart = _kept_apart(folder)
+    is_other = (home / GENESIS).exists() and load_genesis(home) != load_genesis(folder)
+    if is_other or (not apart and any((home / name).exists() for name in (GENESIS, "authority.key"))):
+        raise AlreadyJoined(f"{home} belongs to another site", field="QUORATE_HOME", fix="choose another QUORATE_HOME")
+    if "authority.key" in apart and not (home / "authority.key").exists():
+        fix = f"put your own copy into {home}"
+        raise PolicyRefused("is in no backup, and a founder needs it", field="authority.key", fix=fix)
+    if "sequencer" in apart and not (home / "sequencer" / "store.db").exists():
+        fix = f"move the folder sequencer from the old disk into {home}; never use an older copy"
+        raise PolicyRefused("is in no backup, because an older ledger would pay twice", field="sequencer", fix=fix)
+
+
 def _place(folder: Path, listen: str | None) -> None:
-    config = replace(load_config(folder / "node" / "config.json"), home=str(folder))  # a start sets the true home
+    config = replace(load_config(folder / CONFIG), home=str(folder))  # a start sets the true home
+    is_founder = "authority" in config.roles
     if listen is not None:
-        if not config.listen and not config.listen_is_chosen:
-            raise InvalidField("this node only dials out", field="listen", fix="leave --listen out")
-        config = replace(config, listen=listen, listen_is_chosen=False)
+        if is_founder or not (config.listen or config.listen_is_chosen):
+            why = "all members dial the founder at its old address" if is_founder else "this node only dials out"
+            raise InvalidField(why, field="listen", fix="leave --listen out")
+        engine = config.engine_listen and str(in_a_row(listen, 2)[1])
+        config = replace(config, listen=listen, listen_is_chosen=False, engine_listen=engine)
         save_config(config)
-    if config.listen and not config.listen_is_chosen:
-        require_free(config.listen, "restore with --listen HOST:PORT")
+    fix = "give this machine the founder's address" if is_founder else "restore with --listen HOST:PORT"
+    for address in () if config.listen_is_chosen else filter(None, (config.listen, config.engine_listen)):
+        require_free(address, fix)
+    for key in folder.glob("*/consensus.key"):
+        validator = load_config(key.with_name("config.json"))
+        save_config(replace(validator, home=str(folder), name=key.parent.name, engine_program=engine_for(key)))
 
 
-def _checked(folder: Path) -> tuple[str, str]:
-    """The node's id and the network's name, if a node can start from these files."""
+def _check(folder: Path) -> None:
+    """Raises unless a node can start from these files."""
     _require_files(folder, _NEEDED)
     try:
-        node, network = _node_id(folder), load_genesis(folder).name
-        config = load_config(folder / "node" / "config.json")
+        identity_under(folder)
+        genesis, config = load_genesis(folder), load_config(folder / CONFIG)
     except OtherVersion:
         raise
     except (UserError, PeerError) as fault:
         raise bad_backup(f"its {fault.field} cannot be read") from None
     if config.name != "node":
         raise bad_backup("its configuration names another folder")
-    _require_member(folder)
-    for role in config.roles:
+    for role in _roles(folder):
         _require_files(folder, _NEEDED_BY[role])
-    asyncio.run(_mark(folder / STORE))  # this also checks the version of the store
-    return node, network
+    if "authority" in config.roles and genesis.validators:
+        _require_files(folder, tuple(f"validator/{name}" for name in (*_PAPERS, *_SEAT)))
+    if (folder / STORE).exists():
+        asyncio.run(_mark(folder / STORE))  # this also checks the version of the store
 
 
 def _require_files(folder: Path, names: tuple[str, ...]) -> None:
@@ -184,9 +226,11 @@ def _require_files(folder: Path, names: tuple[str, ...]) -> None:
 
 
 def _move_in(folder: Path, home: Path) -> None:
-    """The genesis comes last, because nothing starts without it."""
+    """The genesis comes last, because nothing starts without it. A validator that has survived stays as it is."""
     with contextlib.ExitStack() as undo:
         for path in sorted(folder.iterdir(), key=lambda path: path.name == GENESIS):
+            if path.name in _SURVIVORS and (home / GENESIS).exists() and (home / path.name).exists():
+                continue
             undo.callback(path.rename(home / path.name).rename, path)
             sync_folder(home)
         undo.pop_all()

@@ -49,6 +49,8 @@ from quorate.node.site.processes import (
 
 ENDS_MAX = 3
 START_TIMEOUT_S = 50.0
+SEAT_S = 300.0
+"""A validator takes a snapshot and catches up before it works."""
 ANSWER_S = 20.0
 """A provider loads its HTTP server at the first question."""
 QUIET_S = 3.0

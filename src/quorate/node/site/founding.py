@@ -12,9 +12,8 @@ from msgspec.structs import replace
 
 from quorate.adapters.files import make_private_folder, replace_file
 from quorate.adapters.keys import write_secret
-from quorate.crypto.credentials import AUTHORITY_MS, CERTIFICATE_MS, Authority, Lifetime, TlsKey
+from quorate.crypto.credentials import AUTHORITY_MS, CERTIFICATE_MS, Authority, Lifetime
 from quorate.crypto.signing import Identity
-from quorate.crypto.wrapping import SealKey
 from quorate.errors import AlreadyJoined, InvalidField, PolicyRefused
 from quorate.model.codec import encode
 from quorate.model.endpoints import Endpoint, parse_endpoint
@@ -29,6 +28,8 @@ from quorate.node.home import start_command
 from quorate.node.site.configs import LEDGER_FOLDERS, first_config, linked, save_config
 from quorate.node.site.control import alone, disk_errors, remove_site
 from quorate.node.site.extras import NO_EXTRAS, Extras
+from quorate.node.site.first_members import admitted
+from quorate.node.site.member_keys import identity_in, newcomer_in, tls_key_in
 from quorate.node.site.seat_keys import engine_for, make_seat_keys
 
 CREDITS_MICRO = 10**12
@@ -132,18 +133,17 @@ def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genes
     write_secret(home / "authority.key", authority.key_pem)
     (home / "authority.pem").write_bytes(authority.certificate_pem)
     clients = ["client", *(f"client-{number}" for number in range(2, founding.users + 1))]
-    identities = {name: Identity.generate(DEFAULT_SUITE, os.urandom, now) for name in (*clients, *names)}
-    for name, identity in identities.items():
-        write_secret(home / name / "identity.key", identity.to_bytes())
-        if name not in clients:
-            key = TlsKey.generate(os.urandom)
-            write_secret(home / name / "tls.key", key.to_pem())
-            certificate = authority.issue(identity.node_id, key.public_pem, lifetime, os.urandom)
-            (home / name / "tls.pem").write_bytes(certificate)
-        if name.startswith("provider"):
-            write_secret(home / name / "seal.key", SealKey.generate(os.urandom).to_bytes())
+    own = [name for name in names if not name.startswith("provider")]
+    identities = {name: identity_in(home / name) for name in (*clients, *own)}
+    for name in own:
+        key_pem = tls_key_in(home / name).public_pem
+        (home / name / "tls.pem").write_bytes(authority.issue(identities[name].node_id, key_pem, lifetime, os.urandom))
     write_secret(home / "artefact.key", os.urandom(32))
     genesis = _genesis(home.name, identities, now, founding)
+    for name in names:
+        if name not in own:
+            genesis, certificate_pem = admitted(genesis, authority, newcomer_in(home / name, "provider"))
+            (home / name / "tls.pem").write_bytes(certificate_pem)
     if founding.validators:
         keys = make_seat_keys(home / "validator", founding.consensus_key, founds=True)
         genesis = _with_validator(genesis, keys)
@@ -166,24 +166,19 @@ def _with_validator(genesis: Genesis, keys: SeatKeys) -> Genesis:
 
 
 def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: Founding) -> Genesis:
-    accounts = []
-    for role, identity in identities.items():
-        if role in LEDGER_FOLDERS:
-            continue
-        provider = role.startswith("provider")
-        accounts.append(
-            GenesisAccount(
-                bundle=identity.bundle,
-                role="provider" if provider else "node" if role == "node" else "requester",
-                name=role,
-                operator=role if provider else "",
-                neighbourhood=role if provider else "",
-                balance_micro=MicroCredits(
-                    CREDITS_MICRO if role.startswith("client") else TREASURY_MICRO * (role == "node")
-                ),
-                stake_micro=MicroCredits(STAKE_MICRO if provider else 0),
-            )
+    accounts = [
+        GenesisAccount(
+            bundle=identity.bundle,
+            role="node" if folder == "node" else "requester",
+            name=folder,
+            operator="",
+            neighbourhood="",
+            balance_micro=MicroCredits(TREASURY_MICRO if folder == "node" else CREDITS_MICRO),
+            stake_micro=MicroCredits(0),
         )
+        for folder, identity in identities.items()
+        if folder not in LEDGER_FOLDERS
+    ]
     return Genesis(
         version=PROTOCOL_VERSION,
         epoch_ms=founding.epoch_ms,

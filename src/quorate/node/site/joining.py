@@ -7,12 +7,9 @@ first and the genesis last. A home with keys and no genesis is a join that the s
 from __future__ import annotations
 
 import asyncio
-import os
 import re
 import shutil
 import socket
-import time
-from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -20,25 +17,21 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from quorate.adapters.files import replace_file
-from quorate.adapters.keys import read_secret, write_secret
-from quorate.crypto.credentials import TlsKey
-from quorate.crypto.signing import Identity
-from quorate.crypto.wrapping import SealKey
 from quorate.errors import AlreadyJoined, ClockSkew, ContradictoryOptions, UnsupportedMachine, UserError
 from quorate.execute.report import machine_report
 from quorate.model.admission import DeskTerms, MemberRole, Welcome
 from quorate.model.endpoints import parse_endpoint
-from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.network import read_genesis
-from quorate.model.units import Millis
 from quorate.node.addresses import LOOPBACK, host_towards, in_a_row, kept_or_free, require_free
 from quorate.node.admission import newcomer
+from quorate.node.admission.forms import Newcomer
 from quorate.node.admission.invitation import Invitation
 from quorate.node.config import NodeConfig
 from quorate.node.site.configs import first_config, save_config
 from quorate.node.site.control import alone, disk_errors, remove_site
 from quorate.node.site.extras import NO_EXTRAS, Extras
 from quorate.node.site.founding import keys_without_network, require_no_network
+from quorate.node.site.member_keys import newcomer_in
 from quorate.node.site.seat_keys import engine_for, make_seat_keys, require_same_kind
 
 AGAIN = "join again with the same invitation,"
@@ -111,29 +104,11 @@ def _check_terms(wishes: Wishes, terms: DeskTerms) -> None:
         require_same_kind(terms.vote_key_bytes, wishes.consensus_key, AGAIN)
 
 
-def _with_keys(home: Path, wishes: Wishes) -> newcomer.Newcomer:
-    identity = _identity(home / "node")
-    tls_key = TlsKey.from_pem(_key(home / "node" / "tls.key", lambda: TlsKey.generate(os.urandom).to_pem()))
-    user = _identity(home / "client") if wishes.role == "requester" else None
-    if wishes.role == "provider":
-        _key(home / "node" / "seal.key", lambda: SealKey.generate(os.urandom).to_bytes())
-        _key(home / "artefact.key", lambda: os.urandom(32))
+def _with_keys(home: Path, wishes: Wishes) -> Newcomer:
+    keys = newcomer_in(home / "node", wishes.role)
     host = "-".join(re.findall("[a-z0-9]+", socket.gethostname().partition(".")[0].lower()))[:48] or wishes.role
-    name = wishes.name or f"{host}-{identity.node_id.hex()[:6]}"
-    return newcomer.Newcomer(name, wishes.role, identity, tls_key, user, partial(_check_terms, wishes))
-
-
-def _identity(folder: Path) -> Identity:
-    now = Millis(time.time_ns() // 1_000_000)
-    key = _key(folder / "identity.key", lambda: Identity.generate(DEFAULT_SUITE, os.urandom, now).to_bytes())
-    return Identity.from_bytes(key)
-
-
-def _key(path: Path, make: Callable[[], bytes]) -> bytes:
-    """The key of an earlier try, or a new one."""
-    if not path.exists():
-        write_secret(path, make())
-    return read_secret(path)
+    name = wishes.name or f"{host}-{keys.identity.node_id.hex()[:6]}"
+    return keys._replace(name=name, check_terms=partial(_check_terms, wishes))
 
 
 def _config(home: Path, invitation: Invitation, wishes: Wishes, welcome: Welcome) -> NodeConfig:

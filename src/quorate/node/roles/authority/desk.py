@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
-from quorate.crypto.credentials import CERTIFICATE_MS, Lifetime
 from quorate.crypto.signing import node_id
-from quorate.errors import MalformedBytes, OtherVersion, WrongNetwork
-from quorate.model.admission import DeskRequest, DeskTerms, JoinRequest, Renewed, RenewRequest, Welcome
-from quorate.model.codec import Value, decode, encode, entry_in, noun, noun_in
+from quorate.errors import WrongNetwork
+from quorate.model.admission import (
+    DeskTerms,
+    JoinRequest,
+    PresenceAnswer,
+    PresenceRequest,
+    Renewed,
+    RenewRequest,
+    Welcome,
+)
+from quorate.model.codec import Value, encode
 from quorate.model.network import PROTOCOL_VERSION
 from quorate.model.units import CLOCK_SKEW_MS_MAX
 from quorate.node.admission.checks import check_clock
-from quorate.node.admission.forms import check_signed, refusal_of
+from quorate.node.admission.forms import check_signed, read_request, refusal_of
+from quorate.node.roles.authority import rules
 from quorate.node.roles.authority.role import AuthorityRole
+from quorate.node.shell import Shell
 
 STRANGER = bytes(4)
 """Who the log blames. All strangers share one name, and so one line a minute for each kind of fault."""
@@ -39,37 +48,24 @@ async def _answer(authority: AuthorityRole, question: bytes) -> Value:
             hubs=genesis.hubs,
             vote_key_bytes=len(genesis.validators[0].vote) if genesis.validators else 0,
         )
-    request, signatures = _read(question)
+    request, signatures = read_request(question)
     if request.network != node.network:
         fix = "correct desk in config.json, or join this network with an invitation"
         raise WrongNetwork("this desk serves another network", field="network", fix=fix)
     check_clock(request.now_ms, now_ms, CLOCK_SKEW_MS_MAX)
     if isinstance(request, JoinRequest):
         return await _welcome(authority, request, signatures)
+    if isinstance(request, PresenceRequest):
+        return _presence(node, request, signatures)
     authority.member(node_id(request.bundle))
-    check_signed(request, [request.bundle], signatures)
-    return Renewed(certificate_pem=_certificate(authority, request))
-
-
-def _read(question: bytes) -> tuple[JoinRequest | RenewRequest, tuple[bytes, ...]]:
-    if len(question) > DeskRequest.size_max:
-        raise MalformedBytes(f"{len(question)} bytes", field="size", limit=f"{DeskRequest.size_max} bytes")
-    version = entry_in(question, "version")
-    if isinstance(version, int) and version != PROTOCOL_VERSION:
-        message = f"this network speaks version {PROTOCOL_VERSION}, this program version {version}"
-        raise OtherVersion(message, field="version", fix=f"install a Quorate that speaks version {PROTOCOL_VERSION}")
-    signed = decode(question, DeskRequest)
-    if noun_in(signed.body) == noun(RenewRequest):
-        return decode(signed.body, RenewRequest), signed.signatures
-    return decode(signed.body, JoinRequest), signed.signatures
+    return Renewed(certificate_pem=_certificate(authority, request, signatures))
 
 
 async def _welcome(authority: AuthorityRole, request: JoinRequest, signatures: tuple[bytes, ...]) -> Welcome:
     if not authority.knows(node_id(request.bundle)):
         authority.entitlement(request)  # before the signatures, which cost more and fill a cache of keys
         authority.node.require_room()
-    check_signed(request, [bundle for bundle in (request.bundle, request.user) if bundle], signatures)
-    certificate_pem = _certificate(authority, request)  # now, so that a bad TLS key spends nothing
+    certificate_pem = _certificate(authority, request, signatures)  # now, so that a bad TLS key spends nothing
     member = await authority.admit(request)
     return Welcome(
         genesis=encode(authority.node.genesis),
@@ -83,7 +79,15 @@ async def _welcome(authority: AuthorityRole, request: JoinRequest, signatures: t
     )
 
 
-def _certificate(authority: AuthorityRole, request: JoinRequest | RenewRequest) -> bytes:
+def _certificate(authority: AuthorityRole, request: JoinRequest | RenewRequest, signatures: tuple[bytes, ...]) -> bytes:
     ports = authority.node.ports
-    lifetime = Lifetime(ports.clock.now_ms(), CERTIFICATE_MS)
-    return authority.office.certifier.issue(node_id(request.bundle), request.tls_key, lifetime, ports.entropy.draw)
+    return rules.certificate(authority.office.certifier, request, signatures, ports.clock.now_ms(), ports.entropy.draw)
+
+
+def _presence(node: Shell, request: PresenceRequest, signatures: tuple[bytes, ...]) -> PresenceAnswer:
+    """Nobody hears a former member, so it may be restored for its results and its money."""
+    member = node_id(request.bundle)
+    if member not in node.members.ids:
+        return PresenceAnswer(is_present=False)
+    check_signed(request, [request.bundle], signatures)
+    return PresenceAnswer(is_present=not node.presence.absence(member))

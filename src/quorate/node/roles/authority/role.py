@@ -208,7 +208,18 @@ class AuthorityRole(Role):
 
     # The ledger
 
+    def _forget_open_admissions(self, turn: Turn) -> None:
+        """A restored store does not know who has joined since, or which invitations were used or revoked."""
+        for grant in list(self._grants.rows.values()):
+            if grant.state(self._now()) == "open":
+                self._revoke(grant.key.hex(), turn)
+        for account in (*self._joining.rows, *self._refused.rows):
+            self._joining.drop(account, turn)
+            self._refused.drop(account, turn)
+
     def restore(self, turn: Turn) -> None:
+        if self.node.service.is_recovering:
+            self._forget_open_admissions(turn)
         for owed in (self._joining.rows, self._removing.rows):
             for account, transaction in owed.items():
                 self._post(account, transaction, turn)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from hmac import compare_digest
+from typing import TYPE_CHECKING
 
 import msgspec
 
+from quorate.crypto.credentials import CERTIFICATE_MS, Authority, Lifetime
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import node_id
 from quorate.errors import (
@@ -19,15 +21,18 @@ from quorate.errors import (
     UserError,
 )
 from quorate.ledger.status import Status
-from quorate.model.admission import JoinRequest
+from quorate.model.admission import JoinRequest, RenewRequest
 from quorate.model.admission_views import MACHINES_MAX, MINUTES_MAX, InvitationOrder, InvitationState, shown_role
 from quorate.model.identity import KeyBundle
 from quorate.model.members import ID_DIGITS_MIN, UNINVITED, check_name
 from quorate.model.transaction import Answer, Register
-from quorate.model.units import NodeId
+from quorate.model.units import Millis, NodeId
 from quorate.node.admission import puzzle
 from quorate.node.admission.checks import ASK_FOR_ONE, check_uninvited
-from quorate.node.membership import KnownMember
+from quorate.node.admission.forms import check_signed
+
+if TYPE_CHECKING:  # `localnet up` needs these rules, and no ledger
+    from quorate.node.membership import KnownMember
 
 LEDGER_ROLES = {"provider": "provider", "requester": "node", "validator": "validator"}
 """On the ledger, `requester` is the user, and its machine is a `node`."""
@@ -109,6 +114,19 @@ def entitlement(request: JoinRequest, grants: Mapping[bytes, Grant], puzzle_bits
         message, fix = f"the invitation admits no {request.role}", f"quorate {command}, or ask for another invitation"
         raise InvitationRefused(message, field="role", limit=" or ".join(grant.roles), fix=fix)
     return grant
+
+
+def certificate(
+    certifier: Authority,
+    request: JoinRequest | RenewRequest,
+    signatures: Sequence[bytes],
+    now_ms: Millis,
+    draw: Callable[[int], bytes],
+) -> bytes:
+    """Certifies the TLS key of a request that the node, and its user if it brings one, have signed."""
+    user = request.user if isinstance(request, JoinRequest) else None
+    check_signed(request, [bundle for bundle in (request.bundle, user) if bundle], signatures)
+    return certifier.issue(node_id(request.bundle), request.tls_key, Lifetime(now_ms, CERTIFICATE_MS), draw)
 
 
 def registration(request: JoinRequest, grant: Grant | None, names: Iterable[str]) -> Register:
