@@ -185,6 +185,28 @@ def test_a_validator_restarted_empty_signs_no_height_twice(sites: Path, client: 
     assert account_of(client, "validator").stake_micro == VOTING_STAKE_MICRO
 
 
+@pytest.mark.parametrize("name", ["c", "a"])
+def test_a_restored_validator_signs_no_height_twice(sites: Path, client: Quorate, name: str) -> None:
+    """`a` is the founder, whose owner has kept the authority's key."""
+    home, lost, file = sites / name, sites / f"lost-{name}", str(sites / f"{name}.zip")
+    answer(home, "node", "backup", file)
+    votes_again(home, sites / "b")
+    control.down(home)
+    signed = last_vote(home)
+    home.rename(lost)
+    home.mkdir(mode=0o700)
+    if name == "a":
+        shutil.copy(lost / "authority.key", home)
+    answer(home, "node", "restore", file)
+    votes_again(home, sites / "b")
+    log = files_of(home).key.with_name("log.txt").read_text()
+    assert int(re.findall(r"votes again from block (\d+)", log)[0]) > signed + 1
+    with connect(sites / "a") as again:
+        until(lambda: again.node_state().service == "serving", WAIT_S, 0.2)
+        private_job(again)
+        assert account_of(again, "validator" if name == "a" else name).stake_micro == VOTING_STAKE_MICRO
+
+
 def test_an_equivocating_validator_loses_stake_and_seat(sites: Path, client: Quorate) -> None:
     witness = files_of(sites / "b")
     assert account_of(client, "d").stake_micro == VOTING_STAKE_MICRO

@@ -74,7 +74,7 @@ def examine() -> dict[str, Any]:
     """What was found, as data for JSON."""
     from quorate.cli.localnet import endings, plain_process
     from quorate.cli.status import load_features
-    from quorate.execute.pool.placement import slots_default
+    from quorate.execute.pool.slots import slots_default
     from quorate.execute.report import machine_report
     from quorate.node.config import home_folder
     from quorate.node.site import control
@@ -257,7 +257,8 @@ def self_tested(home: Path) -> dict[str, Any]:
 
 async def _shown(home: Path) -> Passed:
     from quorate.execute.pool.isolate import WorkerPool
-    from quorate.execute.pool.placement import PoolSettings, slots_default
+    from quorate.execute.pool.placement import PoolSettings
+    from quorate.execute.pool.slots import slots_default
     from quorate.node.config import NodeConfig
     from quorate.node.roles.provider.selftest import self_test
 

@@ -24,7 +24,8 @@ from quorate.execute.engine import Engine, Execution, Module, RunEnd, Task
 from quorate.execute.kind import guest_of
 from quorate.execute.kinds import kind_of
 from quorate.execute.pool.isolate import WorkerPool
-from quorate.execute.pool.placement import PoolSettings, slots_default
+from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.slots import slots_default
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.model.network import LIMITS_MAX

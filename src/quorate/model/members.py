@@ -35,7 +35,8 @@ def check_name(text: str, field: str) -> None:
 
 class Joined(Value, frozen=True, tag="joined"):
     """Ledger event: the authority has admitted `account`. The treasury has lent it `stake_micro`, and given
-    `credits_micro` to its `user`. `number` counts the changes of members, from 1, so that a node notices a gap."""
+    `credits_micro` to its `user`, or else to itself. `number` counts the changes of members, from 1, so that a node
+    notices a gap."""
 
     network: Hash
     number: Count

@@ -9,6 +9,7 @@ from quorate.execute.engine import Batch, Task
 from quorate.execute.pool import placement
 from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings, Speeds, pick, to_forget
+from quorate.execute.pool.slots import slots_default
 
 QUICK, SLOW = b"q" * 32, b"s" * 32
 
@@ -93,8 +94,8 @@ def test_a_batch_counts_as_all_of_its_runs():
 
 @pytest.mark.parametrize(("cores", "slots"), [(1, 2), (2, 2), (4, 4), (64, 4)])
 def test_a_machine_runs_a_guest_for_each_core_but_two_to_four(monkeypatch, cores, slots):
-    monkeypatch.setattr(placement.os, "sched_getaffinity", lambda process: set(range(cores)))
-    assert placement.slots_default() == slots
+    monkeypatch.setattr("os.sched_getaffinity", lambda process: set(range(cores)))
+    assert slots_default() == slots
 
 
 def test_tasks_that_are_taken_back_from_a_worker_keep_their_order():

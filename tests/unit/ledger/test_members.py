@@ -143,7 +143,7 @@ def test_after_random_steps_everybody_gets_back_its_own_less_its_bonds(seed: int
     unpaid = {who.node_id: world.state.accounts[who.node_id].lent_micro for who in world.providers}
     for key, owed in unpaid.items():
         assert owed <= lost[key]
-        assert world.balance(key) - owed == 30_000 - lost[key]
-    assert world.balance(world.node) == BALANCE - sum(unpaid.values())
+        assert world.balance(key) - owed == 30_000 + POCKET - lost[key]
+    assert world.balance(world.node) == BALANCE - 4 * POCKET - sum(unpaid.values())
     assert seen["stake_lent"]
     assert lost

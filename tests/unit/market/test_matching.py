@@ -405,7 +405,7 @@ def test_k_of_1_3_5_and_7_members(replicas: int, rounds: int, reserves: int, agr
     assert (least.rounds, least.reserves) == (1, 0)
     short = refused(asked, [listing(at) for at in range(replicas - 1)])
     assert short.error == "CohortTooLarge"
-    assert f"{replicas - 1} offer this" in short.detail
+    assert (f"{replicas - 1} offer this" if replicas > 1 else "quorate network invite") in short.detail
 
 
 def test_the_order_of_offers_changes_nothing() -> None:

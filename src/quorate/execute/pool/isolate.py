@@ -34,9 +34,9 @@ from quorate.execute.pool.placement import (
     Speeds,
     pick,
     shortfall,
-    slots_default,
 )
 from quorate.execute.pool.prepare import Installed, Preparations
+from quorate.execute.pool.slots import slots_default
 from quorate.execute.pool.worker_clocks import WorkerClocks
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.trap import RunStatus

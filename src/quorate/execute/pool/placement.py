@@ -3,7 +3,6 @@ clock."""
 
 from __future__ import annotations
 
-import os
 from collections import OrderedDict
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
@@ -42,13 +41,6 @@ class PoolSettings(NamedTuple):
     contract_engine: str = MACHINE
     environment: tuple[tuple[str, str], ...] = tuple(ENVIRONMENT_DEFAULT.items())
     command: tuple[str, ...] = COMMAND_DEFAULT
-
-
-def slots_default() -> int:
-    """How many guests run at once here: one for each core that this process may use, at most four. There are at least
-    two, so that a short job does not wait for one of hours."""
-    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    return min(4, max(2, cores))
 
 
 class Speeds:

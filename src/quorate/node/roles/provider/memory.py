@@ -7,7 +7,7 @@ import contextlib
 from pathlib import Path
 
 from quorate.execute.engine import MEMORY_BYTES_MAX
-from quorate.execute.pool.placement import slots_default
+from quorate.execute.pool.slots import slots_default
 from quorate.model.units import MIB
 
 EVERYDAY_BYTES = 1024 * MIB

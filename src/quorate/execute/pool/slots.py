@@ -1,0 +1,12 @@
+"""How many workers a machine has. The command that starts a site asks this, so it imports nothing of the pool."""
+
+from __future__ import annotations
+
+import os
+
+
+def slots_default() -> int:
+    """How many guests run at once here: one for each core that this process may use, at most four. There are at least
+    two, so that a short job does not wait for one of hours."""
+    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    return min(4, max(2, cores))
