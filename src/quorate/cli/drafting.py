@@ -55,6 +55,8 @@ def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
         builder.media(input=options.input_type, output=options.output_type)
     if options.budget is not None:
         builder.budget(_amount("budget", options.budget))
+    if options.no_ray:
+        builder.no_ray()
     if options.allow:
         builder.demands(_demands(options.allow))
     _give_proof(builder, options)
@@ -221,6 +223,7 @@ def _demands(allow: tuple[str, ...]) -> Demands:
         reputation_min=0,
         operators=(),
         shunned=(),
+        no_ray=False,
     )
 
 

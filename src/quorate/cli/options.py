@@ -122,6 +122,8 @@ class JobOptions:
     """GPUs that the machine must have. Always refused: no program can reach one yet."""
     region: Annotated[tuple[str, ...], Parameter(group=NEEDS)] = ()
     """A region where the job may run. Repeat it for each region. Without it the job may run anywhere."""
+    no_ray: Annotated[bool, Parameter(group=NEEDS)] = False
+    """Leave out providers that run their guests on a Ray cluster, whose users could read the job."""
 
     match_seconds: Annotated[float | None, Parameter(group=CLOCKS)] = None
     """The longest that finding providers and reserving the money may take, in seconds (default 30)."""

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.demands import Demands
 from quorate.model.job import Job, JobCore
-from quorate.model.offer import TIER_CLASSES, Offer, tiers_of
+from quorate.model.offer import ON_RAY, TIER_CLASSES, Offer, tiers_of
 from quorate.model.program import Program
 from quorate.privacy.tiers import tier_of
 
@@ -110,6 +110,11 @@ def _jail(core: JobCore, offer: Offer) -> str:
     return f"lacks jail layers {', '.join(lacking)}" if lacking else ""
 
 
+def _ray(core: JobCore, offer: Offer) -> str:
+    is_excluded = core.demands.no_ray and ON_RAY in offer.capabilities
+    return "runs its guests on a Ray cluster, which the job excludes" if is_excluded else ""
+
+
 def _simulated(core: JobCore, offer: Offer) -> str:
     refused = sorted(set(offer.simulated) - set(core.demands.allow))
     return f"has simulated parts that the job does not allow by name: {', '.join(refused)}" if refused else ""
@@ -122,5 +127,6 @@ RULES: tuple[tuple[str, str, Callable[[JobCore, Offer], str]], ...] = (
     ("region", "regions", _region),
     ("privacy", "privacy", _privacy),
     ("jail", "jail_layers_min", _jail),
+    ("ray", "no_ray", _ray),
     ("simulated", "allow", _simulated),
 )

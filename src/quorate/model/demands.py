@@ -65,7 +65,7 @@ class Timeouts(Part, frozen=True):
 class Demands(Part, frozen=True):
     """What the requester demands: post-quantum signatures, jail layers, a least reputation. `allow` names the simulated
     parts that it accepts, and whether its own side may order the ledger. If there are `operators`, only they may run
-    the job. The `shunned` operators may not."""
+    the job. The `shunned` operators may not. With `no_ray`, no provider may whose offer names a Ray cluster."""
 
     require_post_quantum: bool
     jail_layers_min: Annotated[tuple[Word, ...], msgspec.Meta(max_length=8)]
@@ -73,6 +73,7 @@ class Demands(Part, frozen=True):
     reputation_min: Annotated[int, msgspec.Meta(ge=0, le=10_000)]
     operators: Annotated[tuple[Word, ...], msgspec.Meta(max_length=OPERATORS_MAX)]
     shunned: Annotated[tuple[Word, ...], msgspec.Meta(max_length=OPERATORS_MAX)]
+    no_ray: bool
 
 
 def operators_named(names: str | Iterable[str]) -> tuple[str, ...]:

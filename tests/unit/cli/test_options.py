@@ -168,6 +168,7 @@ def test_simulated_parts_are_allowed_by_name_only(module: Path) -> None:
     draft = draft_of(JobOptions(wasm=module, allow=("sim-enclave", "sim-enclave")))
     assert draft.demands.allow == ("sim-enclave",)
     assert draft_of(JobOptions(wasm=module, allow=("own-sequencer",))).demands.allow == ("own-sequencer",)
+    assert draft_of(JobOptions(wasm=module, allow=("own-sequencer",), no_ray=True)).demands.no_ray
     assert draft_of(JobOptions(wasm=module)).demands.allow == ()
 
 

@@ -93,6 +93,7 @@ def test_simulated_parts_have_their_own_exit_code_and_come_first(run: Cli, tmp_p
         reputation_min=0,
         operators=(),
         shunned=(),
+        no_ray=False,
     )
     receipt = town.receipt(town.run(town.job(quorum(3), demands=demands)))
     path = tmp_path / "simulated.json"

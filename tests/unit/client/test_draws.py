@@ -123,6 +123,7 @@ def test_a_ledger_that_is_the_requesters_own_node(desk: BoxedDesk, private_draft
         reputation_min=0,
         operators=(),
         shunned=(),
+        no_ray=False,
     )
     scene = Scene(BoxedDesk(box), dataclasses.replace(private_draft, demands=allowing))
     assert scene.check(scene.draw)
@@ -248,13 +249,25 @@ def _foreign_bundle(scene: Scene) -> Draw:
 
 def test_a_policy_for_jail_layers_and_suites(desk: BoxedDesk, private_draft: Draft) -> None:
     strict = Demands(
-        require_post_quantum=False, jail_layers_min=("landlock",), allow=(), reputation_min=0, operators=(), shunned=()
+        require_post_quantum=False,
+        jail_layers_min=("landlock",),
+        allow=(),
+        reputation_min=0,
+        operators=(),
+        shunned=(),
+        no_ray=False,
     )
     scene = Scene(desk, dataclasses.replace(private_draft, demands=strict))
     with pytest.raises(PolicyRefused, match="jail layer"):
         scene.check(scene.draw)
     quantum = Demands(
-        require_post_quantum=True, jail_layers_min=(), allow=(), reputation_min=0, operators=(), shunned=()
+        require_post_quantum=True,
+        jail_layers_min=(),
+        allow=(),
+        reputation_min=0,
+        operators=(),
+        shunned=(),
+        no_ray=False,
     )
     scene = Scene(desk, dataclasses.replace(private_draft, demands=quantum))
     with pytest.raises(PolicyRefused, match="post-quantum"):
@@ -284,6 +297,7 @@ def test_a_simulated_part_that_is_allowed_by_name(desk: BoxedDesk, private_draft
         reputation_min=0,
         operators=(),
         shunned=(),
+        no_ray=False,
     )
     scene = Scene(desk, dataclasses.replace(private_draft, demands=allowing))
     assert len(scene.check(scene.rostered(simulated=("sim-enclave",)))) == 4

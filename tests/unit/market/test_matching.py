@@ -132,6 +132,12 @@ REMOVALS: list[tuple[str, dict[str, Any], dict[str, Any], str]] = [
     ),
     ("resources", asking(gpu_units=1), {"gpu_units": 0}, "has 0 GPUs, the job asks for 1"),
     ("region", {"regions": ("north", "west")}, {"region": "south"}, "is in south, the job allows north, west"),
+    (
+        "ray",
+        {"demands": msgspec.structs.replace(WORLD.job().core.demands, no_ray=True)},
+        {"capabilities": ("wasm:pure", "tier:light", "runs-on:ray")},
+        "on a Ray cluster",
+    ),
     ("simulated", {}, {"simulated": ("sim-enclave",)}, "sim-enclave"),
 ]
 

@@ -52,7 +52,7 @@ ROUNDS = 3
 REGIONS_MAX = 16
 
 NO_DEMANDS = Demands(
-    require_post_quantum=False, jail_layers_min=(), allow=(), reputation_min=0, operators=(), shunned=()
+    require_post_quantum=False, jail_layers_min=(), allow=(), reputation_min=0, operators=(), shunned=(), no_ray=False
 )
 
 
@@ -272,6 +272,11 @@ class Builder:
         self._rest["demands"] = msgspec.structs.replace(demands, operators=operators_named(names))
         return self
 
+    def no_ray(self) -> Builder:
+        """Leaves out providers that say that their guests run on a Ray cluster."""
+        self._rest["demands"] = msgspec.structs.replace(self._rest.get("demands", NO_DEMANDS), no_ray=True)
+        return self
+
     def priority(self, priority: int) -> Builder:
         """Always refused: no provider gives one job priority over another."""
         raise PolicyRefused(
@@ -280,9 +285,9 @@ class Builder:
 
     def demands(self, demands: Demands) -> Builder:
         """What the requester demands of providers and of the network."""
-        named = demands.operators or self._rest.get("demands", NO_DEMANDS).operators
-        self._rest["demands"] = demands
-        return self.operators(*named)
+        before = self._rest.get("demands", NO_DEMANDS)
+        self._rest["demands"] = msgspec.structs.replace(demands, no_ray=demands.no_ray or before.no_ray)
+        return self.operators(*(demands.operators or before.operators))
 
     def privacy(self, *tiers: str) -> Builder:
         """Privacy tiers beyond sealing. One that is not built is refused. A job never gets a weaker tier."""
