@@ -27,6 +27,7 @@ from quorate.errors import (
 )
 from quorate.execute.parties.process import attempt
 from quorate.execute.parties.task import PartyEnded
+from quorate.market.fitting import misfit
 from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.codec import encode
 from quorate.model.effects import Post
@@ -34,6 +35,7 @@ from quorate.model.outcome import Receipt
 from quorate.model.transaction import Equivocation
 from quorate.mpc.plans.checker import check as check_plan
 from quorate.mpc.plans.cost import cost_of
+from quorate.receipt.exam import Exam
 from quorate.receipt.session import collusion
 from quorate.receipt.verify import check
 
@@ -117,6 +119,13 @@ def test_a_job_on_shares_never_gets_anything_weaker() -> None:
         assert (await client.list(), blobs(world.nodes[0])) == ((), set())
 
     play(story, providers=3, shares=False)
+
+
+def test_an_offer_without_the_tier_does_not_fit(receipt: Receipt) -> None:
+    exam = Exam(receipt)
+    offer = next(iter(exam.offers.values()))
+    assert misfit(exam.job.core, offer) is None
+    assert misfit(exam.job.core, replace(offer, tiers=())).sentence == "does not offer privacy tier shares"
 
 
 @pytest.mark.parametrize(
