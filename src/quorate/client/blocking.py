@@ -36,6 +36,7 @@ from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
 from quorate.model.transaction import ContractHead
 from quorate.model.views import DeploymentQuote, Explanation, JobView, LedgerView, NetworkView, NodeView, Quote
+from quorate.mpc.blame import Blame
 
 T = TypeVar("T")
 
@@ -100,6 +101,9 @@ class Quorate:
 
     def operators_of(self, job: str) -> tuple[str, ...]:
         return self._client.operators_of(job)
+
+    def blame(self, job: str) -> Blame:
+        return self._run(self._client.blame(job))
 
     def submit_many(self, drafts: Sequence[Draft]) -> tuple[str, ...]:
         return self._run(self._client.submit_many(drafts))

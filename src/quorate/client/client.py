@@ -76,6 +76,7 @@ from quorate.model.views import (
     Quote,
     Ready,
 )
+from quorate.mpc.blame import Blame
 from quorate.node.config import home_folder, load_genesis
 from quorate.node.home import DOOR, spans_machines
 from quorate.privacy.tier import JobKeys
@@ -155,6 +156,13 @@ class Client:
     def operators_of(self, job: str) -> tuple[str, ...]:
         """Who got the shares of a job, by the draw that this client has checked. Empty for other jobs."""
         return self.shares.operators(_id(job))
+
+    async def blame(self, job: str) -> Blame:
+        """Who lied in a job on shares that has ended. It replays all three parties on this machine."""
+        evidence = await self.shares.evidence(job)
+        from quorate.client.shares.replaying import blame_of
+
+        return await blame_of(evidence)
 
     async def submit_many(self, drafts: Sequence[Draft]) -> tuple[str, ...]:
         """Submits many jobs in batches, which is faster. If a job cannot be matched, its state says so."""
