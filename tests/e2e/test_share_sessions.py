@@ -38,7 +38,6 @@ from quorate.execute.parties import workers
 from quorate.execute.pool.placement import PoolSettings
 from quorate.model.plan import PlanStep
 from quorate.mpc.frames import OVERHEAD_BYTES
-from quorate.node.site.processes import ENTRY
 
 NODES = 3
 WIRE_LOG = True
@@ -133,7 +132,7 @@ def misbehave(network: Network, way: str | int) -> None:
     path.with_suffix(".new").write_text(str(way))
     path.with_suffix(".new").replace(path)
     if not network.alive(ROGUE):
-        network.respawn(ROGUE, (ENTRY[0], rogue_party.ENTRY))
+        network.respawn(ROGUE, (rogue_party.ENTRY,))
 
 
 def back_at_work(network: Network, client: Quorate) -> None:

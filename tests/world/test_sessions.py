@@ -48,7 +48,7 @@ from quorate.mpc.frames import HEAD, Trio, head_of
 from quorate.mpc.plans.checker import check
 from quorate.node.roles.provider.conversation import Conversation
 
-ROGUE = "operator 0"
+ROGUE = "operator-0"
 played = partial(play, providers=3, shares=True)
 
 
@@ -130,7 +130,7 @@ def test_a_damaged_frame_ends_the_session_for_all(fault: str) -> None:
         job = await failed(world, 5)
         assert await honest_faults(world, job) == ["garbled", "left"]
         found = await world.customers[0].blame(job)
-        assert (found.finding, set(found.operators)) == ("pair", {ROGUE, "operator 1"})
+        assert (found.finding, set(found.operators)) == ("pair", {ROGUE, "operator-1"})
 
     played(story)
 

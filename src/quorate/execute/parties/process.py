@@ -56,10 +56,11 @@ class _ToNode:
 
 
 def _locked_in(setup: PartySetup) -> tuple[str, ...]:
-    from quorate.mpc import field, party  # noqa: F401
+    from quorate.mpc import field, party
 
     if setup.compiled:
         field.accelerate()
+    party.warm_up()
     return jail.apply(jail.JailPolicy(data_bytes=setup.data_bytes, parent=setup.parent, niceness=setup.niceness))
 
 
