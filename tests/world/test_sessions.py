@@ -13,8 +13,6 @@ import pytest
 pytest.importorskip("numpy", reason="shares need the extra [shares]")
 
 from msgspec.structs import replace
-from quorate.mpc.plans.schedule import COIN_ELEMENTS, order_of
-from quorate.mpc.sharing import Noise, value_at
 from tests.support.sessions import (
     AFTER_THE_WORK,
     ANSWER,
@@ -36,8 +34,8 @@ from tests.support.share_liars import adding, first_coin_of_a_check, moved, once
 from tests.world.world import World, play
 
 from quorate.client.draft import Draft
+from quorate.client.sessions.replaying import replayed
 from quorate.client.shares.jobs import draft_of
-from quorate.client.shares.replaying import replayed
 from quorate.errors import InvalidField, SessionFailed
 from quorate.model.codec import decode, encode
 from quorate.model.evidence import Envelope
@@ -46,6 +44,8 @@ from quorate.mpc import dealing, field, session
 from quorate.mpc.blame import blame, records_of
 from quorate.mpc.frames import HEAD, Trio, head_of
 from quorate.mpc.plans.checker import check
+from quorate.mpc.plans.schedule import COIN_ELEMENTS, order_of
+from quorate.mpc.sharing import Noise, value_at
 from quorate.node.roles.provider.conversation import Conversation
 
 ROGUE = "operator-0"

@@ -71,6 +71,7 @@ def test_quote_result_and_payment_agree() -> None:
         quote = await client.quote(product(operators=THREE))
         result = await client.run(product(operators=THREE))
         assert (result.decrypt(), sorted(result.operators), result.wrong) == (ANSWER, [*THREE], ())
+        assert result.elements()[0].written == ANSWER
         assert earned(world, result.job) == ["price"] * 3
         assert quote.least_micro < result.paid_micro == quote.most_micro
         assert quote.session.upload_bytes == sum(part.size_bytes for part in state_of(world, result.job).value.parts)

@@ -18,7 +18,7 @@ from quorate.client.keyring import USER
 from quorate.client.live import Live
 from quorate.client.results import Result
 from quorate.client.sealing import Parties
-from quorate.client.shares.attempts import ATTEMPTS, OnSubmitted
+from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted
 from quorate.language.state import EMPTY_STATE
 from quorate.model.admission_views import (
     USUAL_MINUTES,

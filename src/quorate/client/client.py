@@ -32,8 +32,8 @@ from quorate.client.live import Live, LiveReader
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
 from quorate.client.sealing import Parties
-from quorate.client.shares.attempts import ATTEMPTS, OnSubmitted, attempted
-from quorate.client.shares.sessions import OwnSessions
+from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted, attempted
+from quorate.client.sessions.reading import OwnSessions
 from quorate.client.submitting import Submitter
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.doors import verbs
@@ -150,7 +150,7 @@ class Client:
         return (await self._submitter.submit(draft, key)).hex()
 
     async def run(self, draft: Draft, attempts: int = ATTEMPTS, submitted: OnSubmitted | None = None) -> Result:
-        """Submits and waits. After a failed session it tries again with fresh shares: see `shares/attempts.py`."""
+        """Submits and waits. After a failed session it tries again with fresh shares: see `sessions/attempts.py`."""
         return await attempted(self, draft, attempts, submitted)
 
     def operators_of(self, job: str) -> tuple[str, ...]:
@@ -160,7 +160,7 @@ class Client:
     async def blame(self, job: str) -> Blame:
         """Who lied in a job on shares that has ended. It replays all three parties on this machine."""
         evidence = await self.shares.evidence(job)
-        from quorate.client.shares.replaying import blame_of
+        from quorate.client.sessions.replaying import blame_of
 
         return await blame_of(evidence)
 

@@ -41,6 +41,7 @@ class PlanOptions(TypedDict, total=False):
     run_ms: int | None
     regions: Sequence[str]
     allow: Sequence[str]
+    no_ray: bool
     name: str
 
 
@@ -79,6 +80,8 @@ def draft_of(plan: Plan, arrays: Sequence[NDArray[Any]], finish: bytes = b"", **
         .regions(*options.get("regions", ()))
         .demands(msgspec.structs.replace(NO_DEMANDS, operators=operators, allow=tuple(options.get("allow", ()))))
     )
+    if options.get("no_ray"):
+        builder.no_ray()
     if (budget := options.get("budget_micro")) is not None:
         builder.budget(budget)
     return replace(builder.build(), input=msgspec.msgpack.encode(given), finish=finish, name=options.get("name", ""))

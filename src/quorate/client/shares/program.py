@@ -19,8 +19,8 @@ from typing import Any, overload
 from quorate.client.blocking import connect
 from quorate.client.client import aconnect
 from quorate.client.draft import Draft
-from quorate.client.shares.attempts import ATTEMPTS
-from quorate.client.shares.finishing import finished
+from quorate.client.sessions.attempts import ATTEMPTS
+from quorate.client.sessions.finishing import finished
 from quorate.client.shares.functions import whole_number
 from quorate.client.shares.jobs import PlanOptions, draft_of
 from quorate.client.shares.tables.columns import PLACES_MAX

@@ -12,7 +12,7 @@ from typing import Any
 
 import numpy as np
 
-from quorate.client.shares.finishing import EXACT_ELEMENTS_MAX, fraction_of
+from quorate.client.sessions.finishing import EXACT_ELEMENTS_MAX, fraction_of
 from quorate.client.shares.tracing.recording import Scaled
 from quorate.model.plan import PlanOperation
 

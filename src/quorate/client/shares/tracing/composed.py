@@ -13,7 +13,7 @@ import numpy as np
 from numpy.lib.array_utils import normalize_axis_index
 from numpy.lib.stride_tricks import sliding_window_view
 
-from quorate.client.shares.finishing import fraction_of
+from quorate.client.sessions.finishing import fraction_of
 from quorate.client.shares.tracing.axes import axes_of, hollow, reduced_shape
 from quorate.errors import NotOnShares
 

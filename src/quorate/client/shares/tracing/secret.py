@@ -15,7 +15,7 @@ from typing import Any, NoReturn
 
 import numpy as np
 
-from quorate.client.shares.finishing import ON_CLIENT, operand_count
+from quorate.client.sessions.finishing import ON_CLIENT, operand_count
 from quorate.client.shares.tables import Column, column_of
 from quorate.client.shares.tracing import arithmetic, axes, composed, refusals
 from quorate.client.shares.tracing.composed import COMPOSED

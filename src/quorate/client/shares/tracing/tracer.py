@@ -11,7 +11,7 @@ from typing import Any
 
 import numpy as np
 
-from quorate.client.shares.finishing import Earlier, packed
+from quorate.client.sessions.finishing import Earlier, packed
 from quorate.client.shares.tables import Column, Table, column_of, table
 from quorate.client.shares.tracing.arithmetic import bits_for
 from quorate.client.shares.tracing.recording import Recording, Scaled

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from functools import partial
 from itertools import permutations
 
-from quorate.client.shares.sessions import SessionEvidence
+from quorate.client.sessions.reading import SessionEvidence
 from quorate.model.codec import decode
 from quorate.model.plan import Plan
 from quorate.model.units import NodeId

@@ -64,13 +64,14 @@ class SharesResult(Result):
     def value(self) -> Any:
         if not self.finish:
             return self._outputs
-        from quorate.client.shares.finishing import finished
+        from quorate.client.sessions.finishing import finished
 
         return finished(self.finish, self._outputs)
 
-    def decrypt(self) -> bytes:
-        """The value as a line of JSON."""
-        return msgspec.json.encode(self.value(), enc_hook=lambda array: array.tolist()) + b"\n"
+    def _any_output(self) -> Output:
+        """The value as a line of JSON. It is made only on demand, because an array may be large."""
+        line = msgspec.json.encode(self.value(), enc_hook=lambda array: array.tolist()) + b"\n"
+        return Output(status=self.status, exit_code=0, stdout=line, files=())
 
 
 class OwnSessions:

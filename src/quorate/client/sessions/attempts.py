@@ -12,7 +12,7 @@ from typing import Protocol
 
 from quorate.client.draft import Draft
 from quorate.client.results import Result
-from quorate.client.shares.sessions import OwnSessions
+from quorate.client.sessions.reading import OwnSessions
 from quorate.errors import CohortTooLarge, InvalidField, SessionFailed, VerifyTimeout
 
 ATTEMPTS = 3
