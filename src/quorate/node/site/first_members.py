@@ -23,7 +23,8 @@ def admitted(genesis: Genesis, authority: Authority, newcomer: Newcomer) -> tupl
     """The genesis with one more provider, which is an operator of its own, and its certificate. Raises the refusals of
     a join."""
     now_ms, secret = genesis.created_ms, os.urandom(SECRET_BYTES)
-    made = rules.new_grant(InvitationOrder(operator=newcomer.name, role="provider"), secret, {}, now_ms)
+    operator = newcomer.name.replace("provider", "operator")
+    made = rules.new_grant(InvitationOrder(operator=operator, role="provider"), secret, {}, now_ms)
     request, signatures = read_request(newcomer.question(value_digest(genesis), secret, 0, now_ms))
     assert isinstance(request, JoinRequest)
     grant = rules.entitlement(request, {made.key: made}, genesis.joining.puzzle_bits, now_ms)
