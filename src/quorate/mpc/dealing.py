@@ -25,7 +25,7 @@ from quorate.mpc.plans.schedule import order_of
 from quorate.mpc.sharing import Noise, value_at
 
 
-class JoinedResult(NamedTuple):
+class JoinedOutputs(NamedTuple):
     """`outputs` are int64, or Python integers where a range needs more. `wrong` are the places of false shares."""
 
     outputs: tuple[np.ndarray, ...]
@@ -56,7 +56,7 @@ def read_part(place: int, part: bytes, lanes: int, count: int) -> Residues:
     return shares
 
 
-def join(plan: Plan, seed: bytes, results: Mapping[int, bytes]) -> JoinedResult:
+def join(plan: Plan, seed: bytes, results: Mapping[int, bytes]) -> JoinedOutputs:
     """The outputs, from the results of two or three places. Raises NoHonestPair if no two are right."""
     circuit = check(plan)
     order, lanes = order_of(circuit), circuit.primes
@@ -67,7 +67,7 @@ def join(plan: Plan, seed: bytes, results: Mapping[int, bytes]) -> JoinedResult:
         if compare_digest(field.to_bytes(field.dots(outputs, key)), field.to_bytes(tags)):
             others = [place for place in read if place not in line]
             wrong = tuple(place for place in others if results[place] != field.to_bytes(value_at(line, place)))
-            return JoinedResult(_arrays(circuit, outputs), wrong)
+            return JoinedOutputs(_arrays(circuit, outputs), wrong)
     fix = "run the job again with other operators"
     raise NoHonestPair(f"no two of its {len(results)} shares fit together", field="result", fix=fix)
 

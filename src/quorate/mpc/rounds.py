@@ -14,7 +14,7 @@ from quorate.mpc.faults import Abort, AbortReason
 from quorate.mpc.field import Residues
 from quorate.mpc.plans.circuit import MASK_BITS, MASKED_BITS_MAX
 from quorate.mpc.plans.schedule import COIN_ELEMENTS
-from quorate.mpc.sharing import Noise, value_at, weight
+from quorate.mpc.sharing import Noise, fits, value_at, weight
 
 Exchange = Callable[[Mapping[int, bytes]], Mapping[int, bytes]]
 """Sends one message to each peer and returns one of each. It must wait for both, even if they are empty."""
@@ -121,7 +121,7 @@ class Peers:
         message = field.to_bytes(share.residues)
         heard = self._talk(message, message)
         line = {self.place: share.residues, self.following: _read(heard[self.following], share.residues)}
-        if not np.array_equal(value_at(line, self.previous), _read(heard[self.previous], share.residues)):
+        if not fits(line, self.previous, _read(heard[self.previous], share.residues)):
             raise Abort(reason)
         value = value_at(line, 0)
         self.opened_digest = digest("opened shares", self.opened_digest, field.to_bytes(value))

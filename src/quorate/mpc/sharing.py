@@ -59,6 +59,10 @@ def value_at(known: Mapping[int, Residues], at: int) -> Residues:
     return field.combine(*terms)
 
 
+def fits(known: Mapping[int, Residues], place: int, share: Residues) -> bool:
+    return bool(np.array_equal(value_at(known, place), share))
+
+
 def split(integers: np.ndarray, holders: int, threshold: int, seed: bytes) -> dict[int, Residues]:
     """Shares for the places 1 to `holders`. Any `threshold` of them give the integers back, and fewer are noise.
 
@@ -81,7 +85,7 @@ def join(shares: Mapping[int, Residues], threshold: int) -> np.ndarray:
     places = sorted(shares)
     known = {place: shares[place] for place in places[:threshold]}
     if len({share.shape for share in shares.values()}) > 1 or not all(
-        np.array_equal(value_at(known, place), shares[place]) for place in places[threshold:]
+        fits(known, place, shares[place]) for place in places[threshold:]
     ):
         raise InvalidField("they do not fit together", field="shares", fix="give unchanged shares of one split")
     secret = value_at(known, 0)
