@@ -19,6 +19,7 @@ try:
 except ImportError:
     raise MissingExtra("numpy", "shares") from None
 
+from quorate.client.shares import library
 from quorate.client.shares.functions import (
     abs,
     all,
@@ -65,7 +66,7 @@ from quorate.client.shares.tracing.secret import Secret
 
 __all__ = [
     "Secret", "SharesProgram", "Table", "abs", "all", "any", "argmax", "argmin", "clip", "concatenate", "convolve",
-    "corrcoef", "cov", "cumsum", "dot", "exp", "histogram", "inv", "log", "lookup", "max", "maximum", "mean", "min",
-    "minimum", "one_hot", "outer", "program", "public", "relu", "repeat", "rescale", "round", "secret", "sigmoid",
-    "solve", "sqrt", "stack", "std", "sum", "table", "var", "where",
+    "corrcoef", "cov", "cumsum", "dot", "exp", "histogram", "inv", "library", "log",
+    "lookup", "max", "maximum", "mean", "min", "minimum", "one_hot", "outer", "program", "public", "relu", "repeat",
+    "rescale", "round", "secret", "sigmoid", "solve", "sqrt", "stack", "std", "sum", "table", "var", "where",
 ]  # fmt: skip

@@ -15,6 +15,7 @@ from msgspec.structs import asdict
 
 from quorate import errors
 from quorate.cli import foreground, render
+from quorate.cli.answers import operators_line
 from quorate.cli.ends import failed
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
@@ -22,7 +23,7 @@ from quorate.cli.help_pages import ASKED, ENDED, FOUND, WORLD, epilogue
 from quorate.cli.job_verbs import JOB_VERBS
 from quorate.cli.live_log import LiveLog, work_line
 from quorate.cli.logs import LOGS_PAGE, logs
-from quorate.cli.naming import JobArgument, job_named
+from quorate.cli.naming import JobArgument, OfPrivacy, is_joint, job_named, newest_jobs
 from quorate.cli.prepared import PreparedApp
 from quorate.cli.results import RECEIPT_PAGE, RESULT_PAGE, receipt, result
 from quorate.cli.run import QUOTE_PAGE, RUN_PAGE, SUBMIT_PAGE, quote, run, submit
@@ -56,7 +57,9 @@ app = PreparedApp(
         done="the state is printed (with --watch: the job has a result)",
     )
 )
-def status(job: JobArgument = None, *, watch: bool = False, output: OutputOptions = PLAIN) -> int:
+def status(
+    job: JobArgument = None, *, watch: bool = False, privacy: OfPrivacy = None, output: OutputOptions = PLAIN
+) -> int:
     """Print the state of a job and the time it has taken.
 
     Parameters
@@ -66,7 +69,7 @@ def status(job: JobArgument = None, *, watch: bool = False, output: OutputOption
     """
 
     async def work(client: Client) -> int:
-        view = await job_named(client, job)
+        view = await job_named(client, job, privacy)
         foreground.follow(view.job)
         if watch:
             shown = teller(sys.stdout, json=output.json)
@@ -100,6 +103,8 @@ def _print_view(view: JobView, client: Client, seen: Live | None) -> None:
     if name := client.name_of(view.job):
         render.say(f"name: {render.printable(name)}")
     render.say(f"state: {view.line}")
+    if is_joint(view):
+        render.say(f"shares: {operators_line(client.operators_of(view.job), 'hold them')}")
     if seen and seen.members:
         render.say(f"work: {work_line(seen)}")
     if error := ending(view) or failed(view, client.genesis.caps.limits):
@@ -119,7 +124,7 @@ def _print_view(view: JobView, client: Client, seen: Live | None) -> None:
         render.say(f"price: at most {render.money(view.price_max_micro)}")
 
 
-def list_jobs(*, limit: int = 100, output: OutputOptions = PLAIN) -> int:
+def list_jobs(*, limit: int = 100, privacy: OfPrivacy = None, output: OutputOptions = PLAIN) -> int:
     """List your jobs, newest first.
 
     Parameters
@@ -129,7 +134,7 @@ def list_jobs(*, limit: int = 100, output: OutputOptions = PLAIN) -> int:
     """
 
     async def work(client: Client) -> int:
-        views = await client.list(limit)
+        views = await newest_jobs(client, limit, privacy)
         if output.json:
             render.say_json({"jobs": [asdict(view) | {"name": client.name_of(view.job)} for view in views]})
         elif not views:
@@ -143,7 +148,8 @@ def list_jobs(*, limit: int = 100, output: OutputOptions = PLAIN) -> int:
 
 
 def _listed(view: JobView, name: str) -> tuple[object, ...]:
-    name = (render.printable(name) or f"program {view.program[:8]}") + ("" if view.private else " (public)")
+    name = (render.printable(name) or f"program {view.program[:8]}") + (" (public)" if view.is_public else "")
+    name += f" ({view.privacy})" if is_joint(view) else ""
     age = render.age(time.time_ns() // 1_000_000 - view.submitted_ms)
     says_why = view.has_result or view.state == "cancelled" or not view.detail
     state = view.line if says_why else f"{view.line} ({view.detail})"
@@ -151,12 +157,12 @@ def _listed(view: JobView, name: str) -> tuple[object, ...]:
 
 
 @app.command(help_epilogue=epilogue("quorate cancel 3fa41b2c", *FOUND, *WORLD, done="no process of the job is running"))
-def cancel(job: JobArgument = None, *, output: OutputOptions = PLAIN) -> int:
+def cancel(job: JobArgument = None, *, privacy: OfPrivacy = None, output: OutputOptions = PLAIN) -> int:
     """Cancel a job, and return when none of its processes runs any more. A job that has already ended stays as it
     is."""
 
     async def work(client: Client) -> int:
-        view = await client.cancel((await job_named(client, job)).job)
+        view = await client.cancel((await job_named(client, job, privacy)).job)
         if output.json:
             render.say_json(view)
         elif view.state == "cancelled":
@@ -171,13 +177,13 @@ def cancel(job: JobArgument = None, *, output: OutputOptions = PLAIN) -> int:
 
 
 @app.command(help_epilogue=epilogue("quorate explain 3fa41b2c", *FOUND, *WORLD))
-def explain(job: JobArgument = None, *, output: OutputOptions = PLAIN) -> int:
+def explain(job: JobArgument = None, *, privacy: OfPrivacy = None, output: OutputOptions = PLAIN) -> int:
     """Show why a job went as it did: which providers were left out, who was asked, what they answered, and what you
     still trust."""
     from quorate.cli.explaining import print_explanation
 
     async def work(client: Client) -> int:
-        view = await job_named(client, job)
+        view = await job_named(client, job, privacy)
         found = await client.explain(view.job)
         trust = (await client.receipt(view.job)).trust if view.has_result else ()
         if output.json:

@@ -17,7 +17,7 @@ from typing import Literal
 import msgspec
 
 from quorate.cli import standard_input
-from quorate.cli.options import JobOptions
+from quorate.cli.options import FOR_SHARES, JobOptions
 from quorate.cli.summary import FewNotes
 from quorate.cli.usage import WrongUsage
 from quorate.client.draft import Draft
@@ -29,10 +29,12 @@ from quorate.client.elements import lines_of
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
 from quorate.execute.wasm.guard import inspect
 from quorate.execute.wasm.policy import ENTRY_DEFAULT, check_program
-from quorate.model.demands import OWN_SEQUENCER, SIMULATED, Demands
+from quorate.model.demands import OWN_SEQUENCER, SIMULATED, Demands, operators_named
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, KIB, MIB
 from quorate.model.workspace import path_fault
+from quorate.privacy.tier import Tier
+from quorate.privacy.tiers import tier_called, tier_named
 from quorate.verify.methods import chosen
 
 STANDARD_INPUT = Path("-")
@@ -46,26 +48,52 @@ def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
     builder = builder_of(request)
     for path in options.dependency:
         builder.dependency(path)
-    builder.timeouts(**_clocks(options)).resources(**_resources(options)).regions(*options.region)
+    builder.timeouts(**clocks_of(options)).resources(**resources_of(options)).regions(*options.region)
     if options.tier:
         builder.tier(options.tier)
     if options.entry:
         builder.entry(options.entry)
     if options.input_type or options.output_type:
         builder.media(input=options.input_type, output=options.output_type)
-    if options.budget is not None:
-        builder.budget(_amount("budget", options.budget))
+    if budget := budget_of(options.budget):
+        builder.budget(budget)
     if options.no_ray:
         builder.no_ray()
     if options.allow:
-        builder.demands(_demands(options.allow))
+        builder.demands(demands_of(options.allow))
+    if operators := operators_of(options.operators):
+        builder.operators(*operators)
     _give_proof(builder, options)
     return dataclasses.replace(_in_profile(builder.build(), options.profile), name=Path(request.program).name)
 
 
+def tier_asked(options: JobOptions) -> Tier:
+    """The tier that --privacy, --public or --private names. Raises a UserError if options contradict it."""
+    plain = tier_named("public" if options.public else "private", ())
+    tier = plain if options.privacy is None else tier_called(options.privacy)
+    if tier is not plain and (options.public or options.private):
+        name = "public" if options.public else "private"
+        fix = f"give one of them: with --{name}, {plain.words.note.format(providers='the providers')}"
+        raise ContradictoryOptions(f"given with --privacy {options.privacy}", field=name, fix=fix)
+    for name in () if tier.is_joint else FOR_SHARES:
+        if getattr(options, name):
+            raise ContradictoryOptions("given without --privacy shares", field=name, fix="add that, or leave it out")
+    return tier
+
+
+def operators_of(names: str | None) -> tuple[str, ...]:
+    """An empty word is refused: `--operators "$TRUSTED"` must not allow everybody."""
+    return () if names is None else operators_named(names)
+
+
+def budget_of(micro: int | None) -> int | None:
+    return None if micro is None else _amount("budget", micro)
+
+
 def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
     """What is to run, with which files and limits. It reads standard input."""
-    _refuse_contradictions(options)
+    refuse_contradictions(options)
+    options = dataclasses.replace(options, public=not tier_asked(options).wraps_keys)
     program, arguments = _command(options, words)
     return RunRequest(
         program=program,
@@ -79,7 +107,7 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
         repeatable=options.repeatable,
         public=options.public,
         without=options.without,
-        limits=_limits(options),
+        limits=limits_of(options),
         note=FewNotes(),
         inputs=_inputs(options),
     )
@@ -104,7 +132,7 @@ def _named_by_command(options: JobOptions, command: Sequence[str]) -> list[str]:
     return [path for path in visible if os.path.isfile(path) and os.path.realpath(path) == os.path.abspath(path)]
 
 
-def _refuse_contradictions(options: JobOptions) -> None:
+def refuse_contradictions(options: JobOptions) -> None:
     for name, other, both in (
         ("array", "input", options.array is not None and options.input is not None),
         ("wasm", "container", options.wasm is not None and bool(options.container)),
@@ -147,7 +175,7 @@ def _read(source: Path, name: str) -> bytes:
     return standard_input.read_all(name) if source == STANDARD_INPUT else content_of(source, name, INPUT_BYTES_MAX)
 
 
-def _limits(options: JobOptions) -> AskedLimits:
+def limits_of(options: JobOptions) -> AskedLimits:
     given = {
         "memory_bytes": ("memory-mib", options.memory_mib, MIB),
         "fuel": ("fuel", options.fuel, 1),
@@ -162,7 +190,7 @@ def _limits(options: JobOptions) -> AskedLimits:
     return AskedLimits(**limits)
 
 
-def _resources(options: JobOptions) -> dict[str, int]:
+def resources_of(options: JobOptions) -> dict[str, int]:
     """The demands on the machine that were given, by field."""
     given = {
         "cpu_cores": ("cpu-cores", options.cpu_cores, 1),
@@ -178,7 +206,7 @@ def _amounts(given: dict[str, tuple[str, int | None, int]]) -> dict[str, int]:
     return {field: _amount(name, count, unit) for field, (name, count, unit) in given.items() if count is not None}
 
 
-def _clocks(options: JobOptions) -> dict[str, int]:
+def clocks_of(options: JobOptions) -> dict[str, int]:
     named = {"match": options.match_seconds, "transfer": options.transfer_seconds, "verify": options.verify_seconds}
     clocks = _milliseconds_of(named)
     if options.array_seconds is not None:
@@ -209,7 +237,7 @@ def _amount(name: str, count: int, unit: int = 1) -> int:
     return count * unit
 
 
-def _demands(allow: tuple[str, ...]) -> Demands:
+def demands_of(allow: tuple[str, ...]) -> Demands:
     for name in allow:
         if (not name.startswith(SIMULATED) and name != OWN_SEQUENCER) or len(name) > 128:
             limit = f"{OWN_SEQUENCER}, or a name that begins with {SIMULATED}"

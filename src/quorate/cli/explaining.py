@@ -66,10 +66,12 @@ def print_short_quote(found: Quote) -> None:
         _print_left_out(found)
         return
     for name, text in _price_rows(found):
-        if name in ("price", "elements", "cohort"):
+        if name in ("price", "elements", "cohort", "bytes", "rounds"):
             render.say_field(name, text)
     render.say_field("who sees", " ".join(sentence.removesuffix(".") + "." for sentence in found.who_sees))
-    if risk := found.risk:
+    if found.session:
+        render.say_field("odds", found.session.sentence)
+    elif risk := found.risk:
         render.say_field("odds", f"if {_colluding(risk)}:")
         render.say_field("", "; ".join(f"{outcome}: {chance}" for outcome, chance in _outcomes(risk)))
     render.note("--details shows the escrow, the providers, other choices, and what you still trust")
@@ -83,6 +85,8 @@ def print_quote(found: Quote) -> None:
     render.title("Who sees what")
     for sentence in found.who_sees:
         render.say_wrapped(sentence)
+    if found.session and found.session.sentence:
+        render.say_wrapped(found.session.sentence)
     if found.risk:
         _print_risk(found.risk)
     for name, settings in (("privacy", found.privacy), ("proof", found.proof)):
@@ -108,8 +112,9 @@ def refusal(found: Quote) -> QuorateError | None:
         return error_named(found.error, found.detail, field="region", fix="name one of them, or leave --region out")
     reason, _, advice = found.detail.partition("; fix: ")
     if advice:
+        field = "operators" if "operator" in reason or "neighbourhood" in reason else "program"
         return error_named(
-            found.error, reason, field="providers" if found.detail == NO_PROVIDERS else "program", fix=advice
+            found.error, reason, field="providers" if found.detail == NO_PROVIDERS else field, fix=advice
         )
     if offered := re.findall(r"offers (\d+) bytes of memory", " ".join(() if found.needed_micro else found.removed)):
         most = min(map(int, offered)) >> 20
@@ -140,6 +145,9 @@ def _price_rows(found: Quote) -> list[tuple[str, str]]:
         ("cohort", _cohort(found)),
         ("engine", found.engine or "any: the result is the same on each"),
     ]
+    if session := found.session:
+        sent = f"you send {session.upload_bytes:,}; each operator sends {session.sent_bytes:,} to the other two"
+        rows = [row for row in rows if row[0] != "cohort"] + [("bytes", sent), ("rounds", f"{session.rounds:,}")]
     return [(name, text) for name, text in rows if name != "elements" or found.elements > 1]
 
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from quorate import errors
 from quorate.cli import render, summary
+from quorate.cli.answers import operators_line, print_result
 from quorate.cli.ends import RunTerms, limit_reached, program_error
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.files_out import require_place, write_whole
@@ -46,6 +47,11 @@ def destination(out: Path | None, *, older: bool = False) -> Destination:
     return Destination(folder=out)
 
 
+def require_no_files(out: Path | None) -> None:
+    if out is not None:
+        raise errors.ContradictoryOptions("a job on shares makes no files", field="out", fix="> FILE saves its answer")
+
+
 async def hand_out(
     client: Client,
     view: JobView,
@@ -58,6 +64,12 @@ async def hand_out(
     """If the program failed, its output comes first and the error after it. `ran`: this command ran the job. `live` may
     have printed a part of the output."""
     found = await client.result(view.job)
+    if found.operators:
+        require_no_files(where.folder or where.stdout)
+        if not output.json:
+            render.note(operators_line(found.operators, "computed"))
+        print_result(found, output)
+        return 0
     parts = found.elements()
     plaintext = stdout_of(parts)
     log = await client.logs(view.job) if view.program_failed else b""

@@ -19,7 +19,7 @@ from quorate.errors import ContradictoryOptions
 from quorate.model.network import LIMITS_MAX
 
 FOR_NETWORKS = (
-    *("public", "replication", "proof", "threshold", "one_in", "allow", "budget", "region"),
+    *("public", "replication", "proof", "threshold", "one_in", "allow", "budget", "region", "operators"),
     *("cpu_cores", "storage_mib", "bandwidth_kib", "gpu_units", "match_seconds", "transfer_seconds", "verify_seconds"),
     "no_ray",
 )
@@ -34,11 +34,15 @@ class _Terms(NamedTuple):
     job: str = ""
 
 
-def run_here(words: Sequence[str], options: JobOptions, key: str, where: Destination, output: OutputOptions) -> int:
-    given = [name for name in FOR_NETWORKS if getattr(options, name) != getattr(JobOptions, name)]
+def refuse_network_options(options: JobOptions, key: str, *others: str) -> None:
+    given = [name for name in (*FOR_NETWORKS, *others) if getattr(options, name) != getattr(JobOptions, name)]
     if given or key:
         field = given[0].replace("_", "-") if given else "key"
         raise ContradictoryOptions("given with --here, which asks no providers", field=field, fix="give one of them")
+
+
+def run_here(words: Sequence[str], options: JobOptions, key: str, where: Destination, output: OutputOptions) -> int:
+    refuse_network_options(options, key, "privacy")
     draft, began = draft_of(options, words), time.monotonic()
     parts, logs, fuel = foreground.run(lambda: arun_here(draft))
     elapsed_ms, log, limits = int(1000 * (time.monotonic() - began)), b"".join(logs), draft.limits

@@ -47,6 +47,8 @@ class KeptOptions:
     keep: int | None = None
     """Keep everything for at least so many days; later starts remember it. Otherwise inputs and results go 2 days
     after the settlement at providers and 30 at your node, and jobs with their receipts after a year."""
+    operators: str | None = None
+    """For a new network: names for the operators of its first providers, such as acme,north,uni."""
     containers: Annotated[bool | None, Parameter(negative="--no-containers")] = None
     """Let the providers run containers; later starts remember it. Only the kernel stands between a container and this
     machine. Needs bubblewrap."""
@@ -102,6 +104,8 @@ def up(
     if nodes is not None and not 1 <= nodes <= PROVIDERS_MAX:
         raise InvalidField(str(nodes), field="nodes", limit=f"1 to {PROVIDERS_MAX}", fix="choose a number in between")
     founding = rules_of(threshold, reputation_gate, draw_blocks)
+    if kept.operators is not None:
+        founding = founding._replace(operators=_operators(kept.operators, nodes or localnet.NODES))
     if kept.containers:
         require_containers()
     home, switches = home_folder(), Switches(keep_days=kept.keep, containers=kept.containers)
@@ -116,6 +120,16 @@ def up(
         return 0
     _say_up(net, home, took_ms, nodes, founding)
     return 0
+
+
+def _operators(names: str, providers: int) -> tuple[str, ...]:
+    from quorate.model.demands import operators_named
+
+    operators = operators_named(names)
+    if len(operators) > providers:
+        said = f"{len(operators)} names for {render.plural(providers, 'provider')}"
+        raise InvalidField(said, field="operators", fix=f"--nodes {len(operators)}")
+    return operators
 
 
 def require_containers() -> None:
@@ -138,6 +152,8 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
     )
     if kept := _kept_rules(load_genesis(home), founding):
         render.note(f"the network exists already and keeps its {kept}")
+    if set(founding.operators) - {account.operator for account in load_genesis(home).accounts}:
+        render.note("the network exists already and keeps its operators")
     if nodes not in (None, providers):
         render.note(f"the network exists already and keeps its {render.plural(providers, 'provider')}")
     if days := load_config(home / "node" / "config.json").keep_days:

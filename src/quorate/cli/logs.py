@@ -12,7 +12,7 @@ from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ENDED, FOUND, WORLD, epilogue
 from quorate.cli.live_log import LiveLog, harmless
-from quorate.cli.naming import JobArgument, job_named
+from quorate.cli.naming import JobArgument, OfPrivacy, job_named
 from quorate.cli.watching import ending
 from quorate.doors.problems import exit_code
 
@@ -35,7 +35,11 @@ LOGS_PAGE = epilogue(
 
 
 def logs(
-    job: JobArgument = None, *, follow: Annotated[bool, Parameter(alias="-f")] = False, output: OutputOptions = PLAIN
+    job: JobArgument = None,
+    *,
+    follow: Annotated[bool, Parameter(alias="-f")] = False,
+    privacy: OfPrivacy = None,
+    output: OutputOptions = PLAIN,
 ) -> int:
     """Print what the program wrote to standard error; for an array, one run after the other. Only you can read the log
     of a private job.
@@ -49,7 +53,7 @@ def logs(
     """
 
     async def work(client: Client) -> int:
-        view = await job_named(client, job)
+        view = await job_named(client, job, privacy)
         if follow:
             return await _follow(client, view, output)
         if not view.has_result and (seen := await client.live(view.job)).log:

@@ -6,20 +6,50 @@ from typing import TYPE_CHECKING, Annotated
 
 from cyclopts import Parameter
 
-from quorate.errors import UnknownJob
+from quorate.errors import InvalidField, UnknownJob
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.model.views import JobView
+    from quorate.privacy.tier import Tier
 
 JobArgument = Annotated[str | None, Parameter(help="The job id, or its beginning (default: your newest job).")]
+PRIVACY_HELP = "Only jobs of this tier: none, sealed or shares. On shares, two operators together can read everything."
+OfPrivacy = Annotated[str | None, Parameter(help=PRIVACY_HELP)]
+SEARCHED = 1000
+"""So many of the newest jobs are searched for those of a tier."""
 
 
-async def job_named(client: Client, job: str | None) -> JobView:
+async def newest_jobs(client: Client, limit: int, privacy: str | None) -> list[JobView]:
+    views = await client.list(limit)
+    if privacy is None:
+        return list(views)
+    tier = _tier(privacy)
+    if limit < SEARCHED and any(_tier(view.privacy) is not tier for view in views):
+        views = await client.list(SEARCHED)
+    return [view for view in views if _tier(view.privacy) is tier][:limit]
+
+
+def _tier(word: str) -> Tier:
+    from quorate.privacy.tiers import tier_called
+
+    return tier_called(word)
+
+
+def is_joint(view: JobView) -> bool:
+    return _tier(view.privacy).is_joint
+
+
+async def job_named(client: Client, job: str | None, privacy: str | None = None) -> JobView:
     """The state of that job. An empty word is refused: `quorate cancel "$JOB"` must not hit another job."""
     if job is None:
-        newest = await client.list(1)
+        newest = await newest_jobs(client, 1, privacy)
         if not newest:
-            raise UnknownJob("you have no jobs yet", field="job", fix="quorate run --help shows how to run one")
+            said = f"none of your newest jobs has the privacy {privacy}" if privacy else "you have no jobs yet"
+            raise UnknownJob(said, field="job", fix="quorate run --help shows how to run one")
         job = newest[0].job
-    return await client.status(job)
+    view = await client.status(job)
+    if privacy is not None and _tier(privacy) is not _tier(view.privacy):
+        said = f"its privacy is {view.privacy}, not {privacy}"
+        raise InvalidField(said, field="job", fix=f"quorate list --privacy {privacy}")
+    return view

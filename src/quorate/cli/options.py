@@ -18,6 +18,7 @@ from quorate.verify.methods import DEFAULT_FOR_ONE, DEFAULT_FOR_SEVERAL, METHODS
 
 WHAT = Group("What runs", sort_key=1)
 CHECKED = Group("Privacy and proof", sort_key=2)
+TABLES = Group("Data for shares", sort_key=2.5)
 LIMITS = Group("Limits", sort_key=3)
 NEEDS = Group("The machine it runs on: matched with offers, not enforced", sort_key=4)
 CLOCKS = Group("Clocks and money", sort_key=5)
@@ -28,6 +29,8 @@ PROOF_HELP = (
     f"How the result is checked: {', '.join(f'{name} ({method.summary})' for name, method in METHODS.items())}. "
     f"The default is {DEFAULT_FOR_SEVERAL}, or {DEFAULT_FOR_ONE} with --replication 1."
 )
+OPERATORS_HELP = "Only these operators may get the job, such as acme,north,uni. quorate network members lists them."
+FOR_SHARES = ("secret", "places", "range", "categories", "decimal")
 OPTION_OF_FIELD = {
     "memory_bytes": "--memory-mib",
     "run_ms": "--run-seconds",
@@ -55,7 +58,23 @@ def whole_number(_: object, tokens: Sequence[Token]) -> int:
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class JobOptions:
+class TableOptions:
+    """The options that say how a table is read."""
+
+    places: Annotated[tuple[str, ...], Parameter(group=TABLES)] = ()
+    """The decimal places to keep: 2 for all columns, or cost=2 for one (default: as written, up to 9). Repeat it."""
+    range: Annotated[tuple[str, ...], Parameter(group=TABLES)] = ()
+    """The lowest and highest value of a column, such as age=0,120. Operators see it (default: the next power of two).
+    Repeat it."""
+    categories: Annotated[tuple[str, ...], Parameter(group=TABLES)] = ()
+    """The texts that a column may hold, such as smoker=no,yes. They count as 0, 1 and so on. Repeat it."""
+    decimal: Annotated[str, Parameter(group=TABLES)] = ""
+    """The decimal mark of a CSV file, a point or a comma (default: what the file shows)."""
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class JobOptions(TableOptions):
     """The options that describe a job."""
 
     file: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
@@ -82,6 +101,13 @@ class JobOptions:
     output_type: Annotated[str, Parameter(group=WHAT)] = ""
     """The media type of the result. A result of another type is an error when you open it."""
 
+    secret: Annotated[tuple[str, ...], Parameter(group=TABLES)] = ()
+    """A secret argument of the function, such as weights=0.2,-0.5. Each --file is a secret table."""
+
+    privacy: Annotated[str | None, Parameter(group=CHECKED)] = None
+    """Who can read your data. sealed (the default): the providers that run the job. shares: none of three operators
+    alone, but any two of them together; PROGRAM is then a script with a @qs.program. none: everyone."""
+    operators: Annotated[str | None, Parameter(group=CHECKED, help=OPERATORS_HELP)] = None
     public: Annotated[bool, Parameter(group=CHECKED)] = False
     """Seal nothing: everyone on the network may read script, files, input and result."""
     repeatable: Annotated[bool, Parameter(group=CHECKED)] = False
@@ -138,7 +164,8 @@ class JobOptions:
     dependency: Annotated[tuple[Path, ...], Parameter(group=MODULES)] = ()
     """A module that the program imports functions from, as blake3:DIGEST. Repeat it for each module, up to 16."""
     entry: Annotated[str, Parameter(group=MODULES)] = ""
-    """The exported function to start at (default: run for a pure module, _start for a command)."""
+    """The exported function to start at (default: run for a pure module, _start for a command). On shares: the
+    function, if the script has several."""
     profile: Annotated[Literal["pure", "command"] | None, Parameter(group=MODULES)] = None
     """What the module may import: nothing (pure), or WASI (command). Default: found from the module."""
     tier: Annotated[Literal["light", "full"] | None, Parameter(group=MODULES)] = None
@@ -146,8 +173,8 @@ class JobOptions:
 
     wasm: Annotated[Path | None, Parameter(group=OLDER)] = None
     """The program. With this spelling, --out names a file for its standard output."""
-    arg: Annotated[tuple[str, ...], Parameter(group=OLDER, allow_leading_hyphen=True)] = ()
-    """One argument of the program. Repeat it for each argument."""
+    arg: Annotated[tuple[str, ...], Parameter(group=WHAT, allow_leading_hyphen=True)] = ()
+    """One argument of the program. Repeat it for each argument. On shares it is NAME=value, and operators see it."""
     private: Annotated[bool, Parameter(group=OLDER)] = False
     """Seal the job, as happens anyway without --public."""
 

@@ -12,7 +12,7 @@ from quorate.cli import render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ENDED, FOUND, WORLD, epilogue
-from quorate.cli.naming import JobArgument, job_named
+from quorate.cli.naming import JobArgument, OfPrivacy, job_named
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -49,6 +49,7 @@ def result(
     out: Out = None,
     sealed: bool = False,
     decrypt: bool = False,
+    privacy: OfPrivacy = None,
     output: OutputOptions = PLAIN,
 ) -> int:
     """Print the output of a job and save its files.
@@ -67,7 +68,7 @@ def result(
     where = destination(out, older=decrypt)
 
     async def work(client: Client) -> int:
-        view = await job_named(client, job)
+        view = await job_named(client, job, privacy)
         if sealed:
             return await _print_sealed(view, output)
         return await hand_out(client, view, where, output)
@@ -79,7 +80,7 @@ async def _print_sealed(view: JobView, output: OutputOptions) -> int:
     """Shows where the sealed copies are. It opens nothing and needs no key."""
     from quorate.cli.sealed_copies import sealed_copies
 
-    if not view.private:
+    if view.is_public:
         raise errors.InvalidField("the job is public", field="sealed", fix="leave it out")
     copies = await sealed_copies(view.job)
     if output.json:
@@ -96,6 +97,7 @@ def receipt(
     job: JobArgument = None,
     *,
     out: Annotated[Path, Parameter(allow_leading_hyphen=True)] = RECEIPT,
+    privacy: OfPrivacy = None,
     output: OutputOptions = PLAIN,
 ) -> int:
     """Write the receipt of a job to a file. Anyone can verify it offline.
@@ -109,7 +111,7 @@ def receipt(
     from quorate.receipt.verify import to_json
 
     async def work(client: Client) -> int:
-        view = await job_named(client, job)
+        view = await job_named(client, job, privacy)
         data = to_json(await client.receipt(view.job))
         if str(out) == "-":
             render.say_bytes(data)

@@ -11,22 +11,19 @@ from cyclopts import Parameter
 from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
-from quorate.cli.explaining import print_quote, print_short_quote, refusal
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ASKED, ENDED, FILES, PAID, WORLD, epilogue
 from quorate.cli.live_log import LiveLog
 from quorate.cli.options import CLOCKS, WHAT, JobOptions, per_mille
+from quorate.cli.quoting import fitted_soon, print_quote_of
 from quorate.cli.results import Out
 from quorate.cli.watching import Teller, ending, follow, passing_teller
-from quorate.doors.problems import exit_code
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.client.draft import Draft
-    from quorate.client.drafting.defaults import Fitted
     from quorate.model.views import JobView
 
-PATIENCE_STEPS, PATIENCE_STEP_S = 4, 0.2
 SETTLING_S = 2.0
 """How long a result waits for its payment, so that the last line can name the price."""
 
@@ -41,7 +38,8 @@ REFUSALS = (*FILES, *ASKED, *PAID, *WORLD)
 RUN_PAGE = epilogue(
     "quorate run sales.py --file sales.csv\nquorate run words.wasm < book.txt > counts.txt\n"
     "quorate run main.go --dir notes --out results\nquorate run train.py --hours 6 -- --epochs 20\n"
-    "quorate run --container tool.tar -- tool in.svg",
+    "quorate run --container tool.tar -- tool in.svg\n"
+    "quorate run risk.py --privacy shares --file clients.csv --arg weights=0.2,-0.5",
     *REFUSALS,
     errors.IdempotencyConflict,
     *ENDED,
@@ -66,9 +64,18 @@ def run(
     output: OutputOptions = PLAIN,
 ) -> int:
     """Run a program on other machines, print its output, and save the files that it made."""
-    from quorate.cli.drafting import draft_of
-    from quorate.cli.handing_out import destination, hand_out
+    from quorate.cli.drafting import draft_of, tier_asked
+    from quorate.cli.handing_out import destination, hand_out, require_no_files
 
+    if tier_asked(options).is_joint:
+        from quorate.cli.shares import verbs
+
+        require_no_files(out)
+        return (
+            verbs.preview(options, words, key, output)
+            if here
+            else verbs.run(verbs.call_of(options, words), output, key)
+        )
     where = destination(out, older=options.wasm is not None)
     if here:
         from quorate.cli.here import run_here
@@ -101,8 +108,12 @@ async def finished(client: Client, job: str, output: OutputOptions, shown: Telle
 
 def submit(*words: ProgramWords, options: JobOptions = NO_OPTIONS, key: Key = "", output: OutputOptions = PLAIN) -> int:
     """Start a job like `run`, but do not wait for it. Its id is the last word printed."""
-    from quorate.cli.drafting import draft_of
+    from quorate.cli.drafting import draft_of, tier_asked
 
+    if tier_asked(options).is_joint:
+        from quorate.cli.shares import verbs
+
+        return verbs.submit(verbs.call_of(options, words), key, output)
     draft = draft_of(options, words)
 
     async def work(client: Client) -> int:
@@ -134,26 +145,6 @@ async def submitted(client: Client, draft: Draft, key: str, output: OutputOption
     return job, draft
 
 
-async def fitted_soon(client: Client, draft: Draft) -> Fitted:
-    """Tries for a moment, because providers may be just starting."""
-    import asyncio
-
-    for _ in range(PATIENCE_STEPS):
-        with contextlib.suppress(errors.CohortTooLarge):
-            return await _fitted(client, draft)
-        await asyncio.sleep(PATIENCE_STEP_S)
-    return await _fitted(client, draft)
-
-
-async def _fitted(client: Client, draft: Draft) -> Fitted:
-    """Refuses a job that no provider can take now. Otherwise its user would wait until the match clock runs out."""
-    fitted = await client.fit(draft)
-    if error := refusal(fitted.quote):
-        error.fix = error.fix or "quorate quote shows which providers were left out, and why"
-        raise error
-    return fitted
-
-
 def _taken(job: str, draft: Draft) -> dict[str, Any]:
     return {
         "job": job,
@@ -181,24 +172,11 @@ def quote(
     details
         Also show the escrow, the providers, other choices, and what you still trust. --json always has them.
     """
-    from quorate.cli.drafting import draft_of
+    from quorate.cli.drafting import draft_of, tier_asked
 
+    if tier_asked(options).is_joint:
+        from quorate.cli.shares import verbs
+
+        return verbs.quote(verbs.call_of(options, words), per_mille(colluders), details, output)
     share, draft = per_mille(colluders), draft_of(options, words)
-
-    async def work(client: Client) -> int:
-        fitted = draft
-        with contextlib.suppress(errors.CohortTooLarge):  # the quote then says who was left out
-            fitted = (await client.fit(draft)).draft
-        found = await client.quote(fitted, share)
-        if output.json:
-            render.say_json(found)
-        elif details:
-            print_quote(found)
-        else:
-            print_short_quote(found)
-        error = refusal(found)
-        if error is None or output.json:
-            return 0 if error is None else exit_code(error)
-        raise error
-
-    return with_client(work)
+    return with_client(lambda client: print_quote_of(client, draft, share, details, output))

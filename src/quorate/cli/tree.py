@@ -114,6 +114,11 @@ app.command("quorate.cli.machines.money:account", name="account", help="Show you
 app.command("quorate.cli.machines.money:stake", name="stake", help="Add to your stake, or take some back.")
 app.command("quorate.cli.compute:app", name="compute", help="The verbs of jobs once more: compute run is run.")
 app.command("quorate.cli.runtime:app", name="runtime", help="Install Python for the providers of this machine.")
+app.command(
+    "quorate.cli.shares.commands:app",
+    name="shares",
+    help="Compute on a table that none of three operators can read alone. Any two of them together could.",
+)
 app.command("quorate.cli.data:app", name="data", help="Send large files once, for many jobs.")
 app.command("quorate.cli.contract:app", name="contract", help="Build, run, deploy and call contracts.")
 app.command("quorate.cli.verify:app", name="verify", help="Verify a receipt offline.")

@@ -293,7 +293,7 @@ class Client:
             return Result(found, fault)
 
     def _keys(self, view: JobView) -> JobKeys | None:
-        return self._keyring.load(_id(view.job)) if view.private else None
+        return None if view.is_public else self._keyring.load(_id(view.job))
 
     async def logs(self, job: str) -> bytes:
         """What the program wrote to standard error; for an array, the text of all runs in order. It is sealed like the

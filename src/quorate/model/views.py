@@ -31,7 +31,8 @@ class JobView(msgspec.Struct, frozen=True):
     `needs_wraps`: the node waits for the client to wrap the input key. `outcome` says how the program ended, as the
     members agreed, in a word of `quorate.model.trap`. The four fields from `fuel_max` on are the limits of
     one run of the program. `agreed` members stand behind the result, and `setbacks` says of each other member of that
-    round what went wrong."""
+    round what went wrong. `privacy` names the tier. `private` means that each member reads the sealed input, so a job
+    on shares is not private: there, any two operators together could read it."""
 
     job: str
     state: str
@@ -49,6 +50,7 @@ class JobView(msgspec.Struct, frozen=True):
     error: str
     detail: str
     private: bool
+    privacy: str
     proof: str
     program: str
     input_media: str
@@ -68,6 +70,10 @@ class JobView(msgspec.Struct, frozen=True):
     @property
     def ended(self) -> bool:
         return self.state in ENDINGS
+
+    @property
+    def is_public(self) -> bool:
+        return self.privacy == "none"
 
     @property
     def has_result(self) -> bool:

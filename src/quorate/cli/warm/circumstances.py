@@ -40,10 +40,10 @@ def confinement(pid: int) -> bytes:
     return ascii((rights, namespaces, limits, root.st_dev, root.st_ino, share, _security_label(place))).encode()
 
 
-def socket_name() -> str:
+def socket_name(with_numpy: bool) -> str:
     """The name of the socket for processes like this one. It only finds the warm process: both sides compare the whole
     texts afterwards. Its path is shorter than that of the door, so it fits wherever the door fits."""
-    return f"{zlib.crc32(interpreter() + confinement(os.getpid())):08x}"
+    return f"{zlib.crc32(interpreter() + confinement(os.getpid()), with_numpy):08x}"
 
 
 def peer_of(connection: _socket.socket) -> int:

@@ -22,6 +22,8 @@ else:
 
 VARIABLE = "QUORATE_WARM_SECONDS"
 IDLE_S, IDLE_S_MAX = 600, 86_400
+SHARES = "shares"
+"""Commands with this word get a warm process of their own, so that the others do not pay for numpy."""
 PATIENCE_S = 5.0
 """How long a front waits for a fork. A new warm process needs a part of this time to load."""
 
@@ -30,13 +32,13 @@ def hand_over(given: list[str]) -> int | None:
     """The exit code of the command, or None if it has not begun. Raises InvalidField for a wrong VARIABLE, and
     WorldError if the fork was killed."""
     home, words = _without_home(given)
-    if not words or words[0] not in ("compute", *JOB_VERBS) or not (idle_s := _idle_s()):
+    if not words or words[0] not in ("compute", SHARES, *JOB_VERBS) or not (idle_s := _idle_s()):
         return None
     try:
         home, numbers = home_path(home), _inherited()
         if not has_door(home) or numbers[:3] != [0, 1, 2] or any(map(_is_device, words)) or circumstances.is_traced():
             return None
-        connection = _connected(os.path.join(home, WARM), idle_s)
+        connection = _connected(os.path.join(home, WARM), idle_s, SHARES in words)
     except OSError:
         return None
     try:
@@ -76,12 +78,12 @@ def _inherited() -> list[int]:
     return sorted(int(name) for name in os.listdir("/proc/self/fd") if os.path.lexists(f"/proc/self/fd/{name}"))
 
 
-def _connected(folder: str, idle_s: int) -> _socket.socket:
+def _connected(folder: str, idle_s: int, with_numpy: bool) -> _socket.socket:
     os.makedirs(folder, 0o700, exist_ok=True)
     found = os.lstat(folder)
     if found.st_uid != os.geteuid() or found.st_mode & 0o077:
         raise PermissionError("others may enter the folder")
-    path = os.path.join(folder, circumstances.socket_name())
+    path = os.path.join(folder, circumstances.socket_name(with_numpy))
     connection = _socket.socket(_socket.AF_UNIX, _socket.SOCK_SEQPACKET)
     connection.settimeout(PATIENCE_S)
     connection.setsockopt(_socket.SOL_SOCKET, _socket.SO_PASSCRED, 1)

@@ -5,6 +5,7 @@ Nothing here may read a key, draw a secret, start a thread or keep a descriptor:
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from functools import partial
 from importlib import import_module
@@ -20,6 +21,22 @@ LATE_IMPORTS = (
     "rich.progress",
 )
 """Modules that a command imports only when it gets to them."""
+
+
+def preload_shares() -> list[Callable[[], object]]:
+    """Loads what only jobs on shares need. Without the extra, each fork says that it is missing."""
+    from quorate.cli.prepared import PreparedApp
+    from quorate.cli.shares.commands import FUNCTIONS
+    from quorate.cli.tree import OPTIONS, app
+
+    os.environ["OPENBLAS_NUM_THREADS"] = "1"  # numpy would start threads
+    try:
+        for name in ("quorate.cli.shares.verbs", "quorate.mpc.dealing", "encodings.utf_8_sig"):
+            import_module(name)
+    except ImportError:
+        return []
+    commands = (app["shares"][function["name"]] for function in FUNCTIONS)
+    return [partial(command.prepare, OPTIONS) for command in commands if isinstance(command, PreparedApp)]
 
 
 def preload() -> list[Callable[[], object]]:

@@ -19,7 +19,7 @@ from pathlib import Path
 
 from quorate.cli.warm import fork
 from quorate.cli.warm.circumstances import socket_name
-from quorate.cli.warm.preload import preload
+from quorate.cli.warm.preload import preload, preload_shares
 from quorate.node.home import has_door
 
 LOOK_S = 1.0
@@ -49,7 +49,7 @@ def _changed_ns(path: str | Path) -> int:
 def serve(listener: socket.socket, path: Path, bound_ns: int, idle_s: int) -> None:
     """Loads the code, and forks for each connection, until there is a reason to end."""
     gc.set_threshold(50_000, 20, 20)
-    chores = preload()
+    chores = (preload_shares() if path.name == socket_name(True) else []) + preload()
     files, used = LoadedFiles(bound_ns), time.monotonic()
     while _changed_ns(path) == bound_ns and has_door(str(path.parent.parent)) and time.monotonic() - used < idle_s:
         if select.select([listener], [], [], 0 if chores else LOOK_S)[0]:
@@ -82,7 +82,7 @@ def main() -> None:
     _reset_signals()
     try:
         # The name differs if the front's Python has options that this one lacks.
-        if bound_ns and path.name == socket_name():
+        if bound_ns and path.name in (socket_name(False), socket_name(True)):
             serve(listener, path, bound_ns, idle_s)
     finally:
         if _changed_ns(path) == bound_ns:

@@ -118,7 +118,7 @@ class OwnSessions:
         verbs.require_job_id(job)
         view = await self._courier.ask(verbs.status, verbs.JobName(job))
         job_id, get = JobId(bytes.fromhex(view.job)), self._courier.get
-        keys = self._keyring.load(job_id) if view.private else None
+        keys = None if view.is_public else self._keyring.load(job_id)
         if keys is None or not keys.job.parts:
             raise InvalidField("it did not run on shares", field="job", fix="quorate explain shows who said what")
         claims, places = await self._claims(job_id), self._keyring.places(job_id)

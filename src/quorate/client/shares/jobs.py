@@ -42,6 +42,8 @@ class PlanOptions(TypedDict, total=False):
     regions: Sequence[str]
     allow: Sequence[str]
     no_ray: bool
+    timeouts: dict[str, int]
+    resources: dict[str, int]
     name: str
 
 
@@ -77,6 +79,8 @@ def draft_of(plan: Plan, arrays: Sequence[NDArray[Any]], finish: bytes = b"", **
         .proof("quorum", threshold=tier.results)
         .replication(PARTS)
         .limits(limits)
+        .timeouts(**options.get("timeouts", {}))
+        .resources(**options.get("resources", {}))
         .regions(*options.get("regions", ()))
         .demands(msgspec.structs.replace(NO_DEMANDS, operators=operators, allow=tuple(options.get("allow", ()))))
     )

@@ -19,11 +19,11 @@ from quorate.node.admission.forms import Newcomer, read_request
 from quorate.node.roles.authority import rules
 
 
-def admitted(genesis: Genesis, authority: Authority, newcomer: Newcomer) -> tuple[Genesis, bytes]:
+def admitted(genesis: Genesis, authority: Authority, newcomer: Newcomer, operator: str = "") -> tuple[Genesis, bytes]:
     """The genesis with one more provider, which is an operator of its own, and its certificate. Raises the refusals of
     a join."""
     now_ms, secret = genesis.created_ms, os.urandom(SECRET_BYTES)
-    operator = newcomer.name.replace("provider", "operator")
+    operator = operator or newcomer.name.replace("provider", "operator")
     made = rules.new_grant(InvitationOrder(operator=operator, role="provider"), secret, {}, now_ms)
     request, signatures = read_request(newcomer.question(value_digest(genesis), secret, 0, now_ms))
     assert isinstance(request, JoinRequest)

@@ -63,6 +63,8 @@ class Founding(NamedTuple):
     validators: bool = False
     consensus_key: Path | None = None
     extras: Extras = NO_EXTRAS
+    operators: tuple[str, ...] = ()
+    """The operators of the first providers of a local network. The others are numbered."""
 
 
 FOUNDING = Founding()
@@ -133,6 +135,7 @@ def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genes
     write_secret(home / "authority.key", authority.key_pem)
     (home / "authority.pem").write_bytes(authority.certificate_pem)
     clients = ["client", *(f"client-{number}" for number in range(2, founding.users + 1))]
+    operators = iter(founding.operators)
     own = [name for name in names if not name.startswith("provider")]
     identities = {name: identity_in(home / name) for name in (*clients, *own)}
     for name in own:
@@ -142,7 +145,9 @@ def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genes
     genesis = _genesis(home.name, identities, now, founding)
     for name in names:
         if name not in own:
-            genesis, certificate_pem = admitted(genesis, authority, newcomer_in(home / name, "provider"))
+            genesis, certificate_pem = admitted(
+                genesis, authority, newcomer_in(home / name, "provider"), next(operators, "")
+            )
             (home / name / "tls.pem").write_bytes(certificate_pem)
     if founding.validators:
         keys = make_seat_keys(home / "validator", founding.consensus_key, founds=True)

@@ -38,6 +38,15 @@ def tier_of_keys(keys: JobKeys | None) -> Tier:
     return tier_of(keys.job.core) if keys else OPEN
 
 
+def tier_called(word: str) -> Tier:
+    """The tier that a user names. `public` and `private` mean the two tiers that hide nothing from a provider."""
+    for tier in TIERS:
+        if word == tier.name or (word == tier.level and not tier.privacy):
+            return tier
+    said = f"{word} is not built, and nothing weaker is used instead" if word in PLANNED else f"no tier {word[:40]!r}"
+    raise PolicyRefused(said, field="privacy", fix=f"choose among {', '.join(tier.name for tier in TIERS)}")
+
+
 def tier_named(level: Level, privacy: tuple[str, ...]) -> Tier:
     for tier in TIERS:
         if tier.level == level and tier.privacy == privacy:

@@ -66,12 +66,20 @@ class Table(Mapping[str, Column]):
         return self._read.get(title) or self._read_column(title, self._places)
 
     def __repr__(self) -> str:
-        """What operators see of the columns that were read so far. It shows no cell."""
-        return "; ".join((f"{self.name}: {self.rows:,} row{'s' * (self.rows > 1)}", *map(str, self._read.values())))
+        return f"{self.name}: {self.visible}"
+
+    @property
+    def visible(self) -> str:
+        """What operators see of the columns that were read so far, except for the names."""
+        return "; ".join((f"{self.rows:,} row{'s' * (self.rows > 1)}", *map(str, self._read.values())))
+
+    def titles(self, name: str) -> list[str]:
+        """The columns that `name` can mean. Upper and lower case matter only if both occur."""
+        return [name] if name in self else [title for title in self if _folded(title) == _folded(name)]
 
     def title(self, name: str) -> str:
-        """The column's name as the header spells it. Upper and lower case matter only if both occur."""
-        found = [name] if name in self else [title for title in self if _folded(title) == _folded(name)]
+        """The column's name as the header spells it."""
+        found = self.titles(name)
         if not found:
             near = difflib.get_close_matches(str(name), self._names, 1)
             fix = f"did you mean {near[0]}?" if near else f"choose among {', '.join(self)[:200]}"
@@ -90,8 +98,9 @@ class Table(Mapping[str, Column]):
     def place(self, name: str, at: int) -> str:
         return f"row {self._source.rows[at]} of {self.name}, column {name}"
 
-    def _state(self, places: int | Mapping[str, int] | None, ranges: Stated, categories: Stated) -> None:
-        self._places, each = (None, places) if isinstance(places, Mapping) else (places, {})
+    def state(self, places: int | Mapping[str, int] | None, ranges: Stated, categories: Stated) -> None:
+        """Reads the columns for which something is stated."""
+        self._places, each = (self._places, places) if isinstance(places, Mapping) else (places, {})
         digits, ends = self._titled(each, "places"), self._titled(ranges, "ranges")
         listed = self._titled(categories, "categories")
         for title in {**digits, **ends, **listed}:
@@ -141,7 +150,7 @@ def table(
         found = Table(_Arrays(parquet_columns(data, name)) if is_parquet else Sheet(data, name, decimal), name, columns)
     else:
         found = Table(_Arrays(_named(source, columns)), "the table", columns)
-    found._state(places, ranges or {}, categories or {})
+    found.state(places, ranges or {}, categories or {})
     if columns is not None:
         list(found.values())
     return found

@@ -24,6 +24,7 @@ from quorate.model.units import Digest, MicroCredits, Millis
 from quorate.model.views import VERIFYING, JobView, NetworkView, NoteView
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.shell import Shell
+from quorate.privacy.tiers import tier_of
 
 NO_DRAWS = Draws(draws=(), handovers=(), rosters=(), offers=(), bundles=(), stamps=())
 
@@ -172,7 +173,8 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
         clock="none" if ended else running_clock(state),
         error=error,
         detail=detail,
-        private=job.private,
+        private=job.private and not job.parts,
+        privacy=tier_of(job.core).name,
         proof=job.core.proof.method,
         program=job.core.program.digest.hex(),
         input_media=job.core.input_media,

@@ -1,0 +1,57 @@
+"""Asks the node for the quote of a draft: to print it, or to refuse a job before it is sent."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING
+
+from quorate import errors
+from quorate.cli import render
+from quorate.cli.everywhere import OutputOptions
+from quorate.cli.explaining import print_quote, print_short_quote, refusal
+from quorate.doors.problems import exit_code
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.client.draft import Draft
+    from quorate.client.drafting.defaults import Fitted
+
+PATIENCE_STEPS, PATIENCE_STEP_S = 4, 0.2
+
+
+async def fitted_soon(client: Client, draft: Draft) -> Fitted:
+    """Tries for a moment, because providers may be just starting."""
+    import asyncio
+
+    for _ in range(PATIENCE_STEPS):
+        with contextlib.suppress(errors.CohortTooLarge):
+            return await _fitted(client, draft)
+        await asyncio.sleep(PATIENCE_STEP_S)
+    return await _fitted(client, draft)
+
+
+async def _fitted(client: Client, draft: Draft) -> Fitted:
+    """Refuses a job that no provider can take now. Otherwise its user would wait until the match clock runs out."""
+    fitted = await client.fit(draft)
+    if error := refusal(fitted.quote):
+        error.fix = error.fix or "quorate quote shows which providers were left out, and why"
+        raise error
+    return fitted
+
+
+async def print_quote_of(client: Client, draft: Draft, share: int, details: bool, output: OutputOptions) -> int:
+    """`share` is that of the colluders, in thousandths. The answer is the exit code."""
+    fitted = draft
+    with contextlib.suppress(errors.CohortTooLarge):  # the quote then says who was left out
+        fitted = (await client.fit(draft)).draft
+    found = await client.quote(fitted, share)
+    if output.json:
+        render.say_json(found)
+    elif details:
+        print_quote(found)
+    else:
+        print_short_quote(found)
+    error = refusal(found)
+    if error is None or output.json:
+        return 0 if error is None else exit_code(error)
+    raise error

@@ -1,0 +1,8 @@
+"""Jobs on shares at the prompt.
+
+commands   `quorate shares`: the functions that come with Quorate, and `blame`
+verbs      `run`, `submit` and `quote` with `--privacy shares`
+scripts    finds the function in a script
+arguments  turns options into tables, secrets and public values
+running    quotes, submits or runs one call
+"""
