@@ -27,7 +27,7 @@ from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import CohortTooLarge
 from quorate.model.identity import DEFAULT_SUITE
-from quorate.node.site.processes import ENTRY, recorded
+from quorate.node.site.processes import ENTRY, last_error, recorded
 
 PATIENCE_S = 1.0
 NODES = 3
@@ -170,6 +170,19 @@ def started(folder: Path, *entry: str) -> subprocess.Popen[bytes]:
     with (folder / "log.txt").open("ab") as log:
         command = [sys.executable, *entry, str(folder / "config.json")]
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=folder)
+
+
+def test_a_node_without_an_account_gets_no_certificate_and_does_not_start(network: Network) -> None:
+    folder = stranger_folder(network, "stranger", listen=free_ports(1)[0])
+    (folder / "tls.pem").unlink()
+    process = started(folder, *ENTRY)
+    try:
+        assert process.wait(120) != 0
+    finally:
+        process.kill()
+        process.wait()
+    assert last_error(folder).kind == "NotAMember"
+    shutil.rmtree(folder)
 
 
 def test_a_node_without_an_account_gets_no_job(network: Network, client: Quorate) -> None:
