@@ -96,7 +96,7 @@ def test_more_sessions_than_slots_do_not_wait_for_each_other() -> None:
     played(story, providers=4)
 
 
-@pytest.mark.parametrize(("lie", "finding"), [("additive_error", "pair"), ("masked_opening", "liar")])
+@pytest.mark.parametrize(("lie", "finding"), [("different_shares", "pair"), ("masked_opening", "liar")])
 def test_no_forged_record_clears_the_liar(lie: str, finding: str) -> None:
     async def story(world: World) -> None:
         world.computers["p00"].role._parties.attempt = ATTEMPTS[lie]
@@ -109,7 +109,7 @@ def test_no_forged_record_clears_the_liar(lie: str, finding: str) -> None:
             logs = {**evidence.logs, place: encode(replace(own, **changes))}
             return blame(logs, {}, evidence.operators, lambda nonces: honest)
 
-        denial = tuple(LineRecord(honest.marks[place, peer], honest.marks[peer, place]) for peer in peers)
+        denial = tuple(LineRecord(honest.marks[place, peer], line.received) for peer, line in zip(peers, own.lines, strict=True))
         assert (found().finding, found().operators) == ("liar", (ROGUE,))
         assert found(lines=denial, fault="").finding == finding
         assert (found(lines=()).finding, found(lines=()).operators) == ("accused", (ROGUE,))
