@@ -82,7 +82,7 @@ def test_a_party_is_started_by_the_first_job_in_the_jail_and_stays(network: Netw
     assert answer_of(client.run(small_job())) == ANSWER
 
 
-async def test_a_worker_that_cannot_load_numpy_ends_the_offer(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_worker_that_cannot_load_numpy_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
     code = "import sys; sys.modules['numpy'] = None; from quorate.execute.parties.process import main; main()"
     monkeypatch.setattr(workers, "COMMAND", (workers.COMMAND[0], "-c", code))
     parties = workers.JailedParties(PoolSettings())
@@ -102,7 +102,9 @@ def test_memory_traffic_and_files_of_a_provider_hold_none_of_the_data(network: N
     held = [area for pid in (network.process(name).pid, *parties_of(network, name)) for area in memory_of(pid)]
     held = [area.strip(b"\0") for area in held]
     part = client._run(client._client.shares.evidence(result.outcome.job.hex())).parts[1]
-    assert any(part[4000:4008] in area for area in held), "the search finds the share"
+    assert any(part[at : at + 8] in area for at in range(4000, 16_000, 2000) for area in held), (
+        "the search finds the share"
+    )
     for path in [*network.home.glob("*/wire.log"), *(network.home / name).rglob("*")]:
         with contextlib.suppress(OSError):
             held.append(path.read_bytes())
@@ -158,6 +160,7 @@ def test_a_rogue_gets_no_wrong_answer_accepted_and_no_other_blamed(network: Netw
         job = client.submit(small_job(operators=OPERATORS))
         if way == "wrong_result":
             assert answer_of(client.wait(job, 120)) == ANSWER
+            assert client.blame(job).operators == (ITS_OPERATOR,)
         else:
             with pytest.raises(SessionFailed):
                 client.wait(job, 120, final=False)

@@ -36,7 +36,7 @@ from tests.world.world import World, play
 from quorate.client.draft import Draft
 from quorate.client.sessions.replaying import replayed
 from quorate.client.shares.jobs import draft_of
-from quorate.errors import InvalidField, SessionFailed
+from quorate.errors import CohortTooLarge, InvalidField, SessionFailed
 from quorate.model.codec import decode, encode
 from quorate.model.evidence import Envelope
 from quorate.model.session import FAULTS, MARK_BYTES, LineRecord
@@ -109,7 +109,9 @@ def test_no_forged_record_clears_the_liar(lie: str, finding: str) -> None:
             logs = {**evidence.logs, place: encode(replace(own, **changes))}
             return blame(logs, {}, evidence.operators, lambda nonces: honest)
 
-        denial = tuple(LineRecord(honest.marks[place, peer], line.received) for peer, line in zip(peers, own.lines, strict=True))
+        denial = tuple(
+            LineRecord(honest.marks[place, peer], line.received) for peer, line in zip(peers, own.lines, strict=True)
+        )
         assert (found().finding, found().operators) == ("liar", (ROGUE,))
         assert found(lines=denial, fault="").finding == finding
         assert (found(lines=()).finding, found(lines=()).operators) == ("accused", (ROGUE,))
@@ -199,6 +201,20 @@ def test_nobody_is_blamed_for_shares_that_do_not_fit_together(monkeypatch: pytes
 
     real = dealing.deal
     monkeypatch.setattr(dealing, "deal", crooked)
+    played(story)
+
+
+def test_a_provider_whose_party_cannot_run_withdraws_the_tier() -> None:
+    async def story(world: World) -> None:
+        role = world.computers["p00"].role
+        role._parties.lack = "numpy does not load"
+        watching = asyncio.create_task(role._watch_runtimes())
+        await asyncio.sleep(5)
+        watching.cancel()
+        assert role.promise.offer.tiers == ()
+        with pytest.raises(CohortTooLarge):
+            await world.submit(small_job())
+
     played(story)
 
 

@@ -6,11 +6,13 @@ inside the jail. It gets the masks of one attempt, and never a key of the node o
 
 from __future__ import annotations
 
+import contextlib
 import os
 import resource
 import signal
 import time
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Any, BinaryIO
 
 import msgspec
@@ -61,6 +63,8 @@ def _locked_in(setup: PartySetup) -> tuple[str, ...]:
     if setup.compiled:
         field.accelerate()
     party.warm_up()
+    with contextlib.suppress(OSError):  # If the machine runs out of memory, the kernel ends this process first.
+        Path("/proc/self/oom_score_adj").write_bytes(b"1000")
     return jail.apply(jail.JailPolicy(data_bytes=setup.data_bytes, parent=setup.parent, niceness=setup.niceness))
 
 

@@ -1,6 +1,6 @@
 """The self-test of a provider. A provider offers only what it has just shown: at each start, a known program runs in
 the jail for each capability, for each tier, and for the memory of a guest. Runtimes are tested
-when they are installed.
+when they are installed, and the party of a shares job when its first worker starts (ADR 0081).
 
 An offer has a capability only if its self-test passed (honesty rule 6). Nothing is simulated here, so `simulated` stays
 empty. The self-test does not look for GPUs, so none is offered.
