@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 
 FUNCTION_LINES_MAX = 70
@@ -34,8 +34,9 @@ class Module:
     def docstring(self) -> str:
         return ast.get_docstring(self.tree) or ""
 
-    def functions(self) -> Iterator[FunctionNode]:
-        return (node for node in ast.walk(self.tree) if isinstance(node, FunctionNode))
+    @cached_property
+    def functions(self) -> list[FunctionNode]:
+        return [node for node in ast.walk(self.tree) if isinstance(node, FunctionNode)]
 
 
 def docstring_faults(module: Module) -> list[str]:
@@ -52,7 +53,7 @@ def file_faults(module: Module) -> list[str]:
 def function_faults(module: Module) -> list[str]:
     """Lines from the first decorator to the last statement."""
     faults = []
-    for node in module.functions():
+    for node in module.functions:
         first = min([node.lineno, *(decorator.lineno for decorator in node.decorator_list)])
         lines = (node.end_lineno or node.lineno) - first + 1
         if lines > FUNCTION_LINES_MAX:
@@ -68,7 +69,7 @@ def _is_command(node: FunctionNode) -> bool:
 
 def parameter_faults(module: Module) -> list[str]:
     faults = []
-    for node in module.functions():
+    for node in module.functions:
         names = [item.arg for item in (*node.args.posonlyargs, *node.args.args, *node.args.kwonlyargs)]
         count = len(names) - (bool(names) and names[0] in {"self", "cls"})
         if count > PARAMETERS_MAX and not _is_command(node):
@@ -80,7 +81,7 @@ def _depth(node: ast.AST, depth: int = 0) -> int:
     """How deep blocks lie in one another. `elif` is no deeper than its `if`; inner functions count for themselves."""
     deepest = depth
     for child in ast.iter_child_nodes(node):
-        if isinstance(child, (FunctionNode, ast.ClassDef, ast.Lambda)):
+        if isinstance(child, (FunctionNode, ast.ClassDef, ast.expr)):
             continue
         continues = isinstance(node, ast.If) and isinstance(child, ast.If) and node.orelse == [child]
         deepest = max(deepest, _depth(child, depth + (isinstance(child, BLOCKS) and not continues)))
@@ -88,5 +89,5 @@ def _depth(node: ast.AST, depth: int = 0) -> int:
 
 
 def nesting_faults(module: Module) -> list[str]:
-    depths = {node.name: _depth(node) for node in module.functions()}
+    depths = {node.name: _depth(node) for node in module.functions}
     return [f"{module.name}: {name} nests {depth} deep" for name, depth in depths.items() if depth > NESTING_MAX]

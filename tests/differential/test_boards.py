@@ -1,5 +1,5 @@
 """The C machine on two microcontroller boards, emulated by QEMU and not on a board: every conformance vector, and the
-size of the program."""
+size of the program. Only the full run has the second board."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from tests.support import contract_replay as replay
+from tests.support.long_mode import FULL
 
 BOARDS = {
     "rv32": ("riscv64-unknown-elf-", "qemu-system-riscv32"),
@@ -17,7 +18,7 @@ PROGRAM_BYTES_MAX = 32 * 1024
 """Machine code and constants of the rv32imc image, -Os, with loader, verifier, interpreter and all cryptography."""
 
 
-@pytest.fixture(scope="module", params=BOARDS)
+@pytest.fixture(scope="module", params=list(BOARDS) if FULL else ["rv32"])
 def board(request: pytest.FixtureRequest) -> str:
     prefix, emulator = BOARDS[request.param]
     replay.need("make", f"{prefix}gcc", f"{prefix}size", emulator)

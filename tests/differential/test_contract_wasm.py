@@ -13,6 +13,7 @@ import msgspec
 import pytest
 from tests.differential.programs import requests
 from tests.support import random_contracts
+from tests.support.long_mode import sample
 from tests.support.wasm_contracts import engine
 
 from quorate.execute.contract_wasm.from_bytecode.module import contract_module
@@ -22,7 +23,7 @@ from quorate.language.opcodes import Trap
 from quorate.language.reference import run
 from quorate.language.verify import load
 
-PROGRAMS = int(os.environ.get("QUORATE_DIFFERENTIAL_PROGRAMS", "500"))
+PROGRAMS = int(os.environ.get("QUORATE_DIFFERENTIAL_PROGRAMS", sample(100, in_ci=500)))
 SEED = int(os.environ.get("QUORATE_DIFFERENTIAL_SEED", "0"))
 BATCH = 100
 CYCLES = 4000

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from tests.support.long_mode import FULL
 from tests.support.network import until
 from tests.support.runtimes import runtimes_visible
 
@@ -87,8 +88,14 @@ def test_the_demo_for_programs_is_one_document(folder: Path) -> None:
     assert all(party["searched"] for party in told["parties"])
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=["ctrl-c", "terminate"])
-@pytest.mark.parametrize("words", ["starting", "quorate run", "price ", "done "])
+INTERRUPTIONS = [
+    pytest.param(words, number, id=f"{words}-{name}")
+    for words in ("starting", "quorate run", "price ", "done ")
+    for name, number in (("ctrl-c", signal.SIGINT), ("terminate", signal.SIGTERM))
+]
+
+
+@pytest.mark.parametrize(("words", "number"), INTERRUPTIONS if FULL else [INTERRUPTIONS[0], INTERRUPTIONS[3]])
 def test_an_interrupted_demo_leaves_nothing(folder: Path, words: str, number: signal.Signals) -> None:
     with subprocess.Popen(
         DEMO, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment(folder)

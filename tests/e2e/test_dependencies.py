@@ -14,7 +14,7 @@ import msgspec
 import pytest
 from tests.support.linked_guests import ADD, SUM_OF_SQUARES, TALLY, Linked, made, sum_of_squares, tower
 from tests.support.network import Network, until
-from tests.support.stored_blobs import asked_for, blob_path, spoil
+from tests.support.stored_blobs import asked_for, blob_path, spoil, times_asked
 
 from quorate import Draft, Job, Quorate
 from quorate.client.drafting.builder import Builder
@@ -62,7 +62,7 @@ def test_a_private_job_over_three_levels(network: Network, client: Quorate) -> N
     for name in network.drawn(client.status(job)):
         for code in program.libraries:
             digest = blob_digest(code)
-            assert set(asked_for(network, name, digest)) >= {0, RANGE_BYTES}
+            assert times_asked(network, name, code) <= {1, 2, 3}, "each range, at most once for each holder"
             assert blob_digest(blob_path(network, name, digest).read_bytes()) == digest
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.support import guests
+from tests.support.long_mode import full_run_only
 from tests.support.network import Network, children
 
 from quorate import Job, Quorate
@@ -50,6 +51,7 @@ def run(client: Quorate, count: int) -> None:
     assert {view.state for view in views} == {"completed"}
 
 
+@full_run_only
 def test_a_thousand_jobs_leave_no_growth(network: Network, client: Quorate) -> None:
     run(client, JOBS)
     shared_before = set(Path("/dev/shm").iterdir())

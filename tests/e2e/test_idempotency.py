@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tests.support import guests
 from tests.support.crashes import accounted
+from tests.support.long_mode import sample
 from tests.support.network import Network
 
 from quorate import Quorate
@@ -19,7 +20,7 @@ from quorate.doors import verbs
 from quorate.errors import IdempotencyConflict
 from quorate.model.submission import Accepted, Submission
 
-ROUNDS_OF_RACE = 4
+ROUNDS_OF_RACE = sample(1, in_ci=4)
 SUBMIT = """
 import sys, quorate
 from pathlib import Path

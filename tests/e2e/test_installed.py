@@ -14,6 +14,7 @@ from typing import NamedTuple
 import pytest
 from tests.support import documents
 from tests.support.environments import environment, variables
+from tests.support.long_mode import full_run_only
 from tests.support.repository import ROOT
 from tests.support.runtimes import SHELF, needs_runtime
 
@@ -74,6 +75,7 @@ def test_the_demo_runs(installed: Installed) -> None:
 
 
 @pytest.mark.timeout(900)
+@full_run_only
 def test_every_example_of_the_readme_runs(installed: Installed) -> None:
     needs_runtime("python-small")
     shutil.copy(ROOT / "README.md", installed.folder)

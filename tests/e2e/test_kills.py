@@ -2,6 +2,7 @@
 billed once, nothing acknowledged is lost, nobody honest is slashed.
 
 Several networks run at the same time, because each often waits. More of them would starve the tests beside them.
+Only the full run has all cases and moments. A plain one kills each role after the first two calls of each kind.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from typing import NamedTuple
 import pytest
 from tests.support import crashing_client, guests
 from tests.support.crashes import Calling, Cancelling, Killer, Story, Submitting, Survived, accounted
+from tests.support.long_mode import FULL
 from tests.support.network import Network, running
 
 import quorate
@@ -50,7 +52,7 @@ class Case(NamedTuple):
     calls: frozenset[str]
 
     def wants(self, moment: str) -> bool:
-        return call_of(moment) in self.calls
+        return call_of(moment) in self.calls and (FULL or moment.startswith(("1@after", "2@after")))
 
 
 def call_of(moment: str) -> str:
@@ -91,6 +93,8 @@ CASES = {
     "provider, called": Case("provider-1", 4, calling, ("completed", COUNTED), 3, WRITING),
     "provider, cancelling": Case("provider-1", 3, cancelling, CANCELLED, 2, frozenset({"cancel"})),
 }
+if not FULL:
+    CASES = {name: CASES[name]._replace(least=2) for name in ("node", "provider", "sequencer")}
 
 
 class Report(NamedTuple):
@@ -191,9 +195,9 @@ class TestEveryMoment:
 def test_a_client_killed_at_every_moment_finds_its_job_again(network: Network) -> None:
     script = str(Path(crashing_client.__file__))
     environment = {**os.environ, "PYTHONPATH": str(guests.ROOT)}
-    number, killed = 0, 0
+    number, killed, step = 0, 0, 1 if FULL else 3
     while True:
-        number += 1
+        number += step
         command = [sys.executable, script, str(network.home), str(number)]
         ended = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=180, check=False)
         if ended.returncode == 0:
@@ -207,6 +211,6 @@ def test_a_client_killed_at_every_moment_finds_its_job_again(network: Network) -
         fresh = {event.job for event in network.book().opened} - before
         assert {event.hex() for event in fresh} <= {job}, "one key, one job"
         assert not accounted(network, network.client(), job)
-    assert killed >= 10
+    assert killed >= 10 // step
     assert ended.stdout.split()[1] == "desserts"
     assert not doubles(network)

@@ -11,9 +11,10 @@ from tests.support import crashing_process, guests
 from tests.support.capture import read_wire_log
 from tests.support.crashes import accounted
 from tests.support.network import Network, until
-from tests.support.stored_blobs import asked_for, blob_path, spoil
+from tests.support.stored_blobs import asked_for, blob_path, spoil, times_asked
 
 from quorate import Draft, Job, Quorate, ResourceLimits
+from quorate.client.drafting.builder import Builder
 from quorate.crypto.digests import blob_digest
 from quorate.model.units import MIB
 from quorate.node.fetching import RANGE_BYTES
@@ -29,9 +30,12 @@ def let_go(network: Network) -> Iterator[None]:
     network.release(FOURTH)
 
 
+def builder_of(data: bytes, module: Path = guests.REVERSE) -> Builder:
+    return Job.builder().wasm(module).public_input(data).limits(ResourceLimits(output_bytes=8 * MIB))
+
+
 def public(data: bytes, module: Path = guests.REVERSE) -> Draft:
-    limits = ResourceLimits(output_bytes=8 * MIB)
-    return Job.builder().wasm(module).public_input(data).limits(limits).replication(3).build()
+    return builder_of(data, module).replication(3).build()
 
 
 def private(data: bytes) -> Draft:
@@ -53,9 +57,8 @@ def test_a_large_input_goes_by_ranges_and_once(network: Network, client: Quorate
     job = client.submit(public(data))
     assert client.wait(job, 60).decrypt() == data[::-1]
     drawn = network.drawn(client.status(job))
-    ranges = list(range(0, SIZE, RANGE_BYTES))
     for name in drawn:
-        assert set(asked_for(network, name, digest)) >= set(ranges)
+        assert times_asked(network, name, data) <= {1, 2, 3}, "each range, at most once for each holder"
     before = {name: len(asked_for(network, name, digest)) for name in drawn}
     written = blob_path(network, "node", digest).stat().st_mtime_ns
     again = client.submit(public(data, guests.FOLD))
@@ -63,6 +66,14 @@ def test_a_large_input_goes_by_ranges_and_once(network: Network, client: Quorate
     for name in set(drawn) & set(network.drawn(client.status(again))):
         assert len(asked_for(network, name, digest)) == before[name], "what is there is not sent again"
     assert blob_path(network, "node", digest).stat().st_mtime_ns == written, "nor by the client"
+
+
+def test_a_single_holder_is_asked_for_each_range_exactly_once(network: Network, client: Quorate) -> None:
+    data = os.urandom(SIZE)
+    job = client.submit(builder_of(data, guests.FOLD).proof("trust").build())
+    assert client.wait(job, 60).ok
+    (member,) = network.drawn(client.status(job))
+    assert times_asked(network, member, data) == {1}
 
 
 def without_fourth(network: Network, client: Quorate, data: bytes) -> None:
@@ -124,7 +135,8 @@ def test_an_interrupted_transfer_goes_on_where_it_was(network: Network, client: 
     until(lambda: client.network().peers == 5, 20)
     network.await_standing()
     (folder / crashing_process.ARMED).write_text("3@after append")
-    job = network.submitted_to(FOURTH, client, public(data))
+    # All four are needed. A reserve would take the place of a member that needs more than five seconds to come back.
+    job = client.submit(builder_of(data).replication(4).proof("quorum", threshold=4).build())
     until(lambda: (folder / crashing_process.HIT).exists() and not network.alive(FOURTH), 20)
     (folder / crashing_process.ARMED).unlink()
     arrived = (folder / "blobs" / "partial" / digest.hex()).stat().st_size

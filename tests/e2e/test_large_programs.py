@@ -8,6 +8,7 @@ import time
 from pathlib import Path
 
 from tests.support.large_modules import answering, slow_to_compile
+from tests.support.long_mode import full_run_only
 from tests.support.network import Network, is_gone, until
 
 from quorate import Job, Quorate, ResourceLimits
@@ -24,6 +25,7 @@ def compilations(network: Network, module: bytes) -> list[str]:
     return [name for name in network.providers for _ in range(network.log(name).count(line))]
 
 
+@full_run_only
 def test_the_largest_program_is_compiled_once_for_all_and_kept_over_a_restart(
     network: Network, client: Quorate
 ) -> None:

@@ -13,6 +13,7 @@ import pytest
 from tests.support import guests
 from tests.support.book import Book, read_book
 from tests.support.commands import quorate
+from tests.support.long_mode import full_run_only
 from tests.support.network import until
 from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_address
 
@@ -83,6 +84,7 @@ def test_a_founder_is_restored_beside_its_ledger_but_not_beside_itself(sites: Pa
         assert client.wait(client.submit(short()), COMMAND_S).decrypt() == b"cba"
 
 
+@full_run_only
 def test_provider_and_requester_are_restored_from_backups_with_50_jobs_under_way(sites: Path) -> None:
     with connect(sites / "r") as client:
         early = client.submit(short())

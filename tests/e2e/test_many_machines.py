@@ -14,7 +14,7 @@ from tests.support import guests
 from tests.support.book import read_book
 from tests.support.commands import is_refused
 from tests.support.hosts import Host, Lan, bridged, lacking
-from tests.support.long_mode import LONG
+from tests.support.long_mode import LONG, full_run_only
 from tests.support.network import until
 from tests.support.spread import PATIENCE_S, all_serve, await_providers, ends_well, invitation, join, private
 
@@ -42,6 +42,7 @@ def state_of(client: Quorate, name: str) -> str:
     return next(member.state for member in client.members() if member.name == name)
 
 
+@full_run_only
 def test_a_network_grows_and_loses_members_while_it_works(lan: Lan) -> None:
     a, b, c, d, e, laptop = map(lan.host, [*"abcde", "laptop"])
     first = create(a, a.address)
@@ -91,6 +92,7 @@ def a_removed_member_tries_on(founder: Host, requester: Host, removed: Host) -> 
         assert removed.tries("node", "status").returncode
 
 
+@full_run_only
 def test_cloud_office_and_home_in_one_network(lan: Lan) -> None:
     """The founder has a name. The cloud is far and loses packets, the office is away at times, the home has NAT."""
     founder, cloud, office = lan.host("founder"), lan.host("cloud", delay_ms=50), lan.host("office")
@@ -109,6 +111,7 @@ def test_cloud_office_and_home_in_one_network(lan: Lan) -> None:
     all_serve(founder, "cloud", "office", "home")
 
 
+@full_run_only
 def test_providers_behind_nats_serve_all_but_a_requester_behind_another(lan: Lan) -> None:
     founder = lan.host("founder")
     join(lan.behind_nat("b"), create(founder, founder.address))

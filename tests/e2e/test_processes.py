@@ -18,7 +18,7 @@ NODES = 2
 
 @pytest.fixture(scope="module")
 def network() -> Iterator[Network]:
-    with running(NODES) as started:
+    with running(NODES, forks=False) as started:
         yield started
 
 
@@ -35,9 +35,10 @@ def test_every_party_is_a_process_with_keys_and_a_store_of_its_own(network: Netw
         assert ("seal.key" in held) == name.startswith("provider")
 
 
-def test_a_network_comes_up_with_every_offer_on_the_ledger() -> None:
+@pytest.mark.parametrize("forks", [False, True], ids=["spawned", "forked"])
+def test_a_network_comes_up_with_every_offer_on_the_ledger(forks: bool) -> None:
     """As `quorate localnet up --nodes 4` does it: keys, genesis, six processes."""
-    with running(4) as network:
+    with running(4, forks=forks) as network:
         assert network.client().network().standing_offers == 4
 
 

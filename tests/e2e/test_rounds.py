@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from tests.support import guests, rogue_provider
+from tests.support.long_mode import full_run_only
 from tests.support.network import Network, until
 
 from quorate import Draft, Job, JobView, Quorate, ResourceLimits
@@ -195,6 +196,7 @@ def test_forged_signatures_harm_nobody(network: Network, client: Quorate, set_wa
     assert "bad_signature" in network.log("sequencer"), "the forged evidence came and was refused"
 
 
+@full_run_only
 def test_an_unassigned_voter_counts_for_nothing(
     network: Network, client: Quorate, set_ways: Callable[..., None]
 ) -> None:

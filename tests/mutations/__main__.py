@@ -79,9 +79,8 @@ class Copy:
             "--continue-on-collection-errors",
             *sorted(tests),
         ]
-        done = subprocess.run(
-            command, cwd=self.root, env=os.environ | {"COLUMNS": "1000"}, capture_output=True, text=True
-        )
+        full_run = {"QUORATE_LONG": "1", **os.environ, "COLUMNS": "1000"}
+        done = subprocess.run(command, cwd=self.root, env=full_run, capture_output=True, text=True)
         if done.returncode > 1 and not FAILED.search(done.stdout):
             raise SystemExit(f"pytest could not run:\n{done.stdout}{done.stderr}")
         return set(FAILED.findall(done.stdout))

@@ -1,23 +1,29 @@
-"""How long tests that draw their cases at random go on.
+"""How much the tests do (ADR 0083).
 
-QUORATE_LONG=N makes each of them N times as long; without it they take the sample of an ordinary run. Part of the seeds
-are fresh in every run, and printed: QUORATE_SEED repeats a run with the same ones.
+A plain `make test` takes small samples and skips a few heavy scenarios. The full run leaves nothing out: `.ci/run`
+makes it, and so does QUORATE_LONG=1. QUORATE_LONG=N also draws N times as many random cases. Part of the seeds are
+fresh in every run, and printed: QUORATE_SEED repeats a run with the same ones.
 """
 
 from __future__ import annotations
 
 import os
 
+import pytest
+
+FULL = "QUORATE_LONG" in os.environ or os.environ.get("CI", "").lower() == "true"
 LONG = max(1, int(os.environ.get("QUORATE_LONG", "1")))
 FRESH = int(os.environ.get("QUORATE_SEED", "0"))
 """A seed that nobody has seen before; `tests/conftest.py` draws it."""
 
+full_run_only = pytest.mark.skipif(not FULL, reason="a heavy scenario: .ci/run runs it, and so does QUORATE_LONG=1")
+
 
 def sample(usual: int, *, in_ci: int) -> int:
-    """How many cases to draw, times the long mode. Continuous integration has more time than a user."""
-    return LONG * (in_ci if os.environ.get("CI") == "true" else usual)
+    """How many cases to draw, times the long mode. `in_ci` is the number of the full run."""
+    return LONG * (in_ci if FULL else usual)
 
 
 def seeds(count: int) -> list[int]:
-    """1, 2, 3 ... and at the end the fresh one; `count` of them, times the long mode."""
-    return [*range(1, count * LONG), FRESH]
+    """1, 2, 3 ... and at the end the fresh one: `count` of them, times the long mode. A plain run has two at most."""
+    return [*range(1, sample(min(2, count), in_ci=count)), FRESH]

@@ -21,6 +21,8 @@ from pathlib import Path
 from typing import TypeVar
 
 from tests.support.book import Book, read_book
+from tests.support.forks import can_fork, forked
+from tests.support.long_mode import FULL
 
 import quorate
 from quorate import Draft, Quorate
@@ -34,7 +36,7 @@ from quorate.model.views import JobView
 from quorate.node.config import load_genesis
 from quorate.node.site import control, localnet
 from quorate.node.site.configs import AS_BEFORE, Switches
-from quorate.node.site.founding import EPOCH_MS, Founding
+from quorate.node.site.founding import EPOCH_MS, Founding, create_whole
 from quorate.node.site.processes import ENTRY, Process, is_alive, record, recorded, spawn, start_time
 
 T = TypeVar("T")
@@ -43,6 +45,7 @@ WINDOWS = Windows(commit_ms=Millis(5_000), reveal_ms=Millis(10_000), cancel_ms=M
 QUICK_REFUNDS = Windows(commit_ms=WINDOWS.commit_ms, reveal_ms=WINDOWS.reveal_ms, cancel_ms=Millis(2_000))
 """A job without a result is settled after `cancel_ms`. This suits tests in which no member has to claim a fee."""
 COUNTED_S_MAX = 0.1
+PAUSE_S_MAX = 0.05
 SHORT = 8
 """Hexadecimal digits by which notes and logs name a node."""
 
@@ -50,8 +53,9 @@ SHORT = 8
 class Network:
     """The processes of one network under `home`, by their folder names: node, sequencer, provider-1 ..."""
 
-    def __init__(self, home: Path) -> None:
+    def __init__(self, home: Path, *, forks: bool = False) -> None:
         self.home = home
+        self._forks = forks
         self.genesis = load_genesis(home)
         self.ids = {
             path.parent.name: Identity.from_bytes(path.read_bytes()).node_id for path in home.glob("*/identity.key")
@@ -149,7 +153,9 @@ class Network:
         process = self.process(name)
         assert not is_alive(process), f"{name} is running"
         others = [other for other in recorded(self.home) if other.name != name]
-        record(self.home, [*others, spawn(self.home, process, entry)[0]])
+        forks = self._forks and can_fork(entry)
+        started = forked(self.home, process, entry) if forks else spawn(self.home, process, entry)[0]
+        record(self.home, [*others, started])
         if name == "node":
             until(lambda: bool(control.overview(self.home / "node" / "door.sock")), 20)
 
@@ -200,16 +206,22 @@ def running(
     users: int = 1,
     supervised: bool = False,
     windows: Windows = WINDOWS,
+    forks: bool = not FULL,
 ) -> Iterator[Network]:
     """A fresh network in a folder with a short name (a socket's path has 107 bytes at most); nothing is left of it. It
-    has no supervisor, unless it is `supervised`: the test decides who lives."""
+    has no supervisor, unless it is `supervised`: the test decides who lives. For `forks`, see `forks.py`."""
     home = Path(tempfile.mkdtemp(prefix="q-", dir="/tmp"))
     network = None
     try:
-        localnet.up(home, nodes, switches=switches, founding=Founding(windows, epoch_ms, users))
+        founding = Founding(windows, epoch_ms, users)
+        if forks and not supervised:  # `up` then finds the processes running, and waits until they are ready
+            create_whole(home, ["sequencer", "node", *(f"provider-{number + 1}" for number in range(nodes))], founding)
+            control.prepare(home, switches)
+            record(home, [forked(home, process) for process in recorded(home)])
+        localnet.up(home, nodes, switches=switches, founding=founding)
         if not supervised:
             control.end_supervisor(home)
-        network = Network(home)
+        network = Network(home, forks=forks)
         yield network
     finally:
         if network is not None:
@@ -225,10 +237,12 @@ def until(condition: Callable[[], T], timeout_s: float, pause_s: float = 0.01) -
     """Waits until `condition` holds and gives its value. Fails when it does not within `timeout_s`.
 
     Of the time between two questions no more than `COUNTED_S_MAX` counts: a machine that gives this process little time
-    gives as little to those it waits for. On an idle machine the limit is the time on the clock."""
+    gives as little to those it waits for. On an idle machine the limit is the time on the clock.
+
+    The pause grows during a long wait, because each question costs both sides processor time."""
     left_s, before = timeout_s, time.monotonic()
     while not (found := condition()):
-        time.sleep(pause_s)
+        time.sleep(max(pause_s, min(PAUSE_S_MAX, (timeout_s - left_s) / 20)))
         now = time.monotonic()
         left_s -= min(now - before, max(COUNTED_S_MAX, 2 * pause_s))
         before = now

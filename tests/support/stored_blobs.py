@@ -9,6 +9,8 @@ from tests.support.capture import read_wire_log
 from tests.support.network import Network
 
 from quorate.adapters.transport.ranges import HEAD_BYTES, RANGE
+from quorate.crypto.digests import blob_digest
+from quorate.node.fetching import RANGE_BYTES
 
 
 def asked_for(network: Network, name: str, digest: bytes, after: int = 0) -> list[int]:
@@ -20,6 +22,13 @@ def asked_for(network: Network, name: str, digest: bytes, after: int = 0) -> lis
             if wanted == digest and size > 1:  # a question for one byte only looks for holders
                 offsets.append(offset)
     return offsets
+
+
+def times_asked(network: Network, name: str, blob: bytes) -> set[int]:
+    """How often a node asked for the ranges of this blob. A late range is asked of another holder too. Questions beyond
+    the end do not count: the node cannot know the length, and their answers are empty."""
+    offsets = asked_for(network, name, blob_digest(blob))
+    return {offsets.count(offset) for offset in range(0, len(blob), RANGE_BYTES)}
 
 
 def blob_path(network: Network, name: str, digest: bytes) -> Path:

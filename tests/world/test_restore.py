@@ -11,7 +11,7 @@ import contextlib
 from functools import partial
 
 import pytest
-from tests.support.long_mode import LONG
+from tests.support.long_mode import sample
 from tests.world.authority import WITH_AUTHORITY, ask_desk, join, newcomer
 from tests.world.computers import Computer
 from tests.world.test_goodbyes import RUNS, state_of, until
@@ -39,7 +39,7 @@ async def restore(world: World, computer: Computer, rows: list[Row]) -> None:
     await computer.start()
 
 
-@pytest.mark.parametrize("seed", range(1, 2 * LONG + 1))
+@pytest.mark.parametrize("seed", range(1, 1 + sample(1, in_ci=2)))
 @pytest.mark.parametrize("names", ["p00", "node0", "node0 p00 p01"])
 def test_restored_from_a_backup_with_50_jobs_under_way(names: str, seed: int) -> None:
     async def story(world: World) -> None:

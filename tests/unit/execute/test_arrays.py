@@ -11,7 +11,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, WorldError
 from quorate.execute import jail
 from quorate.execute.arrays import BATCH_BYTES, Arrays
-from quorate.execute.engine import TURN_BYTES, Batch, Limits, Task
+from quorate.execute.engine import TURN_BYTES, TURN_MS, Batch, Limits, Task
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
 from quorate.model.job import ELEMENT_FUEL_MIN
 from quorate.model.trap import RunStatus
@@ -105,11 +105,16 @@ async def test_each_element_has_its_wall_clock(arrays_of):
 
 
 async def test_elements_that_are_slow_each_are_not_cut_short_by_their_number(arrays_of):
+    """The array grows until it outlasts the clock of an element. One element takes about a hundredth of that clock,
+    because a busy machine slows a guest down twentyfold."""
     arrays, _ = await arrays_of(slots=1)
     limits = Limits(fuel=10**15, run_ms=2_000, output_bytes=100)
-    done = await arrays.run(array(*[SPINS] * 25, limits=limits), CLOCK_MS)
-    assert done.status is RunStatus.SUCCESS
-    assert done.wall_ms > 400
+    count, took_ms = 8, 0
+    while took_ms <= limits.run_ms + TURN_MS:
+        done = await arrays.run(array(*[b"s\x14"] * count, limits=limits), CLOCK_MS)
+        assert (done.status, len(done.ends)) == (RunStatus.SUCCESS, count)
+        took_ms = done.wall_ms
+        count = count * 3 * limits.run_ms // (2 * took_ms)
 
 
 async def test_the_clock_of_the_array_covers_its_elements(arrays_of):

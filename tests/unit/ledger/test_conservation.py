@@ -1,6 +1,6 @@
 """Ten thousand random operations with crashes, each followed by an audit: money is neither made nor lost, and every
 account holds exactly what a second, simple ledger says. And ten thousand random jobs, each billed to the unit (S-D45)
-and never twice (S-C64)."""
+and never twice (S-C64). Outside the full run there are a thousand of each."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ import pytest
 from tests.support.ledger_auditor import Auditor
 from tests.support.ledger_calls import CallDeal, Calls
 from tests.support.ledger_world import BOND, Claim, Deal, Notes, World
+from tests.support.long_mode import FULL
 
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity
@@ -34,8 +35,8 @@ from quorate.model.transaction import (
 from quorate.model.units import DAY_MS, Digest
 from quorate.verify.methods import method_of
 
-OPERATIONS = 10_000
-JOBS = 10_000
+OPERATIONS = 10_000 if FULL else 1_000
+JOBS = 10_000 if FULL else 1_000
 MONTH_MS = 25 * DAY_MS
 
 
@@ -75,7 +76,8 @@ class Simulation:
             lost = produce(world.state, world.journal, [world.tx(who, value)], context, world.signatures.verify)
             world.journal.truncate(lost.size_before)
         reply = world.post(who, value)
-        if reply.fresh and dice > 1 - 0.001:  # it dies after, before anyone was answered: the sender asks again
+        # It dies after, before anyone was answered: the sender asks again.
+        if reply.fresh and dice > 1 - 10 / OPERATIONS:
             world.crash()
             self.crashes += 1
             again = world.post(who, value)
@@ -465,13 +467,13 @@ def test_money_is_conserved_over_ten_thousand_operations_with_crashes(seed: int)
     simulation.world.crash()
     check(simulation.world.state)
     assert simulation.crashes >= 3
-    assert min(simulation.endings.values()) > 50
+    assert min(simulation.endings.values()) > OPERATIONS // 200
     assert set(simulation.endings) == {"accept", "split", "cancel", "expire", "force", "applied"}
 
 
 def test_money_is_conserved_where_the_next_block_draws() -> None:
     simulation = Simulation(seed=2, draw_blocks=1)
-    while simulation.steps < OPERATIONS // 10:
+    while simulation.steps < 1_000:
         simulation.step()
     check(simulation.world.state)
     simulation.world.crash()

@@ -28,8 +28,9 @@ def ci(folder: Path, *runs: tuple[int, str]) -> subprocess.CompletedProcess[str]
     """`.ci/run` where each `make test` in turn prints one of `runs` and ends with its status."""
     for name in ("bin", ".ci", "scripts", ".venv", ".venv/bin"):
         (folder / name).mkdir()
-    (folder / ".venv" / "bin" / "quorate").write_text("#!/bin/sh\n")
-    (folder / ".venv" / "bin" / "quorate").chmod(0o755)
+    for idle in (".venv/bin/quorate", "bin/go"):  # the real `go` would download and build CometBFT
+        (folder / idle).write_text("#!/bin/sh\n")
+        (folder / idle).chmod(0o755)
     shutil.copy(ROOT / ".ci" / "run", folder / ".ci")
     (folder / ".ci" / "packages").write_text("dpkg\n")  # which is there wherever packages are looked up
     (folder / "scripts" / "setup").write_text("")

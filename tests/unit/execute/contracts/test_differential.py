@@ -9,6 +9,7 @@ from collections.abc import Iterator
 import pytest
 from tests.support.checked_python import Aborted, Cell, Left, load
 from tests.support.contracts import Contracted
+from tests.support.long_mode import FULL
 
 from quorate.language.compiler.scope import ASSERTION, BYTE_RANGE, INDEX_RANGE
 from quorate.language.host import CallStatus
@@ -151,9 +152,9 @@ def judged(function: object, arguments: tuple[object, ...]) -> tuple[Trap, int]:
         return Trap.ABORTED, aborted.args[0]
 
 
-@pytest.mark.parametrize("part", range(8))
+@pytest.mark.parametrize("part", range(8 if FULL else 2))
 def test_compiled_programs_do_what_python_does(part: int) -> None:
-    """1,152 programs, 4,608 runs: each program is called with four sets of arguments."""
+    """In the full run 1,152 programs, 4,608 runs: each program is called with four sets of arguments."""
     seen = dict.fromkeys(Trap, 0)
     for seed in range(part, FILES, 8):
         writer = Writer(seed)

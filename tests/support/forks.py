@@ -1,0 +1,88 @@
+"""Starts the processes of test networks as forks of one process that has imported their code already (ADR 0083).
+
+Importing is most of what the start of a node costs. A fork has the arguments, folder, environment, log and session that
+`processes.spawn` gives. But all forks share one salt of Python's hashes, and their self-test writes to less memory. So
+the full run starts its nodes as users do.
+"""
+
+from __future__ import annotations
+
+import functools
+import gc
+import json
+import os
+import runpy
+import signal
+import subprocess
+import sys
+import threading
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+
+from quorate.node.site.processes import ENTRY, Process, start_time
+
+LAST_PAGE_OF_256_MIB, LAST_PAGE_OF_1_MIB = bytes.fromhex("41ffff03"), bytes.fromhex("41ff8100")
+"""The `i32.const` up to which the self-test writes to every page. That takes half a second for 256 MiB."""
+_asking = threading.Lock()
+
+
+@functools.cache
+def _parent() -> subprocess.Popen[str]:
+    """It ends with its input, so with the tests."""
+    pipe = subprocess.PIPE
+    return subprocess.Popen([sys.executable, __file__], stdin=pipe, stdout=pipe, text=True, start_new_session=True)
+
+
+def forked(home: Path, process: Process, entry: Sequence[str] = ENTRY) -> Process:
+    """Starts `process`. `entry` is the real one, or a script of this folder with its arguments."""
+    (home / process.name / "log.txt").touch()
+    with _asking:
+        parent = _parent()
+        assert parent.stdout is not None
+        print(json.dumps([str(home / process.name), list(entry), dict(os.environ)]), file=parent.stdin, flush=True)
+        pid = int(parent.stdout.readline())
+    return msgspec.structs.replace(process, pid=pid, started=start_time(pid))
+
+
+def can_fork(entry: Sequence[str]) -> bool:
+    return tuple(entry) == ENTRY or Path(entry[0]).parent == Path(__file__).parent
+
+
+def _move_in(folder: str, environment: dict[str, str]) -> None:
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    os.setsid()
+    os.chdir(folder)
+    os.environ.clear()
+    os.environ.update(environment)
+    with Path(os.devnull).open("rb") as nothing, Path("log.txt").open("ab") as log:
+        for number, file in enumerate((nothing, log, log)):
+            os.dup2(file.fileno(), number)
+
+
+def main() -> None:
+    from quorate.doors import process, uvicorn_server  # noqa: F401  a node imports its server only later
+    from quorate.node.roles.provider import selftest
+
+    assert selftest.FILLS.count(LAST_PAGE_OF_256_MIB) == 1
+    selftest.FILLS = selftest.FILLS.replace(LAST_PAGE_OF_256_MIB, LAST_PAGE_OF_1_MIB)
+    gc.freeze()
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # so no fork stays a zombie
+    for line in sys.stdin:
+        if pid := os.fork():
+            print(pid, flush=True)
+            continue
+        folder, entry, environment = json.loads(line)
+        _move_in(folder, environment)
+        if tuple(entry) == ENTRY:
+            sys.argv = [process.__file__, f"{folder}/config.json"]
+            process.main()
+        else:
+            sys.argv = [*entry, f"{folder}/config.json"]
+            runpy.run_path(entry[0], run_name="__main__")
+        return
+
+
+if __name__ == "__main__":
+    main()
