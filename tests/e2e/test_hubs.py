@@ -33,3 +33,7 @@ def test_a_private_job_runs_between_providers_that_cannot_dial_each_other() -> N
             data = os.urandom(200_000)  # so large that it travels as a blob
             job = client.submit(guests.private(guests.REVERSE, data))
             assert client.wait(job, 120).decrypt() == data[::-1]
+            pytest.importorskip("numpy", reason="the rest needs the extra [shares]")
+            from tests.support.sessions import ANSWER, answer_of, small_job
+
+            assert answer_of(client.run(small_job())) == ANSWER

@@ -10,8 +10,9 @@ from types import SimpleNamespace
 
 import pytest
 
-np = pytest.importorskip("numpy", reason="shares need the extra [shares]")
+pytest.importorskip("numpy", reason="shares need the extra [shares]")
 
+import numpy as np
 from msgspec.structs import replace
 from tests.support import rogue_party
 from tests.support.capture import read_wire_log

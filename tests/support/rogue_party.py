@@ -10,6 +10,7 @@ import asyncio
 import os
 import signal
 import sys
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -32,12 +33,17 @@ def main() -> None:
 
     way = Path(sys.argv[-1]).with_name(WAY).read_text
 
+    @cache
+    def way_of(agreement: bytes) -> str:
+        """A late message of an earlier job must not count as the moment."""
+        return way()
+
     def die() -> None:
         os.kill(os.getpid(), signal.SIGKILL)
 
     class RogueTransport(ZenohTransport):
         def send_frame(self, peer: Any, frame: bytes) -> None:
-            word = way()
+            word = way_of(frame[:32])
             if is_moment(int(word) if word.isdigit() else word, frame):
                 die()
             for sent in FRAME_FAULTS[word](frame) if word in FRAME_FAULTS and number_of(frame) == 3 else [frame]:
@@ -45,9 +51,9 @@ def main() -> None:
 
     class Mortal(Provider):
         def _send(self, key: bytes, effect: Any, turn: Any) -> None:
-            if noun(effect.value) == "commit" and way() == "claim":
+            if noun(effect.value) == "commit" and way_of(key) == "claim":
                 self.node.spawn(self._die_once_heard())
-            elif noun(effect.value) == "delivery" == way():
+            elif noun(effect.value) == "delivery" == way_of(key):
                 die()
             else:
                 super()._send(key, effect, turn)

@@ -10,6 +10,7 @@ from quorate.crypto.signing import RandomBytes
 from quorate.execute.engine import Execution
 from quorate.model.codec import decode
 from quorate.model.job import Job
+from quorate.model.plan import Plan, PlanInput, PlanStep
 from quorate.model.session import SessionRecord
 from quorate.privacy.claims import claim, plain_outcome
 from quorate.privacy.tier import OpenedInput, Place, Sealed
@@ -34,3 +35,17 @@ class SharesMember(SealedMember):
         )
         body = claim(execution, (result_tag(*context, common), log_tag(*context, b"")), blobs)
         return Sealed(msgspec.structs.replace(body, out_bucket_bytes=record.sent_bytes), *blobs)
+
+    def self_test(self, draw: RandomBytes) -> bool:
+        """Three parties in this process square a secret number."""
+        try:
+            import numpy as np
+
+            from quorate.mpc import dealing, party, together
+        except ImportError:
+            return False
+        plan, seed = Plan((PlanInput((1,), 0, 7),), (), (PlanStep("multiply", (0, 0), ()),), (1,)), draw(32)
+        secrets = {pair: draw(32) for pair in ((1, 2), (1, 3), (2, 3))}
+        ends = together.run_three(plan, dealing.deal(plan, [np.array([7])], seed), secrets)
+        results = {place: end.result for place, end in ends.items() if isinstance(end, party.Finished)}
+        return len(results) == len(ends) and int(dealing.join(plan, seed, results).outputs[0][0]) == 7 * 7
