@@ -1,4 +1,4 @@
-"""The options of `run`, `submit` and `quote`. `cli/drafting.py` turns them into a job."""
+"""The options of `run`, `submit`, `quote` and `shares`. `cli/drafting.py` turns them into a job."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from typing import Annotated, Literal
 
 from cyclopts import Group, Parameter, Token
 
+from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.errors import InvalidField
 from quorate.model.demands import ProofMethod
 from quorate.verify.methods import DEFAULT_FOR_ONE, DEFAULT_FOR_SEVERAL, METHODS
@@ -177,6 +178,23 @@ class JobOptions(TableOptions):
     """One argument of the program. Repeat it for each argument. On shares it is NAME=value, and operators see it."""
     private: Annotated[bool, Parameter(group=OLDER)] = False
     """Seal the job, as happens anyway without --public."""
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class FunctionOptions(TableOptions):
+    """The options that each function of `quorate shares` has."""
+
+    operators: Annotated[str | None, Parameter(group=CHECKED, help=OPERATORS_HELP)] = None
+    allow: Annotated[tuple[str, ...], Parameter(group=CHECKED)] = ()
+    """As for quorate run."""
+    here: Annotated[bool, Parameter(group=CHECKED)] = False
+    """Compute it on this machine with plain numpy. That needs no network and costs nothing."""
+    quote: Annotated[bool, Parameter(group=CLOCKS)] = False
+    """Only show the price, the bytes, the rounds, and who could read your data."""
+    budget: Annotated[int | None, Parameter(group=CLOCKS, converter=whole_number)] = None
+    """The most that may be held for one attempt, in micro-credits."""
+    output: OutputOptions = PLAIN
 
 
 def per_mille(share: str) -> int:

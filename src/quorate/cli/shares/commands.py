@@ -17,7 +17,7 @@ from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import FOUND, PAID, WORLD, epilogue
 from quorate.cli.naming import JobArgument, job_named
-from quorate.cli.options import CHECKED, CLOCKS, OPERATORS_HELP, TableOptions, whole_number
+from quorate.cli.options import FunctionOptions
 from quorate.cli.prepared import PreparedApp
 
 if TYPE_CHECKING:
@@ -36,23 +36,6 @@ TableFile = Annotated[Path, Parameter(help="A CSV file with a header, or a Parqu
 OneColumn = Annotated[str, Parameter(help="The name of the column.")]
 Features = Annotated[str, Parameter(help="The names of the columns to use, with commas between them.")]
 PublicWeights = Annotated[bool, Parameter(help="Show the weights to the operators, which costs less.")]
-
-
-@Parameter(name="*")
-@dataclass(frozen=True, kw_only=True)
-class FunctionOptions(TableOptions):
-    """The options that each function has."""
-
-    operators: Annotated[str | None, Parameter(group=CHECKED, help=OPERATORS_HELP)] = None
-    allow: Annotated[tuple[str, ...], Parameter(group=CHECKED)] = ()
-    """As for quorate run."""
-    here: Annotated[bool, Parameter(group=CHECKED)] = False
-    """Compute it on this machine with plain numpy. That needs no network and costs nothing."""
-    quote: Annotated[bool, Parameter(group=CLOCKS)] = False
-    """Only show the price, the bytes, the rounds, and who could read your data."""
-    budget: Annotated[int | None, Parameter(group=CLOCKS, converter=whole_number)] = None
-    """The most that may be held for one attempt, in micro-credits."""
-    output: OutputOptions = PLAIN
 
 
 @Parameter(name="*")
@@ -199,7 +182,7 @@ def regression(file: TableFile, *, target: OneColumn, on: Features, options: Fun
 
 @_function("train patients.csv --target readmitted --on age,visits")
 def train(
-    file: TableFile, *, target: OneColumn, on: Features, steps: int = 12, options: FunctionOptions = USUAL
+    file: TableFile, *, target: OneColumn, on: Features, steps: int = 8, options: FunctionOptions = USUAL
 ) -> int:
     """Approximate weights of a logistic regression, for a target of 0 and 1.
 

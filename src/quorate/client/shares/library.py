@@ -19,8 +19,8 @@ from quorate.client.shares.program import program
 from quorate.client.shares.tables import Table, column_of
 from quorate.errors import BadTable, InvalidField
 
-TRAINING_STEPS, TRAINING_STEPS_MAX = 12, 40
-BENDS, SLOPES = np.array([-4, -1.5, 1.5, 4]), np.array([0.068, 0.152, -0.152, -0.068])
+TRAINING_STEPS, TRAINING_STEPS_MAX = 8, 40
+BENDS, SLOPES = np.array([1.5, 4]), np.array([0.152, 0.068])
 """Five straight lines that stay within 0.03 of the sigmoid. Operators can compare, but they cannot divide."""
 INTERCEPT = "(intercept)"
 
@@ -116,9 +116,8 @@ def train(data: Mapping[str, Any], steps: int = TRAINING_STEPS) -> Any:
     rate = 6 / len(x)  # the lines rise by at most 0.22, so each rate below 9 converges
 
     def step(weights: Any) -> Any:
-        lines = qs.relu(qs.rescale(x @ weights, 5)[:, None] - BENDS) @ SLOPES
-        # The lines lie between 0 and 1 anyway. Saying so keeps the proved ranges small.
-        return weights + qs.rescale((y - qs.clip(lines, 0, 1)) @ x * rate, 6)
+        lines = 0.5 + qs.clip(qs.rescale(x @ weights, 4)[:, None], -BENDS, BENDS) @ SLOPES
+        return weights + qs.rescale((y - lines) @ x * rate, 6)
 
     weights = qs.repeat(steps - 1, step, qs.rescale((y - 0.5) @ x * rate, 6))
     return dict(zip(data["names"], data["back"] @ weights, strict=True))
