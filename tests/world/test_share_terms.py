@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 from collections.abc import Callable
 from typing import Any
@@ -12,10 +13,12 @@ from msgspec.structs import replace
 
 pytest.importorskip("numpy", reason="needs the extra [shares]")
 
+from tests.support.long_mode import sample
 from tests.support.share_liars import wrong_result
 from tests.support.values import NO_DEMANDS, made, quorum
 from tests.world.share_jobs import ANSWER, PLAN, THREE, earned, product, state_of
 from tests.world.test_retention import blobs, later, live, restart
+from tests.world.weather import Weather
 from tests.world.world import World, play
 
 from quorate.errors import (
@@ -23,6 +26,7 @@ from quorate.errors import (
     CohortTooLarge,
     ContradictoryOptions,
     InvalidField,
+    MatchTimeout,
     SessionFailed,
 )
 from quorate.execute.parties.process import attempt
@@ -248,6 +252,23 @@ def test_a_member_gets_its_own_part_and_the_node_keeps_all_for_a_month() -> None
         assert check(await client.receipt(job), network=world.town.network).outcome == "valid"
 
     live(story, shares=True)
+
+
+@pytest.mark.parametrize("seed", range(sample(2, in_ci=4)))
+def test_in_bad_weather_a_job_has_the_right_answer_or_none(seed: int) -> None:
+    """The world itself checks the money, and that everything comes to its end."""
+
+    async def story(world: World) -> None:
+        answers = set()
+        for _ in range(6):
+            with contextlib.suppress(SessionFailed, CohortTooLarge, MatchTimeout):
+                job = await world.submit(product())
+                del world.submitted[job]  # the world knows only the answers of its own guests
+                answers.add(await world.result(job))
+        assert answers == {ANSWER}
+
+    weather = Weather(drop_per_mille=50, duplicate_per_mille=50, reorder_per_mille=50, kills_per_minute=30)
+    play(story, seed=seed, weather=weather, providers=5, shares=True)
 
 
 @pytest.fixture(scope="module")
