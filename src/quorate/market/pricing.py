@@ -29,9 +29,9 @@ MEGA_FUEL = 10**6
 def prices_for(core: JobCore, offer: Offer) -> Prices:
     """The prices of an offer for this job: times the factor of each privacy tier that it asks for, rounded up."""
     prices = offer.prices
-    for tier in offer.tiers:
-        if tier.name in core.privacy:
-            raised = (-(-amount * tier.per_mille // 1000) for amount in msgspec.structs.astuple(prices))
+    for factor in offer.tiers:
+        if factor.name in core.privacy:
+            raised = (-(-amount * factor.per_mille // 1000) for amount in msgspec.structs.astuple(prices))
             prices = Prices(*(MicroCredits(min(amount, AMOUNT_MAX)) for amount in raised))
     return prices
 

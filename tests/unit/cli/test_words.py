@@ -124,7 +124,7 @@ def test_a_quote_says_price_eyes_and_odds(town: Town, capsys: pytest.CaptureFixt
         "If 1 of the 4 operators here work together against you",
         "a wrong result is accepted never",
         "no result at all 75 %",
-        "shares not built",
+        "shares available",
         "stark not built",
         "the roster allows 1 round and 1 reserve",
         "micro-credits held until the job is settled",
