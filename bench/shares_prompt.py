@@ -48,7 +48,9 @@ def measured(prompt: Prompt, table: Path, runs: int) -> dict[str, float]:
             printed = prompt.quorate(*words)
             took[name].append(1000 * (time.perf_counter() - began))
             if name in right:
-                np.testing.assert_allclose([float(line.split()[-1]) for line in printed.splitlines()], right[name], 1e-5)
+                np.testing.assert_allclose(
+                    [float(line.split()[-1]) for line in printed.splitlines()], right[name], 1e-5
+                )
     medians = {name: statistics.median(times[WARMING:]) for name, times in took.items()}
     ratios = {f"{name}_ratio": round(medians[name] / medians["private"], 2) for name in right}
     first = {"first_mean_ms": round(took["mean"][0])}

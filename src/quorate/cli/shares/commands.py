@@ -181,9 +181,7 @@ def regression(file: TableFile, *, target: OneColumn, on: Features, options: Fun
 
 
 @_function("train patients.csv --target readmitted --on age,visits")
-def train(
-    file: TableFile, *, target: OneColumn, on: Features, steps: int = 8, options: FunctionOptions = USUAL
-) -> int:
+def train(file: TableFile, *, target: OneColumn, on: Features, steps: int = 8, options: FunctionOptions = USUAL) -> int:
     """Approximate weights of a logistic regression, for a target of 0 and 1.
 
     Parameters

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import codecs
-import contextlib
 import csv
 import io
 import re
@@ -14,14 +13,12 @@ from functools import cached_property
 from itertools import chain, islice
 from typing import Any
 
-import numpy as np
-
+from quorate.client.shares.tables.grids import grid_of
 from quorate.errors import BadTable
 
 SEPARATORS = "\t;|,"
 """If two of them fit a file, the earlier one is meant: a comma also occurs inside numbers."""
 SAMPLE_ROWS, SAMPLE_LETTERS = 50, 1 << 16
-FLOAT_DIGITS = 15
 TOTAL = re.compile(r"(grand |sub-?)?(totals?|sum|summe|gesamt)\W*", re.IGNORECASE)
 NUMBERS = {
     mark: re.compile(
@@ -41,17 +38,32 @@ class Sheet:
     def __init__(self, data: bytes, name: str, decimal: str = "") -> None:
         self._name, self._decimal = name, decimal
         text = _text_of(data, name)
-        hint = re.match(r'"?sep=([^"\n])"?(?=\n)', text)
+        hint = re.match(rf'"?sep=([{SEPARATORS}])"?(?=\n)', text)
         text = text[hint.end() :] if hint else text
         self._separator = hint[1] if hint else _separator_of(text[:SAMPLE_LETTERS], decimal)
-        rows = self._rows_of(text)
-        top = _header_of(rows, name)
-        self.names = [" ".join(cell.split()) for cell in rows[top]]
-        self.rows = self._rows_of_data(rows, top)
-        self._cells = list(chain.from_iterable(rows[number - 1] for number in self.rows))
+        self._text = text.rstrip("\n\x1a")
+        first = list(islice(_reader(self._text[:SAMPLE_LETTERS], self._separator, strict=False), SAMPLE_ROWS))
+        top = _header_of(first, name)
+        self.names = [" ".join(cell.split()) for cell in first[top]]
+        head, _, body = self._text.partition("\n")
+        self._grid = None if top or head.count('"') % 2 else grid_of(body, self._separator, len(self.names))
+        self.rows: Sequence[int]
+        if self._grid:
+            self.rows, last = range(2, 2 + len(self._grid.ends)), body[body.rfind("\n") + 1 :].split(self._separator)
+        else:
+            self.rows = self._rows_of_data(self._all_rows, top)
+            last = self._cells[-len(self.names) :]
+        if TOTAL.fullmatch(next(filter(None, last), "")):
+            said = "the last row is a total, which would count twice"
+            raise BadTable(said, field=f"row {self.rows[-1]} of {name}", fix="remove it")
 
-    def _rows_of(self, text: str) -> list[list[str]]:
-        reader = _reader(text.rstrip("\n\x1a"), self._separator)
+    @cached_property
+    def _cells(self) -> list[str]:
+        return list(chain.from_iterable(self._all_rows[number - 1] for number in self.rows))
+
+    @cached_property
+    def _all_rows(self) -> list[list[str]]:
+        reader = _reader(self._text, self._separator)
         try:
             rows = list(reader)
         except csv.Error as fault:
@@ -73,9 +85,6 @@ class Sheet:
                     raise BadTable(said, field=f"row {number} of {self._name}", fix=fix)
                 row[:] = (row + [""] * width)[:width]
             kept.append(number)
-        if kept and TOTAL.fullmatch(next(filter(None, rows[kept[-1] - 1]), "")):
-            said = "the last row is a total, which would count twice"
-            raise BadTable(said, field=f"row {kept[-1]} of {self._name}", fix="remove it")
         return kept
 
     def cells(self, index: int) -> list[str]:
@@ -83,12 +92,12 @@ class Sheet:
 
     def numbers(self, index: int) -> Any:
         """The numbers of a column. A cell that is no number stays text."""
+        points = self._decimal == "." or (not self._decimal and self._separator == ",")
+        grid = self._grid or grid_of("\n".join(self.cells(index)), "\n", 1)
+        plain = grid.numbers(index if self._grid else 0, points=points) if grid else None
+        if plain is not None and len(plain) == len(self.rows):
+            return plain
         cells = self.cells(index)
-        point = self._decimal == "." or (not self._decimal and self._separator == ",")
-        plain = not "".join(cells).encode().translate(None, b"-0123456789" + b"." * point)
-        if plain and max(map(len, cells)) <= FLOAT_DIGITS:
-            with contextlib.suppress(ValueError):
-                return np.fromiter(map(float, cells), np.float64, len(cells))
         mark = self._decimal or _proved_mark(cells) or self._likely_mark(index)
         return [_number(cell, mark) for cell in cells]
 

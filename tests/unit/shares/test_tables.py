@@ -78,6 +78,20 @@ def test_the_decimal_mark_is_stated_or_shown_by_another_cell(tmp_path: Path) -> 
     assert read(tmp_path, "b\n1,5\n", decimal=",")["b"].values == [1.5]
 
 
+@pytest.mark.parametrize("cell", ["-", ".", "1-2", "--1", "1.2.3", "1 2", '"1\n2"', "1_0", "1:"])
+def test_what_only_looks_like_a_number_is_refused(tmp_path: Path, cell: str) -> None:
+    with pytest.raises(BadTable, match=r"row 3 of t.csv, column b: .* is no number"):
+        read(tmp_path, f"a,b\n1,2\n3,{cell}\n", "b")
+
+
+def test_random_decimals_are_read_exactly(tmp_path: Path) -> None:
+    draw = np.random.default_rng(1)
+    whole = (draw.integers(-(10**12), 10**12, 500) // 10 ** draw.integers(0, 12, 500)).tolist()
+    for first in ("x", '"x"'):
+        text = "a,b\n" + "".join(f"{first},{Decimal(number).scaleb(-4).normalize():f}\n" for number in whole)
+        assert read(tmp_path, text)["b"].integers.tolist() == whole
+
+
 def test_integers_beyond_floats_are_exact(tmp_path: Path) -> None:
     large = [2**63 - 1, -(2**53) - 1]
     assert read(tmp_path, "b\n{}\n{}".format(*large))["b"].integers.tolist() == large
