@@ -12,7 +12,7 @@ from quorate.model.units import KIB, Bytes32, Count, Hash
 MARK_BYTES = 16
 MARKED_ROUNDS_MAX = 900
 """A record has marks of so many rounds, so that it fits into a log."""
-Marks = Annotated[bytes, msgspec.Meta(max_length=MARK_BYTES * MARKED_ROUNDS_MAX)]
+_Marks = Annotated[bytes, msgspec.Meta(max_length=MARK_BYTES * MARKED_ROUNDS_MAX)]
 PartyStage = Literal["queued", "ready", "done", "failed"]
 SessionFault = Literal[
     "", "check", "garbled", "other_plan", "silent", "absent", "stalled", "left", "attempts", "worker"
@@ -48,8 +48,8 @@ class Greeting(Value, frozen=True, tag="greeting"):
 class LineRecord(Part, frozen=True):
     """The first 16 bytes of the digest of each message to and from one peer, round by round."""
 
-    sent: Marks
-    received: Marks
+    sent: _Marks
+    received: _Marks
 
 
 class SessionRecord(Value, frozen=True, tag="session_record"):
