@@ -117,4 +117,5 @@ class WorldEngine:
             votes.append(Extension(vote_address(engine.key), await engine.application.extend_vote(height, block)))
             must(await own.verify_vote(height, block, votes[-1]), "an honest vote is accepted")
         shared.blocks.append(proposal)
-        shared.votes, shared.waiting, shared.evidence = votes, {}, []
+        left = dict.fromkeys(entry for entry in waiting if entry not in entries)
+        shared.votes, shared.waiting, shared.evidence = votes, left, []

@@ -9,9 +9,9 @@ from tests.support.values import made
 from tests.world.clock import START_MS
 from tests.world.guests import ENGINE, LAYERS, SLOTS
 
+from quorate.crypto.coin import public_key
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity
-from quorate.crypto.vrf_proving import public_key
 from quorate.model.job import JobLimits
 from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Joining, Windows
 from quorate.model.offer import Offer, Prices, TierPrice

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 
 import pytest
-from tests.world.genesis import seat_keys
-from tests.world.test_validators import FOUR, private_job, seated
+from tests.unit.ledger.test_beacon import crooked
+from tests.world.genesis import STAKE_MICRO, seat_keys
+from tests.world.test_validators import FOUR, private_job, seated, until
 from tests.world.world import World, play
 
 from quorate.adapters.consensus.cometbft.abci import AbciServer
 from quorate.adapters.consensus.cometbft.files import EngineFiles
 from quorate.adapters.consensus.cometbft.protobuf import _REQUEST
+from quorate.crypto.coin import Holders, public_key
 from quorate.crypto.digests import digest
 from quorate.ledger.beacon import VotedBlock
 from quorate.ledger.council import vote_address
-from quorate.model.consensus import Extension
+from quorate.model.consensus import Extension, Proposal
 
 
 def test_the_beacon_of_a_job_comes_from_the_shares_in_the_votes() -> None:
@@ -26,8 +29,9 @@ def test_the_beacon_of_a_job_comes_from_the_shares_in_the_votes() -> None:
         opened = state.escrows[agreement].opened
         (drawing,) = (block for block in blocks if block.time_ms == opened.time_ms)
         before = blocks[blocks.index(drawing) - 1]
-        voted = VotedBlock(state.network, state.council, 0, before.height, before.hash)
-        assert opened.beacon == digest("beacon", voted.entropy(drawing.entries[0]), agreement)
+        coin = world.computers["v0"].role.application._point.coin
+        voted = VotedBlock(state.network, state.council, 0, coin, (before.height, before.hash))
+        assert opened.beacon == digest("beacon", voted.tossed(drawing.entries[0]).entropy or b"", agreement)
 
     play(story, **FOUR)
 
@@ -35,6 +39,7 @@ def test_the_beacon_of_a_job_comes_from_the_shares_in_the_votes() -> None:
 def test_a_vote_counts_only_with_the_voters_own_share_for_that_block() -> None:
     async def story(world: World) -> None:
         judge, voter = (world.computers[name].role.application for name in ("v0", "v1"))
+        await until(lambda: judge._point.coin.dealings and voter._point.coin.dealings)
         height, address = judge.height + 1, vote_address(seat_keys("v1").vote)
         share = await voter.extend_vote(height, b"block")
         assert await judge.verify_vote(height, b"block", Extension(address, share))
@@ -68,4 +73,29 @@ def test_cometbft_is_told_the_power_of_each_changed_seat(tmp_path: Path, monkeyp
         await seated(world, "v0", "v1", "v3", "v4")
         assert told == {seat_keys("v4").vote: 1_000, seat_keys("v2").vote: 0}
 
+    play(story, **FOUR)
+
+
+def test_a_dealer_of_wrong_shares_loses_its_stake_and_the_draw_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    honest = Holders.deal
+
+    def deal(holders: Holders, seed: bytes) -> bytes:
+        """The first of four seats runs its own software."""
+        cheats = len(holders.keys) == 4 and public_key(seed) == holders.keys[0]
+        return crooked(holders, seed, honest(holders, seed), 2, 3) if cheats else honest(holders, seed)
+
+    async def story(world: World) -> None:
+        cheat, *others = world.money.state.council.first.seats
+        application = world.computers[others[0].operator].role.application
+        job = asyncio.ensure_future(private_job(world))
+        await until(lambda: application._point.accused)
+        assert await application.prepare([b"entry"], [], 1 << 20) == []
+        assert not await application.process(Proposal(0, 0, b"", (b"entry",))), "the entry would be lost"
+        await job
+        await seated(world, *(seat.operator for seat in others))
+        council = world.money.state.council
+        assert (council.banned, council.burnt_micro) == ((cheat.account,), STAKE_MICRO)
+        await private_job(world)
+
+    monkeypatch.setattr(Holders, "deal", deal)
     play(story, **FOUR)

@@ -29,7 +29,7 @@ Scalar = bytes
 
 @cache
 def library() -> Any:
-    """The binding. It is loaded at its first use, because that is slow and only private jobs need it."""
+    """The binding. It is loaded at its first use, because that is slow and only private jobs and validators need it."""
     import rbcl
 
     # Each import of rbcl writes its libsodium, 2.7 MB, to a new temporary file, loads it and leaves the file behind.

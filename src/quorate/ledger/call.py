@@ -91,7 +91,7 @@ def read_transaction(signed: Signed) -> AuthenticatedTx:
 
 class BlockContext(NamedTuple):
     """The block of a transaction. `entropy32` was drawn when the block was made, so nobody knew it before.
-    `offenders` are validators against which the engine has new evidence."""
+    `offenders` are validators against which there is new evidence."""
 
     height: int
     time_ms: int

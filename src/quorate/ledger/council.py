@@ -20,7 +20,7 @@ VALIDATOR = "validator"
 
 class Council(msgspec.Struct, frozen=True):
     """`keys` has everybody who has ever taken a seat, in that order. `chosen` are the validators of the next era, while
-    they lack `endorsements`. `banned` have equivocated, and nobody can spend their stakes, `burnt_micro`."""
+    they lack `endorsements`. `banned` have cheated, and nobody can spend their stakes, `burnt_micro`."""
 
     first: ValidatorSet
     keys: tuple[tuple[NodeId, SeatKeys], ...]

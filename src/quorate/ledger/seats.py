@@ -15,6 +15,7 @@ import msgspec
 
 from quorate.crypto.checkpoints import HANDOVER_DOMAIN, seat_of
 from quorate.crypto.digests import value_digest
+from quorate.crypto.ristretto import check_point
 from quorate.crypto.signing import verify
 from quorate.errors import PeerError
 from quorate.ledger.call import BlockContext, Done, Incoming
@@ -51,6 +52,10 @@ def take_seat(state: State, call: Incoming[TakeSeat]) -> Done:
     seats = _deserved(state)
     refuse_if(any(seat.operator == account.operator for seat in seats), Status.NO_SEAT, "its operator has one")
     refuse_if(len(seats) == LEDGER_KEYS_MAX, Status.NO_SEAT, f"all {LEDGER_KEYS_MAX} are taken")
+    try:
+        check_point(keys.draw, "draw")
+    except PeerError:
+        raise Refusal(Status.WEAK_KEY, "draw") from None
     return Done(_with(state, keys=(*council.keys, (call.signer, keys))))
 
 

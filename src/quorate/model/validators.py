@@ -11,15 +11,16 @@ from quorate.model.codec import Part, Value
 from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.signature import SignatureBytes, Stamp
-from quorate.model.units import LEDGER_KEYS_MAX, Bytes32, Count, Hash, KeyBytes, Micro, Ms, Node, Word
+from quorate.model.units import KIB, LEDGER_KEYS_MAX, MIB, Bytes32, Count, Hash, KeyBytes, Micro, Ms, Node, Word
 
 ERAS_MAX = 4096
 ENTRY_TRANSACTIONS_MAX = 4096
+DRAW_SHARE_BYTES_MAX = 32 * KIB
 _EACH = msgspec.Meta(max_length=LEDGER_KEYS_MAX)
 
 
 class SeatKeys(Part, frozen=True):
-    """The public keys of a validator: its engine votes with `vote`, and `draw` verifies its shares of draws."""
+    """The public keys of a validator: its engine votes with `vote`, and its shares of the coin go to `draw`."""
 
     vote: KeyBytes
     draw: Bytes32
@@ -92,7 +93,8 @@ class Endorse(Value, frozen=True, tag="endorse"):
 
 
 class ValidatorSlashed(Value, frozen=True, tag="validator_slashed"):
-    """Ledger event: `offender` has voted for two blocks at once. Its stake is burnt, and it loses its seat."""
+    """Ledger event: `offender` has voted for two blocks at once, or dealt a wrong share. Its stake is burnt, and it
+    loses its seat."""
 
     network: Hash
     offender: Node
@@ -123,9 +125,11 @@ class BlockEntry(Value, frozen=True, tag="block_entry"):
 
 
 class DrawShares(Value, frozen=True, tag="draw_shares"):
-    """The first entry of a block that draws: a VRF proof over the block before, or no bytes, for each seat."""
+    """The first entry of a block that draws, or makes a coin: what each seat added to its vote for the block before, or
+    no bytes."""
 
-    proofs: Annotated[tuple[Annotated[bytes, msgspec.Meta(max_length=80)], ...], _EACH]
+    size_max = 3 * MIB
+    proofs: Annotated[tuple[Annotated[bytes, msgspec.Meta(max_length=DRAW_SHARE_BYTES_MAX)], ...], _EACH]
 
 
 class AskEngine(Value, frozen=True, tag="ask_engine"):

@@ -1,33 +1,27 @@
-"""Seats, handovers and draws of validators."""
+"""Seats and handovers of validators."""
 
 from __future__ import annotations
 
-from itertools import permutations
 from random import Random
 
 import pytest
 from msgspec.structs import replace
-from tests.support import vrf_prover
 from tests.support.values import made
-from tests.world.genesis import FOUNDER, STAKE_MICRO, draw_seed, genesis_of, seat_keys
+from tests.world.genesis import FOUNDER, STAKE_MICRO, genesis_of, seat_keys
 
-from quorate.crypto import vrf_proving
 from quorate.crypto.batch import sign_bodies
 from quorate.crypto.checkpoints import HANDOVER_DOMAIN, Lineage, faults_tolerated
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
-from quorate.crypto.vrf import verify_vrf
 from quorate.errors import BadSignature, InvalidField
-from quorate.ledger.beacon import VotedBlock
 from quorate.ledger.blocks import next_context, produce
 from quorate.ledger.call import read_transaction
-from quorate.ledger.council import vote_address
 from quorate.ledger.journal import Journal
 from quorate.ledger.seats import reviewed, slash_offenders
 from quorate.ledger.signers import Signers
 from quorate.ledger.state import genesis_state, with_account
 from quorate.model.codec import Value, encode, noun
-from quorate.model.consensus import Extension, Voter
+from quorate.model.consensus import Voter
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.transaction import DepositStake, Register, Remove, TakeStake, TransferCredits
@@ -73,6 +67,7 @@ def test_who_gets_no_seat() -> None:
     assert Ledger().seat(operator="v1") == "no_seat"
     assert Ledger().seat(replace(seat_keys("v4"), vote=b"short")) == "weak_key"
     assert Ledger().seat(replace(seat_keys("v4"), vote=seat_keys("v0").vote)) == "key_shared"
+    assert Ledger().seat(replace(seat_keys("v4"), draw=bytes(32))) == "weak_key"
     assert Ledger().post("v0", TakeSeat(NETWORK, seat_keys("v4"))) == "already_registered"
 
 
@@ -163,33 +158,6 @@ def test_enough_validators_stay_to_hand_over() -> None:
 def test_a_genesis_whose_validators_could_not_work_is_refused(change: dict[str, object]) -> None:
     with pytest.raises(InvalidField):
         genesis_state(replace(GENESIS, **change))
-
-
-def test_a_proposer_of_four_chooses_among_three_draws_and_no_more() -> None:
-    def shares(block: VotedBlock) -> list[Extension]:
-        return [Extension(vote_address(seat_keys(name).vote), block.share(draw_seed(name))) for name in FOUR]
-
-    def draws(block: VotedBlock) -> set[bytes]:
-        return {block.entropy(block.entry(some)) for size in (3, 4) for some in permutations(shares(block), size)}
-
-    block = VotedBlock(NETWORK, genesis_state(GENESIS).council, 0, 7, b"hash")
-    other = block._replace(hash=b"other")
-    assert len(draws(block)) == 3
-    assert draws(block).isdisjoint(draws(other))
-    assert not block.accepts(shares(other)[0])
-    for entry in (block.entry(shares(block)[:2] * 2), other.entry(shares(other))):
-        with pytest.raises(BadSignature, match="two thirds"):
-            block.entropy(entry)
-
-
-def test_the_fast_vrf_equals_the_one_that_has_the_vectors_of_the_rfc() -> None:
-    for seed in map(draw_seed, FOUR):
-        key, proof = vrf_proving.public_key(seed), vrf_proving.prove(seed, b"alpha")
-        assert (key, proof) == (vrf_prover.public_key(seed), vrf_prover.prove(seed, b"alpha"))
-        assert vrf_proving.proved_output(key, b"alpha", proof) == verify_vrf(key, b"alpha", proof) is not None
-    flipped = (proof[:at] + bytes([proof[at] ^ 1]) + proof[at + 1 :] for at in range(len(proof)))
-    assert not any(vrf_proving.proved_output(key, b"alpha", bad) for bad in (b"", bytes(80), *flipped))
-    assert vrf_proving.proved_output(bytes(32), b"alpha", vrf_prover.forge(bytes(32), b"alpha")) is None
 
 
 def test_a_validator_does_not_collect_the_keys_of_strangers() -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 from quorate.adapters.consensus.cometbft.files import KEY_KINDS, EngineFiles, key_kind, public_part
 from quorate.adapters.consensus.cometbft.process import find_engine
 from quorate.adapters.keys import read_secret, write_secret
-from quorate.crypto.vrf_proving import public_key
+from quorate.crypto.coin import public_key
 from quorate.errors import InvalidField
 from quorate.model.validators import SeatKeys
 

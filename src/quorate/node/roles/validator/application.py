@@ -16,7 +16,7 @@ from functools import partial
 from quorate.errors import PeerError
 from quorate.ledger.apply import apply, begin
 from quorate.ledger.ballots import Verify
-from quorate.ledger.beacon import VotedBlock
+from quorate.ledger.beacon import Tossed, VotedBlock
 from quorate.ledger.blocks import Produced, next_context, produce
 from quorate.ledger.call import AuthenticatedTx, BlockContext
 from quorate.ledger.council import VALIDATOR
@@ -24,10 +24,10 @@ from quorate.ledger.entries import EntryReader
 from quorate.ledger.snapshot import packed
 from quorate.model.consensus import Agreed, Extension, Proposal, SnapshotOffer
 from quorate.model.transaction import Register
-from quorate.model.units import CLOCK_SKEW_MS_MAX, DAY_MS, MIB
+from quorate.model.units import CLOCK_SKEW_MS_MAX, DAY_MS, MIB, NodeId
 from quorate.node.complaints import ends_node
 from quorate.node.roles.ledger.keeper import Brought, LedgerKeeper
-from quorate.node.roles.validator.standpoint import Standpoint, agreed_hash, saved_standpoint
+from quorate.node.roles.validator.standpoint import Offered, Standpoint, agreed_hash, saved_standpoint
 from quorate.node.roles.validator.transfer import ArrivingSnapshot, OfferedSnapshots
 from quorate.node.rows import pack, unpack
 from quorate.node.turn import Turn
@@ -78,16 +78,23 @@ class LedgerApplication:
 
     def _voted(self, height: int, block: bytes) -> VotedBlock:
         era = self._point.eras[height > self.height]
-        return VotedBlock(self._node.network, self._keeper.state.council, era, height, block)
+        return VotedBlock(self._node.network, self._keeper.state.council, era, self._point.coin, (height, block))
 
-    def _entropy(self, proposal: Proposal) -> bytes:
-        """Raises PeerError if a block that must draw does not begin with the shares for it."""
+    def _tossed(self, entries: Sequence[bytes]) -> Tossed:
+        """Raises PeerError if a block that must show the votes for the last one does not begin with them."""
         if not self._point.block:
-            return bytes(32)
-        return self._voted(self.height, self._point.block).entropy(b"".join(proposal.entries[:1]))
+            return Tossed(self._point.coin)
+        return self._voted(self.height, self._point.block).tossed(b"".join(entries[:1]))
+
+    def _waits(self, tossed: Tossed) -> bool:
+        """Whether the ledger stands still in this block, because it has to draw first and the coin is not ready."""
+        return self._keeper.state.awaits_block and tossed.entropy is None
 
     async def prepare(self, entries: Sequence[bytes], votes: Sequence[Extension], bytes_max: int) -> list[bytes]:
         shares = [self._voted(self.height, self._point.block).entry(votes)] if self._point.block else []
+        with contextlib.suppress(PeerError):  # with too few votes, the proposal is refused in any case
+            if self._waits(self._tossed(shares)):
+                return shares
         chosen, room = [], min(bytes_max, BLOCK_BYTES_MAX)
         for entry in (*shares, *entries):
             room -= len(entry) + ENTRY_FRAME_BYTES
@@ -99,9 +106,11 @@ class LedgerApplication:
     async def process(self, proposal: Proposal) -> bool:
         """A bad entry is no reason to refuse a block: `finalize` leaves it out."""
         try:
-            self._entropy(proposal)
+            tossed = self._tossed(proposal.entries)
         except PeerError as fault:
             log.warning("the proposal for block %d is refused: %s", proposal.height, fault)
+            return False
+        if self._waits(tossed) and proposal.entries[bool(self._point.block) :]:
             return False
         return sum(map(len, proposal.entries)) <= BLOCK_BYTES_MAX
 
@@ -119,10 +128,26 @@ class LedgerApplication:
         return (await asyncio.shield(self._decided))[0]
 
     async def _finalize(self, decided: Proposal) -> tuple[Agreed, Standpoint, Turn]:
-        keeper, turn, (_, *eras) = self._keeper, Turn(), self._point.eras
+        turn, before, tossed = Turn(), self._point, self._tossed(decided.entries)
+        offered, accused = before.offered, self._accused(decided, tossed)
+        if not self._waits(tossed):
+            context = next_context(self._keeper.state, decided.time_ms, tossed.entropy or bytes(32))
+            offered, accused = await self._apply(decided, context._replace(offenders=accused), turn), ()
+        state, (_, era, next_era) = self._keeper.state, before.eras
+        # If this block has changed the coin, its own votes were made for the old one.
+        votes_count = tossed.coin == before.coin and (state.awaits_block or not tossed.coin.of(era))
+        block = decided.hash if votes_count else b""
+        point = Standpoint(state.digest, (era, next_era, state.council.era), block, offered, tossed.coin, accused)
+        return Agreed(decided.height, agreed_hash(pack(point)), state.council.changes_since(next_era)), point, turn
+
+    async def _apply(self, decided: Proposal, context: BlockContext, turn: Turn) -> Offered:
+        """Returns the newest snapshot for newcomers."""
+        keeper = self._keeper
         day = keeper.state.time_ms // DAY_MS
+        for offender in context.offenders:
+            log.warning("validator %s has voted twice or dealt a wrong share, and loses its stake", offender.hex()[:8])
         brought = self._brought(decided.entries[bool(self._point.block) :])
-        produced = self._produce(brought, self._context(decided), turn)
+        produced = self._produce(brought, context, turn)
         keeper.record(produced, brought.transactions, brought, turn)
         if decided.time_ms < self._node.ports.clock.now_ms() - 2 * CLOCK_SKEW_MS_MAX:
             turn.later.clear()  # this node catches up, and nobody waits for these answers
@@ -130,17 +155,12 @@ class LedgerApplication:
         if state.time_ms // DAY_MS > day or _admits_validator(produced, brought):
             content = await asyncio.to_thread(packed, keeper.state_to_pack(), keeper.journal.edge())
             offered = await self._offered.write(decided.height, state.time_ms, content, turn.rows)
-        block = decided.hash if state.awaits_block else b""
-        point = Standpoint(state.digest, (eras[0], eras[1], state.council.era), block, offered)
-        return Agreed(decided.height, agreed_hash(pack(point)), state.council.changes_since(eras[1])), point, turn
+        return offered
 
-    def _context(self, decided: Proposal) -> BlockContext:
-        state = self._keeper.state
-        accused = set(filter(None, map(state.council.account_at, decided.offenders)))
-        offenders = tuple(sorted(accused.difference(state.council.banned)))
-        for offender in offenders:
-            log.warning("validator %s has voted twice, and loses its stake", offender.hex()[:8])
-        return next_context(state, decided.time_ms, self._entropy(decided))._replace(offenders=offenders)
+    def _accused(self, decided: Proposal, tossed: Tossed) -> tuple[NodeId, ...]:
+        council = self._keeper.state.council
+        accused = {*filter(None, map(council.account_at, decided.offenders)), *tossed.cheats, *self._point.accused}
+        return tuple(sorted(accused.difference(council.banned)))
 
     def _brought(self, entries: Sequence[bytes]) -> Brought:
         brought = Brought([], {}, defaultdict(set))

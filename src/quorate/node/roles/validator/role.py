@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from functools import partial
 
 from quorate.crypto.checkpoints import HANDOVER_DOMAIN
+from quorate.crypto.coin import public_key
 from quorate.crypto.digests import value_digest
-from quorate.crypto.vrf_proving import public_key
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.ledger.blocks import Overdue, Produced
 from quorate.ledger.call import AuthenticatedTx, read_transaction

@@ -5,7 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from quorate.crypto.digests import digest
-from quorate.model.units import Digest
+from quorate.ledger.beacon import DealtCoin
+from quorate.model.units import Digest, NodeId
 from quorate.node.rows import pack, unpack
 from quorate.ports import Row, Store
 
@@ -23,13 +24,15 @@ class Offered(msgspec.Struct, frozen=True):
 
 class Standpoint(msgspec.Struct, frozen=True):
     """`ledger` is the running digest of the ledger. `eras` vote for this block and the next two. `block` is the hash of
-    this block if the next one draws. The height is left out, so that an empty block changes nothing and the engine
-    can rest."""
+    this block if the next one must show its votes. `accused` are slashed when the ledger goes on. The height is left
+    out, so that an empty block changes nothing and the engine can rest."""
 
     ledger: bytes
     eras: tuple[int, int, int] = (0, 0, 0)
     block: bytes = b""
     offered: Offered = Offered()
+    coin: DealtCoin = DealtCoin()
+    accused: tuple[NodeId, ...] = ()
 
     def row(self, height: int) -> Row:
         return Row(*_ROW, height.to_bytes(8, "big") + pack(self))
