@@ -23,7 +23,7 @@ from _network import ROOT, descendants, drained_s, network, processor_s, quorum_
 import quorate
 from quorate.adapters.consensus.cometbft.files import EngineFiles
 from quorate.adapters.consensus.cometbft.process import VERSIONS
-from quorate.adapters.consensus.cometbft.rpc import result_of
+from quorate.adapters.consensus.cometbft.rpc import give_entry
 from quorate.adapters.keys import read_secret
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
@@ -92,7 +92,7 @@ def transactions_per_s(sites: Path) -> float:
 
     async def send() -> None:
         for number, entry in enumerate(entries):
-            await result_of(engines[number % 3], "broadcast_tx_async", {"tx": entry})
+            await give_entry(engines[number % 3], entry)
 
     with quorate.connect(sites / "a") as client:
         total = client.account("node").balance_micro + len(entries) * TOGETHER

@@ -91,7 +91,8 @@ def scalar_times(left: Scalar, right: Scalar) -> Scalar:
 
 def check_point(point: bytes, field: str) -> None:
     """Raises BadCommitment unless `point` is the canonical encoding of a point other than the identity."""
-    if len(point) != POINT_BYTES or point == IDENTITY or not library().crypto_core_ristretto255_is_valid_point(point):
+    has_form = len(point) == POINT_BYTES and point[-1] < 128  # this libsodium ignores the highest bit
+    if not has_form or point == IDENTITY or not library().crypto_core_ristretto255_is_valid_point(point):
         raise BadCommitment("not a point of ristretto255, or the identity", field=field, evidence=point[:POINT_BYTES])
 
 

@@ -115,6 +115,12 @@ def test_a_wrong_share_convicts_its_dealer_and_nobody_can_frame_an_honest_one() 
     assert not accepts(block, 3, votes[2])
 
 
+def test_a_point_has_one_form() -> None:
+    """With a second form of the common secret, a holder would unmask nonsense, and so convict an honest dealer."""
+    with pytest.raises(PeerError):
+        ristretto.check_point(GENERATOR[:-1] + bytes([GENERATOR[-1] | 128]), "point")
+
+
 @pytest.mark.parametrize("word", [0, 1])
 def test_a_dealer_cannot_use_a_point_of_another(word: int) -> None:
     holders, (own, other, *_) = voted(EQUAL).holders, shares(voted(EQUAL))

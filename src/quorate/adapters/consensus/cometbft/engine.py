@@ -20,7 +20,7 @@ from quorate.adapters.consensus.cometbft.abci import AbciServer
 from quorate.adapters.consensus.cometbft.files import EngineFiles, key_address, key_kind, public_part
 from quorate.adapters.consensus.cometbft.introductions import Introduction, Introductions
 from quorate.adapters.consensus.cometbft.process import EngineProcess, find_engine
-from quorate.adapters.consensus.cometbft.rpc import HeaderQuestion, call_engine, has_result, relay, result_of
+from quorate.adapters.consensus.cometbft.rpc import HeaderQuestion, call_engine, give_entry, has_result, relay, result_of
 from quorate.adapters.consensus.cometbft.settings import EngineSettings, TrustedBlock, write_settings
 from quorate.adapters.files import replace_file
 from quorate.errors import WorldError
@@ -120,7 +120,7 @@ class CometEngine:
             entry = await self._waiting.get()
             self._waiting_bytes -= len(entry)
             try:
-                await call_engine(self._files.rpc, "broadcast_tx_async", {"tx": entry})
+                await give_entry(self._files.rpc, entry)
             except WorldError:  # the engine is still starting
                 self.broadcast(entry)
                 await asyncio.sleep(LOOK_S)

@@ -18,6 +18,8 @@ _REPORTED = {"ed25519": ("0.38.",), "ml_dsa_65": ("0.39.", "0.40.")}  # 0.40.0 c
 PACKAGE = "github.com/cometbft/cometbft/cmd/cometbft"
 LOG_BYTES_MAX = 1 << 20
 STOP_S = 3.0
+_ENVIRONMENT = {"GOMAXPROCS": "1"}
+"""The ledger has one thread, so the engine gains nothing from more. They would only wake each other."""
 # A fork of the node must run no Python, because the node has threads. So a new Python asks the kernel for SIGKILL at
 # the end of its parent (PR_SET_PDEATHSIG), and then becomes the engine.
 _LAUNCHER = """import ctypes, os, sys
@@ -66,7 +68,7 @@ class EngineProcess:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             cwd=home,
-            env={},  # variables would override its configuration
+            env=_ENVIRONMENT,  # other variables would override its configuration
             start_new_session=True,
         )
         return cls(child, log)

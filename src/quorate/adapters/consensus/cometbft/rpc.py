@@ -40,12 +40,23 @@ def has_result(answer: bytes) -> bool:
 async def call_engine(socket: Path, method: str, params: object = None, number: int = 0) -> bytes:
     """The engine's answer as JSON. Raises WorldError if there is none."""
     body = msgspec.json.encode({"jsonrpc": "2.0", "id": number, "method": method, "params": params or {}})
+    return await _post(socket, method, b"POST / HTTP/1.0", body)
+
+
+async def give_entry(socket: Path, entry: bytes) -> None:
+    """Raises WorldError if the engine does not answer. The entry goes as a form, because the engine reads JSON several
+    times over, which took a quarter of its processor time."""
+    head = b"POST /broadcast_tx_async HTTP/1.0\r\nContent-Type: application/x-www-form-urlencoded"
+    await _post(socket, "broadcast_tx_async", head, b"tx=0x" + entry.hex().encode())
+
+
+async def _post(socket: Path, method: str, head: bytes, body: bytes) -> bytes:
     try:
         async with asyncio.timeout(CALL_S):
             reader, writer = await asyncio.open_unix_connection(socket)
             with contextlib.closing(writer):
                 # In HTTP/1.0 the answer ends with the connection.
-                writer.write(b"POST / HTTP/1.0\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
+                writer.write(b"%b\r\nContent-Length: %d\r\n\r\n%b" % (head, len(body), body))
                 return (await reader.read()).partition(b"\r\n\r\n")[2]
     except OSError as fault:
         raise WorldError(f"no answer to {method}: {fault.strerror or 'timed out'}", field="cometbft") from None

@@ -66,7 +66,7 @@ _USUAL: dict[str, object] = {
     "log_level": "p2p:info,statesync:info,*:error",
     "filter_peers": True,
     "rpc.unsafe": True,  # for dial_peers; only the owner of the node reaches the socket
-    "rpc.max_body_bytes": 8 * MIB,
+    "rpc.max_body_bytes": 9 * MIB,  # the largest entry, in hex
     "p2p.pex": False,
     "p2p.addr_book_strict": False,
     "p2p.allow_duplicate_ip": True,
