@@ -1,8 +1,8 @@
 """The connections of each node, as a network grows from 5 to 500 members, without hubs and with one hub for 50 members.
 
 These are plain Zenoh sessions over TLS with the settings of nodes, in one process. Each member also sends one frame to
-the next, to show that the links are enough. Without hubs, 50 sessions that all dial at once stall in one process,
-so that line is measured up to 20. Two peers that dial each other may keep two links; they count as one connection.
+the next, to show that the links are enough. Without hubs the line is measured up to 50 members, whose 1,225 connections
+share this process. Two peers that dial each other may keep two links; they count as one connection.
 The plot goes to `connections.svg` beside this file.
 """
 
@@ -32,7 +32,7 @@ from quorate.crypto.credentials import Authority, Lifetime, TlsKey
 from quorate.model.units import DAY_MS, Millis, NodeId
 
 SIZES = (5, 10, 20, 50, 100, 200, 500)
-DIRECT_MAX, MEMBERS_A_HUB = 20, 50
+DIRECT_MAX, MEMBERS_A_HUB = 50, 50
 NETWORK = bytes(32)
 PATIENCE_S = 90
 Sessions = dict[NodeId, list[zenoh.Session]]
@@ -61,7 +61,8 @@ def opened(options: dict[str, str]) -> zenoh.Session:
 def listening(
     members: list[MeshSettings], options: Callable[[MeshSettings], dict[str, str]]
 ) -> tuple[Sessions, dict[NodeId, str]]:
-    """Each is told only of the first two, as by a founder."""
+    """Each is told only of the first two, as by a founder. Each joins when the one before has its links: all sessions
+    share the threads of one process, so a thousand handshakes at once would time out."""
     sessions: Sessions = {}
     addresses: dict[NodeId, str] = {}
     everybody = frozenset(member.node for member in members)
@@ -70,6 +71,11 @@ def listening(
             listen = f"127.0.0.2:{free.getsockname()[1]}"
         settings = dataclasses.replace(member, listen=listen, connect=tuple(addresses.values())[:2], members=everybody)
         sessions[member.node], addresses[member.node] = [opened(options(settings))], listen
+        deadline = time.monotonic() + PATIENCE_S
+        while len(sessions[member.node][0].info.transports()) < len(sessions) - 1:
+            if time.monotonic() > deadline:
+                raise SystemExit(f"member {len(sessions)} did not meet all others")
+            time.sleep(0.02)
     return sessions, addresses
 
 

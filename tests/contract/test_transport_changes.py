@@ -140,6 +140,18 @@ async def test_peers_find_each_other_again_without_the_founder(opened: Opened, t
         await until(lambda: opened[1].sessions_opened > 1)
 
 
+@pytest.mark.parametrize("kind", [ZenohMesh, HubMesh])
+async def test_nodes_that_all_start_again_meet_without_the_founder(opened: Opened, tmp_path: Path, kind: type) -> None:
+    mesh = kind(tmp_path)
+    for numbers in ((*HUBS, 0), (HUBS[1], 0)):
+        for number in numbers:
+            book = tmp_path / f"addresses-{number}"
+            await enter(opened, mesh, number, connect=(mesh.endpoints[HUBS[0]],), addresses_path=book)
+        await until(lambda: node(HUBS[1]) in opened[-1].peers() and node(0) in opened[-2].peers(), 90)
+        for transport in opened:
+            await transport.close()
+
+
 @pytest.mark.parametrize("host", ["[::1]", "localhost", "127.0.0.2"])
 async def test_an_address_may_be_ipv6_or_a_name(opened: Opened, tmp_path: Path, host: str) -> None:
     try:

@@ -85,6 +85,7 @@ def _ports(config: NodeConfig, genesis: Genesis, identity: Identity) -> Ports:
         members=frozenset({node}),  # the node names the others before it starts the transport
         identity=identity if genesis.hubs else None,
         hub=config.hub,
+        addresses_path=folder / "addresses.json",
         wire_log_path=folder / "wire.log" if config.wire_log else None,
     )
     copies = None

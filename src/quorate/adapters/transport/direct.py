@@ -27,18 +27,20 @@ _REST_S, _REST_S_A_MEMBER = 0.5, 0.05
 _TOKENS_MAX = 8
 REDIAL_S = 600.0
 """One member's absence reopens the session only once in this time. It can name a new address whenever it likes."""
+MEET_S = 30.0
+"""If a new member is not seen in this time, the one dial may have failed. One more session repeats it."""
 
 
 class DirectRoutes(Routes):
     def __init__(self, settings: MeshSettings, above: Above) -> None:
         super().__init__(settings, above, linger_s=0.0)
         self._tokens: dict[NodeId, set[str]] = {}
-        self._addresses: dict[NodeId, Endpoint] = {}
         self._is_local = settings.listen.startswith(("127.", "[::1]"))
         """Only the buffers of loopback are so large that the event loop may send by itself."""
         self._dialled: set[str] = set()
         self._missed_at: dict[NodeId, float] = {}
         self._redial_at: dict[NodeId, float] = {}
+        self._awaited: dict[NodeId, float] = {}
         self._stale, self._vague = asyncio.Event(), asyncio.Event()
 
     async def start(self) -> None:
@@ -71,7 +73,6 @@ class DirectRoutes(Routes):
             self.attendance.excuse([node])
         elif word == BYE:
             self.attendance.forget(node)
-            self._addresses.pop(node, None)
         elif len(words) < _TOKENS_MAX:
             words.add(word)
             self._seen(node, word)
@@ -79,6 +80,7 @@ class DirectRoutes(Routes):
     def _seen(self, node: NodeId, word: str) -> None:
         self.attendance.seen(node, word.partition("_")[0])
         self._missed_at.pop(node, None)
+        self._awaited.pop(node, None)
         if self._stale.is_set():
             self.attendance.excuse([node])
         with contextlib.suppress(InvalidField):  # it only dials out
@@ -88,8 +90,8 @@ class DirectRoutes(Routes):
         self._above.reached(node)
 
     def set_members(self, members: frozenset[NodeId]) -> None:
+        self._awaited |= dict.fromkeys(members - self.settings.members, time.monotonic() + MEET_S)
         super().set_members(members)
-        self._addresses = {node: address for node, address in self._addresses.items() if self.admits(node)}
         self.attendance.excuse(members)
         self.renew()
 
@@ -98,6 +100,10 @@ class DirectRoutes(Routes):
 
     def tick(self, silent_s: Mapping[NodeId, float]) -> None:
         now = time.monotonic()
+        for node in [node for node, until in self._awaited.items() if now > until]:
+            del self._awaited[node]
+            if self.admits(node):
+                self.renew()
         self._redial_at = {node: at for node, at in self._redial_at.items() if at > now}
         for node in {node for node, at in self._missed_at.items() if now > at + RETURN_S}.difference(self._redial_at):
             del self._missed_at[node]
@@ -112,7 +118,7 @@ class DirectRoutes(Routes):
 
     def _options(self) -> dict[str, str]:
         self._stale.clear()
-        learned = {str(address) for address in self._addresses.values() if not address.is_wildcard}
+        learned = self._dialable().values()
         self._dialled = {*learned, *self.settings.connect}
         return peer_options(self.settings, learned)
 

@@ -19,7 +19,6 @@ from quorate.adapters.transport.session_options import hub_options, spoke_option
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity
 from quorate.errors import QuorateError
-from quorate.model.endpoints import parse_endpoint
 from quorate.model.units import NodeId
 
 _LOG = logging.getLogger(__name__)
@@ -66,7 +65,7 @@ class HubRoutes(RelayedRoutes):
 
     def _options(self) -> dict[str, str]:
         self._stale, self._banned = False, self._overdue()
-        return hub_options(self.settings, _dialable(self._hubs).values(), self._banned)
+        return hub_options(self.settings, self._dialable().values(), self._banned)
 
     async def _guard(self) -> None:
         while True:
@@ -141,7 +140,7 @@ class SpokeRoutes(RelayedRoutes):
 
     def _best(self) -> list[str]:
         now = time.monotonic()
-        alive = {node: address for node, address in _dialable(self._hubs).items() if node in self.attendance}
+        alive = {node: address for node, address in self._dialable().items() if node in self.attendance}
         # A hub that listens on all of its addresses is known only by the one under which it was dialled.
         alive |= {node: address for address, node in self._found.items() if node in self.attendance}
         usable = {node: hub for node, hub in alive.items() if now > self._failed_at.get(hub, -inf) + _SHUN_S}
@@ -149,7 +148,7 @@ class SpokeRoutes(RelayedRoutes):
 
     def _next_address(self, side: int) -> str | None:
         """The best free hub, or else the address that has not failed for the longest time."""
-        known = [*ranked_hubs(self.settings.node, _dialable(self._hubs)), *self.settings.connect]
+        known = [*ranked_hubs(self.settings.node, self._dialable()), *self.settings.connect]
         known.sort(key=lambda address: self._failed_at.get(address, -inf))
         return next(
             (one for one in (*self._best(), *known) if self._is_due(one) and not self._is_taken(side, one)), None
@@ -162,7 +161,3 @@ class SpokeRoutes(RelayedRoutes):
     def _is_taken(self, side: int, address: str) -> bool:
         other = self._using.get(1 - side, "")
         return self._found.get(address, address) == self._found.get(other, other)
-
-
-def _dialable(hubs: Mapping[NodeId, str]) -> dict[NodeId, str]:
-    return {node: address for node, address in hubs.items() if not parse_endpoint(address, "hub").is_wildcard}

@@ -39,6 +39,8 @@ class MeshSettings:
     identity: Identity | None = None
     """Given in a network with hubs, and only there: it signs the keys that prove the sender of a letter."""
     hub: bool = False
+    addresses_path: Path | None = None
+    """Where the node keeps the addresses that it learns."""
     wire_log_path: Path | None = None
     """For tests: every payload is also written to this file, with its length in four bytes before it."""
 

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 from quorate.adapters.transport.attendance import RETURN_S
+from quorate.adapters.transport.grants import Grants
 from quorate.adapters.transport.key_names import PAUSE, Channel
 from quorate.adapters.transport.lane import Lane
 from quorate.adapters.transport.limits import MEMBERS_MAX
@@ -62,11 +63,11 @@ class RelayedRoutes(Routes):
         super().__init__(settings, above, _LINGER_S)
         note = f"{self._run} {settings.listen if settings.hub else ''}"
         self._keys = PairKeys(identity, settings.network, note.encode(), os.urandom)
+        self._grants = Grants(self._keys)
         self._peers: dict[NodeId, _Peer] = {}
         """Also those who are no members yet: their tokens may come before the ledger's word."""
         self._early: OrderedDict[NodeId, None] = OrderedDict()
         """The latest names that had a token while they were no members."""
-        self._hubs: dict[NodeId, str] = {}
         self._asks_left = _ASKS_A_TICK
 
     def put(self, peer: NodeId, channel: Channel, frame: bytes) -> None:
@@ -102,7 +103,7 @@ class RelayedRoutes(Routes):
             self.refused += 1
 
     def _asked(self, node: NodeId, ask: bytes) -> None:
-        grant, note = self._keys.grant(node, ask)
+        grant, note = self._grants.answer(node, ask)
         peer = self._peers.setdefault(node, _Peer())
         if peer.has_asked:
             peer.way = None  # it may ask again because this node's frames do not arrive
@@ -115,9 +116,9 @@ class RelayedRoutes(Routes):
         peer = self._peers.setdefault(node, _Peer())
         peer.run, address = _read(note)
         peer.ask_at, peer.ask_again_s, peer.granted_at = inf, _ASK_AGAIN_S_MIN, time.monotonic()
-        self._hubs.pop(node, None)
+        self._addresses.pop(node, None)
         with contextlib.suppress(InvalidField):  # it is no hub
-            self._hubs[node] = str(parse_endpoint(address, "hub"))
+            self._addresses[node] = parse_endpoint(address, "hub")
         if peer.tokens:
             self.attendance.seen(node, peer.run)
             self._above.reached(node)
@@ -139,7 +140,7 @@ class RelayedRoutes(Routes):
 
     def token(self, session: Session, node: NodeId, word: str, is_up: bool) -> None:
         if word == PAUSE and is_up:
-            self.attendance.excuse(self.settings.members if node in self._hubs else [node])
+            self.attendance.excuse(self.settings.members if node in self._addresses else [node])
         if not word.endswith(tuple(f"_{side}" for side in SIDES)):
             return
         if node not in self.settings.members:
@@ -169,7 +170,7 @@ class RelayedRoutes(Routes):
     def _closed(self, node: NodeId, way: _Way) -> None:
         peer = self._peers[node]
         del peer.tokens[way]
-        if node in self._hubs:
+        if node in self._addresses:
             self.attendance.excuse(self.settings.members - {node})
         if not peer.tokens:
             self.attendance.lost(node)
@@ -183,13 +184,14 @@ class RelayedRoutes(Routes):
 
     def set_members(self, members: frozenset[NodeId]) -> None:
         super().set_members(members)
-        self._hubs = {node: address for node, address in self._hubs.items() if self.admits(node)}
         for node, peer in self._peers.items():
             if not self.admits(node):
                 peer.run, peer.ask_at = "", -inf
+                self._grants.forget(node)
 
     def tick(self, silent_s: Mapping[NodeId, float]) -> None:
         now, self._asks_left = time.monotonic(), _ASKS_A_TICK
+        self._grants.tick()
         for node, peer in list(self._peers.items()):
             silence_s = min(silent_s.get(node, 0.0), now - peer.granted_at)
             if silence_s > RETURN_S:

@@ -11,6 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Mapping
 from typing import NamedTuple
 
+from quorate.adapters.transport.address_book import AddressBook
 from quorate.adapters.transport.attendance import Attendance
 from quorate.adapters.transport.key_names import BYE, PAUSE, Channel, KeyNames
 from quorate.adapters.transport.mesh_settings import MeshSettings
@@ -21,6 +22,7 @@ from quorate.model.units import NodeId
 _LOG = logging.getLogger(__name__)
 _CLOSE_PATIENCE_S, _PAUSE_PATIENCE_S = 2.0, 0.5
 _RETRY_S_MIN, _RETRY_S_MAX = 0.05, 2.0
+_SAVE_S = 1.0
 
 
 class Above(NamedTuple):
@@ -41,6 +43,9 @@ class Routes(ABC):
         self._run = secrets.token_hex(8)
         self._sessions: dict[int, Session] = {}
         self._tasks: list[asyncio.Task[None]] = []
+        self._book = AddressBook(settings)
+        self._addresses = {node: address for node, address in self._book.load().items() if self.admits(node)}
+        """Where members listen. In a mesh with hubs, only hubs do."""
 
     @abstractmethod
     async def start(self) -> None: ...
@@ -71,6 +76,15 @@ class Routes(ABC):
         for node in before:
             if not self.admits(node):
                 self.attendance.forget(node)
+                self._addresses.pop(node, None)
+
+    async def keep_addresses(self) -> None:
+        while True:
+            await asyncio.sleep(_SAVE_S)
+            await self._book.save(self._addresses)
+
+    def _dialable(self) -> dict[NodeId, str]:
+        return {node: str(address) for node, address in self._addresses.items() if not address.is_wildcard}
 
     def admits(self, node: NodeId) -> bool:
         own, members = self.settings.node, self.settings.members
@@ -90,7 +104,7 @@ class Routes(ABC):
             task.cancel()
         sessions, self._sessions = self._sessions, {}
         closing = (session.close(BYE, _CLOSE_PATIENCE_S) for session in sessions.values())
-        await asyncio.gather(*self._tasks, *closing, return_exceptions=True)
+        await asyncio.gather(*self._tasks, *closing, self._book.save(self._addresses), return_exceptions=True)
 
     async def _open(self, side: int, options: Mapping[str, str], detail: str) -> None:
         """The token has the run, a number that tells the sessions of one run apart, and `detail`."""

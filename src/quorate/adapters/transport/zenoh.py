@@ -141,6 +141,7 @@ class _Post:
     async def start(self) -> None:
         await self.routes.start()
         self.routes.spawn(self._ticks())
+        self.routes.spawn(self.routes.keep_addresses())
 
     def send(self, channel: Channel, peer: NodeId, message: bytes) -> None:
         if peer == self._node:

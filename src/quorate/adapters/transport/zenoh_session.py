@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import re
 import threading
 import time
@@ -32,6 +33,10 @@ _SOURCE_PLACE = re.compile(r" at \S+\.rs:\d+\.?")
 """The place in Zenoh's source code in its error texts. It is removed, because it does not help a user."""
 
 _T = TypeVar("_T")
+
+# If a link breaks while a put waits for room, Zenoh holds a thread of its pool `net` until that put gives up, 30 s at
+# most. By default the pool has one thread, and the process would dial nobody meanwhile. Zenoh reads this once.
+os.environ.setdefault("ZENOH_RUNTIME", "(net: (worker_threads: 4))")
 
 
 class Listener(Protocol):

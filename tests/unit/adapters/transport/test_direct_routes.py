@@ -1,13 +1,15 @@
-"""When a mesh without hubs opens its session again."""
+"""When a mesh without hubs opens its session again, and whom it dials."""
 
 from __future__ import annotations
 
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from tests.support.meshes import NETWORK_ID, node
+from tests.support.meshes import NETWORK_ID, node, nodes
 
 from quorate.adapters.transport import direct
+from quorate.adapters.transport.address_book import AddressBook
 from quorate.adapters.transport.attendance import RETURN_S
 from quorate.adapters.transport.mesh_settings import MeshSettings
 
@@ -27,3 +29,31 @@ def test_a_member_with_ever_new_addresses_seldom_reopens_the_session(monkeypatch
     now += 600
     routes.tick({})
     assert renew.call_count == 2, "its last address is still dialled"
+
+
+@pytest.mark.parametrize("is_seen", [False, True])
+def test_a_newcomer_that_is_not_seen_is_dialled_once_more(monkeypatch: pytest.MonkeyPatch, is_seen: bool) -> None:
+    clock = Mock(return_value=0.0)
+    monkeypatch.setattr(direct, "time", Mock(monotonic=clock))
+    routes = direct.DirectRoutes(MeshSettings(NETWORK_ID, node(0), "", Mock(), members=nodes(0, 2)), Mock())
+    routes.set_members(nodes(0, 1, 2))
+    if is_seen:
+        routes.token(Mock(), node(1), "run_1_", True)
+    for now, reopens in ((29, False), (31, not is_seen), (9_999, False)):
+        routes._stale.clear()
+        clock.return_value = now
+        routes.tick({})
+        assert routes._stale.is_set() is reopens
+
+
+@pytest.mark.parametrize("damaged", [b"", b"[]", b'{"\xff": ""}', b'{"%b": "host:1#option"}' % (b"ab" * 32)])
+async def test_a_damaged_address_book_is_written_anew(tmp_path: Path, damaged: bytes) -> None:
+    (tmp_path / "book").write_bytes(damaged)
+    settings = MeshSettings(NETWORK_ID, node(0), "", Mock(), members=nodes(0, 1, 2), addresses_path=tmp_path / "book")
+    assert AddressBook(settings).load() == {}
+    routes = direct.DirectRoutes(settings, Mock())
+    for number in (1, 2, 3):
+        routes.token(Mock(), node(number), f"run_1_10.0.0.{number}:7700", True)
+    routes.set_members(nodes(0, 1))
+    await routes.close()
+    assert AddressBook(settings).load() == {node(1): ("10.0.0.1", 7700)}, "neither a stranger nor a former member"

@@ -1,0 +1,57 @@
+"""The addresses that a node has learned, in a file. With them it finds its peers at a start while the founder is away.
+
+They only say where to dial: certificates decide who answers. So a file that is lost or damaged stops nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Mapping
+
+import msgspec
+
+from quorate.adapters.files import replace_file
+from quorate.adapters.transport.key_names import node_named
+from quorate.adapters.transport.mesh_settings import MeshSettings
+from quorate.errors import QuorateError
+from quorate.model.endpoints import Endpoint, parse_endpoint
+from quorate.model.units import NodeId
+
+_LOG = logging.getLogger(__name__)
+
+
+class AddressBook:
+    def __init__(self, settings: MeshSettings) -> None:
+        self._path, self._given = settings.addresses_path, frozenset(settings.connect)
+        self._saved: dict[NodeId, Endpoint] = {}
+        self._writing: asyncio.Future[None] | None = None
+        self._has_failed = False
+
+    def load(self) -> dict[NodeId, Endpoint]:
+        try:
+            if self._path and self._path.exists():
+                rows = msgspec.json.decode(self._path.read_bytes(), type=dict[str, str]).items()
+                self._saved = {node: parse_endpoint(at, "address") for name, at in rows if (node := node_named(name))}
+        except (OSError, ValueError, msgspec.MsgspecError, QuorateError) as fault:
+            _LOG.warning("%s is ignored: %s", self._path, fault)
+        return dict(self._saved)
+
+    async def save(self, addresses: Mapping[NodeId, Endpoint]) -> None:
+        """Writes only news. The settings of a local network name everybody, so it never writes."""
+        if self._writing:
+            await asyncio.shield(self._writing)
+        learned = {node: at for node, at in addresses.items() if not at.is_wildcard and str(at) not in self._given}
+        if self._path and learned != self._saved:
+            self._writing = asyncio.get_running_loop().run_in_executor(None, self._write, learned)
+            await asyncio.shield(self._writing)
+
+    def _write(self, learned: dict[NodeId, Endpoint]) -> None:
+        assert self._path is not None
+        try:
+            replace_file(self._path, msgspec.json.encode({node.hex(): str(at) for node, at in learned.items()}))
+            self._saved, self._has_failed = learned, False
+        except QuorateError as fault:
+            if not self._has_failed:
+                _LOG.warning("the addresses of peers are not saved yet: %s", fault)
+            self._has_failed = True
