@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import signal
 import socket
 import ssl
 from collections.abc import AsyncIterator, Callable
@@ -150,6 +151,24 @@ async def test_nodes_that_all_start_again_meet_without_the_founder(opened: Opene
         await until(lambda: node(HUBS[1]) in opened[-1].peers() and node(0) in opened[-2].peers(), 90)
         for transport in opened:
             await transport.close()
+
+
+async def test_a_broken_link_with_full_buffers_does_not_silence_the_others(
+    opened: Opened, processes: list[Process], tmp_path: Path
+) -> None:
+    """Zenoh ends the link after 10 s. The put waits for 20 s more, and letters to others must not wait with it."""
+    mesh = ZenohMesh(tmp_path)
+    processes.append(Process(mesh, 2, tmp_path, connect=()))
+    _, second = await enter(opened, mesh, 0, 1)
+    await until(lambda: opened[0].peers() == nodes(1, 2))
+    processes[0].process.send_signal(signal.SIGSTOP)
+    for _ in range(300):
+        await opened[0].send(node(2), bytes(100_000))
+    await until_linked(opened[0], nodes(1))
+    for count in range(5):
+        await asyncio.sleep(0.1)
+        await opened[0].send(node(1), b"letter")
+        await until(lambda count=count: len(second.messages) > count, 15)
 
 
 @pytest.mark.parametrize("host", ["[::1]", "localhost", "127.0.0.2"])

@@ -34,9 +34,9 @@ _SOURCE_PLACE = re.compile(r" at \S+\.rs:\d+\.?")
 
 _T = TypeVar("_T")
 
-# If a link breaks while a put waits for room, Zenoh holds a thread of its pool `net` until that put gives up, 30 s at
-# most. By default the pool has one thread, and the process would dial nobody meanwhile. Zenoh reads this once.
-os.environ.setdefault("ZENOH_RUNTIME", "(net: (worker_threads: 4))")
+# If a link breaks while a put waits for room, Zenoh holds a thread of its pool `tx` until that put gives up, 30 s at
+# most. By default the pool has one thread, and the process would send to nobody meanwhile. Zenoh reads this once.
+os.environ.setdefault("ZENOH_RUNTIME", "(tx: (worker_threads: 8))")
 
 
 class Listener(Protocol):
