@@ -83,6 +83,7 @@ def test_the_founder_begins_alone_and_is_not_needed_once_there_are_four() -> Non
         await world.computers["v0"].kill()
         receipt = await private_job(world)
         assert "Any 1 of the 4 validators may fail or lie" in receipt.trust[0]
+        assert "any earlier era, could sign a false history" in receipt.trust[0]
         assert len(receipt.escrow.checkpoints) == 2
         assert "handovers up to era" in flaws(world, replace(receipt, handovers=receipt.handovers[:-1]))
         late = await world.join("node1")

@@ -68,7 +68,7 @@ def ledger_trusted(core: JobCore, genesis: Genesis, validators: ValidatorSet | N
     if genesis.validators:
         who = f"Validators order {ledger} and set its time. {tolerance(validators) + ' ' if validators else ''}"
         return (
-            f"{who}One of them can choose among a few draws. Those with over a third of the stake, now or in any "
+            f"{who}Those with over a third of the stake could steer the draw. Such a group, of this or any "
             f"earlier era, could sign a false history; the genesis names {len(genesis.ledger)}.{own}"
         )
     return (

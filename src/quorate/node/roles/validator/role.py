@@ -185,7 +185,7 @@ class Validator(LedgerKeeper):
 
     def _awaited(self) -> str:
         if self.node.node_id in self.state.council.banned:
-            return "its removal: it has voted twice, and has lost its seat and its stake"
+            return "its removal: it has voted twice or dealt a wrong share, and has lost its seat and its stake"
         if not self.has_caught_up:
             return "the newest blocks" if self.application.height else "a snapshot or the first block"
         if self.node.node_id not in self.node.lineage.newest.accounts:
