@@ -208,21 +208,22 @@ def test_a_restored_validator_signs_no_height_twice(sites: Path, client: Quorate
         assert account_of(again, "validator" if name == "a" else name).stake_micro == VOTING_STAKE_MICRO
 
 
-@pytest.mark.skipif(LONG == 1, reason="only in the long mode")
-def test_all_others_start_again_and_work_without_the_founder(sites: Path, client: Quorate) -> None:
-    answer(sites / "u", "node", "join", invitation(sites / "a"), "--role", "requester")
-    others = [sites / name for name in (*JOINED, *"pqru")]
-    with connect(sites / "u") as user:
-        until(lambda: user.node_state().offers == 3, WAIT_S, 0.2)
-    for home in (sites / "a", *others):
-        control.down(home)
-    try:
-        with ThreadPoolExecutor(len(others)) as pool:
-            list(pool.map(lambda home: answer(home, "node", "start"), others))
+if LONG > 1:
+
+    def test_all_others_start_again_and_work_without_the_founder(sites: Path, client: Quorate) -> None:
+        answer(sites / "u", "node", "join", invitation(sites / "a"), "--role", "requester")
+        others = [sites / name for name in (*JOINED, *"pqru")]
         with connect(sites / "u") as user:
-            private_job(user)
-    finally:
-        control.start(sites / "a")
+            until(lambda: user.node_state().offers == 3, WAIT_S, 0.2)
+        for home in (sites / "a", *others):
+            control.down(home)
+        try:
+            with ThreadPoolExecutor(len(others)) as pool:
+                list(pool.map(lambda home: answer(home, "node", "start"), others))
+            with connect(sites / "u") as user:
+                private_job(user)
+        finally:
+            control.start(sites / "a")
 
 
 def test_an_equivocating_validator_loses_stake_and_seat(sites: Path, client: Quorate) -> None:
