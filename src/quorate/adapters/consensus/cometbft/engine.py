@@ -20,7 +20,14 @@ from quorate.adapters.consensus.cometbft.abci import AbciServer
 from quorate.adapters.consensus.cometbft.files import EngineFiles, key_address, key_kind, public_part
 from quorate.adapters.consensus.cometbft.introductions import Introduction, Introductions
 from quorate.adapters.consensus.cometbft.process import EngineProcess, find_engine
-from quorate.adapters.consensus.cometbft.rpc import HeaderQuestion, call_engine, give_entry, has_result, relay, result_of
+from quorate.adapters.consensus.cometbft.rpc import (
+    HeaderQuestion,
+    call_engine,
+    give_entry,
+    has_result,
+    relay,
+    result_of,
+)
 from quorate.adapters.consensus.cometbft.settings import EngineSettings, TrustedBlock, write_settings
 from quorate.adapters.files import replace_file
 from quorate.errors import WorldError
