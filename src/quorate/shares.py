@@ -60,6 +60,7 @@ from quorate.client.shares.functions import (
     var,
     where,
 )
+from quorate.client.shares.functions import missing as __getattr__  # noqa: F401
 from quorate.client.shares.program import SharesProgram, program
 from quorate.client.shares.tables import Table, table
 from quorate.client.shares.tracing.secret import Secret

@@ -4,11 +4,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 from quorate.client.shares.tables import column_of
 from quorate.client.shares.tables.columns import PLACES_MAX
-from quorate.client.shares.tracing.secret import TRACING, Secret, apply, secrets_in, shared
+from quorate.client.shares.tracing.refusals import unsupported
+from quorate.client.shares.tracing.secret import SUPPORTED, TRACING, Secret, apply, secrets_in, shared
 from quorate.client.shares.tracing.tracer import PublicValue
 from quorate.errors import InvalidField, NotOnShares
 from quorate.model.plan import STEPS_MAX
@@ -92,6 +93,14 @@ def repeat(count: int, step: Callable[[T], T], state: T) -> T:
     for _ in range(whole_number(count, "count", STEPS_MAX)):
         state = step(state)
     return state
+
+
+def missing(name: str) -> NoReturn:
+    """For `qs.name`. Inside a program, the tracer raises the cause."""
+    cause = None if name.startswith("_") else unsupported(name, SUPPORTED)
+    if name in SUPPORTED:
+        cause = NotOnShares(f"there is no qs.{name}", fix=f"numpy's {name} takes secret values")
+    raise AttributeError(f"module 'quorate.shares' has no attribute {name!r}") from cause
 
 
 def whole_number(value: Any, field: str, most: int) -> int:

@@ -21,7 +21,7 @@ _ARITHMETIC: dict[str, Callable[..., Any]] = {
     "cumsum": np.cumsum,
     # On average the parties get x / 2^dropped + 1. This is the nearest integer.
     "shift": lambda x, _, dropped: (x >> dropped) + ((x >> dropped - 1) & 1) + 1,
-    "negative": lambda x, _: x < 0,
+    "negative": lambda x, _: np.where(x < 0, 1, 0),
 }
 
 

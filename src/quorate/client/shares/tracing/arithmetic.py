@@ -63,7 +63,7 @@ def aligned(*values: Scaled) -> list[Scaled]:
         arrays = [x for x in values if not x.is_number]
         if _bits_finer(_common_unit(arrays), bits) >= 0:
             unit = _common_unit(arrays)  # fine enough to round single numbers to
-        if _bits_finer(unit, 2 * bits) > 2 * DROPPED_BITS_MIN:
+        if _bits_finer(unit, 2 * bits) > 2 * DROPPED_BITS_MIN and any(x.unit != unit for x in arrays):
             values = tuple(map(coarse, values))
             unit = max(_common_unit(values), _near_unit(values, bits))
     kind = widest(*(x.kind for x in values))
@@ -172,18 +172,21 @@ def where(condition: Scaled, x: Scaled, y: Scaled) -> Scaled:
     return truth(condition).after("select", x, y).read_as(x.kind, x.unit)
 
 
+def _extreme(operation: PlanOperation, x: Scaled, y: Scaled) -> Scaled:
+    """To round first makes a ReLU cheaper. Two arrays are not rounded, so that `x == x.max()` holds somewhere."""
+    return _on_one_unit(operation, *(map(coarse, (x, y)) if x.is_number or y.is_number else (x, y)))
+
+
 def maximum(x: Scaled, y: Scaled) -> Scaled:
-    if x.kind == y.kind == "b":
-        return where(x, x.constant(1), y)
-    return _on_one_unit("maximum", coarse(x), coarse(y))
+    return where(x, x.constant(1), y) if x.kind == y.kind == "b" else _extreme("maximum", x, y)
 
 
 def minimum(x: Scaled, y: Scaled) -> Scaled:
-    return multiply(x, y) if x.kind == y.kind == "b" else _on_one_unit("minimum", coarse(x), coarse(y))
+    return multiply(x, y) if x.kind == y.kind == "b" else _extreme("minimum", x, y)
 
 
 def absolute(x: Scaled) -> Scaled:
-    return x if x.gate.low >= 0 else coarse(x).after("absolute")
+    return x if x.gate.low >= 0 else x.after("absolute")
 
 
 def astype(x: Scaled, dtype: Any) -> Scaled | None:

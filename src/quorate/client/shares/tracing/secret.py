@@ -131,7 +131,8 @@ class Secret:
         raise AttributeError(name) from None if name.startswith("_") else refusals.unsupported(name, SUPPORTED)
 
     def __repr__(self) -> str:
-        return f"<secret {self.dtype} of shape {self.shape}>"
+        """`print([x])` comes here. Afterwards, a report of an error may show the variables."""
+        return str(self) if TRACING.get() else f"<secret {self.dtype} of shape {self.shape}>"
 
     def __len__(self) -> int:
         return len(axes.hollow(self.shape))
