@@ -15,10 +15,10 @@ from typing import Any, NamedTuple
 import numpy as np
 
 ALSO_IN_MPYC = (
-    "{a} + {b}", "{a} - {b}", "-{a}", "{a} * {b}", "{a} * {k} + {j}", "{a} @ {b}.T", "{a}.T", "{a}[::-1]", "{a}[:, -1:]",
+    "{a} + {b}", "{a} - {b}", "-{a}", "{a} * {b}", "{a} * {k} + {j}", "{a} @ {b}.T", "{a}.T", "{a}[::-1]",
     "({a} < {b}) * 1", "({a} >= {k}) * {b}", "({a} == {b}) * 1", "np.maximum({a}, {b})", "np.minimum({a}, {b})",
     "np.where({a} > {j}, {a}, {b})", "np.absolute({a})", "np.sum({a}, axis={axis}, keepdims=True)",
-    "np.concatenate(({a}, {b}), axis={axis})", "{a}.reshape(1, -1)",
+    "np.concatenate(({a}, {b}), axis={axis})", "{a}.reshape(1, -1)", "{a}[:, -1:]",
 )  # fmt: skip
 EXACT = (
     *ALSO_IN_MPYC, "np.cumsum({a}, {axis})", "{a}.argmax({axis}, keepdims=True)", "{a}.min({axis}, keepdims=True)",
@@ -28,8 +28,8 @@ EXACT = (
 )  # fmt: skip
 ROUNDED = (
     "np.clip({a} * {b} * {r} + {r}, -1, 1)", "np.clip({a} @ {b}.T / 7 - {a}.mean(), -1, 1)", "{a} * {r} + {b} / 3",
-    "np.maximum({a} * {a} - {r} / 2, 0) * 0.6", "({a} * np.sin(np.arange({a}.shape[1]) + 1))", "abs({a} - {b}.var()) / 2",
-    "np.minimum({a} * {a} * {r}, {b})",
+    "np.maximum({a} * {a} - {r} / 2, 0) * 0.6", "({a} * np.sin(np.arange({a}.shape[1]) + 1))",
+    "abs({a} - {b}.var()) / 2", "np.minimum({a} * {a} * {r}, {b})",
 )  # fmt: skip
 """These are continuous and stay near 1, so an error of rounding stays small."""
 

@@ -6,7 +6,7 @@ from typing import Any
 
 from tests.support.share_runs import SEED, ends_of
 
-from quorate.client.shares.finishing import finished
+from quorate.client.sessions.finishing import finished
 from quorate.client.shares.tracing.tracer import Traced
 from quorate.mpc.dealing import join
 from quorate.mpc.plans.checker import check

@@ -47,6 +47,7 @@ np.concatenate([a, [1, 2]]); np.column_stack([np.ones(7), m]); np.vstack([a, b])
 np.convolve(a, b[:3]); np.convolve(a, [0.5, 0.25], "same"); np.convolve(a[:4], b, "same")
 np.convolve([1, 2], a, "valid"); np.correlate(a, b[:3]); np.correlate(a[:4], b, "same"); np.correlate(a, b[:4], "same")
 np.correlate(a[:2], b, "full"); a[b]; m[b[0]]; t[b]; qs.one_hot(b, 4); qs.lookup([0.5, 1.5, 2.5], b)
+b[:2] / [3, 7] >= 1; a[:2] * [1e12, 1e-6]; a[:2] / [3, 7e9]; t * 1 & (a > 0); np.histogram(x, [-np.inf, 0.5, np.inf])[0]
 """
 ON_CLIENT = """
 a / b; 1 / y; a // b; a % 3; x // 2; y ** 0.5; y ** -2; 2 ** b; np.sqrt(b); np.log(y); np.exp(y.mean())
@@ -57,6 +58,7 @@ np.linalg.solve(m.T @ m, a @ m) @ (a @ m); (m.sum(0) / a.sum()).argmax(); m.std(
 np.where(m.std(0) >= 5, 1, m.sum(0)); (a / b > 1) & t; np.stack([x.std(), x.mean()]); long / long[::-1]; long // 7
 np.sqrt(long * 0.5); (a / b).clip(0, 1); (a.sum() / b.sum()) ** 2; (m.sum(0) / 7 / b.sum()).var(); (m.std(0) > 1).sum()
 np.sqrt(a); a.sum() / (b.sum() * 0) + 1; (a / b)[..., ::2]
+np.corrcoef(long * 10**6 + 1, long[::-1])
 """
 
 

@@ -171,6 +171,23 @@ def test_a_long_loop_rounds_by_itself_and_stays_within_its_places() -> None:
         qs.program(train, places=18).trace(x, x[:, 0] > 0)
 
 
+def test_a_small_weight_of_a_large_number_keeps_its_precision() -> None:
+    def function(x):
+        return qs.clip(x @ [np.pi / 7, np.e / 10**9], -2, 2) ** 4
+
+    x = np.array([[1, 300_000_000]])
+    assert abs(by_three(qs.program(function).trace(x)) - function(x)) < 1e-4
+
+
+def test_what_comes_from_pandas_is_secret_and_gets_the_stated_places() -> None:
+    frame = pytest.importorskip("pandas").DataFrame({"n": [1, 2], "part": [1 / 3, 2 / 3]})
+    program = qs.program(lambda t: [(frame.n * t.n.values).sum(), qs.sum(t * 3, 1)[0]])
+    traced = program.trace(frame, places=2)
+    assert (len(traced.plan.inputs), by_three(traced)) == (3, [5, 3.99])
+    with pytest.raises(BadTable, match="column part"):
+        program.trace(frame)
+
+
 def test_rounding_has_no_drift() -> None:
     x = np.random.default_rng(2).uniform(-9, 9, 2000).round(8)
     errors = by_three(qs.program(lambda x: qs.rescale(x, 2)).trace(x)) - x
@@ -188,9 +205,7 @@ def test_lookup_and_convolution_of_images() -> None:
 def test_another_process_finishes_without_the_function() -> None:
     traced = qs.program(lambda x: {"unit": "kg", "spread": [x.std(), 1 / x.sum()]}).trace(np.array([1, 7]))
     outputs = [array.tolist() for array in evaluate(check(traced.plan), traced.arrays)]
-    code = (
-        f"import json, quorate.client.shares.finishing as f; print(json.dumps(f.finished({traced.finish}, {outputs})))"
-    )
+    code = f"import json, quorate.client.sessions.finishing as f; print(json.dumps(f.finished({traced.finish}, {outputs})))"
     assert json.loads(subprocess.check_output([sys.executable, "-c", code])) == {"unit": "kg", "spread": [3, 0.125]}
 
 

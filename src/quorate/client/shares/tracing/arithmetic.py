@@ -13,6 +13,7 @@ from typing import Any
 import numpy as np
 
 from quorate.client.sessions.finishing import EXACT_ELEMENTS_MAX, fraction_of
+from quorate.client.shares.tracing.numbers import scaled_of
 from quorate.client.shares.tracing.recording import Scaled
 from quorate.model.plan import PlanOperation
 
@@ -105,8 +106,20 @@ def negative(x: Scaled) -> Scaled:
     return counted(x.after("negate"))
 
 
+def factors_of(x: Scaled, y: Scaled) -> tuple[Scaled, Scaled]:
+    """The two sides of a product, each as fine as it has to be."""
+    return _as_factor(x, y), _as_factor(y, x)
+
+
+def _as_factor(x: Scaled, other: Scaled) -> Scaled:
+    bits = x.recording.fraction_bits
+    # The range of a value that is the result of many products says little about its size.
+    if x.public is None or x.kind != "f" or (bits is not None and _bits_finer(other.unit, bits) >= 0):
+        return coarse(x)
+    return scaled_of(x.recording, x.public, int(max(-other.gate.low, other.gate.high) * other.unit).bit_length())
+
+
 def product(operation: PlanOperation, x: Scaled, y: Scaled) -> Scaled:
-    x, y = coarse(x), coarse(y)
     return x.after(operation, y).read_as(widest(x.kind, y.kind), x.unit * y.unit)
 
 
@@ -118,7 +131,9 @@ def times(x: Scaled, factor: Fraction, kind: str) -> Scaled:
 
 def multiply(x: Scaled, y: Scaled) -> Scaled:
     x, y = (y, x) if x.is_number else (x, y)
-    return times(x, y.gate.low * y.unit, widest(x.kind, y.kind)) if y.is_number else product("multiply", x, y)
+    if y.is_number:
+        return times(x, y.gate.low * y.unit, widest(x.kind, y.kind))
+    return product("multiply", *factors_of(x, y))
 
 
 def _bound(x: Scaled, y: Scaled, rounded: Callable[[Fraction], int]) -> Scaled:

@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 from numpy.lib.array_utils import normalize_axis_index, normalize_axis_tuple
 
-from quorate.client.shares.tracing.arithmetic import aligned, coarse, counted, product, truth
+from quorate.client.shares.tracing.arithmetic import aligned, coarse, counted, factors_of, product, truth
 from quorate.client.shares.tracing.recording import Scaled
 
 
@@ -121,7 +121,7 @@ def var(a: Scaled, axis: Any = None, *, ddof: int = 0, keepdims: bool = False) -
 def matmul(x: Scaled, y: Scaled) -> Scaled:
     if not x.shape or not y.shape or x.shape[-1] != y.shape[-2:][0]:
         raise ValueError(f"the shapes {x.shape} and {y.shape} do not fit together")
-    x, y, inner = coarse(x), coarse(y), x.shape[-1]
+    (x, y), inner = factors_of(x, y), x.shape[-1]
     if len(y.shape) > 2:  # a stack of matrices
         rows = reshape(x, (*x.shape, 1))
         columns = y if len(x.shape) == 1 else reshape(y, (*y.shape[:-2], 1, *y.shape[-2:]))

@@ -13,7 +13,7 @@ import numpy as np
 from numpy.lib.array_utils import normalize_axis_index
 from numpy.lib.stride_tricks import sliding_window_view
 
-from quorate.client.sessions.finishing import fraction_of
+from quorate.client.sessions.finishing import EXACT_ELEMENTS_MAX, fraction_of
 from quorate.client.shares.tracing.axes import axes_of, hollow, reduced_shape
 from quorate.errors import NotOnShares
 
@@ -26,9 +26,18 @@ def _truth(x: Any) -> Any:
     return _array(x).astype(bool)
 
 
+def _is_0_or_1(x: Any) -> bool:
+    """A table has its truth values as such numbers."""
+    low, high = (x.low, x.high) if hasattr(x, "low") else (x.min(), x.max())
+    return bool(x.dtype.kind == "i" and low >= 0 and high <= 1)
+
+
 def _bitwise(logical: Any) -> Callable[..., Any]:
     def on_truth_values(*operands: Any) -> Any:
-        if any(_array(x).dtype != bool for x in operands):
+        numbers = [x for x in map(_array, operands) if x.dtype != bool]
+        if numbers and logical is not np.logical_not and all(map(_is_0_or_1, numbers)):
+            return logical(*operands) * 1
+        if numbers:
             raise NotOnShares(
                 "& | ^ ~ take only truth values", fix="put each comparison in brackets: (a > 1) & (b > 2)"
             )
@@ -173,7 +182,10 @@ def _cov(m: Any, y: Any = None, rowvar: bool = True, bias: bool = False, ddof: i
 
 def _corrcoef(x: Any, y: Any = None, rowvar: bool = True) -> Any:
     spread = np.cov(x, y, rowvar)
-    return spread / (np.sqrt(np.outer(np.diag(spread), np.diag(spread))) if spread.ndim else spread)
+    if not spread.ndim:
+        return spread / spread
+    deviations = np.sqrt(np.diag(spread))
+    return np.clip(spread / np.outer(deviations, deviations), -1, 1)
 
 
 def _diag(v: Any) -> Any:
@@ -201,7 +213,9 @@ def divide(x: Any, y: Any) -> Any:
     """By public numbers."""
     if np.any(np.asarray(y) == 0):
         raise ValueError("a division by 0")
-    return x * (1 / np.asarray(y, float) if np.ndim(y) else 1 / fraction_of(np.asarray(y)[()]))
+    if y.size > EXACT_ELEMENTS_MAX:
+        return x * (1 / y.astype(float))
+    return x * np.reshape([1 / fraction_of(cell) for cell in y.flat], y.shape)
 
 
 def power(x: Any, exponent: int) -> Any:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from fractions import Fraction
-from math import prod
+from math import ceil, prod
 from typing import Any, NoReturn
 
 import numpy as np
@@ -19,7 +19,7 @@ from quorate.client.sessions.finishing import ON_CLIENT, operand_count
 from quorate.client.shares.tables import Column, column_of
 from quorate.client.shares.tracing import arithmetic, axes, composed, refusals
 from quorate.client.shares.tracing.composed import COMPOSED
-from quorate.client.shares.tracing.numbers import finite_bounds, public_array, scaled_of
+from quorate.client.shares.tracing.numbers import public_array, scaled_of, within_reach
 from quorate.client.shares.tracing.recording import Recording, Scaled
 from quorate.errors import BadPlan, NotOnShares, SecretInPython
 
@@ -32,7 +32,14 @@ ON_SHARES: dict[str, Callable[..., Scaled | None]] = {
     "sum": axes.total,
 }
 SUPPORTED = frozenset({*ON_SHARES, *COMPOSED, *ON_CLIENT})
-_OTHER_NAMES = {"amax": "max", "amin": "min", "around": "round", "flatten": "ravel", "abs": "absolute"}
+_OTHER_NAMES = {
+    "amax": "max",
+    "amin": "min",
+    "around": "round",
+    "flatten": "ravel",
+    "abs": "absolute",
+    "to_numpy": "copy",
+}
 _OF_UFUNCS = {"add.reduce": "sum", "add.accumulate": "cumsum", "maximum.reduce": "max", "minimum.reduce": "min"}
 _SUMMARIES = frozenset({"sum", "var", "matmul", "max", "min", "argmax", "argmin", "prod"})
 _KEEP_CATEGORIES = frozenset({"getitem", "reshape", "transpose", "broadcast_to"})
@@ -86,10 +93,42 @@ def _refused(*words: str) -> Callable[..., Any]:
     return refuse
 
 
-class Secret:
-    """An array that no single operator can read. Use it like a numpy array, inside a `@qs.program`."""
+class LikeAnArray:
+    """Sends operators and numpy's functions to `apply`."""
 
     __pandas_priority__ = 5000
+
+    def __array_ufunc__(self, ufunc: Any, method: str, *operands: Any, **keywords: Any) -> Any:
+        name = ufunc.__name__ if method == "__call__" else f"{ufunc.__name__}.{method}"
+        if name in _OF_UFUNCS:
+            return apply(_OF_UFUNCS[name], *operands, **{"axis": 0, **keywords})
+        if keywords and method == "__call__":
+            fix = "write a = a + b instead of a += b" if "out" in keywords else "leave it out"
+            raise NotOnShares(f"{name} on secret values has no option {min(keywords)}", fix=fix)
+        return apply(name, *operands)
+
+    def __array_function__(self, function: Any, types: Any, arguments: Any, keywords: Any) -> Any:
+        return apply(function.__name__, *arguments, **keywords)
+
+    __add__, __radd__ = _both_ways("add")
+    __sub__, __rsub__ = _both_ways("subtract")
+    __mul__, __rmul__ = _both_ways("multiply")
+    __truediv__, __rtruediv__ = _both_ways("divide")
+    __floordiv__, __rfloordiv__ = _both_ways("floor_divide")
+    __mod__, __rmod__ = _both_ways("remainder")
+    __pow__, __rpow__ = _both_ways("power")
+    __matmul__, __rmatmul__ = _both_ways("matmul")
+    __and__, __rand__ = _both_ways("bitwise_and")
+    __or__, __ror__ = _both_ways("bitwise_or")
+    __xor__, __rxor__ = _both_ways("bitwise_xor")
+    __lshift__, __rlshift__ = _both_ways("left_shift")
+    __rshift__, __rrshift__ = _both_ways("right_shift")
+    __lt__, __gt__ = _both_ways("less")
+    __le__, __ge__ = _both_ways("less_equal")
+
+
+class Secret(LikeAnArray):
+    """An array that no single operator can read. Use it like a numpy array, inside a `@qs.program`."""
 
     def __init__(
         self, tracing: Tracing, value: Scaled | ClientStep, raw: bool, categories: tuple[Any, ...] = ()
@@ -117,6 +156,11 @@ class Secret:
     @property
     def T(self) -> Any:  # noqa: N802
         return self.transpose()
+
+    @property
+    def values(self) -> Secret:
+        """As in pandas."""
+        return self
 
     def transpose(self, *order: Any) -> Any:
         return apply("transpose", self, order[0] if len(order) == 1 else order or None)
@@ -156,33 +200,6 @@ class Secret:
     def __setitem__(self, key: Any, value: Any) -> NoReturn:
         raise NotOnShares("a secret array cannot be changed", fix="make a new one with qs.where or qs.concatenate")
 
-    def __array_ufunc__(self, ufunc: Any, method: str, *operands: Any, **keywords: Any) -> Any:
-        name = ufunc.__name__ if method == "__call__" else f"{ufunc.__name__}.{method}"
-        if name in _OF_UFUNCS:
-            return apply(_OF_UFUNCS[name], *operands, **{"axis": 0, **keywords})
-        if keywords and method == "__call__":
-            fix = "write a = a + b instead of a += b" if "out" in keywords else "leave it out"
-            raise NotOnShares(f"{name} on secret values has no option {min(keywords)}", fix=fix)
-        return apply(name, *operands)
-
-    def __array_function__(self, function: Any, types: Any, arguments: Any, keywords: Any) -> Any:
-        return apply(function.__name__, *arguments, **keywords)
-
-    __add__, __radd__ = _both_ways("add")
-    __sub__, __rsub__ = _both_ways("subtract")
-    __mul__, __rmul__ = _both_ways("multiply")
-    __truediv__, __rtruediv__ = _both_ways("divide")
-    __floordiv__, __rfloordiv__ = _both_ways("floor_divide")
-    __mod__, __rmod__ = _both_ways("remainder")
-    __pow__, __rpow__ = _both_ways("power")
-    __matmul__, __rmatmul__ = _both_ways("matmul")
-    __and__, __rand__ = _both_ways("bitwise_and")
-    __or__, __ror__ = _both_ways("bitwise_or")
-    __xor__, __rxor__ = _both_ways("bitwise_xor")
-    __lshift__, __rlshift__ = _both_ways("left_shift")
-    __rshift__, __rrshift__ = _both_ways("right_shift")
-    __lt__, __gt__ = _both_ways("less")
-    __le__, __ge__ = _both_ways("less_equal")
     __eq__, __ne__ = _method("equal"), _method("not_equal")
     __neg__, __pos__, __abs__ = _method("negative"), _method("positive"), _method("absolute")
     __invert__, __round__ = _method("invert"), _method("round")
@@ -198,12 +215,13 @@ class Secret:
 
 
 def mapped(value: Any, change: Callable[[Any], Any]) -> Any:
-    """Applies `change` to everything inside lists, tuples and dicts."""
+    """Applies `change` to everything inside lists, tuples and dicts. It must leave plain numbers as they are."""
     if isinstance(value, dict):
         return {key: mapped(item, change) for key, item in value.items()}
     if not isinstance(value, list | tuple):
         return change(value)
-    items = [mapped(item, change) for item in value]
+    only_numbers = set(map(type, value)) <= {int, float}
+    items = list(value) if only_numbers else [mapped(item, change) for item in value]
     return items if isinstance(value, list) else getattr(value, "_make", tuple)(items)
 
 
@@ -241,7 +259,7 @@ def apply(name: str, /, *given: Any, **named: Any) -> Any:
         arguments = tuple(map(_stacked, arguments))
     try:
         found = _dispatched(name, arguments, keywords)
-    except (ValueError, IndexError, TypeError) as fault:  # numpy has judged a shape, an axis or an index
+    except (ValueError, IndexError, TypeError, OverflowError) as fault:  # numpy's word on a shape, axis or index
         raise BadPlan(f"{name}: {fault}") from None
     except BadPlan as fault:
         fault.field = name  # the outermost call comes last, and is the one that the user wrote
@@ -318,7 +336,8 @@ def _on_shares(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any], 
     if secrets_in((arguments[count:], keywords)):
         raise NotOnShares(f"an option of {name} is secret", fix="give arrays by position, and public options")
     if name == "less":
-        arguments = tuple(x if isinstance(x, Secret) else finite_bounds(x) for x in arguments)
+        reach = ceil(max(max(-x.low, x.high) for x in secrets_in(arguments)))
+        arguments = tuple(x if isinstance(x, Secret) else within_reach(x, reach) for x in arguments)
     operands = [list(map(scaled, arguments[0]))] if name == "concatenate" else map(scaled, arguments[:count])
     return ON_SHARES[name](*operands, *arguments[count:], **keywords)
 

@@ -13,11 +13,13 @@ import numpy as np
 
 from quorate.client.sessions.finishing import Earlier, packed
 from quorate.client.shares.tables import Column, Table, column_of, table
+from quorate.client.shares.tables.columns import FOUND_PLACES_MAX
 from quorate.client.shares.tracing.arithmetic import bits_for
 from quorate.client.shares.tracing.recording import Recording, Scaled
 from quorate.client.shares.tracing.secret import (
     TRACING,
     ClientStep,
+    LikeAnArray,
     Secret,
     Tracing,
     apply,
@@ -51,7 +53,7 @@ class Traced:
     finish: bytes = field(repr=False)
 
 
-class SecretTable(Mapping[str, Any]):
+class SecretTable(LikeAnArray, Mapping[str, Any]):
     """A table inside a program: `t["age"]` is a column, `t[["age", "cost"]]` a matrix. `len` counts its rows."""
 
     def __init__(self, source: Table) -> None:
@@ -83,12 +85,6 @@ class SecretTable(Mapping[str, Any]):
 
     def __str__(self) -> str:
         return str(self[self.columns[0]])
-
-    def __matmul__(self, other: Any) -> Any:
-        return self.matrix() @ other
-
-    def __array_function__(self, function: Any, types: Any, arguments: Any, keywords: Any) -> Any:
-        return apply(function.__name__, *arguments, **keywords)
 
     def matrix(self) -> Any:
         """All columns, side by side."""
@@ -139,7 +135,7 @@ def _read(argument: Any, name: str, places: int | None) -> Any:
         if isinstance(value, np.generic) or not hasattr(value, "__array__"):
             return value
         if hasattr(value, "columns") or getattr(getattr(value, "dtype", None), "names", None):
-            return table(value)
+            return table(value, places=_places_of(value, places))
         try:
             column = column_of(value, name)
         except BadTable:
@@ -149,6 +145,15 @@ def _read(argument: Any, name: str, places: int | None) -> Any:
         return _TruthValues(column) if np.asarray(value).dtype == bool else column
 
     return mapped(argument, read)
+
+
+def _places_of(frame: Any, places: int | None) -> dict[str, int]:
+    """The program's places hold for the columns of floats that are no short decimals."""
+    if places is None:
+        return {}
+    columns = frame.items() if hasattr(frame, "items") else ((name, frame[name]) for name in frame.dtype.names)
+    floats = {str(name): cells for name, cells in columns if cells.dtype.kind == "f" and np.isfinite(cells).all()}
+    return {name: places for name, cells in floats.items() if (cells.round(FOUND_PLACES_MAX) != cells).any()}
 
 
 def _stand_in(value: Any) -> Any:
