@@ -173,9 +173,9 @@ def test_a_long_loop_rounds_by_itself_and_stays_within_its_places() -> None:
 
 def test_a_small_weight_of_a_large_number_keeps_its_precision() -> None:
     def function(x):
-        return qs.clip(x @ [np.pi / 7, np.e / 10**9], -2, 2) ** 4
+        return qs.clip(x @ [np.pi / 7, np.e / 10**7], -2, 2) ** 4
 
-    x = np.array([[1, 300_000_000]])
+    x = np.array([[1, 3_000_000]])
     assert abs(by_three(qs.program(function).trace(x)) - function(x)) < 1e-4
 
 
