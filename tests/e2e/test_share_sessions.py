@@ -128,6 +128,17 @@ def test_the_transport_carries_the_bytes_and_rounds_of_the_quote(network: Networ
     assert 8 * 200_000 < counted(200_000, PRODUCT)[2] < 1.1 * 8 * 200_000
 
 
+async def test_a_program_runs_with_asyncio_and_inside_a_running_loop(network: Network, capsys) -> None:
+    """A notebook calls `run` while its own loop runs."""
+    import quorate.shares as qs
+
+    spread = qs.program(lambda x, unit: {unit: x.std()}, home=network.home, operators=OPERATORS)
+    x = np.array([1.5, 7.5])
+    assert await spread.arun(x, "kg") == spread.run(x, unit="kg") == spread.preview(x, "kg") == {"kg": 3}
+    assert capsys.readouterr().err.count("Any two of them together could read your data.") >= 2
+    assert (await spread.aquote(x, "kg")).session.sent_bytes == spread.quote(x, "kg").session.sent_bytes > 0
+
+
 def misbehave(network: Network, way: str | int) -> None:
     path = network.home / ROGUE / rogue_party.WAY
     if not path.exists():
