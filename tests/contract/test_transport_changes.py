@@ -9,6 +9,7 @@ import signal
 import socket
 import ssl
 from collections.abc import AsyncIterator, Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -35,7 +36,7 @@ from quorate.adapters.transport.key_names import Channel, KeyNames
 from quorate.adapters.transport.session_options import hub_options, peer_options, spoke_options
 from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.crypto.pair_keys import SEALED, PairKeys
-from quorate.errors import BadSignature
+from quorate.errors import BadSignature, InvalidField
 from quorate.model.units import Digest, Millis, NodeId
 
 KEYS = KeyNames.of(NETWORK_ID)
@@ -120,6 +121,42 @@ async def test_letters_and_downloads_go_on_while_members_join(opened: Opened, tm
                 transport.set_members(nodes(*range(number + 1)))
             await enter(opened, mesh, number, connect=known["connect"])
             await until(lambda: all(len(transport.peers()) == len(opened) - 1 for transport in opened))
+
+
+@pytest.mark.parametrize("kind", [ZenohMesh, HubMesh])
+async def test_quic_carries_letters_beside_tcp(opened: Opened, tmp_path: Path, kind: type[ZenohMesh]) -> None:
+    mesh, middle = kind(tmp_path), HUBS[0]
+    dials = {"connect": (mesh.endpoints[middle],), "listen": ""}
+    (heard,) = await enter(opened, mesh, middle, links=("tls", "quic"), connect=())
+    await enter(opened, mesh, 0, links=("quic",), **dials)
+    await enter(opened, mesh, 1, **dials)
+    await until(lambda: opened[0].peers() == nodes(0, 1))
+    opened[0].reload_credentials()
+    await until(lambda: opened[0].sessions_opened > 1)
+    await write_until(opened[1], node(middle), lambda: (node(0), b"again") in heard.messages)
+    await write_until(opened[2], node(middle), lambda: (node(1), b"again") in heard.messages)
+
+
+async def test_over_quic_too_only_the_certificate_names_the_sender(opened: Opened, tmp_path: Path) -> None:
+    """Node 1 also writes as node 2. Node 3 has its certificate from another authority."""
+    mesh, other = ZenohMesh(tmp_path), tmp_path / "other"
+    other.mkdir()
+    dials = {"connect": (mesh.endpoints[0],), "listen": "", "links": ("quic",)}
+    (heard,) = await enter(opened, mesh, 0, links=("quic",), connect=())
+    member = mesh.settings(1, **dials)
+    foreign = replace(ZenohMesh(other).network.certify(node(3)), authority_path=member.credentials.authority_path)
+    async with (
+        spying(peer_options(mesh.settings(3, credentials=foreign, **dials))) as (stranger, _),
+        spying(peer_options(member)) as (forger, _),
+        asyncio.timeout(60),
+    ):
+        while len(heard.messages) < 10:
+            for session, sender in ((stranger, 3), (forger, 2), (forger, 1)):
+                session.put(KEYS.inbox(node(0), 0, Channel.LETTERS, node(sender)), framed(b"hello"))
+            await asyncio.sleep(0.05)
+    assert {sender for sender, _ in heard.messages} == {node(1)}
+    with pytest.raises(InvalidField, match="tls, quic or both"):
+        await enter(opened, mesh, 4, links=())
 
 
 async def test_changes_that_come_together_reopen_the_session_once(opened: Opened, tmp_path: Path) -> None:

@@ -18,7 +18,7 @@ import pytest
 from tests.support import guests
 from tests.support.cometbft import engine_says, height_at, require_engine, vote_twice
 from tests.support.commands import is_refused, quorate
-from tests.support.long_mode import LONG
+from tests.support.long_mode import long_mode_only
 from tests.support.network import until
 from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_address
 
@@ -186,7 +186,8 @@ def test_a_validator_restarted_empty_signs_no_height_twice(sites: Path, client: 
     assert account_of(client, "validator").stake_micro == VOTING_STAKE_MICRO
 
 
-@pytest.mark.parametrize("name", ["c", "a"] if LONG > 1 else ["a"])
+@long_mode_only
+@pytest.mark.parametrize("name", ["c", "a"])
 def test_a_restored_validator_signs_no_height_twice(sites: Path, client: Quorate, name: str) -> None:
     """`a` is the founder, whose owner has kept the authority's key."""
     home, lost, file = sites / name, sites / f"lost-{name}", str(sites / f"{name}.zip")

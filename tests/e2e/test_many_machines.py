@@ -5,6 +5,7 @@ Each test is a whole story with its own network, so that it can run alone.
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -12,9 +13,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tests.support import guests
 from tests.support.book import read_book
+from tests.support.cometbft import require_engine
 from tests.support.commands import is_refused
 from tests.support.hosts import Host, Lan, bridged, lacking
-from tests.support.long_mode import LONG, full_run_only
+from tests.support.long_mode import LONG, full_run_only, long_mode_only
 from tests.support.network import until
 from tests.support.spread import PATIENCE_S, all_serve, await_providers, ends_well, invitation, join, private
 
@@ -92,14 +94,21 @@ def a_removed_member_tries_on(founder: Host, requester: Host, removed: Host) -> 
         assert removed.tries("node", "status").returncode
 
 
+def start_with_links(host: Host, *links: str) -> None:
+    for path in host.home.glob("*/config.json"):
+        path.write_text(json.dumps(json.loads(path.read_text()) | {"links": links}))
+    host.quorate("node", "start")
+
+
 @full_run_only
 def test_cloud_office_and_home_in_one_network(lan: Lan) -> None:
-    """The founder has a name. The cloud is far and loses packets, the office is away at times, the home has NAT."""
+    """The founder has a name. The cloud is far and loses packets, the office is away at times, the home has NAT
+    and at last only QUIC."""
     founder, cloud, office = lan.host("founder"), lan.host("cloud", delay_ms=50), lan.host("office")
     cloud.lose(10)
     join(cloud, create(founder, "founder.test"))
     join(office, invitation(founder))
-    join(lan.behind_nat("home"), invitation(founder))
+    home = join(lan.behind_nat("home"), invitation(founder))
     all_serve(founder, "cloud", "office", "home", given=os.urandom(200_000))
 
     with office.cut_off():
@@ -107,7 +116,10 @@ def test_cloud_office_and_home_in_one_network(lan: Lan) -> None:
     all_serve(founder, "cloud", "office", "home")
 
     founder.kill()
-    founder.quorate("node", "start")
+    home.kill()
+    home.nft("table inet only_udp { chain out { type filter hook output priority 0; meta l4proto tcp drop; }; }")
+    start_with_links(founder, "tls", "quic")
+    start_with_links(home, "quic")
     all_serve(founder, "cloud", "office", "home")
 
 
@@ -133,6 +145,23 @@ def test_hubs_carry_a_job_between_two_nats(lan: Lan) -> None:
     join(lan.behind_nat("b"), made["invitation"])
     laptop = join(lan.behind_nat("laptop"), invitation(founder), "--role", "requester")
     all_serve(laptop, "b", given=os.urandom(200_000))
+
+
+@long_mode_only
+def test_validators_halt_in_a_partition_and_go_on_when_it_heals(lan: Lan) -> None:
+    require_engine()
+    a, b, c, d, provider = map(lan.host, "abcdp")
+    join(provider, a.asks("network", "create", "--listen", f"{a.address}:7700", "--ledger", "cometbft")["invitation"])
+    for host in (b, c, d):
+        host.quorate("ledger", "join", a.asks("ledger", "invite", "--operator", f"org-{host.name}")["line"])
+    with quorate.connect(a.home) as client:
+        until(lambda: client.ledger_state().faults_tolerated == 1, PATIENCE_S, 0.2)
+        all_serve(a, "p")
+        with c.cut_off(), d.cut_off():
+            until(lambda: all(name in client.ledger_state().halted for name in ("org-c", "org-d")), PATIENCE_S, 0.2)
+        until(lambda: not client.ledger_state().halted, PATIENCE_S, 0.2)
+        all_serve(a, "p")
+        assert len({one.power for one in client.ledger_state().validators}) == 1
 
 
 def test_a_network_without_ipv4(lan: Lan) -> None:

@@ -8,6 +8,7 @@ fresh in every run, and printed: QUORATE_SEED repeats a run with the same ones.
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 
 import pytest
 
@@ -17,6 +18,11 @@ FRESH = int(os.environ.get("QUORATE_SEED", "0"))
 """A seed that nobody has seen before; `tests/conftest.py` draws it."""
 
 full_run_only = pytest.mark.skipif(not FULL, reason="a heavy scenario: .ci/run runs it, and so does QUORATE_LONG=1")
+
+
+def long_mode_only(test: Callable[..., None]) -> Callable[..., None] | None:
+    """For a scenario that takes minutes. It is a test only from QUORATE_LONG=2 on."""
+    return test if LONG > 1 else None
 
 
 def sample(usual: int, *, in_ci: int) -> int:

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from quorate.errors import InvalidField
+
+LinkKind = Literal["tls", "quic"]
+"""TLS 1.3 over TCP, or QUIC over UDP. Both use the same certificates, and the same number of a port."""
 
 # Nothing else may pass, because Zenoh reads options from an address after `#` and `?`.
 _FORM = re.compile(r"(?:\[(?P<six>[0-9a-f:.]{2,45})\]|(?P<host>[a-z0-9.-]{1,253})):(?P<port>[0-9]{1,5})")

@@ -19,6 +19,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from quorate.errors import InvalidField, NoNetwork, PathTooLong
+from quorate.model.endpoints import LinkKind
 from quorate.model.network import Genesis, read_genesis
 from quorate.model.units import MIB, Count
 from quorate.node.home import home_path, spans_machines
@@ -44,6 +45,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     listen: str
     """Empty for a node that only dials out, as behind NAT."""
     connect: tuple[str, ...]
+    links: tuple[LinkKind, ...] = ("tls",)
+    """It listens for each of these, and dials with the first."""
     hub: bool = False
     """Whether this node carries the letters of others, in a network with hubs. There, only hubs listen."""
     desk: str = ""

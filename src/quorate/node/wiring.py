@@ -82,6 +82,7 @@ def _ports(config: NodeConfig, genesis: Genesis, identity: Identity) -> Ports:
         listen=config.listen,
         credentials=Credentials(Path(config.home) / "authority.pem", folder / "tls.pem", folder / "tls.key"),
         connect=config.connect,
+        links=config.links,
         members=frozenset({node}),  # the node names the others before it starts the transport
         identity=identity if genesis.hubs else None,
         hub=config.hub,

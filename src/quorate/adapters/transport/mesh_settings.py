@@ -13,7 +13,7 @@ from quorate.adapters.transport.limits import check_node
 from quorate.crypto.credentials import PEM_BYTES_MAX, TlsKey, check_certificate
 from quorate.crypto.signing import Identity
 from quorate.errors import InvalidField, UnreadableFile
-from quorate.model.endpoints import parse_endpoint
+from quorate.model.endpoints import LinkKind, parse_endpoint
 from quorate.model.units import Millis, NodeId
 
 
@@ -35,6 +35,7 @@ class MeshSettings:
     listen: str
     credentials: Credentials
     connect: tuple[str, ...] = ()
+    links: tuple[LinkKind, ...] = ("tls",)
     members: frozenset[NodeId] = frozenset()
     identity: Identity | None = None
     """Given in a network with hubs, and only there: it signs the keys that prove the sender of a letter."""
@@ -54,6 +55,8 @@ def check_settings(settings: MeshSettings, now_ms: Millis) -> None:
         parse_endpoint(settings.listen, "listen")
     for endpoint in settings.connect:
         parse_endpoint(endpoint, "connect")
+    if not settings.links or len(set(settings.links)) < len(settings.links):
+        raise InvalidField(str(list(settings.links)), field="links", limit="tls, quic or both", fix="name each once")
     for member in settings.members:
         check_node(member, "members")
     if settings.hub and settings.identity is None:

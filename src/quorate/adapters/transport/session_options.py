@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from quorate.adapters.transport.key_names import KeyNames
 from quorate.adapters.transport.limits import BLOB_RANGE_BYTES_MAX, MEMBERS_MAX, MESSAGE_BYTES_MAX
 from quorate.adapters.transport.mesh_settings import MeshSettings
-from quorate.model.endpoints import parse_endpoint
+from quorate.model.endpoints import LinkKind, parse_endpoint
 from quorate.model.units import NodeId
 
 _OVERHEAD_BYTES_MAX = 4096
@@ -47,7 +47,7 @@ def spoke_options(settings: MeshSettings, hub: str) -> dict[str, str]:
     own = {
         "mode": "client",
         "listen/endpoints": [],
-        "connect/endpoints": [_locator(hub)],
+        "connect/endpoints": [_locator(settings.links[0], hub)],
         "connect/timeout_ms": 0,
         "connect/exit_on_failure": True,
         "transport/unicast/open_timeout": _DIAL_MS,
@@ -56,19 +56,21 @@ def spoke_options(settings: MeshSettings, hub: str) -> dict[str, str]:
     return _options(settings, own)
 
 
-def _locator(address: str) -> str:
+def _locator(link: LinkKind, address: str) -> str:
     """Zenoh's TLS takes the brackets of an IPv6 address for a part of the server's name, and then cannot dial it."""
     host, port = parse_endpoint(address, "address")
-    return f"tls/{host}:{port}"
+    return f"{link}/{host}:{port}"
 
 
 def _endpoints(settings: MeshSettings, learned: Iterable[str]) -> dict[str, object]:
-    given = [_locator(address) for address in settings.connect if address != settings.listen]
+    dials = settings.links[0]
+    given = [_locator(dials, address) for address in settings.connect if address != settings.listen]
     # There may be hundreds of these, and some never answer.
     others = sorted(set(learned) - {settings.listen, *settings.connect})
     return {
-        "listen/endpoints": [_locator(settings.listen)] if settings.listen else [],
-        "connect/endpoints": given + [f"{_locator(address)}#retry_period_max_ms={_DIAL_MS}" for address in others],
+        "listen/endpoints": [_locator(link, settings.listen) for link in settings.links if settings.listen],
+        "connect/endpoints": given
+        + [f"{_locator(dials, address)}#retry_period_max_ms={_DIAL_MS}" for address in others],
     }
 
 
@@ -88,7 +90,7 @@ def _options(settings: MeshSettings, own: Mapping[str, object]) -> dict[str, str
         "plugins_loading/enabled": False,
         "transport/shared_memory/enabled": False,
         "transport/unicast/max_sessions": 2 * MEMBERS_MAX,
-        "transport/link/protocols": ["tls"],
+        "transport/link/protocols": list(settings.links),
         "transport/link/rx/max_message_size": max(MESSAGE_BYTES_MAX, BLOB_RANGE_BYTES_MAX) + _OVERHEAD_BYTES_MAX,
         _PUT_US_MAX: 30_000_000,
         "transport/link/tls": {

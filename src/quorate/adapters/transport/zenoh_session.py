@@ -88,7 +88,7 @@ class Session:
     async def links(self) -> dict[NodeId, str]:
         """The nodes at the other ends of the connections, by their certificates, with their addresses."""
         links = await _in_thread(self._session.info.links)
-        named = ((node_named(link.auth_identifier or ""), link.dst.removeprefix("tls/")) for link in links)
+        named = ((node_named(link.auth_identifier or ""), link.dst.partition("/")[2]) for link in links)
         return {node: address for node, address in named if node is not None}
 
     def lane(self, peer: NodeId, side: int, channel: Channel) -> Lane:
