@@ -32,7 +32,7 @@ from quorate.node.site.founding import found
 from quorate.ports import Row
 
 OTHERS = (
-    *("node/tls.pem", "node/tls.key", "client/identity.key", "client/data/größe.key"),
+    *("node/addresses.json", "node/tls.pem", "node/tls.key", "client/identity.key", "client/data/größe.key"),
     *(f"client/jobs/{'a' * 64}.key", f"node/blobs/ab/{'c' * 62}", f"node/data/{'d' * 64}/0"),
 )
 restore_backup = partial(backup.restore_backup, old_node_is_gone=True)

@@ -42,7 +42,7 @@ STORE, CONFIG, GENESIS = "node/store.db", "node/config.json", "network.cbor"
 _NAME = r"\w[\w.-]{0,79}"
 KEPT = re.compile(
     r"network\.cbor|authority\.pem|artefact\.key|node/store\.db"
-    r"|(node|validator)/(config\.json|tls\.pem|(identity|seal|tls|bucket|consensus|draw)\.key)"
+    r"|(node|validator)/((config|addresses)\.json|tls\.pem|(identity|seal|tls|bucket|consensus|draw)\.key)"
     r"|node/blobs/[0-9a-f]{2}/[0-9a-f]{62,64}|node/data/[0-9a-f]{64}/[0-9]{1,12}"
     rf"|client/identity\.key|client/(jobs|names|data|submitted)/{_NAME}"
 )

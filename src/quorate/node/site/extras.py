@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from quorate.adapters.copies.s3 import Bucket
 from quorate.adapters.keys import write_secret
 from quorate.errors import ContradictoryOptions, InvalidField, WorldError
 from quorate.model.endpoints import parse_endpoint
@@ -36,7 +34,9 @@ class Extras:
                 raise ContradictoryOptions("only a provider runs guests", field="ray", fix="leave it out")
             require_cluster(*parse_endpoint(self.ray, "ray"))
         if self.bucket:
-            asyncio.run(_try(Bucket(self.bucket, self.region, self.credentials, "trial")))
+            import asyncio  # `localnet up` does without it
+
+            asyncio.run(_try(self))
 
     def added_to(self, config: NodeConfig) -> NodeConfig:
         """Also saves the bucket's key."""
@@ -60,7 +60,10 @@ def extras_of(bucket: str, ray: str = "") -> Extras:
     return Extras(ray, bucket, os.environ.get("AWS_REGION") or BUCKET_REGION, os.fsencode("\n".join(key)))
 
 
-async def _try(bucket: Bucket) -> None:
+async def _try(extras: Extras) -> None:
+    from quorate.adapters.copies.s3 import Bucket
+
+    bucket = Bucket(extras.bucket, extras.region, extras.credentials, "trial")
     name = Digest(os.urandom(DIGEST_BYTES))
     await bucket.put(name, name)
     try:

@@ -30,7 +30,6 @@ from quorate.node.site.control import alone, disk_errors, remove_site
 from quorate.node.site.extras import NO_EXTRAS, Extras
 from quorate.node.site.first_members import admitted
 from quorate.node.site.member_keys import identity_in, newcomer_in, tls_key_in
-from quorate.node.site.seat_keys import engine_for, make_seat_keys
 
 CREDITS_MICRO = 10**12
 TREASURY_MICRO = 10**15
@@ -89,6 +88,8 @@ def found(home: Path, listen: str, public_host: str = "", founding: Founding = F
     desk_listen = str(own[0]) if public_host else ""
     first = [replace(first_config(home, name), hub=founding.hubs, desk_listen=desk_listen) for name in names]
     if founding.validators:
+        from quorate.node.site.seat_keys import engine_for
+
         first[0] = replace(first[0], engine_listen=str(own[-1]), engine_program=engine_for(founding.consensus_key))
     with alone(home):
         require_no_network(home)
@@ -150,6 +151,8 @@ def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genes
             )
             (home / name / "tls.pem").write_bytes(certificate_pem)
     if founding.validators:
+        from quorate.node.site.seat_keys import make_seat_keys  # a local network does not pay for the engine
+
         keys = make_seat_keys(home / "validator", founding.consensus_key, founds=True)
         genesis = _with_validator(genesis, keys)
     replace_file(home / "network.cbor", encode(genesis))
