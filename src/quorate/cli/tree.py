@@ -30,7 +30,7 @@ Exit codes:
     2       wrong usage of the command line
    10-12    outcomes of quorate verify other than valid
    20-49    you can fix it: a file, an option, a key, a limit (also 90-99)
-   50-59    the job ended without a result
+   50-59    the job ended without a result; also 13-19
    60-69    disk, network, clock or another process
    70       a bug in this program
    80-89    another party broke a rule

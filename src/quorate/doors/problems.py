@@ -9,7 +9,7 @@ Exit codes, in bands that say who is at fault:
      2       wrong usage of the command line
     10-12    outcomes of `quorate verify`
     20-49    the caller can fix it; also 90-125
-    50-59    the job ended without a result
+    50-59    the job ended without a result; also 13-19
     60-69    disk, network, clock, another process; also 71-79
     70       a bug in this program
     80-89    another party broke a rule
@@ -99,7 +99,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.MissingCompiler: ErrorCodes(94, 422),
     errors.JobError: ErrorCodes(50, 410),
     errors.JobFailed: ErrorCodes(51, 410),
-    errors.SessionFailed: ErrorCodes(123, 410),
+    errors.SessionFailed: ErrorCodes(13, 410),
     errors.JobRejected: ErrorCodes(52, 410),
     errors.JobCancelled: ErrorCodes(53, 410),
     errors.MatchTimeout: ErrorCodes(54, 410),
