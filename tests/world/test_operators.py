@@ -22,7 +22,7 @@ def naming(*operators: str) -> Draft:
 def test_only_the_named_operators_get_the_job() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]
-        with pytest.raises(CohortTooLarge, match="operator acme offers nothing here; these do: operator-0, "):
+        with pytest.raises(CohortTooLarge, match="operator acme offers nothing here; fix: choose among operator-0, "):
             await client.submit(naming("operator-1", "operator-3", "acme"))
         with pytest.raises(CohortTooLarge, match="1 offer this among the named operators"):
             await client.submit(naming("operator-1"))

@@ -179,7 +179,9 @@ def _absent_operator(request: MatchRequest, listings: Sequence[Listing]) -> str:
     """A name that nobody has is probably mistyped, so the job does not go on with the others."""
     there = {listing.operator for listing in listings}
     absent = [name for name in request.job.core.demands.operators if name not in there]
-    return f"operator {absent[0]} offers nothing here; these do: {', '.join(sorted(there)[:8])}" if absent else ""
+    return (
+        f"operator {absent[0]} offers nothing here; fix: choose among {', '.join(sorted(there)[:8])}" if absent else ""
+    )
 
 
 def term_ms(timeouts: Timeouts, runs: int, windows: Windows) -> Millis:
@@ -361,7 +363,8 @@ def _too_few(request: MatchRequest, fitting: Sequence[Listing], listings: Sequen
     among = " among the named operators" if demands.operators else ""
     among += f" without {', '.join(demands.shunned)} (shunned; --operators takes them back)" if demands.shunned else ""
     if tier_of(request.job.core).is_joint:
-        return f"the job needs operators of {width} neighbourhoods, {found} offer this{among}"
+        fix = "name or invite others; quorate network members lists them"
+        return f"the job needs operators of {width} neighbourhoods, {found} offer this{among}; fix: {fix}"
     return f"{what} independent operators, {found} offer this{among}"
 
 
