@@ -103,7 +103,9 @@ def network(table: Any, on: Sequence[str], layers: Sequence[tuple[Any, Any]]) ->
 @program
 def search(keys: Any, values: Any, wanted: Any) -> Any:
     """How many rows have the wanted key, and the sum of their values. Each row gets the same work."""
-    hits = keys == qs.secret(wanted)
+    if np.isscalar(wanted):
+        wanted = _among(keys, wanted)
+    hits = keys == wanted
     return {"found": qs.sum(hits), "value": qs.sum(hits * values)}
 
 
@@ -142,6 +144,16 @@ def training_set(table: Table, target: str, on: Sequence[str]) -> dict[str, Any]
         "target": column_of(labels, target, 0, (0, 1)),
         "back": column_of(back, "scales", places),
     }
+
+
+def _among(keys: Any, wanted: Any) -> Any:
+    """The wanted key as a secret whose range follows from the keys alone. What no key can be lies below them all."""
+    low, high = keys.low - 1, keys.high
+    if keys.categories:
+        wanted = keys.categories.index(wanted) if wanted in keys.categories else low
+    if isinstance(wanted, str) or keys.dtype.kind == "f":
+        raise InvalidField("does not fit the keys", field="wanted", fix="search among whole numbers or categories")
+    return qs.secret(wanted if low < wanted <= high and wanted % 1 == 0 else low, range=(low, high))
 
 
 def _require_others(target: str, on: Sequence[str]) -> None:
