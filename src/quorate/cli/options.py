@@ -182,7 +182,7 @@ class JobOptions(TableOptions):
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class FunctionOptions(TableOptions):
+class LibraryOptions(TableOptions):
     """The options that each function of `quorate shares` has."""
 
     operators: Annotated[str | None, Parameter(group=CHECKED, help=OPERATORS_HELP)] = None

@@ -11,18 +11,18 @@ import pytest
 
 np = pytest.importorskip("numpy", reason="needs the extra shares")
 
-from quorate.client.shares.tables import Table, column_of, table  # noqa: E402
+from quorate.client.shares.tables import DataTable, column_of, table  # noqa: E402
 from quorate.errors import BadTable, InvalidField, MissingExtra  # noqa: E402
 
 PLAIN = "name,age,cost\nZoë,61,1200.5\nBo,7,-0.25\n"
 
 
-def read(folder: Path, content: str | bytes, *columns: str, **stated: Any) -> Table:
+def read(folder: Path, content: str | bytes, *columns: str, **stated: Any) -> DataTable:
     (folder / "t.csv").write_bytes(content.encode() if isinstance(content, str) else content)
     return table(folder / "t.csv", columns or None, **stated)
 
 
-def is_as_plain(found: Table) -> bool:
+def is_as_plain(found: DataTable) -> bool:
     numbers = [(found[name].integers.tolist(), found[name].places) for name in ("age", "cost")]
     return numbers == [([61, 7], 0), ([120050, -25], 2)]
 

@@ -12,7 +12,7 @@ from typing import Any
 from quorate import shares as qs
 from quorate.cli.options import TableOptions
 from quorate.client.drafting.sources import content_of
-from quorate.client.shares.tables import Column, Table, column_of
+from quorate.client.shares.tables import Column, DataTable, column_of
 from quorate.client.shares.tables.columns import FOUND_PLACES_MAX
 from quorate.errors import BadTable, InvalidField
 from quorate.model.units import MIB
@@ -53,7 +53,7 @@ def numbers_of(text: str, option: str) -> list[float]:
 
 def secrets_of(
     paths: Sequence[str | Path], values: dict[str, str], options: TableOptions
-) -> tuple[list[Table], dict[str, Column]]:
+) -> tuple[list[DataTable], dict[str, Column]]:
     """The tables and the secret values, each with what the options state for its names."""
     each = (entry if "=" in entry else f"*={entry}" for entry in options.places)
     places = {name: value_of(text) for name, text in named(each, "places", "cost=2").items()}
@@ -74,11 +74,11 @@ def secrets_of(
     }
 
 
-def _of(table: Table, stated: dict[str, Any]) -> dict[str, Any]:
+def _of(table: DataTable, stated: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in stated.items() if table.titles(name)}
 
 
-def table_of(path: Path, options: TableOptions) -> Table:
+def table_of(path: Path, options: TableOptions) -> DataTable:
     return secrets_of([path], {}, options)[0][0]
 
 
@@ -106,7 +106,7 @@ def layers_of(path: Path, *, public: bool) -> list[list[Any]]:
     ]
 
 
-def keys_of(table: Table, name: str, wanted: str) -> tuple[Column, Column]:
+def keys_of(table: DataTable, name: str, wanted: str) -> tuple[Column, Column]:
     """A column of texts as numbers, and the number of `wanted`. The ranges are the same whether it occurs or not."""
     texts = table.texts(name)
     numbers, within = {text: number for number, text in enumerate(texts, 1)}, (0, table.rows)

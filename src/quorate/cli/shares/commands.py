@@ -17,12 +17,12 @@ from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import FOUND, PAID, WORLD, epilogue
 from quorate.cli.naming import JobArgument, job_named
-from quorate.cli.options import FunctionOptions
+from quorate.cli.options import LibraryOptions
 from quorate.cli.prepared import PreparedApp
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.client.shares.tables import Table
+    from quorate.client.shares.tables import DataTable
 
 F = TypeVar("F", bound=Callable[..., int])
 WHO = f"Three operators compute on shares of your table. One share alone is noise. {TWO_CAN_READ}"
@@ -51,7 +51,7 @@ class LinearModel:
     public_weights: PublicWeights = False
 
 
-USUAL = FunctionOptions()
+USUAL = LibraryOptions()
 app = PreparedApp(
     name="shares",
     help=WHO,
@@ -73,17 +73,17 @@ def _function(example: str) -> Callable[[F], F]:
     return add
 
 
-def _table(file: Path, options: FunctionOptions) -> Table:
+def _table(file: Path, options: LibraryOptions) -> DataTable:
     from quorate.cli.shares.arguments import table_of
 
     return table_of(file, options)
 
 
-def _titles(table: Table, names: str) -> list[str]:
+def _titles(table: DataTable, names: str) -> list[str]:
     return [table.title(name.strip()) for name in names.split(",")]
 
 
-def _compute(name: str, options: FunctionOptions, public: str = "", **arguments: Any) -> int:
+def _compute(name: str, options: LibraryOptions, public: str = "", **arguments: Any) -> int:
     from quorate.cli import drafting
     from quorate.cli.shares import running
     from quorate.client.client import COLLUDERS_PER_MILLE
@@ -109,19 +109,19 @@ def _compute(name: str, options: FunctionOptions, public: str = "", **arguments:
 
 
 @_function("sum patients.csv --column cost")
-def total(file: TableFile, *, column: OneColumn, options: FunctionOptions = USUAL) -> int:
+def total(file: TableFile, *, column: OneColumn, options: LibraryOptions = USUAL) -> int:
     """The sum of a column."""
     return _compute("sum", options, values=_table(file, options)[column])
 
 
 @_function("mean patients.csv --column age")
-def mean(file: TableFile, *, column: OneColumn, options: FunctionOptions = USUAL) -> int:
+def mean(file: TableFile, *, column: OneColumn, options: LibraryOptions = USUAL) -> int:
     """The mean of a column."""
     return _compute("mean", options, values=_table(file, options)[column])
 
 
 @_function("variance patients.csv --column age")
-def variance(file: TableFile, *, column: OneColumn, sample: bool = False, options: FunctionOptions = USUAL) -> int:
+def variance(file: TableFile, *, column: OneColumn, sample: bool = False, options: LibraryOptions = USUAL) -> int:
     """The variance of a column.
 
     Parameters
@@ -139,7 +139,7 @@ def histogram(
     column: OneColumn,
     edges: Annotated[str | None, Parameter(allow_leading_hyphen=True)] = None,
     bins: int | None = None,
-    options: FunctionOptions = USUAL,
+    options: LibraryOptions = USUAL,
 ) -> int:
     """How many rows are in each bin or category.
 
@@ -167,21 +167,21 @@ def histogram(
 
 
 @_function("correlation patients.csv --columns age,cost")
-def correlation(file: TableFile, *, columns: Features, options: FunctionOptions = USUAL) -> int:
+def correlation(file: TableFile, *, columns: Features, options: LibraryOptions = USUAL) -> int:
     """Pearson's correlation of two or more columns."""
     table = _table(file, options)
     return _compute("correlation", options, table=table, columns=_titles(table, columns))
 
 
 @_function("regression patients.csv --target cost --on age,visits")
-def regression(file: TableFile, *, target: OneColumn, on: Features, options: FunctionOptions = USUAL) -> int:
+def regression(file: TableFile, *, target: OneColumn, on: Features, options: LibraryOptions = USUAL) -> int:
     """The coefficients of a linear regression."""
     table = _table(file, options)
     return _compute("regression", options, table=table, target=table.title(target), on=_titles(table, on))
 
 
 @_function("train patients.csv --target readmitted --on age,visits")
-def train(file: TableFile, *, target: OneColumn, on: Features, steps: int = 8, options: FunctionOptions = USUAL) -> int:
+def train(file: TableFile, *, target: OneColumn, on: Features, steps: int = 8, options: LibraryOptions = USUAL) -> int:
     """Approximate weights of a logistic regression, for a target of 0 and 1.
 
     Parameters
@@ -196,18 +196,18 @@ def train(file: TableFile, *, target: OneColumn, on: Features, steps: int = 8, o
 
 
 @_function("score patients.csv --on age,visits --weights 0.04,0.3 --bias -4")
-def score(file: TableFile, *, model: LinearModel, options: FunctionOptions = USUAL) -> int:
+def score(file: TableFile, *, model: LinearModel, options: LibraryOptions = USUAL) -> int:
     """The probability that a logistic regression gives to each row."""
     return _linear("score", file, model, options)
 
 
 @_function("classify clients.csv --on income,debt --weights 0.2,-0.5 --bias -100")
-def classify(file: TableFile, *, model: LinearModel, options: FunctionOptions = USUAL) -> int:
+def classify(file: TableFile, *, model: LinearModel, options: LibraryOptions = USUAL) -> int:
     """The class of each row by a linear classifier, with secret or public weights."""
     return _linear("classify", file, model, options)
 
 
-def _linear(name: str, file: Path, model: LinearModel, options: FunctionOptions) -> int:
+def _linear(name: str, file: Path, model: LinearModel, options: LibraryOptions) -> int:
     from quorate.cli.shares.arguments import numbers_of, weights_of
 
     table, public = _table(file, options), model.public_weights
@@ -219,7 +219,7 @@ def _linear(name: str, file: Path, model: LinearModel, options: FunctionOptions)
 
 
 @_function("search clients.csv --column name --find client-017 --get debt")
-def search(file: TableFile, *, column: OneColumn, find: str, get: str, options: FunctionOptions = USUAL) -> int:
+def search(file: TableFile, *, column: OneColumn, find: str, get: str, options: LibraryOptions = USUAL) -> int:
     """Look up a secret key in a secret list.
 
     Parameters
@@ -243,7 +243,7 @@ def network(
     on: Features,
     model: Path,
     public_weights: PublicWeights = False,
-    options: FunctionOptions = USUAL,
+    options: LibraryOptions = USUAL,
 ) -> int:
     """The class of each row by a small neural network with ReLU.
 

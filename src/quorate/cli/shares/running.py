@@ -13,7 +13,7 @@ from quorate.cli.foreground import with_client
 from quorate.cli.quoting import fitted_soon, print_quote_of
 from quorate.cli.summary import price_line
 from quorate.client.shares.jobs import PlanOptions, draft_of
-from quorate.client.shares.tables import Column, Table
+from quorate.client.shares.tables import Column, DataTable
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -36,7 +36,7 @@ def ready(program: SharesProgram, arguments: dict[str, Any], options: PlanOption
 
 
 def _visible(value: Any) -> Iterator[str]:
-    if isinstance(value, Table):
+    if isinstance(value, DataTable):
         yield value.visible
     elif isinstance(value, Column):
         shape = " x ".join(f"{length:,}" for length in value.integers.shape)

@@ -16,7 +16,7 @@ import numpy as np
 
 from quorate.client.shares import functions as qs
 from quorate.client.shares.program import program
-from quorate.client.shares.tables import Table, column_of
+from quorate.client.shares.tables import DataTable, column_of
 from quorate.errors import BadTable, InvalidField
 
 TRAINING_STEPS, TRAINING_STEPS_MAX = 8, 40
@@ -125,7 +125,7 @@ def train(data: Mapping[str, Any], steps: int = TRAINING_STEPS) -> Any:
     return dict(zip(data["names"], data["back"] @ weights, strict=True))
 
 
-def training_set(table: Table, target: str, on: Sequence[str]) -> dict[str, Any]:
+def training_set(table: DataTable, target: str, on: Sequence[str]) -> dict[str, Any]:
     """Makes the features uncorrelated and equally large on this machine, so that few steps are enough. `back` turns
     the weights into those of the original columns."""
     _require_others(target, on)

@@ -16,7 +16,7 @@ from quorate.client.shares.tables.pyarrow_files import MAGIC, parquet_columns
 from quorate.errors import BadTable, InvalidField
 from quorate.model.units import MIB
 
-__all__ = ["Column", "Table", "column_of", "table"]
+__all__ = ["Column", "DataTable", "column_of", "table"]
 
 FILE_BYTES_MAX = 256 * MIB
 Stated = Mapping[str, Sequence[Any]]
@@ -39,7 +39,7 @@ class _Arrays:
     numbers = cells
 
 
-class Table(Mapping[str, Column]):
+class DataTable(Mapping[str, Column]):
     """Columns by name; `table` makes it. A column is read when it is first used, so the others may hold anything."""
 
     def __init__(self, source: Sheet | _Arrays, name: str, columns: Sequence[str] | None = None) -> None:
@@ -130,7 +130,7 @@ def table(
     ranges: Stated | None = None,
     categories: Stated | None = None,
     decimal: str = "",
-) -> Table:
+) -> DataTable:
     """A table from the path of a CSV or Parquet file, a DataFrame, a dict of columns, or an array.
 
     `columns` chooses columns and checks them at once; for an array it names them. `places` says how many decimal places
@@ -147,9 +147,11 @@ def table(
     if isinstance(source, str | os.PathLike):
         data, name = content_of(Path(source), "table", FILE_BYTES_MAX), Path(source).name
         is_parquet = data.startswith(MAGIC) and b"\0" in data
-        found = Table(_Arrays(parquet_columns(data, name)) if is_parquet else Sheet(data, name, decimal), name, columns)
+        found = DataTable(
+            _Arrays(parquet_columns(data, name)) if is_parquet else Sheet(data, name, decimal), name, columns
+        )
     else:
-        found = Table(_Arrays(_named(source, columns)), "the table", columns)
+        found = DataTable(_Arrays(_named(source, columns)), "the table", columns)
     found.state(places, ranges or {}, categories or {})
     if columns is not None:
         list(found.values())

@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 
 from quorate.client.sessions.finishing import Earlier, packed
-from quorate.client.shares.tables import Column, Table, column_of, table
+from quorate.client.shares.tables import Column, DataTable, column_of, table
 from quorate.client.shares.tables.columns import FOUND_PLACES_MAX
 from quorate.client.shares.tracing.arithmetic import bits_for
 from quorate.client.shares.tracing.recording import Recording, Scaled
@@ -56,7 +56,7 @@ class Traced:
 class SecretTable(LikeAnArray, Mapping[str, Any]):
     """A table inside a program: `t["age"]` is a column, `t[["age", "cost"]]` a matrix. `len` counts its rows."""
 
-    def __init__(self, source: Table) -> None:
+    def __init__(self, source: DataTable) -> None:
         self._source, self.rows, self.columns = source, source.rows, list(source)
         self.shape = (self.rows, len(self.columns))
 
@@ -158,7 +158,7 @@ def _places_of(frame: Any, places: int | None) -> dict[str, int]:
 
 def _stand_in(value: Any) -> Any:
     match value:
-        case Table():
+        case DataTable():
             return SecretTable(value)
         case _TruthValues():
             return shared(value.column).astype(bool)
