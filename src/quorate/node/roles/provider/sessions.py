@@ -114,14 +114,16 @@ class WithSessions:
 
 async def _attempts(task: PartyTask, talk: Conversation, ask: AskParty) -> PartyEnded:
     """Only an interrupted attempt is followed by another. A failed check ends the session."""
-    ended = PartyEnded()
+    ended, now_s = PartyEnded(), asyncio.get_running_loop().time
     while await talk.until(lambda: talk.state.stage == "working"):
+        began_s = now_s()
         said = await ask(RunParty(task.module, task.trio.place, task.stdin, talk.begin_attempt()))
         was_dropped = False
         while isinstance(said, PartyRound):
             answers = await talk.exchange(said.messages)
             said, was_dropped = await ask(PartyRound(answers)), not answers
         ended = said
+        log.info("attempt of %s took %d ms", task.id.hex()[:8], 1000 * (now_s() - began_s))
         if not was_dropped:
             talk.step(Worked("" if ended.opened else "check"))
     return ended
