@@ -5,7 +5,9 @@ the check of the client's shares, the tags of the result and the check of all pr
 TCP. `session` is the party in a real provider: its warm jailed worker, sealed frames, the mesh. `job` is all from the
 client's arrays to its answer, beside MPyC with input and output. Every answer is compared with numpy's.
 
-Scoring has secret rows and secret weights. The sigmoid is the client's work and is left out on both sides.
+Scoring has secret rows and secret weights. The sigmoid is the client's work and is left out on both sides. MPyC
+uses its fixed-point type, which truncates each score; our plan keeps all places. `integer_matrix` is the same work with
+MPyC's integers. A work that takes MPyC more than five seconds runs only once there.
 """
 
 from __future__ import annotations
@@ -39,6 +41,7 @@ from quorate.mpc.dealing import deal, join
 
 PRODUCTS = 10**6
 RUNS = 3
+MPYC_REPEATS_S = 5
 GOALS = {
     "products_sockets_speed_by_mpyc_goal_min": 50,
     "products_session_speed_by_mpyc_goal_min": 25,
@@ -97,7 +100,10 @@ def with_mpyc(works: list[Work], folder: Path) -> Iterator[tuple[str, Figures]]:
     with three("peers/mpyc_party.py", [[*addresses, f"-I{at}", "--no-log"] for at in range(3)], [[]] * 3) as ask:
         for work in works:
             np.savez(folder / "arrays.npz", *work.arrays)
-            wall, cpu, whole = 1000 * np.min([ask(work.name, folder / "arrays.npz") for _ in range(RUNS)], axis=0)
+            runs: list[np.ndarray] = []
+            while len(runs) <= RUNS and sum(run[-1] for run in runs) < MPYC_REPEATS_S:
+                runs.append(ask(work.name, folder / "arrays.npz"))
+            wall, cpu, whole = 1000 * np.min(runs, axis=0)
             yield work.name, {"mpyc_ms": wall, "mpyc_cpu_ms": cpu, "mpyc_job_ms": whole}
 
 
@@ -135,7 +141,7 @@ def in_sessions(works: list[Work]) -> Iterator[tuple[str, Figures]]:
                 jobs.append(1000 * (time.perf_counter() - began))
                 work.require(*result.arrays())
             quoted = client.quote(draft).session
-            logs = [path.read_text() for path in running.home.rglob("*.log") if "provider-" in str(path.relative_to(running.home))]
+            logs = [path.read_text() for path in running.home.glob("provider-*/log.txt")]
             took = np.array([re.findall(r"attempt of \w+ took (\d+) ms", log)[-RUNS:] for log in logs], float)
             times = {"session_ms": took.max(axis=0).min(), "job_ms": min(jobs), "first_job_ms": jobs[0]}
             yield work.name, times | {"quoted": (quoted.rounds, quoted.sent_bytes)}
@@ -149,6 +155,7 @@ def main() -> None:
         work_of("products", "multiply", 30, (PRODUCTS,), (PRODUCTS,)),
         work_of("comparisons", "less", 63, (10**4,), (10**4,)),  # the difference has 64 bits
         work_of("scoring", "matmul", 20, (1000, 100), (100, 1)),
+        work_of("integer_matrix", "matmul", 20, (1000, 100), (100, 1)),
         work_of("sums", "add", 30, (10**5,), (10**5,)),
     ]
     found: dict[str, Figures] = {work.name: {} for work in works}

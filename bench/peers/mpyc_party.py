@@ -11,19 +11,22 @@ from functools import partial
 import numpy as np
 from mpyc.runtime import mpc
 
-# Products use our prime. The scores are integers, as ours are, so MPyC truncates nothing either.
 WORKS = {
     "products": (mpc.SecFld(2**61 - 1), np.multiply),
     "comparisons": (mpc.SecInt(64), np.less),
-    "scoring": (mpc.SecInt(48), np.matmul),
+    "scoring": (mpc.SecFxp(32, 16), np.matmul),
+    "integer_matrix": (mpc.SecInt(48), np.matmul),
 }
 
 
 async def timed(name: str, path: str) -> list[float]:
     (kind, work), plain = WORKS[name], list(np.load(path).values())
+    if kind.frac_length:
+        plain = [one / 2**kind.frac_length for one in plain]
     await mpc.transfer(0)
     first = time.perf_counter()
-    x, y = (mpc.input(kind.array(shape=one.shape) if mpc.pid else kind.array(one), senders=0) for one in plain)
+    empty = partial(kind.array, integral=False) if kind.frac_length else kind.array
+    x, y = (mpc.input(empty(shape=one.shape) if mpc.pid else kind.array(one), senders=0) for one in plain)
     await mpc.gather(x, y)
     await mpc.transfer(0)
     began, began_cpu = time.perf_counter(), time.process_time()
@@ -34,7 +37,7 @@ async def timed(name: str, path: str) -> list[float]:
     answer = await mpc.output(z, receivers=0)
     took.append(time.perf_counter() - first)
     await mpc.transfer(0)
-    assert mpc.pid or (answer == work(*plain).astype(int)).all()
+    assert mpc.pid or (abs(answer - work(*plain)) < 1e-4 if kind.frac_length else answer == work(*plain) * 1).all()
     return took
 
 

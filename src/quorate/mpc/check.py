@@ -54,7 +54,8 @@ def _terms(product: Factors, z: Residues) -> int:
 def _one_claim(products: list[tuple[Factors, Residues]], coin: Noise) -> _Claim:
     """Empties the list, so that the memory of each product is free as soon as it is weighed."""
     lanes, length = len(products[0][1]), sum(_terms(*each) for each in products)
-    xs, ys = np.zeros((2, lanes, length + (-length % FOLD if length > UNFOLDED_MAX else 0)), np.uint64)
+    xs, ys = np.empty((2, lanes, length + (-length % FOLD if length > UNFOLDED_MAX else 0)), np.uint64)
+    xs[:, length:] = ys[:, length:] = 0
     sums = []
     while products:
         (kind, x, y), z = each = products.pop()

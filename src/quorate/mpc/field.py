@@ -144,8 +144,9 @@ def to_integers(vector: Residues) -> np.ndarray:
     return large.astype(np.int64) if large.min() >= -(1 << 63) and large.max() < 1 << 63 else large
 
 
-def to_bytes(x: Residues) -> bytes:
-    return bytes(x.astype(WORD, copy=False).tobytes())
+def to_bytes(*arrays: Residues) -> bytes:
+    """The bytes of the joined arrays, lane by lane."""
+    return b"".join(np.ascontiguousarray(x[lane], WORD) for lane in range(len(arrays[0])) for x in arrays)
 
 
 def of_bytes(data: bytes, lanes: int, count: int) -> Residues | None:

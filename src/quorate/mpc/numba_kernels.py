@@ -19,7 +19,7 @@ from numba.extending import intrinsic
 TERMS_MAX = 64
 """So many products and one more element fit into 128 bits."""
 _VECTOR = types.Array(uint64, 1, "C", readonly=True)
-_MATRIX = types.Array(uint64, 2, "A", readonly=True)
+_MATRIX = types.Array(uint64, 2, "C", readonly=True)
 
 
 def _kernel(signature: Any) -> Callable[[Any], Any]:
@@ -71,24 +71,42 @@ def _combine(vectors: Any, factors: Any, out: Any, prime: Any) -> None:
 
 
 def combine(terms: Sequence[tuple[int, np.ndarray]], plus: int, out: np.ndarray, prime: int) -> None:
-    vectors = tuple(x.view() for _, x in terms)
+    factors, vectors = zip(*[(factor, x.view()) for factor, x in terms], strict=True)
     for vector in vectors:
-        vector.flags.writeable = False  # so that all have one type
-    _combine(vectors, np.array([*(factor for factor, _ in terms), plus], np.uint64), out, prime)
+        vector.setflags(False)  # read-only, so that all have one type
+    _combine(vectors, np.array((*factors, plus), np.uint64), out, prime)
 
 
 @_kernel(types.void(_MATRIX, _MATRIX, uint64[:, ::1], uint64))
 def _gram(x: Any, y: Any, out: Any, prime: Any) -> None:
     for start in range(0, x.shape[1], TERMS_MAX):
-        stop = min(start + TERMS_MAX, x.shape[1])
         for row, column in np.ndindex(out.shape):
             high, low = uint64(0), out[row, column] if start else uint64(0)
-            for at in range(uint64(start), uint64(stop)):
+            for at in range(uint64(start), uint64(min(start + TERMS_MAX, x.shape[1]))):
                 high, low = _add_product(high, low, x[row, at], y[column, at])
             out[row, column] = _reduced(high, low, prime)
 
 
+@_kernel(types.void(_VECTOR, _MATRIX, uint64[::1], uint64))
+def _mix(weights: Any, rows: Any, out: Any, prime: Any) -> None:
+    """The weighted sum of the rows, eight at a time."""
+    whole = len(rows) // 8 * 8
+    for at in range(len(out)):
+        high, low = uint64(0), uint64(0)
+        for row in range(whole, len(rows)):
+            high, low = _add_product(high, low, weights[uint64(row)], rows[uint64(row), at])
+        out[at] = _reduced(high, low, prime) if whole < len(rows) else low
+    for start in range(0, whole, 8):
+        for at in range(len(out)):
+            high, low = uint64(0), out[at]
+            for row in range(8):
+                high, low = _add_product(high, low, weights[uint64(start + row)], rows[uint64(start + row), at])
+            out[at] = _reduced(high, low, prime)
+
+
 def gram(x: np.ndarray, y: np.ndarray, out: np.ndarray, prime: int) -> None:
-    if min(out.shape) > 1:  # each row is read many times, so a copy pays
-        x, y = np.ascontiguousarray(x), np.ascontiguousarray(y)
-    _gram(x, y, out, prime)
+    one, many = (x, y) if len(x) == 1 else (y, x)
+    if len(one) == 1 and not many.flags.c_contiguous:  # the columns lie side by side, and a copy would not pay
+        _mix(one.ravel(), np.ascontiguousarray(many.T), out.ravel(), prime)
+    else:
+        _gram(np.ascontiguousarray(x), np.ascontiguousarray(y), out, prime)

@@ -52,8 +52,8 @@ def run(plan: Plan, place: int, part: bytes, secrets: Mapping[int, bytes], excha
         outputs = _Evaluation(circuit, peers, inputs).outputs(order)
         blocks = field.padded(outputs.residues, order.key_elements).reshape(lanes, -1, order.key_elements)
         (tags,) = peers.multiply([Factors("matmul", blocks, key[:, :, None])])
-    result = field.joined([share.residues for share in check(peers, [outputs, tags])])
-    return Finished(field.to_bytes(result), peers.opened_digest, peers.rounds, peers.sent_bytes)
+    result = field.to_bytes(*(share.residues for share in check(peers, [outputs, tags])))
+    return Finished(result, peers.opened_digest, peers.rounds, peers.sent_bytes)
 
 
 class _Evaluation:

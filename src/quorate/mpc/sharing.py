@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import lru_cache
 from math import prod
 
 import numpy as np
@@ -45,6 +46,7 @@ class Noise:
         return out
 
 
+@lru_cache(maxsize=256)
 def weight(point: int, points: tuple[int, ...], at: int) -> int:
     """The factor of the value at `point` in the value at `at`, for the polynomial through `points` (Lagrange)."""
     others = [other for other in points if other != point]
