@@ -18,7 +18,7 @@ import pytest
 from tests.support import guests
 from tests.support.cometbft import engine_says, height_at, require_engine, vote_twice
 from tests.support.commands import is_refused, quorate
-from tests.support.long_mode import long_mode_only
+from tests.support.long_mode import LONG, long_mode_only
 from tests.support.network import until
 from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_address
 
