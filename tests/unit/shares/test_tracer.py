@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import math
 import subprocess
 import sys
@@ -205,8 +204,8 @@ def test_lookup_and_convolution_of_images() -> None:
 def test_another_process_finishes_without_the_function() -> None:
     traced = qs.program(lambda x: {"unit": "kg", "spread": [x.std(), 1 / x.sum()]}).trace(np.array([1, 7]))
     outputs = [array.tolist() for array in evaluate(check(traced.plan), traced.arrays)]
-    code = f"import json, quorate.client.sessions.finishing as f; print(json.dumps(f.finished({traced.finish}, {outputs})))"
-    assert json.loads(subprocess.check_output([sys.executable, "-c", code])) == {"unit": "kg", "spread": [3, 0.125]}
+    code = f"import quorate.client.sessions.finishing as f; print(f.finished({traced.finish}, {outputs}))"
+    assert subprocess.check_output([sys.executable, "-c", code]) == b"{'unit': 'kg', 'spread': [3.0, 0.125]}\n"
 
 
 def test_without_numpy_the_import_names_the_extra() -> None:
