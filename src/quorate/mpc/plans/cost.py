@@ -31,7 +31,7 @@ SCRATCH_BYTES = 24 * MIB
 class PlanCost(NamedTuple):
     """Rounds and sizes are exact. `part_bytes` is for places 2 and 3; place 1 gets a seed.
 
-    `memory_bytes` is an upper bound for the party's arrays, without the interpreter and its libraries.
+    `memory_bytes` is a generous estimate of the party's arrays, without the interpreter and its libraries.
     """
 
     rounds: int
