@@ -335,7 +335,7 @@ def _node_ids(home: Path) -> dict[str, str]:
     from quorate.node.config import load_genesis
 
     genesis = load_genesis(home)
-    names = {account.operator or account.role: value_digest(account.bundle).hex() for account in genesis.accounts}
+    names = {account.name: value_digest(account.bundle).hex() for account in genesis.accounts}
     return {**names, "sequencer": value_digest(genesis.ledger[0]).hex()}
 
 
