@@ -29,7 +29,7 @@ Exit codes:
     0       done
     2       wrong usage of the command line
    10-12    outcomes of quorate verify other than valid
-   20-49    you can fix it: a file, an option, a key, a limit (also 90-99)
+   20-49    you can fix it: a file, an option, a key, a limit (also 90-125)
    50-59    the job ended without a result; also 13-19
    60-69    disk, network, clock or another process
    70       a bug in this program

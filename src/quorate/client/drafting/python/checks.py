@@ -38,6 +38,11 @@ class ImportedModule(NamedTuple):
 
 def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str]) -> Iterator[ScriptFault]:
     """`reach` says how surely the file is imported. `sent` has the paths of the job's files."""
+    for module, statement in file.imports(""):
+        if f"{module}.".startswith("quorate.shares."):
+            what = "this is written for shares, but in an ordinary job each provider would read your files"
+            place = f"{file.path}, line {statement.lineno}"
+            yield ScriptFault(Reach.SURELY, BadScript(what, field=place, fix="add --privacy shares"))
     has_jpeg = any(map(_JPEG_NAME.fullmatch, sent))
     has_pillow = any(name.startswith(("PIL", "matplotlib")) for name, _ in file.imports(""))
     for call in sorted((node for node in file.reach if isinstance(node, ast.Call)), key=lambda node: node.lineno):
