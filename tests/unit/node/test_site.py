@@ -115,3 +115,9 @@ def test_the_gifts_of_many_requesters_do_not_buy_one_of_four_validators_a_third_
 def test_local_providers_pass_the_rules_of_admission(home: Path, name: str, refusal: type[Exception]) -> None:
     with pytest.raises(refusal):
         create(home, ["sequencer", "node", "provider-1", name])
+
+
+@pytest.mark.usefixtures("home")
+def test_a_start_names_no_operators(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["node", "start", "--operators", "acme"]) != 0
+    assert "only a new local network" in capsys.readouterr().err

@@ -77,6 +77,9 @@ def start(*, foreground: bool = False, kept: KeptOptions = NONE_GIVEN, output: O
 
     if foreground and output.json:
         raise errors.ContradictoryOptions("logs are not JSON", field="json", fix="ask quorate node status --json")
+    if kept.operators is not None:
+        fix = "quorate network invite --operator names the operator of a newcomer"
+        raise errors.ContradictoryOptions("only a new local network takes them", field="operators", fix=fix)
     os.environ.pop(INVITATION_VARIABLE, None)
     if kept.containers:
         require_containers()
