@@ -95,7 +95,7 @@ async def test_a_worker_that_cannot_load_numpy_says_so(monkeypatch: pytest.Monke
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can read the memory of a jailed process")
 def test_memory_traffic_and_files_of_a_provider_hold_none_of_the_data(network: Network, client: Quorate) -> None:
     x, y = np.random.default_rng(12).integers(1 << 55, 1 << 56, (2, 2)).repeat(500, axis=1)
-    result = client.run(draft_of(plan_of(PRODUCT, size=1000, high=1 << 56), [x, y]))
+    result = client.run(draft_of(plan_of(PRODUCT, size=1000, high=1 << 56), [x, y], operators=OPERATORS))
     assert answer_of(result) == [(x.astype(object) * y).tolist()]
     numbers = [int(x[0]), int(y[-1]), int(x[0]) * int(y[0]) % (2**61 - 1)]
     forms = [form for one in numbers for form in (one.to_bytes(8, "little"), one.to_bytes(8), b"%d" % one)]
@@ -115,7 +115,7 @@ def test_memory_traffic_and_files_of_a_provider_hold_none_of_the_data(network: N
 def test_the_transport_carries_the_bytes_and_rounds_of_the_quote(network: Network, client: Quorate) -> None:
     def counted(size: int, *steps: PlanStep) -> tuple[int, int, int]:
         x, plan = np.arange(size) % 7, plan_of(*steps, PlanStep("sum", (1 + len(steps),), (0,)), size=size)
-        draft = draft_of(replace(plan, outputs=plan.outputs[-1:]), [x, x])
+        draft = draft_of(replace(plan, outputs=plan.outputs[-1:]), [x, x], operators=OPERATORS)
         quoted, agreement = client.quote(draft).session, client.run(draft).outcome.agreement
         for name in network.providers:
             pieces = pieces_of(network, name, agreement)
