@@ -17,6 +17,7 @@ WRITERS = (
     ("draws of cohorts", ("-m", "tests.unit.cohort.test_selection", "--rewrite")),
     ("programs of the contract machine", ("-m", "tests.support.bytecode_vectors")),
     ("bad receipts", ("-m", "tests.support.bad_receipts")),
+    ("the sealed job", ("-m", "tests.support.sealed_job")),
     ("transcripts", ("-m", "pytest", "tests/transcripts", "--rewrite", "-q", "-p", "no:cacheprovider")),
     ("the status page", ("docs/generate_status.py",)),
     ("the table of adversaries", ("-m", "tests.world.adversaries")),

@@ -83,7 +83,7 @@ def test_a_bad_submission_is_refused(
 
 
 def test_a_refused_submission_leaves_no_key_and_no_job(network: Network) -> None:
-    folder = network.home / "client" / "jobs"
+    folder = network.home / "client" / "names"
     before = len(quorate(network.home, "compute", "list").stdout), set(folder.glob("*"))
     done = quorate(network.home, "compute", "submit", *ANSWER, "--private", "--memory-mib", "5000")
     is_refused(done, "AboveCap")
@@ -99,14 +99,16 @@ def test_an_unknown_job_is_refused(network: Network, verb: str, tmp_path: Path) 
 
 def test_a_wrong_key_and_a_missing_one_are_told_apart(network: Network) -> None:
     submit = ("compute", "submit", "--wasm", str(guests.ANSWER), "--private", "--replication", "3")
-    first, second = (quorate(network.home, *submit).stdout.split()[-1] for _ in range(2))
-    for job in (first, second):
-        assert quorate(network.home, "compute", "status", job, "--watch").returncode == 0
-    folder = network.home / "client" / "jobs"
-    os.replace(folder / f"{second}.key", folder / f"{first}.key")
-    decrypt = ("compute", "result", "--decrypt")
-    is_refused(quorate(network.home, *decrypt, first), "WrongKey", "key: ", "fix: ")
-    is_refused(quorate(network.home, *decrypt, second), "MissingKey", "key: ", "fix: ")
+    job = quorate(network.home, *submit).stdout.split()[-1]
+    assert quorate(network.home, "compute", "status", job, "--watch").returncode == 0
+    vault, decrypt = network.home / "client" / "vault.key", ("compute", "result", "--decrypt", job)
+    away = vault.rename(vault.with_name("away"))
+    try:
+        is_refused(quorate(network.home, *decrypt), "MissingKey", "key: ", "fix: ")
+        vault.touch(0o600)
+        is_refused(quorate(network.home, *decrypt), "WrongKey", "key: ", "fix: ")
+    finally:
+        os.replace(away, vault)
 
 
 def test_a_network_of_another_shape_is_not_started_beside_it(network: Network) -> None:

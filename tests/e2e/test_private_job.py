@@ -15,7 +15,6 @@ from tests.support.network import Network
 import quorate
 from quorate import Job, Quorate
 from quorate.adapters.keys import write_secret
-from quorate.client.keyring import Keyring
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.sealing import open_from, public_result_tag
 from quorate.crypto.signing import Identity
@@ -23,8 +22,7 @@ from quorate.errors import BadSeal, InvalidField, MissingKey, WrongKey
 from quorate.model.codec import decode
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.output import Output
-from quorate.model.units import JobId
-from quorate.privacy.tiers.sealed import output_info
+from quorate.privacy.tiers.sealed import SEALED, output_info
 
 
 def expected_aggregate() -> dict[str, int]:
@@ -106,27 +104,19 @@ def test_the_key_of_another_job_opens_nothing(network: Network, client: Quorate,
     second = client.submit(guests.private(guests.REVERSE, b"second"))
     assert client.wait(first, 30).decrypt() == b"tsrif"
     client.wait(second, 30)
-    folder = network.home / "client" / "jobs"
-    kept = (folder / f"{first}.key").read_bytes()
-    try:
-        (folder / f"{first}.key").write_bytes((folder / f"{second}.key").read_bytes())
+    mixed = network.keys(second)._replace(body=network.keys(first).body)
+    for keys in (network.keys(second), mixed):
         with pytest.raises(WrongKey):
-            client.result(first).decrypt()
-        (folder / f"{first}.key").unlink()
-        with pytest.raises(MissingKey):
-            client.result(first).decrypt()
-    finally:
-        (folder / f"{first}.key").write_bytes(kept)
-        (folder / f"{first}.key").chmod(0o600)
+            SEALED.owner.opener(network.result_view(first), keys)
     assert client.result(first).decrypt() == b"tsrif"
 
 
 def test_the_node_holds_only_sealed_copies(network: Network, client: Quorate) -> None:
     job = client.submit(guests.private(guests.REVERSE, b"abc"))
     client.wait(job, 30)
-    keys = Keyring(network.home / "client").load(JobId(bytes.fromhex(job)))
+    keys = network.keys(job)
     other = client.submit(guests.private(guests.REVERSE, b"xyz"))
-    other_keys = Keyring(network.home / "client").load(JobId(bytes.fromhex(other)))
+    other_keys = network.keys(other)
     view = network.result_view(job)
     assert view.delivered
     for copy in view.delivered:
@@ -156,7 +146,7 @@ def test_the_module_on_ciphertext_gives_nothing_useful(network: Network, client:
     plain = guests.AGGREGATION_INPUT.read_bytes()
     job = client.submit(guests.private(guests.AGGREGATION, plain))
     right = client.wait(job, 30).decrypt()
-    keys = Keyring(network.home / "client").load(JobId(bytes.fromhex(job)))
+    keys = network.keys(job)
     ciphertext = network.blob(keys.job.input_digest)
     assert len(ciphertext) > len(plain)
     assert plain not in ciphertext

@@ -14,7 +14,7 @@ import pytest
 from tests.support import guests
 from tests.support.capture import read_wire_log, shared_windows
 from tests.support.network import Network
-from tests.support.secrets_of import secrets_in, secrets_under
+from tests.support.secrets_of import secrets_under
 
 from quorate import Quorate
 
@@ -87,7 +87,8 @@ def test_members_receive_the_input_from_the_node_as_ciphertext_only(
     network: Network, private_bytes: tuple[bytes, bytes]
 ) -> None:
     """The node that serves the blob never had the key: the windows of the content key are nowhere but at the client."""
-    keys = [secret for path in (network.home / "client" / "jobs").glob("*.key") for secret in secrets_in(path)]
+    found = [network.keys(view.job) for view in network.client().list() if view.private]
+    keys = [secret for one in found for secret in (one.input_secret, one.result_seed, one.out_key)]
     assert len(keys) >= 3
     assert windows_in(keys, on_the_wire(network)) == 0
     assert windows_in(keys, in_files(network)) == 0

@@ -28,7 +28,6 @@ from tests.support.network import Network, until
 import quorate
 from quorate.cli.warm.handover import HandedCommand
 from quorate.cli.warm.launch import PROCESSES_MAX
-from quorate.client.keyring import Keyring
 from quorate.node.site import control
 from quorate.node.site.processes import is_alive, record_warm, start_time, warm_processes
 
@@ -175,8 +174,8 @@ def memory_of(pid: int) -> bytes:
 def test_forks_draw_their_own_secrets_and_the_warm_process_has_none(network: Network, warm: int) -> None:
     command = (*QUORATE, *REVERSE, "--private", "--input", "-", "--json")
     jobs = [json.loads(ended(started(network.home, *command), "my-own-salary").stdout)["job"] for _ in range(2)]
-    keys = [Keyring(network.home / "client").load(bytes.fromhex(job)) for job in jobs]
-    drawn = {secret for one in keys for secret in (one.secret.content_key, one.result_key, one.ownership_secret)}
+    keys = [network.keys(job) for job in jobs]
+    drawn = {secret for one in keys for secret in (one.secret.content_key, one.result_seed, one.secret.salt)}
     assert len(drawn) == 6
     assert (sorted(os.listdir(f"/proc/{warm}/fd")), len(os.listdir(f"/proc/{warm}/task"))) == (["0", "1", "2"], 1)
     try:

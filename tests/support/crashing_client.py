@@ -58,7 +58,7 @@ def main() -> None:
 
         return watched
 
-    for name in ("save", "remember"):
+    for name in ("vault", "remember"):
         setattr(Keyring, name, sync(getattr(Keyring, name)))
     Courier.send = waiting(Courier.send)  # type: ignore[method-assign]
     with quorate.connect(Path(sys.argv[1])) as client:

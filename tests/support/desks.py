@@ -231,11 +231,11 @@ class BoxedDesk:
             self.box.stamps.add(stamp)
         admitted = [self._admit(order.job, order.key) for order in submission.orders]
         await self.blobs.put_many(submission.blobs)
-        for job_id, signed, key in admitted:
+        for (job_id, signed, key), order in zip(admitted, submission.orders, strict=True):
             if key:
                 self.keys[key] = job_id
             if job_id not in self.jobs:
-                self.jobs[job_id], _ = lifecycle.begin(signed, job_id, os.urandom(32), NOW)
+                self.jobs[job_id], _ = lifecycle.begin(signed, job_id, os.urandom(32), NOW, order.kept)
                 await self._agree(job_id)
         return Accepted(jobs=tuple(job_id for job_id, _, _ in admitted), draws=together(()))
 

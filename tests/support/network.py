@@ -27,17 +27,20 @@ from tests.support.long_mode import FULL
 import quorate
 from quorate import Draft, Quorate
 from quorate.client.courier import Courier
+from quorate.client.job_keys import KeyFinder
+from quorate.client.keyring import Keyring
 from quorate.crypto.signing import Identity
 from quorate.doors import verbs
 from quorate.model.network import Windows
 from quorate.model.outcome import Outcome
-from quorate.model.units import Digest, Millis, NodeId
+from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.views import JobView
 from quorate.node.config import load_genesis
 from quorate.node.site import control, localnet
 from quorate.node.site.configs import AS_BEFORE, Switches
 from quorate.node.site.founding import EPOCH_MS, Founding, create_whole
 from quorate.node.site.processes import ENTRY, Process, is_alive, record, recorded, spawn, start_time
+from quorate.privacy.tier import JobKeys
 
 T = TypeVar("T")
 WINDOWS = Windows(commit_ms=Millis(5_000), reveal_ms=Millis(10_000), cancel_ms=Millis(10_000))
@@ -89,6 +92,10 @@ class Network:
 
     def result_view(self, job: str) -> Outcome:
         return self._at_the_door(lambda courier: courier.ask(verbs.result, verbs.JobName(job)))
+
+    def keys(self, job: str) -> JobKeys:
+        keyring, named = Keyring(self.home / "client"), JobId(bytes.fromhex(job))
+        return self._at_the_door(lambda courier: KeyFinder(keyring.identity(), keyring, courier).of(named))
 
     def blob(self, digest: Digest) -> bytes:
         return self._at_the_door(lambda courier: courier.get(digest))

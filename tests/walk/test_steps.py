@@ -188,7 +188,7 @@ def test_the_whole_walk(sealed: SealedJob, world: Surroundings) -> None:
     stored = {blob_digest(work.sealed.result): work.sealed.result for work in path.work}
     copy = path.outcome.delivered[0]
     info = output_info(path.job, path.outcome.agreement, copy.member, "result")
-    opened = open_from(SealKey.from_bytes(sealed.keys.result_key), stored[copy.result_digest], info)
+    opened = open_from(sealed.keys.seal_key, stored[copy.result_digest], info)
     assert decode(opened, Output).stdout == ANSWER
     assert PLAIN not in stored[copy.result_digest]
 

@@ -27,7 +27,7 @@ from quorate.client.drafting.defaults import TRUST, Fitted, best_offered, least_
 from quorate.client.drafting.files import Named
 from quorate.client.drafting.programs import outline_of
 from quorate.client.draws import Notary
-from quorate.client.keyring import USER, Keyring
+from quorate.client.keyring import USER, Keyring, keyring_of
 from quorate.client.live import Live, LiveReader
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
@@ -95,7 +95,7 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
     if user == USER and spans_machines(str(folder)) and not (folder / USER).exists():
         fix = "under another QUORATE_HOME: quorate node join INVITATION --role requester"
         raise MissingKey(f"the node under {folder} has not joined as a requester", field="QUORATE_HOME", fix=fix)
-    keyring = Keyring(folder / user)
+    keyring = keyring_of(folder, user)
     notary = Notary(keyring.identity(), genesis, secrets.token_bytes)
     courier = Courier(folder / DOOR)
     try:
@@ -130,8 +130,8 @@ class Client:
         self._notary = notary
         self._draw = secrets.token_bytes
         self._data = DataSets(notary.identity, keyring, courier, secrets.token_bytes)
-        self.shares = OwnSessions(parties.network, keyring, courier)
         self._submitter = Submitter(parties, notary, keyring, courier, self._draw)
+        self.shares = OwnSessions(parties.network, keyring, courier, self._submitter.keys)
 
     async def __aenter__(self) -> Client:
         return self
@@ -207,7 +207,7 @@ class Client:
 
     async def _live_reader(self, job: str) -> LiveReader:
         view = await self.status(job)
-        return LiveReader(self._courier, view.job, self._keys(view))
+        return LiveReader(self._courier, view.job, await self._keys(view))
 
     async def wait(self, job: str, timeout_s: float | None = None, *, final: bool = True) -> Result:
         """Waits for the result and returns it once the job is settled. With `final=False` it returns as soon as the
@@ -235,7 +235,7 @@ class Client:
             (view,) = listing.jobs
             if view.settled or (view.ended and not final):
                 return listing
-            if view.needs_wraps and self._keyring.has(job_id):
+            if view.needs_wraps and await self._submitter.keys.can_wrap(job_id):
                 await self._submitter.wrap_when_drawn([job_id])
             left_ms = _left_ms(until)
             if left_ms < 0:
@@ -281,7 +281,7 @@ class Client:
             return copies.get(digest) or await self._courier.get(digest)
 
         try:
-            keys = self._keys(view)
+            keys = await self._keys(view)
             if keys and keys.job.parts:
                 return await self.shares.result(found, keys, fetch)
             if view.elements > 1:
@@ -292,8 +292,8 @@ class Client:
         except QuorateError as fault:
             return Result(found, fault)
 
-    def _keys(self, view: JobView) -> JobKeys | None:
-        return None if view.is_public else self._keyring.load(_id(view.job))
+    async def _keys(self, view: JobView) -> JobKeys | None:
+        return None if view.is_public else await self._submitter.keys.of(_id(view.job))
 
     async def logs(self, job: str) -> bytes:
         """What the program wrote to standard error; for an array, the text of all runs in order. It is sealed like the
@@ -304,7 +304,7 @@ class Client:
         """What each run of an array wrote to standard error. An ordinary job has one run."""
         view = await self.status(job)
         found = await self._courier.ask(verbs.result, JobName(view.job))
-        keys, fetch = self._keys(view), self._courier.get
+        keys, fetch = await self._keys(view), self._courier.get
         if keys and keys.job.parts:
             return (b"",)  # a plan prints nothing
         if view.elements > 1:

@@ -1,9 +1,9 @@
-"""The client's own files: its identity, and for each private job the secrets that open its result. They never leave
-this folder.
+"""The client's own files: its identity, and the vault that opens its private jobs. They never leave this folder.
 
     client/identity.key            signs and pays for jobs
-    client/jobs/<job>.key          the secrets of one private job: content key, salt, result key, ownership secret;
-                                   and the job as it was signed
+    client/vault.key               gives the keys of jobs; after a rotation also vault-2.key, and so on
+    client/as/<purpose>/           a pseudonym, with the same files
+    client/jobs/<job>.key          the secrets of a job from before there were vaults
     client/names/<job>             the name of the job's program, which the node must not learn
     client/plans/<job>             the plan of a job on shares, and the steps that finish its result
     client/places/<job>            who got which of its shares, by a draw that the client has checked
@@ -11,24 +11,27 @@ this folder.
     client/data/<name>.key         the key of one data set, the names of its files and the digests of its chunks
     client/submitted/<digest>.ref  the job that was submitted under a client key of the user
 
-All secrets of a job are on disk before anything about the job is sent. No file is ever overwritten, but the key of a
+The vault is on disk before anything that it has sealed is sent. No file is ever overwritten, but the key of a
 data set goes when its name gets other content.
 """
 
 from __future__ import annotations
 
 import contextlib
+import os
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import TypeVar
+from typing import Annotated, TypeVar
 
 import msgspec
 
-from quorate.adapters.files import ProcessLock, make_private_folder
+from quorate.adapters.files import ProcessLock, make_private_folder, sync_folder
 from quorate.adapters.keys import read_secret, write_secret, write_secrets
 from quorate.crypto.digests import digest
-from quorate.crypto.signing import Identity
+from quorate.crypto.signing import Identity, RandomBytes
+from quorate.crypto.vault import Vault
+from quorate.crypto.wrapping import SealKey
 from quorate.errors import (
     IdempotencyConflict,
     InvalidField,
@@ -41,7 +44,7 @@ from quorate.errors import (
 from quorate.model.codec import Value, decode, encode
 from quorate.model.dataset import DataSet
 from quorate.model.members import is_name
-from quorate.model.units import MIB, Digest, Hash, Job32, JobId, Node
+from quorate.model.units import KIB, MIB, Bytes32, Digest, Hash, Job32, JobId, Node
 from quorate.privacy.tier import JobKeys
 
 USER = "client"
@@ -49,6 +52,43 @@ USER = "client"
 DATA_KEYS_BYTES_MAX = 32 * MIB
 KEPT_BYTES_MAX = 256 * MIB
 _DATA_NAME = re.compile(r"\w[\w.-]{0,47}")
+_VAULT = re.compile(r"vault(?:-([1-9][0-9]{0,8}))?\.key")
+PSEUDONYMS = "as"
+AS_VARIABLE = "QUORATE_AS"
+SecretBytes = Annotated[bytes, msgspec.Meta(max_length=1024)]
+
+
+class JobKeyFile(Value, frozen=True, tag="job_keys"):
+    """The key file of a job from before there were vaults. `body` is the job as it was signed, `input_secret` the
+    content key and the salt, `result_key` a seal key file."""
+
+    size_max = 64 * KIB
+
+    body: bytes
+    input_secret: SecretBytes
+    result_key: SecretBytes
+    ownership_secret: Bytes32
+
+    def __repr__(self) -> str:
+        return "JobKeyFile()"
+
+
+def pseudonym_folder(purpose: str) -> str:
+    """The folder of a pseudonym under QUORATE_HOME."""
+    if not re.fullmatch(r"[a-z0-9][a-z0-9_-]{0,47}", purpose):
+        limit = "1 to 48 of a-z, 0-9, `_` or `-`"
+        raise InvalidField(f"{purpose[:80]!r} cannot name a pseudonym", field="as", limit=limit, fix="such as clinic")
+    return f"{USER}/{PSEUDONYMS}/{purpose}"
+
+
+def keyring_of(home: Path, user: str = USER) -> Keyring:
+    """The keys in the folder `user`. The usual user stands for the pseudonym that QUORATE_AS names, if any."""
+    if user != USER or not (purpose := os.environ.get(AS_VARIABLE)):
+        return Keyring(home / user)
+    folder = home / pseudonym_folder(purpose)
+    if not folder.is_dir():
+        raise MissingKey(f"you have no pseudonym {purpose}", field="as", fix=f"quorate key new {purpose}")
+    return Keyring(folder)
 
 
 class DataKeys(msgspec.Struct, frozen=True):
@@ -99,20 +139,44 @@ class Keyring:
         """The user's identity. Raises MissingKey if this folder has none."""
         return Identity.from_bytes(read_secret(self._folder / "identity.key"))
 
-    def save(self, keys: Iterable[JobKeys]) -> None:
-        """Writes the keys to disk. They survive a power cut once it returns."""
-        write_secrets(self._folder / "jobs", {self._job_path(each.job_id).name: encode(each) for each in keys})
+    @property
+    def folder(self) -> Path:
+        return self._folder
 
-    def load(self, job: JobId) -> JobKeys:
-        """The keys of a job. Raises MissingKey, or WrongKey if the file is damaged or belongs to another job."""
-        path = self._job_path(job)
+    def vault_files(self) -> dict[int, Path]:
+        """By their numbers, the newest first."""
+        names = os.listdir(self._folder) if self._folder.is_dir() else ()
+        numbered = ((int(found[1] or 1), self._folder / found[0]) for found in map(_VAULT.fullmatch, names) if found)
+        return dict(sorted(numbered, reverse=True))
+
+    def vaults(self) -> Iterator[Vault]:
+        return (Vault.from_bytes(read_secret(path), str(path)) for path in self.vault_files().values())
+
+    def vault(self, draw: RandomBytes) -> Vault:
+        """The vault that seals new jobs. A folder that has none gets one."""
+        if newest := next(self.vaults(), None):
+            return newest
+        with contextlib.suppress(PolicyRefused):  # another process was faster
+            write_secret(self._folder / "vault.key", Vault.generate(draw).to_bytes())
+        sync_folder(self._folder)
+        return next(self.vaults())
+
+    def rotate(self, draw: RandomBytes) -> Path:
+        """Begins a new vault, and returns its file. The older ones still open their jobs."""
+        path = self._folder / f"vault-{max(self.vault_files(), default=1) + 1}.key"
+        write_secret(path, Vault.generate(draw).to_bytes())
+        return path
+
+    def old_keys(self, job: JobId) -> JobKeys | None:
+        """The keys in the job's own file, if it has one. Raises WrongKey if that is damaged or of another job."""
+        path = self._folder / "jobs" / f"{job.hex()}.key"
         try:
-            keys = decode(read_secret(path), JobKeys)
+            file = decode(read_secret(path), JobKeyFile)
         except MissingKey:
-            fix = f"copy {path.name} from the machine that submitted the job"
-            raise MissingKey(f"no key for job {job.hex()[:16]} under {path.parent}", field="key", fix=fix) from None
+            return None
         except MalformedBytes:
             raise WrongKey(f"{path} is damaged", field="key", fix="restore it from a copy") from None
+        keys = JobKeys.of_owner(file.body, file.input_secret, SealKey.from_bytes(file.result_key).seed)
         if keys.job_id != job:
             raise WrongKey(f"{path} is the key of another job", field="key", fix="restore it from a copy")
         return keys
@@ -158,12 +222,8 @@ class Keyring:
     def shunned(self) -> set[str]:
         return {path.name for path in (self._folder / "shunned").glob("*") if is_name(path.name)}
 
-    def has(self, job: JobId) -> bool:
-        return self._job_path(job).exists()
-
     def drop(self, job: JobId) -> None:
-        """Deletes the keys of a job that was refused before anyone took it."""
-        self._job_path(job).unlink(missing_ok=True)
+        """Deletes the files of a job that was refused before anyone took it."""
         for folder in ("names", "plans"):
             (self._folder / folder / job.hex()).unlink(missing_ok=True)
 
@@ -231,9 +291,6 @@ class Keyring:
     def _data_path(self, name: str) -> Path:
         require_data_name(name)
         return self._folder / "data" / f"{name}.key"
-
-    def _job_path(self, job: JobId) -> Path:
-        return self._folder / "jobs" / f"{job.hex()}.key"
 
     def _reference(self, key: str) -> Path:
         return self._folder / "submitted" / f"{digest('client key', key.encode()).hex()}.ref"

@@ -12,6 +12,7 @@ from quorate.client.draft import Draft
 from quorate.client.draws import Drawn
 from quorate.crypto.digests import KEY_BYTES
 from quorate.crypto.signing import RandomBytes
+from quorate.crypto.vault import Vault
 from quorate.model.job import NO_PRIORITY, Job, JobCore
 from quorate.model.submission import JobWraps, MemberWrap
 from quorate.model.units import Digest, Millis, NodeId
@@ -27,11 +28,15 @@ class Parties(NamedTuple):
     node: NodeId
 
 
-def seal(draft: Draft, parties: Parties, now_ms: Millis, draw: RandomBytes) -> SealedJob:
-    """Seals `draft` with new keys each time. Raises InvalidField for a private draft that lacks one of the three
-    protections."""
+def seal(draft: Draft, parties: Parties, now_ms: Millis, draw: RandomBytes, vault: Vault | None = None) -> SealedJob:
+    """Seals `draft` with new keys each time. Without a `vault`, only the returned keys can open it. Raises InvalidField
+    for a private draft that lacks one of the three protections."""
     draft.require_protections()
-    return draft.tier.owner.seal(lambda keys: _core(draft, parties, now_ms, keys, draw(KEY_BYTES)), draft.input, draw)
+    nonce, vault = draw(KEY_BYTES), vault or Vault.generate(draw)
+    made = draft.tier.owner.seal(
+        lambda keys: _core(draft, parties, now_ms, keys, nonce), draft.input, vault.seeds(nonce), draw
+    )
+    return made._replace(kept=vault.keep(made.job_id, made.keys.input_secret)) if made.keys else made
 
 
 def quoted_core(draft: Draft, parties: Parties, now_ms: Millis) -> JobCore:

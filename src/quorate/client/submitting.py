@@ -1,5 +1,4 @@
-"""Submits drafts: seals them, saves their keys, signs them in batches, sends missing blobs, verifies each draw, wraps
-keys.
+"""Submits drafts: seals them, signs them in batches, sends missing blobs, verifies each draw, wraps keys.
 
 The next batch is sealed and sent while the draws of earlier ones are still awaited. If a draw does not verify, no key
 is wrapped, the job is cancelled, and the error says which check failed.
@@ -19,6 +18,7 @@ import msgspec
 from quorate.client.courier import Courier
 from quorate.client.draft import Draft
 from quorate.client.draws import Drawn, Notary
+from quorate.client.job_keys import KeyFinder
 from quorate.client.keyring import KeptPlaces, KeptPlan, Keyring
 from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
 from quorate.doors import verbs
@@ -55,6 +55,7 @@ class Submitter:
         self._keyring = keyring
         self._courier = courier
         self._draw = draw
+        self.keys = KeyFinder(notary.identity, keyring, courier)
         self._there: set[Digest] = set()
         self._there_since_ns = time.time_ns()
         self._fresh: dict[JobId, tuple[Job, JobKeys]] = {}
@@ -126,7 +127,7 @@ class Submitter:
             return await self._known(draft, key) is not None
 
     async def _known(self, draft: Draft, key: str) -> JobId | None:
-        """The job that was submitted under this key, if the node has it. Its secrets are in the key file, so its
+        """The job that was submitted under this key, if the node has it. The vault opens its secrets, so its
         submission can go on."""
         job = self._keyring.submitted(key, draft.fingerprint)
         if job is None:
@@ -171,7 +172,7 @@ class Submitter:
             inline = await self._send_blobs(drafts, sealed)
             signed, stamp = self._notary.sign_jobs([(job.job_id, job.body) for job in sealed])
             submission = Submission(
-                orders=tuple(Order(job=job, key=key) for job in signed),
+                orders=tuple(Order(job=job, key=key, kept=made.kept) for job, made in zip(signed, sealed, strict=True)),
                 stamps=(stamp,),
                 bundles=(self._notary.identity.bundle,),
                 blobs=inline,
@@ -183,17 +184,16 @@ class Submitter:
             raise
         if accepted.jobs != tuple(job.job_id for job in sealed):
             raise QuorateError("the node answered with other job ids", fix="use one version on both sides")
+        self.keys.remember((job.job_id, job.keys) for job in sealed if job.keys)
         self._there.update(digest for draft in drafts for digest in draft.modules)
         self._finish(job.job_id for job in sealed if job.keys is None)
         return accepted
 
     def _seal_all(self, drafts: Sequence[Draft]) -> list[SealedJob]:
-        """Seals the drafts and saves their keys to disk."""
+        vault = self._keyring.vault(self._draw) if any(draft.tier.wraps_keys for draft in drafts) else None
         now = Millis(time.time_ns() // 1_000_000)
-        sealed = [seal(self._wary(draft), self._parties, now, self._draw) for draft in drafts]
+        sealed = [seal(self._wary(draft), self._parties, now, self._draw, vault) for draft in drafts]
         fresh = {each.job_id: (each.job, each.keys) for each in sealed if each.keys is not None}
-        if fresh:
-            self._keyring.save(keys for _, keys in fresh.values())
         if names := {each.job_id: draft.name for each, draft in zip(sealed, drafts, strict=True) if draft.name}:
             self._keyring.save_names(names)
         for each, draft in zip(sealed, drafts, strict=True):
@@ -203,7 +203,7 @@ class Submitter:
         return sealed
 
     def _clean_up(self, sealed: Sequence[SealedJob], key: str, fault: QuorateError) -> None:
-        """Deletes the keys of jobs that the node has refused. Keeps them if the node may have taken the jobs."""
+        """Deletes the files of jobs that the node has refused. Keeps them if the node may have taken the jobs."""
         if not isinstance(fault, (UserError, PeerError)):
             return
         for job in sealed:
@@ -281,7 +281,9 @@ class Submitter:
     async def _wrap(self, answer: Draws, asked: set[JobId]) -> None:
         if any(draw.job not in asked for draw in answer.draws):
             raise QuorateError("a draw that was not asked for", field="draws")
-        wraps, faults = await asyncio.to_thread(self._wrap_all, answer)
+        jobs = [JobId(draw.job) for draw in answer.draws]
+        known = {job: self._fresh.pop(job, None) or await self._loaded(job) for job in jobs}
+        wraps, faults = await asyncio.to_thread(self._wrap_all, answer, known)
         for job in faults:
             await self._give_up(job)
         if wraps:
@@ -290,7 +292,9 @@ class Submitter:
         for fault in faults.values():
             raise fault
 
-    def _wrap_all(self, answer: Draws) -> tuple[list[JobWraps], dict[JobId, QuorateError]]:
+    def _wrap_all(
+        self, answer: Draws, known: dict[JobId, tuple[Job, JobKeys]]
+    ) -> tuple[list[JobWraps], dict[JobId, QuorateError]]:
         """The wrapped keys for each valid draw, and the error of each invalid one."""
         wraps: list[JobWraps] = []
         faults: dict[JobId, QuorateError] = {}
@@ -301,8 +305,7 @@ class Submitter:
         for draw in answer.draws:
             job = JobId(draw.job)
             try:
-                fresh = self._fresh.pop(job, None)
-                value, keys = fresh or self._loaded(job)
+                value, keys = known[job]
                 wraps.append(self._wraps(value, keys, self._notary.check(draw, evidence, value, job)))
             except QuorateError as fault:
                 faults[job] = fault
@@ -314,8 +317,8 @@ class Submitter:
             self._keyring.save_places(keys.job_id, KeptPlaces(drawn.agreement, members, drawn.operators))
         return wraps_of(job, keys, drawn)
 
-    def _loaded(self, job: JobId) -> tuple[Job, JobKeys]:
-        keys = self._keyring.load(job)
+    async def _loaded(self, job: JobId) -> tuple[Job, JobKeys]:
+        keys = await self.keys.of(job)
         return keys.job, keys
 
     def _finish(self, jobs: Iterable[JobId]) -> None:

@@ -72,7 +72,7 @@ def seal_input(plaintext: bytes, job_core: Digest, draw: RandomBytes) -> SealedI
     """Seals `plaintext` to a job with a new key. The caller cannot choose the key, because using one twice would break
     GCM."""
     secret = InputSecret(draw(KEY_BYTES), draw(SALT_BYTES))
-    ciphertext = _seal(secret.content_key, plaintext, job_core)
+    ciphertext = seal_chunks(secret.content_key, plaintext, job_core)
     return SealedInput(
         ciphertext=ciphertext,
         ciphertext_digest=blob_digest(ciphertext),
@@ -86,14 +86,14 @@ def open_input(ciphertext: bytes, secret: InputSecret, job_core: Digest, committ
     """Opens an input. Raises BadSeal if the key does not match its commitment, or if the ciphertext is damaged or
     belongs to another job."""
     check_key_commitment(secret.content_key, job_core, committed)
-    return _open(secret.content_key, ciphertext, job_core)
+    return open_chunks(secret.content_key, ciphertext, job_core)
 
 
 def seal_to(public: bytes, plaintext: bytes, info: bytes, draw: RandomBytes) -> bytes:
     """Seals a result or log for `public`: a wrapped new key, followed by the chunks. `info` (see `wrap_info`) is the
     context of both parts."""
     key = draw(KEY_BYTES)
-    return wrap(public, key, info) + _seal(key, plaintext, digest("sealed to", info))
+    return wrap(public, key, info) + seal_chunks(key, plaintext, digest("sealed to", info))
 
 
 def open_from(private: SealKey, sealed: bytes, info: bytes) -> bytes:
@@ -101,7 +101,7 @@ def open_from(private: SealKey, sealed: bytes, info: bytes) -> bytes:
     key = unwrap(private, sealed[:_WRAPPED_KEY_BYTES], info)
     if len(key) != KEY_BYTES:
         raise BadSeal(f"a key of {len(key)} bytes", field="wrapped secret", limit=f"{KEY_BYTES} bytes")
-    return _open(key, sealed[_WRAPPED_KEY_BYTES:], digest("sealed to", info))
+    return open_chunks(key, sealed[_WRAPPED_KEY_BYTES:], digest("sealed to", info))
 
 
 def sealed_bytes(plaintext_bytes: int) -> int:
@@ -165,7 +165,8 @@ def _slices(data: bytes, size: int) -> Iterator[tuple[int, bool, memoryview]]:
         yield number, number == count - 1, view[number * size : (number + 1) * size]
 
 
-def _seal(key: bytes, plaintext: bytes, associated: bytes) -> bytes:
+def seal_chunks(key: bytes, plaintext: bytes, associated: bytes) -> bytes:
+    """`key` must never seal anything else."""
     cipher = AESGCM(key)
     return b"".join(
         cipher.encrypt(_nonce(number, last), chunk, associated)
@@ -173,7 +174,7 @@ def _seal(key: bytes, plaintext: bytes, associated: bytes) -> bytes:
     )
 
 
-def _open(key: bytes, ciphertext: bytes, associated: bytes) -> bytes:
+def open_chunks(key: bytes, ciphertext: bytes, associated: bytes) -> bytes:
     cipher = AESGCM(key)
     chunks = []
     for number, last, chunk in _slices(ciphertext, CHUNK_BYTES + TAG_BYTES):

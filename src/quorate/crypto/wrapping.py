@@ -31,7 +31,7 @@ WRAP_OVERHEAD = 1120 + 16
 """The encapsulation and the tag."""
 WRAPPED_SECRET_MAX = 256
 
-SealedPart = Literal["input", "result", "log", "live"]
+SealedPart = Literal["input", "result", "log", "live", "grant"]
 
 
 class WrapInfo(Value, frozen=True, tag="wrap_info"):
@@ -94,6 +94,10 @@ class SealKey:
         if secret is None or not compare_digest(secret.check, _seed_check(secret.seed)):
             raise InvalidField("not a seal key file, or damaged", field="seal key", fix="restore it from a copy")
         return cls(secret.seed)
+
+    @property
+    def seed(self) -> bytes:
+        return self._seed
 
     def to_bytes(self) -> bytes:
         return encode(_SecretSeed(seed=self._seed, check=_seed_check(self._seed)))

@@ -19,13 +19,26 @@ from quorate.model.validators import Handovers
 
 Many = msgspec.Meta(max_length=4096)
 ClientKey = Annotated[str, msgspec.Meta(max_length=128)]
+KeptSecret = Annotated[bytes, msgspec.Meta(max_length=80)]
 
 
 class Order(Part, frozen=True):
-    """One signed job, with the client's idempotency key (R14). If the key is empty, the job id is the key."""
+    """One signed job, with the client's idempotency key (R14). If the key is empty, the job id is the key.
+    `kept` is the content key of a private job, sealed for the vault of its owner."""
 
     job: Signed
     key: ClientKey
+    kept: KeptSecret
+
+
+class JobSecrets(Value, frozen=True, tag="job_secrets"):
+    """What opens a private job. `body` is the job as it was signed. `kept` is sealed for the vault of its owner. Each
+    of `granted` is wrapped for the recipient of a grant."""
+
+    size_max = 8 * MIB
+    body: bytes
+    kept: KeptSecret
+    granted: Annotated[tuple[KeyBytes, ...], Many]
 
 
 class Submission(Value, frozen=True, tag="submission"):

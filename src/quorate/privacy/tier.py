@@ -8,23 +8,24 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
-from typing import Annotated, Literal, NamedTuple, Protocol
+from typing import Literal, NamedTuple, Protocol
 
 import msgspec
 
 from quorate.crypto.digests import body_digest
 from quorate.crypto.sealing import InputSecret, out_key
 from quorate.crypto.signing import RandomBytes
+from quorate.crypto.vault import JobSeeds
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import InvalidField
 from quorate.execute.engine import Execution
 from quorate.model.claim import ClaimBody
-from quorate.model.codec import Value, decode
+from quorate.model.codec import decode
 from quorate.model.demands import Level
 from quorate.model.job import Job, JobCore, PrivacyWord
 from quorate.model.offer import Offer
 from quorate.model.outcome import Outcome
-from quorate.model.units import KIB, Bytes32, Digest, JobId, NodeId
+from quorate.model.units import Digest, JobId, NodeId
 from quorate.model.views import SessionQuote
 
 OutputPart = Literal["result", "log"]
@@ -32,19 +33,20 @@ OpenCopy = Callable[[OutputPart, NodeId, bytes], tuple[bytes, Digest]]
 """Opens the copy that a member has delivered. Returns its plain bytes and their tag. Raises BadSeal."""
 OpenLive = Callable[[Digest, NodeId, bytes], bytes]
 """Opens what a member of an agreement has sent during its run. Raises BadSeal."""
-SecretBytes = Annotated[bytes, msgspec.Meta(max_length=1024)]
 
 
-class JobKeys(Value, frozen=True, tag="job_keys"):
-    """The content of a key file. `body` is the job as it was signed, `input_secret` the content key and the salt,
-    `result_key` a seal key file."""
-
-    size_max = 64 * KIB
+class JobKeys(NamedTuple):
+    """The secrets of one private job. `body` is the job as it was signed. `input_secret` is the content key and the
+    salt; it is empty for somebody who was only granted the result."""
 
     body: bytes
-    input_secret: SecretBytes
-    result_key: SecretBytes
-    ownership_secret: Bytes32
+    input_secret: bytes
+    result_seed: bytes
+    out_key: bytes
+
+    @classmethod
+    def of_owner(cls, body: bytes, input_secret: bytes, result_seed: bytes) -> JobKeys:
+        return cls(body, input_secret, result_seed, out_key(InputSecret.from_bytes(input_secret).content_key))
 
     def __repr__(self) -> str:
         return f"JobKeys({self.job_id.hex()[:16]})"
@@ -62,12 +64,8 @@ class JobKeys(Value, frozen=True, tag="job_keys"):
         return InputSecret.from_bytes(self.input_secret)
 
     @property
-    def out_key(self) -> bytes:
-        return out_key(self.secret.content_key)
-
-    @property
     def seal_key(self) -> SealKey:
-        return SealKey.from_bytes(self.result_key)
+        return SealKey(self.result_seed)
 
 
 class CoreKeys(NamedTuple):
@@ -79,13 +77,14 @@ class CoreKeys(NamedTuple):
 
 class SealedJob(NamedTuple):
     """A job that is ready to be signed. `blobs` has its input as it is sent: ciphertext, the sealed parts, or the
-    plain bytes of a public job. A public job has no keys."""
+    plain bytes of a public job. A public job has no keys. The node keeps `kept` for the owner's vault."""
 
     job: Job
     job_id: JobId
     body: bytes
     blobs: tuple[bytes, ...]
     keys: JobKeys | None
+    kept: bytes = b""
 
 
 class Place(NamedTuple):
@@ -137,8 +136,10 @@ class OwnerSide(Protocol):
 
     blank_keys: CoreKeys
 
-    def seal(self, core_with: Callable[[CoreKeys], JobCore], plaintext: bytes, draw: RandomBytes) -> SealedJob:
-        """Makes the job, with new keys each time (protocol message 2)."""
+    def seal(
+        self, core_with: Callable[[CoreKeys], JobCore], plaintext: bytes, seeds: JobSeeds, draw: RandomBytes
+    ) -> SealedJob:
+        """Makes the job, with a new content key each time (protocol message 2)."""
 
     def wrap(self, job: Job, keys: JobKeys, agreement: Digest, offer: Offer, number: int) -> bytes:
         """What the member in place `number` of a verified draw needs to open the input (protocol message 4)."""

@@ -181,8 +181,7 @@ async def test_a_payment_that_is_not_settled_is_null(ask: Asked, desk: BoxedDesk
 
 async def test_with_sealed_nothing_is_opened(ask: Asked, desk: BoxedDesk, private: tuple[str, ...], home: Path) -> None:
     await ask("submit", *private)
-    for key in (home / "client" / "jobs").iterdir():
-        key.unlink()
+    (home / "client" / "vault.key").unlink()
     done = await ask("result", only_job(desk), "--sealed")
     assert done.code == 0
     assert done.out.startswith("sealed result, 3 copies")
@@ -196,8 +195,7 @@ async def test_without_the_key_the_error_is_clear(
     ask: Asked, desk: BoxedDesk, private: tuple[str, ...], home: Path
 ) -> None:
     await ask("submit", *private)
-    (key,) = (home / "client" / "jobs").iterdir()
-    key.unlink()
+    (home / "client" / "vault.key").unlink()
     done = await ask("result", only_job(desk), "--decrypt")
     assert (done.code, done.out) == (32, "")
     assert done.err.startswith(f"quorate: error: key: no key for job {only_job(desk)[:16]}")
@@ -207,13 +205,10 @@ async def test_without_the_key_the_error_is_clear(
 async def test_a_wrong_key_opens_nothing(ask: Asked, desk: BoxedDesk, private: tuple[str, ...], home: Path) -> None:
     await ask("submit", *private)
     first = only_job(desk)
-    await ask("submit", *private)
-    second = next(job.hex() for job in desk.jobs if job.hex() != first)
-    folder = home / "client" / "jobs"
-    os.replace(folder / f"{second}.key", folder / f"{first}.key")
+    (home / "client" / "vault.key").write_bytes(os.urandom(64))
     done = await ask("result", first, "--decrypt")
     assert (done.code, done.out) == (31, "")
-    assert "is the key of another job" in done.err
+    assert "vault.key is damaged" in done.err
 
 
 async def test_a_result_that_is_not_there_yet_is_refused(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
@@ -329,7 +324,7 @@ async def test_a_network_that_is_down_is_no_network(
 ) -> None:
     done = await beside(cli_for(capfd, monkeypatch, home), "compute", "submit", *private)
     assert (done.code, done.out) == (61, "")
-    assert not (home / "client" / "jobs").exists() or not list((home / "client" / "jobs").iterdir())
+    assert not list((home / "client").glob("*/*"))
 
 
 async def test_a_node_that_stays_away_is_an_error_that_says_where_the_job_is(

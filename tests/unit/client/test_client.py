@@ -63,7 +63,7 @@ async def test_keys_are_private_files_and_wrapped_for_the_members_drawn_alone(
     client: Client, home: Path, desk: BoxedDesk, private_draft: Draft
 ) -> None:
     job = await client.submit(private_draft)
-    assert [path.stat().st_mode & 0o777 for path in (home / "client" / "jobs").iterdir()] == [0o600]
+    assert [path.stat().st_mode & 0o777 for path in (home / "client").rglob("*.key")] == [0o600] * 2
     state = desk.jobs[JobId(bytes.fromhex(job))]
     assert [wrap.member for wrap in desk.wrapped[0].jobs[0].wraps] == list(desk.members(state))
     assert len({wrap.sealed for wrap in desk.wrapped[0].jobs[0].wraps}) == 4
@@ -148,7 +148,8 @@ async def test_a_fault_after_the_jobs_were_taken_costs_no_key(
     desk.draws = refuse  # type: ignore[assignment, method-assign]
     with pytest.raises(BadSignature):
         await client.submit(private_draft)
-    assert len(desk.jobs) == len(list((home / "client" / "jobs").iterdir())) == 1
+    (job,) = desk.jobs
+    assert await client._submitter.keys.can_wrap(job)
 
 
 async def test_one_key_is_one_job(client: Client, desk: BoxedDesk, private_draft: Draft, public_draft: Draft) -> None:
@@ -209,13 +210,10 @@ async def test_a_public_copy_is_checked_too(client: Client, desk: BoxedDesk, pub
 
 
 async def test_no_key_and_the_wrong_key(client: Client, home: Path, private_draft: Draft) -> None:
-    job, other = await client.submit_many([private_draft, private_draft])
-    path, others = (home / "client" / "jobs" / f"{name}.key" for name in (job, other))
-    own = path.read_bytes()
-    path.write_bytes(others.read_bytes())
-    with pytest.raises(WrongKey):
-        (await client.wait(job)).decrypt()
-    path.write_bytes(own[:-1])
+    async with await aconnect(home) as first:
+        job = await first.submit(private_draft)
+    path = home / "client" / "vault.key"
+    path.write_bytes(path.read_bytes()[:-1])
     with pytest.raises(WrongKey, match="damaged"):
         (await client.result(job)).decrypt()
     path.unlink()
@@ -235,7 +233,6 @@ async def test_a_refused_submission_leaves_no_key_behind(
     with pytest.raises(InvalidField, match="too large") as caught:
         await client.submit(private_draft, key="mine")
     assert (caught.value.field, caught.value.limit, caught.value.fix) == ("fuel", "10", "ask for less")
-    assert list((home / "client" / "jobs").iterdir()) == []
     assert list((home / "client" / "submitted").iterdir()) == []
 
 

@@ -12,19 +12,20 @@ import msgspec
 import pytest
 from tests.support.desks import BoxedDesk
 
+from quorate.adapters.keys import write_secret
 from quorate.client.draft import Draft
 from quorate.client.draws import Drawn
-from quorate.client.keyring import Keyring
+from quorate.client.keyring import JobKeyFile, Keyring
 from quorate.client.results import read_output
 from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.crypto.ownership import OwnershipStatement, verify
-from quorate.crypto.wrapping import SealKey
-from quorate.errors import BadCommitment, BadSeal, BadSignature, InvalidField, MissingKey, NotFinished, WrongKey
+from quorate.crypto.vault import Vault
+from quorate.errors import BadCommitment, BadSeal, BadSignature, InvalidField, NotFinished, WrongKey
 from quorate.model.codec import decode, encode
 from quorate.model.job import Job
 from quorate.model.outcome import Delivered, Outcome
-from quorate.model.units import Digest, JobId, MicroCredits, Millis
+from quorate.model.units import Digest, MicroCredits, Millis
 from quorate.privacy.tier import JobKeys, Place, SealedJob
 from quorate.privacy.tiers.sealed import SealedMember
 
@@ -105,12 +106,12 @@ def test_commitments_and_proof_hang_together(sealed: SealedJob) -> None:
 
 
 def test_everything_is_fresh_for_each_job(private_draft: Draft, parties: Parties) -> None:
-    first, second = (seal(private_draft, parties, NOW, os.urandom) for _ in range(2))
+    first, second = (seal(private_draft, parties, NOW, os.urandom, Vault(bytes(32))) for _ in range(2))
     assert first.job_id != second.job_id
     assert first.blobs[0] != second.blobs[0]
     assert keys_of(first).input_secret != keys_of(second).input_secret
-    assert keys_of(first).result_key != keys_of(second).result_key
-    assert keys_of(first).ownership_secret != keys_of(second).ownership_secret
+    assert first.job.core.result_key != second.job.core.result_key
+    assert first.job.core.ownership_key != second.job.core.ownership_key
     assert b"private words" not in first.body + first.blobs[0]
 
 
@@ -200,7 +201,7 @@ async def test_a_strangers_key_does_not_open_it(
     other = keys_of(seal(private_draft, parties, NOW, os.urandom))
     with pytest.raises(WrongKey):
         await read_output(view, other, shelf.fetch)
-    forged = msgspec.structs.replace(keys_of(sealed), result_key=SealKey.generate(os.urandom).to_bytes())
+    forged = keys_of(sealed)._replace(result_seed=os.urandom(32))
     with pytest.raises(WrongKey):
         await read_output(view, forged, shelf.fetch)
 
@@ -232,14 +233,15 @@ async def test_copies_that_open_to_something_else_are_not_the_result(
 # Files ----------------------------------------------------------------------------------------------------------------
 
 
+def write_old_file(keys: JobKeys, folder: Path) -> None:
+    file = JobKeyFile(keys.body, keys.input_secret, keys.seal_key.to_bytes(), bytes(32))
+    write_secret(folder / "jobs" / f"{keys.job_id.hex()}.key", encode(file))
+
+
 def test_keys_survive_their_file(sealed: SealedJob, tmp_path: Path) -> None:
-    keyring = Keyring(tmp_path)
-    keyring.save([keys_of(sealed)])
-    loaded = keyring.load(sealed.job_id)
+    write_old_file(keys_of(sealed), tmp_path)
+    loaded = Keyring(tmp_path).old_keys(sealed.job_id)
     assert loaded == keys_of(sealed)
-    assert keyring.has(sealed.job_id)
-    assert b"private words" not in encode(loaded)
-    assert sealed.blobs[0] not in encode(loaded)
     assert keys_of(sealed).input_secret.hex() not in repr(loaded)
 
 
@@ -247,15 +249,12 @@ def test_files_that_are_missing_damaged_or_anothers(
     sealed: SealedJob, private_draft: Draft, parties: Parties, tmp_path: Path
 ) -> None:
     keyring, other = Keyring(tmp_path), seal(private_draft, parties, NOW, os.urandom)
-    with pytest.raises(MissingKey, match="no key for job"):
-        keyring.load(sealed.job_id)
-    keyring.save([keys_of(sealed)])
+    assert keyring.old_keys(sealed.job_id) is None
+    write_old_file(keys_of(sealed), tmp_path)
     path = tmp_path / "jobs" / f"{sealed.job_id.hex()}.key"
     path.rename(path.with_name(f"{other.job_id.hex()}.key"))
     with pytest.raises(WrongKey, match="another job"):
-        keyring.load(other.job_id)
+        keyring.old_keys(other.job_id)
     path.with_name(f"{other.job_id.hex()}.key").write_bytes(b"rubbish")
     with pytest.raises(WrongKey, match="damaged"):
-        keyring.load(other.job_id)
-    keyring.drop(other.job_id)
-    assert not keyring.has(JobId(other.job_id))
+        keyring.old_keys(other.job_id)

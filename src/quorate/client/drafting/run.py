@@ -21,7 +21,7 @@ from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.python.script import Script, packed_script, script_at
 from quorate.client.drafting.sources import module_of
 from quorate.client.drafting.toolchains import built
-from quorate.client.keyring import USER, Keyring
+from quorate.client.keyring import keyring_of
 from quorate.errors import InvalidField, NotWasm
 from quorate.model.dataset import DataSet
 from quorate.model.workspace import RunFile, Workspace
@@ -108,7 +108,7 @@ def _note_unsent(request: RunRequest, workspace: Workspace) -> None:
 
 
 def _data_sets(given: Sequence[str | DataSet]) -> tuple[DataSet, ...]:
-    keyring = Keyring(home_folder() / USER)
+    keyring = keyring_of(home_folder())
     return tuple(dict.fromkeys(keyring.data(one).data if isinstance(one, str) else one for one in given))
 
 

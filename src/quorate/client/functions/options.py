@@ -11,7 +11,7 @@ import msgspec
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.run import RunRequest
-from quorate.client.keyring import USER, Keyring
+from quorate.client.keyring import keyring_of
 from quorate.errors import InvalidField
 from quorate.model.demands import ProofMethod
 from quorate.model.units import HOUR_MS, MIB
@@ -60,7 +60,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
             program=program,
             files=self.files,
             folders=self.dirs,
-            data=[Keyring(home_folder(self.home or "") / USER).data(name).data for name in self.data],
+            data=[keyring_of(home_folder(self.home or "")).data(name).data for name in self.data],
             environment=self.env,
             inputs=inputs,
             runtime=self.runtime,

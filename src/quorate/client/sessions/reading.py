@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from quorate.client.courier import Courier
+from quorate.client.job_keys import KeyFinder
 from quorate.client.keyring import Keyring
 from quorate.client.results import FetchBlob, Result
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
@@ -77,7 +78,8 @@ class SharesResult(Result):
 class OwnSessions:
     """The jobs on shares of one user. Imports are late, because other jobs need neither numpy nor a receipt."""
 
-    def __init__(self, network: Digest, keyring: Keyring, courier: Courier) -> None:
+    def __init__(self, network: Digest, keyring: Keyring, courier: Courier, keys: KeyFinder) -> None:
+        self._keys = keys
         self._network = network
         self._keyring = keyring
         self._courier = courier
@@ -118,7 +120,7 @@ class OwnSessions:
         verbs.require_job_id(job)
         view = await self._courier.ask(verbs.status, verbs.JobName(job))
         job_id, get = JobId(bytes.fromhex(view.job)), self._courier.get
-        keys = None if view.is_public else self._keyring.load(job_id)
+        keys = None if view.is_public else await self._keys.of(job_id)
         if keys is None or not keys.job.parts:
             raise InvalidField("it did not run on shares", field="job", fix="quorate explain shows who said what")
         claims, places = await self._claims(job_id), self._keyring.places(job_id)
@@ -140,7 +142,7 @@ class OwnSessions:
         """Why the members of a failed session say that they gave up. Empty if none does."""
         from quorate.mpc.blame import account
 
-        keys = self._keyring.load(JobId(bytes.fromhex(job)))
+        keys = await self._keys.of(JobId(bytes.fromhex(job)))
         named = {at: one.log_digest for at, one in (await self._claims(keys.job_id)).items()}
         return account(await self._opened(keys, "log", named, self._awaited), self.operators(keys.job_id))
 

@@ -16,7 +16,7 @@ from quorate.errors import InvalidField, QuorateError, UnknownJob
 from quorate.model.claim import INLINE_BYTES_MAX
 from quorate.model.codec import encode
 from quorate.model.outcome import Outcome, Receipt
-from quorate.model.submission import Accepted, Await, Draws, JobIds, QuoteRequest, Submission, Wraps
+from quorate.model.submission import Accepted, Await, Draws, JobIds, JobSecrets, QuoteRequest, Submission, Wraps
 from quorate.model.units import DIGEST_BYTES, MIB, Digest, JobId
 from quorate.model.views import (
     Explanation,
@@ -146,6 +146,13 @@ async def cancel(desk: JobDesk, caller: Caller, ask: JobName) -> JobView:
 async def result(desk: JobDesk, caller: Caller, ask: JobName) -> Outcome:
     """How the job ended, and the sealed copies of its result by digest."""
     return desk.result(_find(desk, caller, ask).job_id)
+
+
+@verb("GET", "/v1/jobs/{job}/secrets", Who.OWN)
+async def job_secrets(desk: JobDesk, caller: Caller, ask: JobName) -> JobSecrets:
+    """The sealed keys of a job. The node cannot open them."""
+    state = _find(desk, caller, ask)
+    return JobSecrets(body=state.job.body, kept=state.kept, granted=())
 
 
 @verb("GET", "/v1/jobs/{job}/receipt", Who.OWN)

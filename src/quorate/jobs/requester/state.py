@@ -132,6 +132,7 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     ended_ms: Millis = Millis(0)
     settled_ms: Millis = Millis(0)
     notes: tuple[Note, ...] = ()
+    kept: bytes = b""
 
     @property
     def state(self) -> StateWord:

@@ -44,7 +44,7 @@ KEPT = re.compile(
     r"network\.cbor|authority\.pem|artefact\.key|node/store\.db"
     r"|(node|validator)/((config|addresses)\.json|tls\.pem|(identity|seal|tls|bucket|consensus|draw)\.key)"
     r"|node/blobs/[0-9a-f]{2}/[0-9a-f]{62,64}|node/data/[0-9a-f]{64}/[0-9]{1,12}"
-    rf"|client/identity\.key|client/(jobs|names|data|submitted)/{_NAME}"
+    rf"|client/(as/{_NAME}/)?((identity|vault|vault-[0-9]+)\.key|(jobs|names|data|submitted)/{_NAME})"
 )
 """The files of a backup. Logs, locks, compiled programs and unfinished downloads are left out."""
 _PAPERS, _SEAT = ("config.json", "identity.key", "tls.pem", "tls.key"), ("consensus.key", "draw.key")
@@ -94,7 +94,8 @@ def write_backup(home: Path, target: Path) -> Backup:
 
 
 def _files(home: Path, store: Path) -> Iterator[tuple[str, Path]]:
-    for pattern in ("*", "node/*", "node/blobs/*/*", "node/data/*/*", "client/*", "client/*/*", "validator/*"):
+    users = ("client/*", "client/*/*", "client/as/*/*", "client/as/*/*/*")
+    for pattern in ("*", "node/*", "node/blobs/*/*", "node/data/*/*", *users, "validator/*"):
         for path in home.glob(pattern):
             if KEPT.fullmatch(name := path.relative_to(home).as_posix()) and (name != STORE or store.exists()):
                 yield name, store if name == STORE else path

@@ -29,7 +29,7 @@ from quorate.node.site.configs import LEDGER_FOLDERS, first_config, linked, save
 from quorate.node.site.control import alone, disk_errors, remove_site
 from quorate.node.site.extras import NO_EXTRAS, Extras
 from quorate.node.site.first_members import admitted
-from quorate.node.site.member_keys import identity_in, newcomer_in, tls_key_in
+from quorate.node.site.member_keys import identity_in, newcomer_in, tls_key_in, user_in
 
 CREDITS_MICRO = 10**12
 TREASURY_MICRO = 10**15
@@ -138,7 +138,7 @@ def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genes
     clients = ["client", *(f"client-{number}" for number in range(2, founding.users + 1))]
     operators = iter(founding.operators)
     own = [name for name in names if not name.startswith("provider")]
-    identities = {name: identity_in(home / name) for name in (*clients, *own)}
+    identities = {name: user_in(home / name) for name in clients} | {name: identity_in(home / name) for name in own}
     for name in own:
         key_pem = tls_key_in(home / name).public_pem
         (home / name / "tls.pem").write_bytes(authority.issue(identities[name].node_id, key_pem, lifetime, os.urandom))

@@ -10,6 +10,7 @@ from pathlib import Path
 from quorate.adapters.keys import read_secret, write_secret
 from quorate.crypto.credentials import TlsKey
 from quorate.crypto.signing import Identity
+from quorate.crypto.vault import Vault
 from quorate.crypto.wrapping import SealKey
 from quorate.model.admission import MemberRole
 from quorate.model.identity import DEFAULT_SUITE
@@ -20,11 +21,17 @@ from quorate.node.admission.forms import Newcomer
 def newcomer_in(folder: Path, role: MemberRole) -> Newcomer:
     """A process with all keys of its role. It has the name of its folder."""
     identity, tls_key = identity_in(folder), tls_key_in(folder)
-    user = identity_in(folder.with_name("client")) if role == "requester" else None
+    user = user_in(folder.with_name("client")) if role == "requester" else None
     if role == "provider":
         _key(folder / "seal.key", lambda: SealKey.generate(os.urandom).to_bytes())
         _key(folder.with_name("artefact.key"), lambda: os.urandom(32))
     return Newcomer(folder.name, role, identity, tls_key, user)
+
+
+def user_in(folder: Path) -> Identity:
+    """The vault is made at once, so that the first backup has it."""
+    _key(folder / "vault.key", lambda: Vault.generate(os.urandom).to_bytes())
+    return identity_in(folder)
 
 
 def identity_in(folder: Path) -> Identity:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from quorate.crypto.digests import blob_digest, body_digest
 from quorate.crypto.sealing import public_log_tag, public_result_tag
 from quorate.crypto.signing import RandomBytes
+from quorate.crypto.vault import JobSeeds
 from quorate.execute.engine import Execution
 from quorate.model.codec import encode
 from quorate.model.job import Job, JobCore
@@ -34,7 +35,9 @@ from quorate.privacy.tier import (
 class OpenOwner(OwnerSide):
     blank_keys = CoreKeys()
 
-    def seal(self, core_with: Callable[[CoreKeys], JobCore], plaintext: bytes, draw: RandomBytes) -> SealedJob:
+    def seal(
+        self, core_with: Callable[[CoreKeys], JobCore], plaintext: bytes, seeds: JobSeeds, draw: RandomBytes
+    ) -> SealedJob:
         job = Job(
             core=core_with(CoreKeys()),
             input_digest=blob_digest(plaintext),

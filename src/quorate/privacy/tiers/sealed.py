@@ -31,6 +31,7 @@ from quorate.crypto.sealing import (
     sealed_bytes,
 )
 from quorate.crypto.signing import RandomBytes
+from quorate.crypto.vault import JobSeeds
 from quorate.crypto.wrapping import (
     SEAL_PUBLIC_BYTES,
     SealedPart,
@@ -119,9 +120,10 @@ class SealedOwner(OwnerSide):
 
     blank_keys = CoreKeys(bytes(SEAL_PUBLIC_BYTES), bytes(POINT_BYTES))
 
-    def seal(self, core_with: Callable[[CoreKeys], JobCore], plaintext: bytes, draw: RandomBytes) -> SealedJob:
-        result_key, ownership_secret = SealKey.generate(draw), draw(KEY_BYTES)
-        owner = OwnershipKey(ownership_secret)
+    def seal(
+        self, core_with: Callable[[CoreKeys], JobCore], plaintext: bytes, seeds: JobSeeds, draw: RandomBytes
+    ) -> SealedJob:
+        result_key, owner = SealKey(seeds.result), OwnershipKey(seeds.ownership)
         core = core_with(CoreKeys(result_key.public, owner.public))
         core_digest = value_digest(core)
         sealed = self.hide(plaintext, core_digest, draw)
@@ -146,12 +148,7 @@ class SealedOwner(OwnerSide):
             ownership_proof=prove(statement, input_opening(secret.salt, plaintext), owner, draw(KEY_BYTES)),
         )
         body = encode(job)
-        keys = JobKeys(
-            body=body,
-            input_secret=sealed.secret.to_bytes(),
-            result_key=result_key.to_bytes(),
-            ownership_secret=ownership_secret,
-        )
+        keys = JobKeys.of_owner(body, secret.to_bytes(), seeds.result)
         return SealedJob(job, JobId(body_digest("job", body)), body, sealed.blobs, keys)
 
     def hide(self, plaintext: bytes, core: Digest, draw: RandomBytes) -> HiddenInput:
@@ -176,7 +173,7 @@ class SealedOwner(OwnerSide):
             raise WrongKey("it belongs to another job", field="key", fix="use the key it was submitted with")
         job, seal_key, tag_key = keys.job, keys.seal_key, keys.out_key  # loading takes longer than opening a copy
         if seal_key.public != job.core.result_key:
-            raise WrongKey("it is not the result key of this job", field="key", fix="restore the key file from a copy")
+            raise WrongKey("it is not the result key of this job", field="key", fix="restore the vault from a copy")
 
         def open_copy(part: OutputPart, member: NodeId, blob: bytes) -> tuple[bytes, Digest]:
             if part == "log" and not blob:

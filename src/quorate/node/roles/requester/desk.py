@@ -142,7 +142,7 @@ class JobDesk:
         if order.key:
             self._save_key(_client_key(order), job_id, turn)
         secret = self._node.ports.entropy.draw(32)
-        self._jobs.begin(job_id, *lifecycle.begin(order.job, job_id, secret, self._node.now()), turn)
+        self._jobs.begin(job_id, *lifecycle.begin(order.job, job_id, secret, self._node.now(), order.kept), turn)
         return job_id
 
     def _save_key(self, key: bytes, job_id: JobId, turn: Turn) -> None:

@@ -1,0 +1,102 @@
+"""Finds the keys of a private job: in memory, in an old key file, by a vault, or in a grant (docs/spec/keys.md)."""
+
+from __future__ import annotations
+
+import contextlib
+from collections import OrderedDict
+from collections.abc import Iterable
+
+from quorate.client.courier import Courier
+from quorate.client.keyring import Keyring
+from quorate.crypto.digests import KEY_BYTES, body_digest, remembered_digest
+from quorate.crypto.sealing import check_out_key
+from quorate.crypto.signing import Identity
+from quorate.crypto.vault import grant_key
+from quorate.crypto.wrapping import SealKey, WrapInfo, seal_key_digest, unwrap, wrap, wrap_info
+from quorate.doors import verbs
+from quorate.errors import BadCommitment, BadSeal, MissingKey
+from quorate.model.codec import decode
+from quorate.model.job import Job
+from quorate.model.submission import JobSecrets
+from quorate.model.units import Digest, JobId, NodeId
+from quorate.privacy.tier import JobKeys
+
+RECENT_MAX = 1_024
+
+
+class KeyFinder:
+    """It remembers the keys of the newest jobs that this client has submitted, so that they need no question."""
+
+    def __init__(self, identity: Identity, keyring: Keyring, courier: Courier) -> None:
+        self._identity = identity
+        self._keyring = keyring
+        self._courier = courier
+        self._recent: OrderedDict[JobId, JobKeys] = OrderedDict()
+
+    def remember(self, fresh: Iterable[tuple[JobId, JobKeys]]) -> None:
+        self._recent.update(fresh)
+        while len(self._recent) > RECENT_MAX:
+            self._recent.popitem(last=False)
+
+    async def of(self, job: JobId) -> JobKeys:
+        """Raises MissingKey, or WrongKey for a damaged file."""
+        if known := self._recent.get(job) or self._keyring.old_keys(job):
+            return known
+        secrets = await self._courier.ask(verbs.job_secrets, verbs.JobName(job.hex()))
+        if body_digest("job", secrets.body) != job:
+            raise BadCommitment("the node answered with another job", field="job", fix="check your node")
+        found = self._granted(secrets) or self._own(job, secrets)
+        if found is None:
+            fix = "copy the vault that sealed it, name its pseudonym with --as, or ask its owner for a grant"
+            raise MissingKey(f"no key for job {job.hex()[:16]} under {self._keyring.folder}", field="key", fix=fix)
+        return found
+
+    async def can_wrap(self, job: JobId) -> bool:
+        """Shares are wrapped only where they were dealt. Only that machine knows whether a draw is the second."""
+        try:
+            keys = await self.of(job)
+            if keys.job.parts:
+                self._keyring.plan(job)
+        except MissingKey:
+            return False
+        return bool(keys.input_secret)
+
+    def _own(self, job: JobId, secrets: JobSecrets) -> JobKeys | None:
+        nonce = decode(secrets.body, Job).core.nonce
+        for vault in self._keyring.vaults():
+            with contextlib.suppress(BadSeal):
+                return JobKeys.of_owner(secrets.body, vault.recall(job, secrets.kept), vault.seeds(nonce).result)
+        return None
+
+    def _granted(self, secrets: JobSecrets) -> JobKeys | None:
+        if not secrets.granted:
+            return None
+        job, key = decode(secrets.body, Job), grant_key(self._identity)
+        for sealed in secrets.granted:
+            with contextlib.suppress(BadSeal):
+                both = unwrap(key, sealed, _grant_info(job, self._identity.node_id, key.public))
+                seed, out_key = both[:KEY_BYTES], both[KEY_BYTES:]
+                check_out_key(out_key, Digest(job.out_key_commitment))
+                if len(out_key) == KEY_BYTES and SealKey(seed).public == job.core.result_key:
+                    return JobKeys(secrets.body, b"", seed, out_key)
+        return None
+
+
+def wrapped_for(keys: JobKeys, recipient: NodeId, public: bytes) -> bytes:
+    """What a grant holds. It opens and checks result and log, but not the input."""
+    return wrap(public, keys.result_seed + keys.out_key, _grant_info(keys.job, recipient, public))
+
+
+def _grant_info(job: Job, recipient: NodeId, public: bytes) -> bytes:
+    named = remembered_digest(job)
+    return wrap_info(
+        WrapInfo(
+            network=job.core.network,
+            job=named,
+            agreement=named,
+            sender=job.core.requester,
+            recipient=recipient,
+            key=seal_key_digest(public),
+            role="grant",
+        )
+    )
