@@ -46,6 +46,10 @@
     │   ├── AlreadyJoined         this machine, or one of its keys, belongs to a network already
     │   ├── WrongNetwork          a certificate, or the desk at an address, belongs to another network
     │   ├── NotAMember            the network has no such member, or has removed it
+    │   ├── NotSignedIn           no session or token, or one that has ended
+    │   ├── NotAllowed            the caller lacks the scope
+    │   ├── UnknownAccess         no such tenant, person or token here
+    │   ├── QuotaReached  TooFast the tenant or the caller has used too much; `retry_after_s` says how long to wait
     │   └── PolicyRefused         a policy forbids it (suite, ledger trust, simulated part)
     ├── PeerError             another party broke a rule; `evidence` holds the bytes that show it
     │   ├── MalformedBytes        not the one canonical form, over size, wrong version, unknown field
@@ -71,10 +75,13 @@ Traps of guests and refusals of the ledger are values, not exceptions.
 from __future__ import annotations
 
 import errno
+from typing import Self
 
 
 class QuorateError(Exception):
     """The root of the tree. `str(error)` is one line. `field`, `limit` and `fix` may be empty."""
+
+    retry_after_s = 0
 
     def __init__(self, message: str, *, field: str = "", limit: str = "", fix: str = "") -> None:
         super().__init__(message)
@@ -82,6 +89,11 @@ class QuorateError(Exception):
         self.field = field
         self.limit = limit
         self.fix = fix
+
+    def after(self, seconds: int) -> Self:
+        """Adds when it is worth trying again."""
+        self.retry_after_s = seconds
+        return self
 
     def __str__(self) -> str:
         parts = [f"{self.field}: {self.message}" if self.field else self.message]
@@ -291,6 +303,26 @@ class JobsUnderWay(UserError):
 
 class BadBackup(UserError):
     """The file is no backup of a node, or it is damaged or incomplete."""
+
+
+class NotSignedIn(UserError):
+    pass
+
+
+class NotAllowed(UserError):
+    pass
+
+
+class UnknownAccess(UserError):
+    pass
+
+
+class QuotaReached(UserError):
+    pass
+
+
+class TooFast(UserError):
+    pass
 
 
 class PolicyRefused(UserError):

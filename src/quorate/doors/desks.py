@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from quorate.doors.verbs.table import EVERY_NODE, LEAVING, PURSE, Desks
+from quorate.doors.verbs.table import ACCESS, EVERY_NODE, LEAVING, PURSE, Desks
+from quorate.node.access.gate import Gate
 from quorate.node.leaving import LeavingDesk
 from quorate.node.purse import Purse
 from quorate.node.roles.requester.desk import JobDesk
@@ -14,4 +15,4 @@ def desks_of(node: Shell) -> Desks:
     """A role is its own desk, except the requester's."""
     desks = {role.name: JobDesk(role) if isinstance(role, Requester) else role for role in node.roles}
     purse = Purse(node)
-    return {EVERY_NODE: node, PURSE: purse, LEAVING: LeavingDesk(node, purse), **desks}
+    return {EVERY_NODE: node, ACCESS: Gate(node), PURSE: purse, LEAVING: LeavingDesk(node, purse), **desks}

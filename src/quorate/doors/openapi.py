@@ -50,7 +50,7 @@ def _operation(verb: Verb[Any, Any], schemas: dict[str, Any]) -> dict[str, Any]:
     return {
         "operationId": verb.name,
         "summary": verb.summary,
-        "description": verb.who.value
+        "description": verb.scope.sentence
         + ("" if verb.role in (EVERY_NODE, PURSE) else f" The node needs the role {verb.role}."),
         "parameters": parameters,
         **({} if body is NoneType else {"requestBody": {"required": True, "content": _content(body, schemas)}}),

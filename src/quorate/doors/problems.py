@@ -26,6 +26,7 @@ import msgspec
 
 from quorate import errors
 from quorate.errors import PeerError, QuorateError
+from quorate.model.units import Small
 
 OK: Final = 0
 USAGE: Final = 2
@@ -87,6 +88,11 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.AlreadyJoined: ErrorCodes(97, 409),
     errors.WrongNetwork: ErrorCodes(98, 403),
     errors.NotAMember: ErrorCodes(99, 404),
+    errors.NotSignedIn: ErrorCodes(100, 401),
+    errors.NotAllowed: ErrorCodes(101, 403),
+    errors.QuotaReached: ErrorCodes(102, 429),
+    errors.TooFast: ErrorCodes(103, 429),
+    errors.UnknownAccess: ErrorCodes(104, 404),
     errors.JobsUnderWay: ErrorCodes(110, 409),
     errors.BadBackup: ErrorCodes(111, 422),
     errors.BadPlan: ErrorCodes(106, 422),
@@ -143,6 +149,7 @@ class Problem(msgspec.Struct, frozen=True):
     limit: str = ""
     fix: str = ""
     extra: str = ""
+    retry_after_s: Small = 0
 
 
 def row_of(error: BaseException) -> ErrorCodes:
@@ -168,6 +175,7 @@ def problem_of(error: BaseException) -> Problem:
         limit=error.limit,
         fix=error.fix,
         extra=getattr(error, "extra", ""),
+        retry_after_s=error.retry_after_s,
     )
 
 
@@ -193,7 +201,7 @@ def error_of(body: bytes, status: int) -> QuorateError:
     error = error_named(problem.title, problem.detail, field=problem.field, limit=problem.limit, fix=problem.fix)
     if isinstance(error, errors.MissingExtra):
         error.extra = problem.extra
-    return error
+    return error.after(problem.retry_after_s)
 
 
 class ListedError(msgspec.Struct, frozen=True):

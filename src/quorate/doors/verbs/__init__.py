@@ -52,7 +52,7 @@ from quorate.doors.verbs.jobs import (
 from quorate.doors.verbs.leaving import drain, leave, resume
 from quorate.doors.verbs.money import AccountName, account, move
 from quorate.doors.verbs.overview import genesis, ledger_state, network, node_state, problems
-from quorate.doors.verbs.table import EVERY_NODE, OWNER, VERBS, Caller, Verb, Who, digest_named
+from quorate.doors.verbs.table import EVERY_NODE, OWNER, VERBS, Caller, Scope, Verb, digest_named
 
 __all__ = [
     "EVERY_NODE",
@@ -68,8 +68,8 @@ __all__ = [
     "NamedBlob",
     "NamedChunk",
     "Newest",
+    "Scope",
     "Verb",
-    "Who",
     "account",
     "cancel",
     "check_chunk",

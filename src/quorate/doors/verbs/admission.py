@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.doors.forms import Parameters
-from quorate.doors.verbs.table import EVERY_NODE, HEX, Caller, Who, verb
+from quorate.doors.verbs.table import EVERY_NODE, HEX, Caller, Scope, verb
 from quorate.errors import InvalidField
 from quorate.model.admission_views import (
     InvitationOrder,
@@ -36,25 +36,25 @@ def invitation_named(text: str) -> InvitationName:
     return InvitationName(text)
 
 
-@verb("POST", "/v1/invitations", Who.OWNER_ONLY, status=201, role="authority")
+@verb("POST", "/v1/invitations", Scope.NODE_OPERATE, status=201, role="authority")
 async def invite(desk: AuthorityRole, caller: Caller, ask: InvitationOrder) -> NewInvitation:
     """Makes an invitation. Only this answer has its secret."""
     return await desk.invite(ask)
 
 
-@verb("GET", "/v1/invitations", Who.OWNER_ONLY, role="authority")
+@verb("GET", "/v1/invitations", Scope.NODE_OPERATE, role="authority")
 async def invitations(desk: AuthorityRole, caller: Caller, ask: None) -> list[InvitationView]:
     """The invitations, in the order in which they expire. Each stays for at least 30 days after that."""
     return desk.invitations()
 
 
-@verb("DELETE", "/v1/invitations/{invitation}", Who.OWNER_ONLY, role="authority")
+@verb("DELETE", "/v1/invitations/{invitation}", Scope.NODE_OPERATE, role="authority")
 async def revoke_invitation(desk: AuthorityRole, caller: Caller, ask: InvitationName) -> InvitationView:
     """Lets nobody else join with an invitation. Those who have joined stay."""
     return await desk.revoke(ask.invitation)
 
 
-@verb("GET", "/v1/members", Who.ANYBODY, role=EVERY_NODE)
+@verb("GET", "/v1/members", Scope.SIGNED_IN, role=EVERY_NODE)
 async def members(desk: Shell, caller: Caller, ask: None) -> list[MemberView]:
     """The members that this node knows, with those that were removed."""
     reached, states = desk.peers(), dict[bytes, MemberState]()
@@ -77,7 +77,7 @@ async def members(desk: Shell, caller: Caller, ask: None) -> list[MemberView]:
     ]
 
 
-@verb("POST", "/v1/removals", Who.OWNER_ONLY, role="authority")
+@verb("POST", "/v1/removals", Scope.NODE_OPERATE, role="authority")
 async def remove_member(desk: AuthorityRole, caller: Caller, ask: RemovalOrder) -> RemovalView:
     """Removes a member for ever. Every node cuts it off, and it gets no further certificate."""
     return await desk.remove(ask)

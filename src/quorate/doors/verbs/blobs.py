@@ -8,8 +8,7 @@ from msgspec import Meta
 
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
 from quorate.doors.forms import Parameters
-from quorate.doors.verbs.jobs import blobs_of
-from quorate.doors.verbs.table import OWNER, Caller, Who, digest_named, verb
+from quorate.doors.verbs.table import Caller, Scope, digest_named, verb
 from quorate.errors import InvalidField, TooLarge, UnknownBlob
 from quorate.model.views import (
     Ids,
@@ -29,36 +28,35 @@ class NamedBlob(BlobName, frozen=True):
     body: bytes
 
 
-@verb("POST", "/v1/blobs/missing", Who.OWN)
+@verb("POST", "/v1/blobs/missing", Scope.JOBS_SUBMIT, weight=5)
 async def missing_blobs(desk: JobDesk, caller: Caller, ask: Ids) -> Ids:
-    """Which of these blobs the caller has to send. A caller that is limited to one account has to send all, so that
-    the answer says nothing about the blobs of others."""
+    """Which of these blobs the caller has to send. A tenant also has to send those that only others have sent."""
     if len(ask.digests) > DIGESTS_MAX:
         raise TooLarge(f"{len(ask.digests)} digests", field="digests", limit=str(DIGESTS_MAX), fix="ask in parts")
     digests = dict.fromkeys(digest_named(text, "digests") for text in ask.digests)
     # Read each blob, so that a damaged one counts as missing.
-    return Ids(tuple([item.hex() for item in digests if caller != OWNER or await desk.blobs.get(item) is None]))
+    return Ids(tuple([item.hex() for item in digests if await desk.blobs.get(item) is None]))
 
 
-@verb("GET", "/v1/blobs/{digest}", Who.OWN)
+@verb("GET", "/v1/blobs/{digest}", Scope.RESULTS_READ, weight=2)
 async def get_blob(desk: JobDesk, caller: Caller, ask: BlobName) -> bytes:
-    """The bytes with this digest. The blobs of an account are the results and logs of its jobs."""
+    """The bytes with this digest. A tenant gets what it has sent, and what its results and contracts have named."""
     digest = digest_named(ask.digest)
     if digest == EMPTY_BLOB:
         return b""
-    data = await desk.blobs.get(digest) if caller == OWNER or digest in blobs_of(desk, caller) else None
+    data = await desk.blobs.get(digest)
     if data is None:
         raise UnknownBlob(f"no bytes with digest {digest.hex()}", field="digest")
     return data
 
 
-@verb("HEAD", "/v1/blobs/{digest}", Who.OWNER_ONLY)
+@verb("HEAD", "/v1/blobs/{digest}", Scope.RESULTS_READ)
 async def has_blob(desk: JobDesk, caller: Caller, ask: BlobName) -> bool:
     """Whether the bytes with this digest are here."""
     return await desk.blobs.has(digest_named(ask.digest))
 
 
-@verb("PUT", "/v1/blobs/{digest}", Who.ANYBODY, status=204)
+@verb("PUT", "/v1/blobs/{digest}", Scope.JOBS_SUBMIT, status=204, weight=10)
 async def put_blob(desk: JobDesk, caller: Caller, ask: NamedBlob) -> None:
     """Stores bytes under their digest. They are on disk when the answer comes."""
     if digest_named(ask.digest) != blob_digest(ask.body):

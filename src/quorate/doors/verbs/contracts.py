@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.doors.verbs.table import Caller, Who, require_signer, verb
+from quorate.doors.verbs.table import Caller, Scope, verb
 from quorate.model.submission import DeployOrder
 from quorate.model.transaction import AskContract, ContractHead
 
@@ -12,14 +12,13 @@ if TYPE_CHECKING:
     from quorate.node.roles.requester.desk import JobDesk
 
 
-@verb("POST", "/v1/contracts", Who.OWN, status=201)
+@verb("POST", "/v1/contracts", Scope.JOBS_SUBMIT, status=201, weight=50)
 async def deploy(desk: JobDesk, caller: Caller, ask: DeployOrder) -> ContractHead:
     """Deploys a signed contract. The answer comes when the ledger has it."""
-    require_signer(caller, ask.deployment, "deployer")
     return await desk.deploy(ask)
 
 
-@verb("POST", "/v1/contracts/head", Who.ANYBODY)
+@verb("POST", "/v1/contracts/head", Scope.JOBS_READ, weight=5)
 async def contract(desk: JobDesk, caller: Caller, ask: AskContract) -> ContractHead:
     """The head of a contract."""
     return await desk.contract(ask)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.doors.forms import Parameters
-from quorate.doors.verbs.table import Caller, Who, digest_named, verb
+from quorate.doors.verbs.table import Caller, Scope, digest_named, verb
 from quorate.model.dataset import DataOrder
 from quorate.model.views import (
     ChunkCheck,
@@ -31,37 +31,37 @@ class NamedChunk(DataPiece, frozen=True):
     body: bytes
 
 
-@verb("POST", "/v1/data", Who.ANYBODY, status=204)
+@verb("POST", "/v1/data", Scope.JOBS_SUBMIT, status=204, weight=10)
 async def hold_data(desk: JobDesk, caller: Caller, ask: DataOrder) -> None:
     """Announces a data set, which the node then keeps for the caller. Refused if there is no room for it."""
-    await desk.data.hold(caller.account, ask)
+    await desk.data.hold(caller.space, ask)
 
 
-@verb("POST", "/v1/data/{digest}/chunks/{number}/check", Who.OWN)
+@verb("POST", "/v1/data/{digest}/chunks/{number}/check", Scope.JOBS_SUBMIT, weight=10)
 async def check_chunk(desk: JobDesk, caller: Caller, ask: DataPiece) -> ChunkCheck:
     """Whether a chunk is here. The node reads it, and removes it if it is damaged."""
-    return ChunkCheck(await desk.data.check(caller.account, digest_named(ask.digest), ask.number))
+    return ChunkCheck(await desk.data.check(caller.space, digest_named(ask.digest), ask.number))
 
 
-@verb("PUT", "/v1/data/{digest}/chunks/{number}", Who.OWN, status=204)
+@verb("PUT", "/v1/data/{digest}/chunks/{number}", Scope.JOBS_SUBMIT, status=204, weight=10)
 async def put_chunk(desk: JobDesk, caller: Caller, ask: NamedChunk) -> None:
     """Stores a sealed chunk of an announced set. It is on disk when the answer comes."""
-    await desk.data.put(caller.account, digest_named(ask.digest), ask.number, ask.body)
+    await desk.data.put(caller.space, digest_named(ask.digest), ask.number, ask.body)
 
 
-@verb("GET", "/v1/data/{digest}/blocks/{number}", Who.OWN)
+@verb("GET", "/v1/data/{digest}/blocks/{number}", Scope.RESULTS_READ)
 async def get_block(desk: JobDesk, caller: Caller, ask: DataPiece) -> bytes:
     """One sealed block of a data set."""
-    return desk.data.block(caller.account, digest_named(ask.digest), ask.number)
+    return desk.data.block(caller.space, digest_named(ask.digest), ask.number)
 
 
-@verb("GET", "/v1/data", Who.OWN)
+@verb("GET", "/v1/data", Scope.JOBS_READ)
 async def held_data(desk: JobDesk, caller: Caller, ask: None) -> list[HeldData]:
     """The data sets that the node keeps, and how many chunks each lacks."""
-    return desk.data.listing(caller.account)
+    return desk.data.listing(caller.space)
 
 
-@verb("POST", "/v1/data/{label}/release", Who.ANYBODY, status=204)
+@verb("POST", "/v1/data/{label}/release", Scope.JOBS_SUBMIT, status=204)
 async def release_data(desk: JobDesk, caller: Caller, ask: DataLabel) -> None:
     """Removes the set that the caller has added under this label. Its chunks stay while a job needs them."""
-    await desk.data.release(caller.account, digest_named(ask.label, "label"))
+    await desk.data.release(caller.space, digest_named(ask.label, "label"))

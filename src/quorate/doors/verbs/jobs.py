@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.doors.forms import JobChanges, Parameters
-from quorate.doors.verbs.table import HEX, OWNER, Caller, Who, require_signer, verb
+from quorate.doors.verbs.table import HEX, Caller, Scope, verb
 from quorate.errors import InvalidField, QuorateError, UnknownJob
 from quorate.model.claim import INLINE_BYTES_MAX
 from quorate.model.codec import encode
@@ -57,18 +57,16 @@ class Newest(Parameters, frozen=True):
     limit: Annotated[int, Meta(ge=1, le=LISTED_MAX, description="The most jobs in the answer.")] = 100
 
 
-@verb("POST", "/v1/quote", Who.ANYBODY)
+@verb("POST", "/v1/quote", Scope.JOBS_READ, weight=5)
 async def quote(desk: JobDesk, caller: Caller, ask: QuoteRequest) -> Quote:
     """The price, who sees what, and the odds, before anything is spent."""
     return desk.quote(ask)
 
 
-@verb("POST", "/v1/jobs", Who.OWN, status=202)
+@verb("POST", "/v1/jobs", Scope.JOBS_SUBMIT, status=202, weight=10)
 async def submit(desk: JobDesk, caller: Caller, ask: Submission) -> Accepted:
     """Submits sealed and signed jobs: all or none. The same submission again gets the same jobs."""
     _require_short_wait(ask.wait_ms)
-    for order in ask.orders:
-        require_signer(caller, order.job, "requester")
     accepted = await desk.submit(ask)
     if ask.wait_ms:
         # The node has taken the jobs by now, so an error here must not look like a refusal. The client asks for the
@@ -79,32 +77,31 @@ async def submit(desk: JobDesk, caller: Caller, ask: Submission) -> Accepted:
     return accepted
 
 
-@verb("POST", "/v1/draws", Who.OWN)
+@verb("POST", "/v1/draws", Scope.JOBS_SUBMIT)
 async def draws(desk: JobDesk, caller: Caller, ask: JobIds) -> Draws:
     """Who was drawn for private jobs, with the evidence."""
     _require_short_wait(ask.wait_ms)
-    _require_own(desk, caller, ask.jobs)
     return await desk.draws(ask)
 
 
-@verb("POST", "/v1/wraps", Who.OWN, status=204)
+@verb("POST", "/v1/wraps", Scope.JOBS_SUBMIT, status=204)
 async def wrap(desk: JobDesk, caller: Caller, ask: Wraps) -> None:
     """Gives the node the input keys, wrapped for the members that were drawn."""
-    _require_own(desk, caller, (entry.job for entry in ask.jobs))
     await desk.wrap(ask)
 
 
-@verb("POST", "/v1/wait", Who.OWN)
+@verb("POST", "/v1/wait", Scope.JOBS_READ)
 async def wait(desk: JobDesk, caller: Caller, ask: Await) -> JobList:
     """Waits until all these jobs have ended, or are settled if asked, or the time is up."""
     _require_short_wait(ask.wait_ms)
-    _require_own(desk, caller, ask.jobs)
+    if ask.results:
+        caller.require(Scope.RESULTS_READ, "wait for results")
     states = await desk.wait(ask)
     ready = await _results(desk, states) if ask.results else ()
     return JobList(tuple(desk.view(state, notes=False) for state in states), ready)
 
 
-@verb("GET", "/v1/jobs", Who.OWN)
+@verb("GET", "/v1/jobs", Scope.JOBS_READ, weight=10)
 async def listing(desk: JobDesk, caller: Caller, ask: Newest) -> JobList:
     """Jobs, newest first."""
     if not 1 <= ask.limit <= LISTED_MAX:
@@ -112,50 +109,50 @@ async def listing(desk: JobDesk, caller: Caller, ask: Newest) -> JobList:
     return JobList(tuple(desk.view(state, notes=False) for state in islice(_jobs_of(desk, caller), ask.limit)))
 
 
-@verb("GET", "/v1/jobs/{job}", Who.OWN)
+@verb("GET", "/v1/jobs/{job}", Scope.JOBS_READ)
 async def status(desk: JobDesk, caller: Caller, ask: JobName) -> JobView:
     """The state of one job."""
     return desk.view(_find(desk, caller, ask))
 
 
-@verb("GET", "/v1/jobs/{job}/events", Who.OWN)
+@verb("GET", "/v1/jobs/{job}/events", Scope.JOBS_READ)
 async def events(desk: JobDesk, caller: Caller, ask: JobName) -> JobChanges:
     """The state of a job at each change, until the job is settled."""
     return _changes(desk, _find(desk, caller, ask).job_id)
 
 
-@verb("GET", "/v1/jobs/{job}/live", Who.OWN)
+@verb("GET", "/v1/jobs/{job}/live", Scope.RESULTS_READ)
 async def live(desk: JobDesk, caller: Caller, ask: LogPlace) -> LiveView:
     """What each member is doing, and the live log. For a private job, progress and log are sealed."""
     return desk.live(_find(desk, caller, ask), {"stdout": ask.stdout, "stderr": ask.stderr})
 
 
-@verb("GET", "/v1/jobs/{job}/explain", Who.OWN)
+@verb("GET", "/v1/jobs/{job}/explain", Scope.JOBS_READ)
 async def explain(desk: JobDesk, caller: Caller, ask: JobName) -> Explanation:
     """Why a job is in its present state: which rule left which node out, who was asked, and which clock runs."""
     return desk.explain(_find(desk, caller, ask))
 
 
-@verb("POST", "/v1/jobs/{job}/cancel", Who.OWN)
+@verb("POST", "/v1/jobs/{job}/cancel", Scope.JOBS_CANCEL)
 async def cancel(desk: JobDesk, caller: Caller, ask: JobName) -> JobView:
     """Cancels a job. The answer comes when its program no longer runs anywhere."""
     return desk.view(await desk.cancel(_find(desk, caller, ask).job_id))
 
 
-@verb("GET", "/v1/jobs/{job}/result", Who.OWN)
+@verb("GET", "/v1/jobs/{job}/result", Scope.RESULTS_READ)
 async def result(desk: JobDesk, caller: Caller, ask: JobName) -> Outcome:
     """How the job ended, and the sealed copies of its result by digest."""
     return desk.result(_find(desk, caller, ask).job_id)
 
 
-@verb("GET", "/v1/jobs/{job}/secrets", Who.OWN)
+@verb("GET", "/v1/jobs/{job}/secrets", Scope.RESULTS_READ)
 async def job_secrets(desk: JobDesk, caller: Caller, ask: JobName) -> JobSecrets:
     """The sealed keys of a job. The node cannot open them."""
     state = _find(desk, caller, ask)
     return JobSecrets(body=state.job.body, kept=state.kept, granted=())
 
 
-@verb("GET", "/v1/jobs/{job}/receipt", Who.OWN)
+@verb("GET", "/v1/jobs/{job}/receipt", Scope.RESULTS_READ, weight=10)
 async def receipt(desk: JobDesk, caller: Caller, ask: JobName) -> Receipt:
     """The receipt, which verifies offline."""
     return await desk.receipt(_find(desk, caller, ask).job_id)
@@ -164,35 +161,16 @@ async def receipt(desk: JobDesk, caller: Caller, ask: JobName) -> Receipt:
 # What belongs to a caller
 
 
-def _require_own(desk: JobDesk, caller: Caller, jobs: Iterable[JobId]) -> None:
-    """Raises the same UnknownJob for the job of another account as for a job that does not exist."""
-    if caller == OWNER:
-        return
-    for job in jobs:
-        with contextlib.suppress(UnknownJob):
-            if caller.owns(desk.state(job).job):
-                continue
-        raise UnknownJob(f"no job {job.hex()[:16]} of this account here", field="job", fix="quorate list")
-
-
 def _jobs_of(desk: JobDesk, caller: Caller, prefix: str = "") -> Iterator[JobState]:
     """The caller's jobs, newest first, or those whose ids begin with `prefix`."""
-    return (state for state in desk.states(caller.account, prefix) if caller.owns(state.job))
-
-
-def blobs_of(desk: JobDesk, caller: Caller) -> Iterator[Digest]:
-    for state in _jobs_of(desk, caller):
-        for arrival in state.arrivals:
-            yield from (arrival.result_digest, arrival.log_digest)
+    return (state for state in desk.states(None, prefix) if caller.owns(state.job))
 
 
 def _find(desk: JobDesk, caller: Caller, name: JobName) -> JobState:
     """The caller's job of this name. Raises UnknownJob, or InvalidField if several ids begin so."""
     require_job_id(name.job)
     if len(name.job) == 2 * DIGEST_BYTES:
-        job = JobId(bytes.fromhex(name.job))
-        _require_own(desk, caller, (job,))
-        return desk.state(job)
+        return desk.state(JobId(bytes.fromhex(name.job)))
     found = list(islice(_jobs_of(desk, caller, name.job), 2))
     if not found:
         raise UnknownJob(f"no job begins with {name.job}", field="job", fix="see `quorate list`")

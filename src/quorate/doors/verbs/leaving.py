@@ -4,26 +4,26 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.doors.verbs.table import LEAVING, Caller, Who, verb
+from quorate.doors.verbs.table import LEAVING, Caller, Scope, verb
 from quorate.model.leaving import DepartureView, ServiceView
 
 if TYPE_CHECKING:
     from quorate.node.leaving import LeavingDesk
 
 
-@verb("POST", "/v1/node/drain", Who.OWNER_ONLY, role=LEAVING)
+@verb("POST", "/v1/node/drain", Scope.NODE_OPERATE, role=LEAVING)
 async def drain(desk: LeavingDesk, caller: Caller, ask: None) -> ServiceView:
     """Withdraws the node's offers and refuses new jobs, also after a restart. Jobs under way go on."""
     return await desk.drain()
 
 
-@verb("POST", "/v1/node/resume", Who.OWNER_ONLY, role=LEAVING)
+@verb("POST", "/v1/node/resume", Scope.NODE_OPERATE, role=LEAVING)
 async def resume(desk: LeavingDesk, caller: Caller, ask: None) -> ServiceView:
     """Lets a node take jobs again that was drained, or has left and is still a member."""
     return await desk.resume()
 
 
-@verb("POST", "/v1/node/leave", Who.OWNER_ONLY, role=LEAVING)
+@verb("POST", "/v1/node/leave", Scope.NODE_OPERATE, role=LEAVING)
 async def leave(desk: LeavingDesk, caller: Caller, ask: None) -> DepartureView:
     """Drains a node without jobs, and puts its stake on its way back. Ends its membership if it has no money."""
     return await desk.leave()

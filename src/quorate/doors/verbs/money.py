@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from quorate.doors.forms import Parameters
-from quorate.doors.verbs.table import PURSE, Caller, Who, require_signer, verb
+from quorate.doors.verbs.table import PURSE, Caller, Scope, verb
 from quorate.model.money import AccountView, Holdings, LeavingView, MoneyOrder
 
 if TYPE_CHECKING:
@@ -20,17 +20,16 @@ class AccountName(Parameters, frozen=True):
     account: str
 
 
-@verb("GET", "/v1/accounts/{account}", Who.ANYBODY, role=PURSE)
+@verb("GET", "/v1/accounts/{account}", Scope.SIGNED_IN, role=PURSE, weight=5)
 async def account(desk: Purse, caller: Caller, ask: AccountName) -> AccountView:
     """The credits and the stake of an account. The ledger shows them to every member."""
     return _view(await desk.holdings(desk.named(ask.account)))
 
 
-@verb("POST", "/v1/moves", Who.OWN, role=PURSE)
+@verb("POST", "/v1/moves", Scope.JOBS_SUBMIT, role=PURSE, weight=10)
 async def move(desk: Purse, caller: Caller, ask: MoneyOrder) -> AccountView:
     """Sends credits, adds stake or takes stake. The answer comes when the ledger has done it. The same order again
     moves nothing."""
-    require_signer(caller, ask.transaction, "transaction")
     return _view(await desk.move(ask))
 
 

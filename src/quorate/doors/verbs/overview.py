@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from quorate.doors.problems import ListedError
 from quorate.doors.problems import listing as listed_errors
-from quorate.doors.verbs.table import EVERY_NODE, Caller, Who, verb
+from quorate.doors.verbs.table import EVERY_NODE, Caller, Scope, verb
 from quorate.model.network import Genesis
 from quorate.model.views import (
     LedgerView,
@@ -19,13 +19,13 @@ if TYPE_CHECKING:
     from quorate.node.shell import Shell
 
 
-@verb("GET", "/v1/network", Who.ANYBODY)
+@verb("GET", "/v1/network", Scope.SIGNED_IN)
 async def network(desk: JobDesk, caller: Caller, ask: None) -> NetworkView:
     """What this node knows of its network."""
     return desk.overview()
 
 
-@verb("GET", "/v1/node", Who.ANYBODY, role=EVERY_NODE)
+@verb("GET", "/v1/node", Scope.SIGNED_IN, role=EVERY_NODE)
 async def node_state(desk: Shell, caller: Caller, ask: None) -> NodeView:
     """Who this node is, and whether it does its work."""
     from quorate.node.condition import condition_of
@@ -33,7 +33,7 @@ async def node_state(desk: Shell, caller: Caller, ask: None) -> NodeView:
     return condition_of(desk)
 
 
-@verb("GET", "/v1/ledger", Who.ANYBODY, role=EVERY_NODE)
+@verb("GET", "/v1/ledger", Scope.SIGNED_IN, role=EVERY_NODE)
 async def ledger_state(desk: Shell, caller: Caller, ask: None) -> LedgerView:
     """Who orders the ledger, and whether it goes on."""
     from quorate.node.condition import ledger_of
@@ -41,13 +41,13 @@ async def ledger_state(desk: Shell, caller: Caller, ask: None) -> LedgerView:
     return ledger_of(desk)
 
 
-@verb("GET", "/v1/genesis", Who.ANYBODY, role=EVERY_NODE)
+@verb("GET", "/v1/genesis", Scope.PUBLIC, role=EVERY_NODE)
 async def genesis(desk: Shell, caller: Caller, ask: None) -> Genesis:
     """The genesis, whose digest is the network id."""
     return desk.genesis
 
 
-@verb("GET", "/v1/problems", Who.ANYBODY, role=EVERY_NODE)
+@verb("GET", "/v1/problems", Scope.PUBLIC, role=EVERY_NODE)
 async def problems(desk: Shell, caller: Caller, ask: None) -> list[ListedError]:
     """Every error with its HTTP status and exit code."""
     return listed_errors()

@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable, Mapping
-from enum import Enum
-from functools import cached_property
-from types import SimpleNamespace
-from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar, get_type_hints
+from dataclasses import dataclass
+from functools import cached_property, partial
+from types import AsyncGeneratorType, SimpleNamespace
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeAlias, TypeVar, cast, get_type_hints
 
-from quorate.errors import InvalidField, PolicyRefused
-from quorate.model.evidence import Signed
-from quorate.model.units import DIGEST_BYTES, Digest, NodeId
+from quorate.access.caller import OWNER as OWNER
+from quorate.access.caller import Caller as Caller
+from quorate.access.caller import Scope as Scope
+from quorate.errors import InvalidField, PolicyRefused, QuorateError
+from quorate.model.units import DIGEST_BYTES, Digest
+
+if TYPE_CHECKING:
+    from quorate.node.access.gate import Gate
 
 EVERY_NODE = "node"
 """The role of a verb that every process answers. Its desk is the node itself."""
@@ -19,31 +24,17 @@ PURSE = "purse"
 """The role of the verbs for money. Every process has their desk too."""
 LEAVING = "leaving"
 """The same for verbs that take a node out of service."""
+ACCESS, REGISTRY = "access", "registry"
+"""Every process also has a `Gate`, which knows who calls, and a `Registry` with its tokens."""
+TENANTS = "tenants"
+"""Only a requester's node has tenants."""
 HEX = re.compile(r"[0-9a-f]+")
+_READING = (Scope.JOBS_READ, Scope.RESULTS_READ)
+_NAMING = ("job", "jobs", "digest", "contract", "account", "name", "tenant")
+_LOGGED = re.compile(r"[A-Za-z0-9._-]{1,64}")
 
 Q = TypeVar("Q")
 A = TypeVar("A")
-
-
-class Caller(NamedTuple):
-    """Who asks. A caller with an `account` is limited to what this account has signed."""
-
-    account: NodeId | None
-
-    def owns(self, signed: Signed) -> bool:
-        return self.account is None or signed.signer == self.account
-
-
-OWNER = Caller(account=None)
-"""The owner of the node's socket, who may do everything."""
-
-
-class Who(Enum):
-    """Who may call a verb. `Verb.call` refuses for OWNER_ONLY. For OWN, the verb checks each thing that it touches."""
-
-    ANYBODY = "Every caller may ask this."
-    OWN = "A caller that is limited to one account reaches only what belongs to this account."
-    OWNER_ONLY = "Only the owner of the node may ask this."
 
 
 VerbFunction: TypeAlias = Callable[[Any, Caller, Q], Awaitable[A]]
@@ -51,29 +42,76 @@ Desks: TypeAlias = Mapping[str, Any]
 """The desk of each role that a node has (`doors/desks.py`)."""
 
 
-class Verb(Generic[Q, A]):
-    """One verb, which takes a `Q` and gives an `A`. `status` is the HTTP status of its answer."""
+class Visit(NamedTuple):
+    """One call by a tenant. `run` runs the verb with a question."""
 
-    def __init__(self, function: VerbFunction[Q, A], method: str, path: str, who: Who, status: int, role: str) -> None:
-        self._function = function
-        self.name = function.__name__
-        self.summary = " ".join((function.__doc__ or "").split())
-        self.method = method
-        self.path = path
-        self.who = who
-        self.status = status
-        self.role = role
+    desks: Desks
+    caller: Caller
+    verb: Verb[Any, Any]
+    run: Callable[[Any], Awaitable[Any]]
+
+
+Guard: TypeAlias = Callable[[Visit, Any], Awaitable[Any]]
+GUARDS: dict[type, Guard] = {}
+"""For each type of question, what checks that its objects are the tenant's and fit its quotas (`owning.py`)."""
+
+
+@dataclass(eq=False, repr=False)
+class Verb(Generic[Q, A]):
+    """One verb, which takes a `Q` and gives an `A`. `status` is the HTTP status of its answer. A call takes `weight`
+    points of the caller's rate."""
+
+    _function: VerbFunction[Q, A]
+    method: str
+    path: str
+    scope: Scope
+    status: int
+    role: str
+    weight: int
+
+    def __post_init__(self) -> None:
+        self.name = self._function.__name__
+        self.summary = " ".join((self._function.__doc__ or "").split())
+
+    def permit(self, desks: Desks, caller: Caller) -> None:
+        """The first check of `call`. A door also makes it before it reads a body."""
+        gate: Gate = desks[ACCESS]
+        try:
+            gate.require_valid(caller)
+            caller.require(self.scope, f"ask {self.name}")
+        except QuorateError as refusal:
+            raise gate.turn_away(caller, self.name, refusal) from None
 
     async def call(self, desks: Desks, caller: Caller, ask: Q) -> A:
-        """The only way to run a verb."""
-        if self.who is Who.OWNER_ONLY and caller != OWNER:
-            raise PolicyRefused(
-                f"may not ask {self.name}", field="caller", limit="the owner of the node", fix="ask through its socket"
-            )
+        """The only way to run a verb. It checks scope, rate, whose the objects are, and quotas. Then it runs the verb,
+        and writes a line to the access log."""
+        gate: Gate = desks[ACCESS]
+        self.permit(desks, caller)
+        gate.charge(caller, self.name, self.weight)
+        try:
+            answer = await self._guarded(desks, caller, ask)
+            if caller.credential and isinstance(answer, AsyncGeneratorType):
+                answer = await gate.watched(caller, answer)
+            elif self.scope in _READING:
+                gate.require_valid(caller)  # the verb may have waited for a minute
+        except BaseException as fault:
+            gate.failed(caller, self.name, _about(ask), fault)
+            raise
+        gate.log.write(caller, self.name, _about(ask) or (_about(answer) if self.method == "POST" else ""), "ok")
+        return cast("A", answer)
+
+    def _guarded(self, desks: Desks, caller: Caller, ask: Q) -> Awaitable[Any]:
         if self.role not in desks:
             fix = f"ask a node that has the role {self.role}" + ": the founder's" * (self.role == "authority")
             raise PolicyRefused(f"this node cannot answer {self.name}", field="role", limit=self.role, fix=fix)
-        return await self._function(desks[self.role], caller, ask)
+        run = partial(self._function, desks[self.role], caller)
+        if caller.identities is None or self.guard is None:
+            return run(ask)
+        return self.guard(Visit(desks, caller, self, run), ask)
+
+    @cached_property
+    def guard(self) -> Guard | None:
+        return next((GUARDS[kind] for kind in self.takes.__mro__ if kind in GUARDS), None)
 
     @property
     def takes(self) -> Any:
@@ -94,23 +132,25 @@ VERBS: list[Verb[Any, Any]] = []
 
 
 def verb(
-    method: str, path: str, who: Who, status: int = 200, role: str = "requester"
+    method: str, path: str, scope: Scope, status: int = 200, role: str = "requester", weight: int = 1
 ) -> Callable[[VerbFunction[Q, A]], Verb[Q, A]]:
     """Makes a verb of a function, and adds it to `VERBS`."""
 
     def listed(function: VerbFunction[Q, A]) -> Verb[Q, A]:
-        VERBS.append(Verb(function, method, path, who, status, role))
+        VERBS.append(Verb(function, method, path, scope, status, role, weight))
         return VERBS[-1]
 
     return listed
 
 
-def require_signer(caller: Caller, signed: Signed, field: str) -> None:
-    """The desk verifies the signature afterwards."""
-    if not caller.owns(signed):
-        raise PolicyRefused(
-            "signed by another account", field=field, limit="the account of the caller", fix="sign with your own key"
-        )
+def _about(item: Any) -> str:
+    """What a question names, for the log. Only ids and names get there: a token in a wrong field is too long."""
+    for field in _NAMING:
+        if named := getattr(item, field, None):
+            first, more = (named[0], len(named) - 1) if isinstance(named, tuple) else (named, 0)
+            text = first.hex() if isinstance(first, bytes) else first if isinstance(first, str) else _about(first)
+            return (text if _LOGGED.fullmatch(text) else "") + (f" and {more} more" if more else "")
+    return ""
 
 
 def digest_named(text: str, field: str = "digest") -> Digest:

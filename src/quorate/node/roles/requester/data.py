@@ -1,6 +1,6 @@
 """Keeps the data sets of a node's users. The node sees their sizes and their sealed chunks, but no key and no name.
 
-`account` is the account that a caller is limited to, or None for the owner of the node.
+`space` is the id of the caller's tenant, or empty for the owner of the node.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, UnknownData
 from quorate.model.dataset import CHUNK_BLOCKS, SEALED_BLOCK_BYTES, DataOrder, DataUse, sealed_chunk_bytes
-from quorate.model.units import Digest, NodeId
+from quorate.model.units import Digest
 from quorate.model.views import HeldData
 from quorate.node.data_shelf import DataShelf
 
@@ -24,38 +24,38 @@ class DataDesk:
     def __init__(self, shelf: DataShelf) -> None:
         self._shelf = shelf
 
-    async def hold(self, account: NodeId | None, order: DataOrder) -> None:
-        await self._shelf.hold(order.label + (account or b""), order.chunks)
+    async def hold(self, space: bytes, order: DataOrder) -> None:
+        await self._shelf.hold(order.label + space, order.chunks)
 
-    async def release(self, account: NodeId | None, label: Digest) -> None:
-        await self._shelf.release(label + (account or b""))
+    async def release(self, space: bytes, label: Digest) -> None:
+        await self._shelf.release(label + space)
 
-    def listing(self, account: NodeId | None) -> list[HeldData]:
-        uses = map(self._use, sorted(self._sets_of(account)))
+    def listing(self, space: bytes) -> list[HeldData]:
+        uses = map(self._use, sorted(self._sets_of(space)))
         return [HeldData(use.digest.hex(), use.size_bytes, len(self._shelf.missing(use))) for use in uses]
 
-    async def check(self, account: NodeId | None, data: Digest, number: int) -> bool:
-        return await self._shelf.is_sound(data, number, self._chunk_digest(account, data, number))
+    async def check(self, space: bytes, data: Digest, number: int) -> bool:
+        return await self._shelf.is_sound(data, number, self._chunk_digest(space, data, number))
 
-    async def put(self, account: NodeId | None, data: Digest, number: int, chunk: bytes) -> None:
-        listed = self._chunk_digest(account, data, number)
+    async def put(self, space: bytes, data: Digest, number: int, chunk: bytes) -> None:
+        listed = self._chunk_digest(space, data, number)
         size = sealed_chunk_bytes(self._use(data).size_bytes, number)
         if len(chunk) != size or await asyncio.to_thread(blob_digest, chunk) != listed:
             raise InvalidField(f"these bytes are not chunk {number} of the data set", field="data", fix=ADD_AGAIN)
         await self._shelf.put(data, number, chunk)
 
-    def block(self, account: NodeId | None, data: Digest, block: int) -> bytes:
+    def block(self, space: bytes, data: Digest, block: int) -> bytes:
         number, place = divmod(block, CHUNK_BLOCKS)
-        self._chunk_digest(account, data, number)
+        self._chunk_digest(space, data, number)
         sealed = self._shelf.chunks.read(data, number, place * SEALED_BLOCK_BYTES, SEALED_BLOCK_BYTES)
         if not sealed:
             raise UnknownData(f"chunk {number} of the data set is missing", field="data", fix=ADD_AGAIN)
         return sealed
 
-    def require_whole(self, uses: Iterable[DataUse]) -> None:
+    def require_whole(self, uses: Iterable[DataUse], space: bytes = b"") -> None:
         """Raises UnknownData unless members could fetch all chunks of these sets."""
         for use in dict.fromkeys(uses):
-            if use.digest not in self._sets_of(None) or self._use(use.digest) != use:
+            if use.digest not in self._sets_of(space) or self._use(use.digest) != use:
                 raise _unknown(use.digest)
             if missing := self._shelf.missing(use):
                 what = f"chunk {missing[0]} of data set {use.digest.hex()[:16]} is missing at the node"
@@ -64,11 +64,11 @@ class DataDesk:
     def _use(self, data: Digest) -> DataUse:
         return DataUse(digest=data, size_bytes=self._shelf.sets[data].size_bytes)
 
-    def _sets_of(self, account: NodeId | None) -> set[Digest]:
-        return {data for holder, data in self._shelf.held.items() if holder.endswith(account or b"")}
+    def _sets_of(self, space: bytes) -> set[Digest]:
+        return {data for holder, data in self._shelf.held.items() if holder.endswith(space)}
 
-    def _chunk_digest(self, account: NodeId | None, data: Digest, number: int) -> Digest:
-        if data not in self._sets_of(account):
+    def _chunk_digest(self, space: bytes, data: Digest, number: int) -> Digest:
+        if data not in self._sets_of(space):
             raise _unknown(data)
         if not (listed := self._shelf.chunk_digest(data, number)):
             raise InvalidField(f"the data set has no chunk {number}", field="number", fix="count from 0")

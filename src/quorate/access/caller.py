@@ -1,0 +1,112 @@
+"""Who calls, and what each role may do."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from collections.abc import Set as AbstractSet
+from enum import StrEnum
+
+import msgspec
+
+from quorate.errors import InvalidField, NotAllowed, NotSignedIn
+from quorate.model.access_views import RoleName, Via
+from quorate.model.evidence import Signed
+from quorate.model.units import NodeId
+
+SIGN_IN = "sign in, or send the header `Authorization: Bearer TOKEN` with a token of `quorate token new`"
+
+
+class Scope(StrEnum):
+    """What a verb needs. The last three follow from how a caller is known, so nobody can give them."""
+
+    JOBS_READ = "jobs:read"
+    JOBS_SUBMIT = "jobs:submit"
+    JOBS_CANCEL = "jobs:cancel"
+    RESULTS_READ = "results:read"
+    GRANTS_WRITE = "grants:write"
+    TENANT_MANAGE = "tenant:manage"
+    NODE_OPERATE = "node:operate"
+    METRICS_READ = "metrics:read"
+    PUBLIC = "public"
+    SIGNED_IN = "signed-in"
+    OWNER = "owner"
+
+    @property
+    def sentence(self) -> str:
+        return _SENTENCES.get(self, f"The caller needs the scope {self}.")
+
+
+_SENTENCES = {
+    Scope.PUBLIC: "Anybody may ask this, without signing in.",
+    Scope.SIGNED_IN: "Every session and every token may ask this.",
+    Scope.OWNER: "Only the owner may ask this, through the node's socket.",
+}
+GIVEN = tuple(scope for scope in Scope if scope not in _SENTENCES)
+KNOWN = frozenset({Scope.PUBLIC, Scope.SIGNED_IN})
+_VIEWER = KNOWN | {Scope.JOBS_READ, Scope.RESULTS_READ}
+_SUBMITTER = _VIEWER | {Scope.JOBS_SUBMIT, Scope.JOBS_CANCEL, Scope.GRANTS_WRITE}
+ROLES: dict[RoleName, frozenset[Scope]] = {
+    "viewer": _VIEWER,
+    "submitter": _SUBMITTER,
+    "manager": _SUBMITTER | {Scope.TENANT_MANAGE},
+    "operator": _SUBMITTER | {Scope.TENANT_MANAGE, Scope.NODE_OPERATE, Scope.METRICS_READ},
+}
+
+
+class Caller(msgspec.Struct, frozen=True, eq=False):
+    """Who asks. `identities` has the accounts of the tenant, and grows when somebody joins it. It is None for the owner
+    and the owner's tokens, who see everything. `space` is the id of the tenant, which no later tenant of the same name
+    has. `account` is the key that has signed in. `credential` is the id of the session or token."""
+
+    name: str
+    via: Via
+    scopes: frozenset[Scope]
+    identities: AbstractSet[NodeId] | None
+    tenant: str = ""
+    space: bytes = b""
+    account: NodeId | None = None
+    credential: str = ""
+
+    @property
+    def holder(self) -> str:
+        """The person or token. It is the same for all sessions of one key."""
+        return self.account.hex() if self.account else self.credential or self.name
+
+    def sees(self, account: bytes) -> bool:
+        return self.identities is None or account in self.identities
+
+    def owns(self, signed: Signed) -> bool:
+        return self.sees(signed.signer)
+
+    def shares(self, space: bytes) -> bool:
+        """Whether the things of this tenant are the caller's."""
+        return self.identities is None or (bool(space) and space == self.space)
+
+    def require(self, scope: Scope, deed: str) -> None:
+        if scope in self.scopes:
+            return
+        if self.via == "stranger":
+            raise NotSignedIn(f"a stranger may not {deed}", field="Authorization", limit=scope.value, fix=SIGN_IN)
+        fix = "ask through the node's socket" if scope is Scope.OWNER else "ask for a role or a token with this scope"
+        raise NotAllowed(f"you may not {deed}", field="scope", limit=scope.value, fix=fix)
+
+    def require_all(self, scopes: Iterable[Scope], deed: str) -> None:
+        """Nobody gives or takes away more than they have."""
+        for scope in sorted(scopes):
+            self.require(scope, deed)
+
+
+OWNER = Caller("owner", "socket", frozenset(Scope), None)
+"""The owner of the node's socket, who may do everything."""
+
+
+def stranger(address: str) -> Caller:
+    return Caller(address, "stranger", frozenset({Scope.PUBLIC}), frozenset())
+
+
+def scopes_named(names: Iterable[str]) -> tuple[Scope, ...]:
+    wanted = set(names)
+    if (unknown := wanted - set(GIVEN)) or not wanted:
+        said = f"{min(unknown)[:40]!a} is no scope" if unknown else "missing"
+        raise InvalidField(said, field="scope", limit=", ".join(GIVEN), fix="name one or more of them")
+    return tuple(scope for scope in GIVEN if scope in wanted)

@@ -1,0 +1,88 @@
+"""The text of tokens and sessions, and the challenges with which a key signs in."""
+
+from __future__ import annotations
+
+import re
+from hmac import compare_digest
+from typing import NamedTuple
+
+from quorate.crypto.digests import digest, value_digest
+from quorate.crypto.signing import Identity, RandomBytes, node_id, verify
+from quorate.errors import NotSignedIn, PeerError
+from quorate.model.access import SignIn, SignInOrder
+from quorate.model.codec import noun
+from quorate.model.units import Digest, Millis, NodeId
+
+TOKEN, SESSION = "qt1", "qs1"
+SESSION_MS = 15 * 60_000
+CHALLENGE_MS = 60_000
+_SALT_BYTES = 16
+_BEARER = re.compile(r"(?i:bearer) +(q[ts]1_([0-9a-f]{16})_[0-9a-f]{64})")
+
+
+class Bearer(NamedTuple):
+    """A token or session. The node keeps only `id` and `check`. The secret is random, so a fast hash is enough."""
+
+    text: str
+    id: str
+
+    @property
+    def check(self) -> Digest:
+        return digest("bearer", self.text.encode())
+
+
+def new_bearer(kind: str, draw: RandomBytes) -> Bearer:
+    name = draw(8).hex()
+    return Bearer(f"{kind}_{name}_{draw(32).hex()}", name)
+
+
+def bearer_in(authorization: str) -> Bearer | None:
+    found = _BEARER.fullmatch(authorization)
+    return Bearer(found[1], found[2]) if found else None
+
+
+def signed_in(identity: Identity, challenge: SignIn) -> SignInOrder:
+    signature = identity.sign(noun(SignIn), challenge.network, value_digest(challenge))
+    return SignInOrder(sign_in=challenge, bundle=identity.bundle, signature=signature)
+
+
+class Challenges:
+    """A nonce proves by itself that this process has made it. So open challenges take no memory, and none of them
+    outlives a restart, at which the used ones are forgotten."""
+
+    def __init__(self, network: Digest, node: NodeId, draw: RandomBytes) -> None:
+        self._network = network
+        self._node = node
+        self._draw = draw
+        self._key = draw(32)
+        self._used: dict[bytes, int] = {}
+        self._forgotten_ms = 0
+
+    def new(self, now_ms: int) -> SignIn:
+        return self._challenge(self._draw(_SALT_BYTES), max(now_ms, self._forgotten_ms) + CHALLENGE_MS)
+
+    def _challenge(self, salt: bytes, expires_ms: int) -> SignIn:
+        nonce = salt + digest("challenge", self._key, salt, expires_ms.to_bytes(8))[_SALT_BYTES:]
+        return SignIn(network=self._network, node=self._node, nonce=nonce, expires_ms=Millis(expires_ms))
+
+    def answered_by(self, order: SignInOrder, now_ms: int) -> NodeId:
+        """The account that has signed a challenge, which is then used up. Raises NotSignedIn."""
+        asked, account = order.sign_in, node_id(order.bundle)
+        made = self._challenge(asked.nonce[:_SALT_BYTES], asked.expires_ms)
+        if not compare_digest(value_digest(made), value_digest(asked)):
+            raise _refused("this node has not made the challenge, or has restarted since")
+        if asked.expires_ms <= max(now_ms, self._forgotten_ms) or asked.nonce in self._used:
+            raise _refused("the challenge is used or has expired")
+        try:
+            verify(account, order.bundle, noun(SignIn), self._network, value_digest(asked), order.signature)
+        except PeerError:
+            raise _refused("the signature does not verify") from None
+        while self._used and self._used[oldest := next(iter(self._used))] <= now_ms:
+            self._forgotten_ms = max(self._forgotten_ms, self._used.pop(oldest))  # the clock may be set back
+        self._used[asked.nonce] = asked.expires_ms
+        return account
+
+
+def _refused(why: str) -> NotSignedIn:
+    limit = f"one use within {CHALLENGE_MS // 1000} s"
+    return NotSignedIn(why, field="sign_in", limit=limit, fix="sign a new one from GET /v1/sessions/challenge")

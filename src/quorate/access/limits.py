@@ -1,0 +1,52 @@
+"""How much a caller and a tenant may use."""
+
+from __future__ import annotations
+
+from quorate.errors import QuotaReached, TooFast
+from quorate.model.access_views import Quotas, QuotaUse
+from quorate.model.units import DAY_MS
+
+BURST_S = 5
+"""A caller that has rested may use the points of so many seconds at once."""
+SOON_S = 5
+_WORDS = {
+    "jobs_open": ("open jobs", "wait for a job to end", "--jobs-open"),
+    "spend_day_micro": ("micro-credits a day (UTC)", "give a smaller --budget, or wait", "--spend-day"),
+    "upload_day_bytes": ("bytes a day (UTC)", "send less, or wait", "--upload-day"),
+    "streams": ("open streams", "close one", "--streams"),
+}
+
+
+class Bucket:
+    """The rate of one caller. It remembers the time until which the caller's points are spent."""
+
+    __slots__ = ("_spent_until_us", "refused_ms")
+
+    def __init__(self) -> None:
+        self._spent_until_us = 0
+        self.refused_ms: int | None = None
+
+    def take(self, weight: int, rate: int, now_ms: int) -> None:
+        """Raises TooFast, and then takes nothing. A full bucket pays for any verb."""
+        now_us, burst_us = now_ms * 1000, BURST_S * 1_000_000
+        until_us = max(self._spent_until_us, now_us) + min(weight * 1_000_000 // rate, burst_us)
+        if (early_us := until_us - now_us - burst_us) > 0:
+            wait_s = -(-early_us // 1_000_000)
+            limit = f"{rate:,} points a second; this verb takes {weight}"
+            raise TooFast("too many questions", field="rate", limit=limit, fix=f"wait {wait_s} s").after(wait_s)
+        self._spent_until_us = until_us
+
+
+def require_within(quotas: Quotas, used: QuotaUse, more: QuotaUse, now_ms: int) -> None:
+    """Raises QuotaReached unless all of `more` fits."""
+    for field, (unit, fix, option) in _WORDS.items():
+        most, has, wants = getattr(quotas, field), getattr(used, field), getattr(more, field)
+        if wants and most is not None and has + wants > most:
+            # An open job counts with its highest price, and usually gives most of that back.
+            is_daily = field == "upload_day_bytes" or (field == "spend_day_micro" and not used.jobs_open)
+            raise QuotaReached(
+                f"the tenant has used {has:,}, and this needs {wants:,} more",
+                field=field,
+                limit=f"{most:,} {unit}",
+                fix=f"{fix}; the owner can raise it with quorate tenant set {option}",
+            ).after((DAY_MS - now_ms % DAY_MS) // 1000 + 1 if is_daily else SOON_S)

@@ -1,0 +1,109 @@
+"""Tenants and tokens as a node saves them, and how people come and go."""
+
+from __future__ import annotations
+
+from hmac import compare_digest
+
+import msgspec
+from msgspec.structs import replace
+
+from quorate.access.caller import ROLES, Scope
+from quorate.crypto.digests import digest
+from quorate.errors import AboveCap, InvitationRefused
+from quorate.model.access_views import Quotas, RoleName
+from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, NodeId
+
+PEOPLE_MAX = 1_000
+INVITATIONS_MAX = 256
+PAYMENT_MS = 2 * CLOCK_SKEW_MS_MAX
+
+
+class SavedToken(msgspec.Struct, frozen=True):
+    """`maker` is the `holder` of the caller who made it. `space` is empty for a token of the owner."""
+
+    id: str
+    check: bytes
+    name: str
+    space: bytes
+    scopes: tuple[Scope, ...]
+    maker: str
+    expires_ms: int
+
+
+class Welcome(msgspec.Struct, frozen=True):
+    """An invitation for one key. Once it is `used_by` one, `expires_ms` is also the end of the transfer of what is
+    `owed_micro`. So a join that is repeated repeats the same transfer, which the ledger applies once."""
+
+    check: bytes
+    role: RoleName
+    maker: str
+    owed_micro: int
+    expires_ms: int
+    used_by: bytes = b""
+
+
+class Tenant(msgspec.Struct, frozen=True):
+    """A key that has lost its role stays among the `people`, because its jobs stay the tenant's."""
+
+    space: bytes
+    name: str
+    quotas: Quotas
+    credits_micro: int
+    people: dict[NodeId, RoleName | None] = {}
+    invitations: tuple[Welcome, ...] = ()
+    removed: bool = False
+
+    def valid(self, now_ms: int) -> tuple[Welcome, ...]:
+        return tuple(one for one in self.invitations if one.expires_ms > now_ms)
+
+    def promised_micro(self, now_ms: int) -> int:
+        return sum(one.owed_micro for one in self.valid(now_ms))
+
+    def welcome(self, check: bytes) -> Welcome | None:
+        return next((one for one in self.invitations if compare_digest(one.check, check)), None)
+
+
+def invitation_check(secret: bytes) -> Digest:
+    return digest("tenant invitation", secret)
+
+
+def is_paid(role: RoleName) -> bool:
+    """Whether a newcomer in this role gets credits."""
+    return Scope.JOBS_SUBMIT in ROLES[role]
+
+
+def with_invitation(tenant: Tenant, welcome: Welcome, now_ms: int) -> Tenant:
+    others = [one for one in tenant.valid(now_ms) if one.check != welcome.check]
+    if len(others) >= INVITATIONS_MAX:
+        raise AboveCap("too many are open", field="invitations", limit=str(INVITATIONS_MAX), fix="let some expire")
+    return replace(tenant, invitations=(*others, welcome))
+
+
+def joined(tenant: Tenant, check: bytes, account: NodeId, now_ms: int) -> tuple[Tenant, Welcome]:
+    """The tenant with one more key, or with another role for it. The same key may repeat this, without effect."""
+    welcome = tenant.welcome(check)
+    if welcome is None or welcome.expires_ms <= now_ms or welcome.used_by not in (b"", account):
+        raise no_invitation()
+    if welcome.used_by:
+        return tenant, welcome
+    if account not in tenant.people and len(tenant.people) >= PEOPLE_MAX:
+        raise AboveCap("the tenant is full", field="people", limit=f"{PEOPLE_MAX} keys", fix="ask for another tenant")
+    welcome = replace(welcome, used_by=account, expires_ms=now_ms + PAYMENT_MS)
+    return with_invitation(with_role(tenant, account, welcome.role), welcome, now_ms), welcome
+
+
+def with_role(tenant: Tenant, account: NodeId, role: RoleName | None) -> Tenant:
+    """Another role ends the invitations that this key has made or used, so that it cannot come back by them."""
+    if tenant.people.get(account) == role:
+        return tenant
+    kept = tuple(one for one in without_maker(tenant, account.hex()).invitations if one.used_by != account)
+    return replace(tenant, people=tenant.people | {account: role}, invitations=kept)
+
+
+def without_maker(tenant: Tenant, maker: str) -> Tenant:
+    return replace(tenant, invitations=tuple(one for one in tenant.invitations if one.used_by or one.maker != maker))
+
+
+def no_invitation() -> InvitationRefused:
+    fix = "ask for a new one: quorate tenant invite"
+    return InvitationRefused("unknown, used or expired", field="invitation", limit="one key", fix=fix)

@@ -1,0 +1,90 @@
+"""The access log: one line for each call of a verb, in pages of the node's store.
+
+No answer waits for its line. So a node that is killed loses the lines of its last `SAVE_MS`.
+"""
+
+from __future__ import annotations
+
+import zlib
+from typing import TypeAlias
+
+import msgspec
+
+from quorate.access.caller import Caller
+from quorate.model.access_views import AccessLine, AccessPage, Via
+from quorate.model.units import HOUR_MS, Millis
+from quorate.node.rows import unpack
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+
+KEPT_DAYS = 30
+SAVE_MS = 10_000
+PAGE_LINES = 256
+PAGES_MAX = 40_000
+"""Beyond this, the oldest page goes before its time, so that no caller fills the disk."""
+READ_PAGES_MAX = 16
+_KIND = "access_log"
+_COUNT = ("access_pages", b"count")
+_Line: TypeAlias = tuple[bytes, int, str, str, Via, str, str, str]
+"""The id of the tenant, then the fields of an `AccessLine`."""
+
+
+class AccessLog:
+    def __init__(self, node: Shell) -> None:
+        self._node = node
+        self._rows = node.calendar.rows
+        self._page = int.from_bytes(self._rows.load(*_COUNT) or b"")
+        self._lines: list[_Line] = []
+        self._put_lines = 0
+        self._alarm = node.alarm(_KIND, lambda key, turn: self.save(turn))
+
+    def write(self, caller: Caller, verb: str, about: str, outcome: str) -> None:
+        now_ms = self._node.ports.clock.now_ms()
+        if self._lines and self._lines[0][1] // HOUR_MS != now_ms // HOUR_MS:
+            self._turn_page()  # a page is kept as long as its newest line
+        self._lines.append((caller.space, now_ms, caller.tenant, caller.name, caller.via, verb, about, outcome))
+        if len(self._lines) == PAGE_LINES:
+            self._turn_page()
+        if not self._alarm.is_set:
+            self._alarm.set(Millis(self._node.now() + SAVE_MS))
+
+    def save(self, turn: Turn) -> None:
+        self._put()
+        turn.saves_side_rows = True
+
+    def _put(self) -> None:
+        if len(self._lines) == self._put_lines:
+            return
+        key, self._put_lines = self._page.to_bytes(8), len(self._lines)
+        self._rows.put(_KIND, key, zlib.compress(msgspec.msgpack.encode(self._lines), 1))
+        self._rows.put(*_COUNT, (self._page + 1).to_bytes(8))
+        self._node.calendar.use([(_KIND, key)], KEPT_DAYS)
+        if self._page >= PAGES_MAX:
+            self._rows.put(_KIND, (self._page - PAGES_MAX).to_bytes(8), None)
+
+    def _turn_page(self) -> None:
+        self._put()
+        self._page, self._lines, self._put_lines = self._page + 1, [], 0
+
+    def read(self, caller: Caller, limit: int, before: int) -> AccessPage:
+        """The caller's lines before a place, or the newest ones. It reads a few pages at most."""
+        end = self._page * PAGE_LINES + len(self._lines)
+        place, found = min(before or end, end), list[AccessLine]()
+        for _ in range(READ_PAGES_MAX):
+            page = (place - 1) // PAGE_LINES
+            lines, first = self._lines_of(page) if place else [], page * PAGE_LINES
+            if not lines:
+                return AccessPage(tuple(found), 0)
+            for at in reversed(range(min(len(lines), place - first))):
+                if caller.shares(lines[at][0]):
+                    found.append(AccessLine(*lines[at][1:]))
+                if len(found) == limit:
+                    return AccessPage(tuple(found), first + at)
+            place = first
+        return AccessPage(tuple(found), place)
+
+    def _lines_of(self, page: int) -> list[_Line]:
+        if page == self._page:
+            return self._lines
+        row = self._rows.load(_KIND, page.to_bytes(8))
+        return unpack(zlib.decompress(row), list[_Line]) if row else []
