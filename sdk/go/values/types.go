@@ -974,16 +974,16 @@ type JobIds struct {
 
 func (JobIds) ValueNoun() string { return "job_ids" }
 
-// The content of a key file. `body` is the job as it was signed, `input_secret` the content key and the salt,
-// `result_key` a seal key file.
-type JobKeys struct {
+// The key file of a job from before there were vaults. `body` is the job as it was signed, `input_secret` the content
+// key and the salt, `result_key` a seal key file.
+type JobKeyFile struct {
 	Body            []byte `json:"body"`
 	InputSecret     []byte `json:"input_secret"`
 	ResultKey       []byte `json:"result_key"`
 	OwnershipSecret Digest `json:"ownership_secret"`
 }
 
-func (JobKeys) ValueNoun() string { return "job_keys" }
+func (JobKeyFile) ValueNoun() string { return "job_keys" }
 
 // Hard limits of one run. Defaults of the network: 64 MiB, 10^10 fuel, 30 s, 1 MiB of output.
 type JobLimits struct {
@@ -992,6 +992,16 @@ type JobLimits struct {
 	RunMs       int64 `json:"run_ms"`
 	OutputBytes int64 `json:"output_bytes"`
 }
+
+// What opens a private job. `body` is the job as it was signed. `kept` is sealed for the vault of its owner. Each of
+// `granted` is wrapped for the recipient of a grant.
+type JobSecrets struct {
+	Body    []byte   `json:"body"`
+	Kept    []byte   `json:"kept"`
+	Granted [][]byte `json:"granted"`
+}
+
+func (JobSecrets) ValueNoun() string { return "job_secrets" }
 
 type JobWraps struct {
 	Job   Digest       `json:"job"`
@@ -1203,10 +1213,12 @@ type Opening struct {
 
 func (Opening) ValueNoun() string { return "opening" }
 
-// One signed job, with the client's idempotency key (R14). If the key is empty, the job id is the key.
+// One signed job, with the client's idempotency key (R14). If the key is empty, the job id is the key. `kept` is the
+// content key of a private job, sealed for the vault of its owner.
 type Order struct {
-	Job Signed `json:"job"`
-	Key string `json:"key"`
+	Job  Signed `json:"job"`
+	Key  string `json:"key"`
+	Kept []byte `json:"kept"`
 }
 
 // How the job ended, the accepted vote, each agreeing member's copy of the result, and the sum that the members were
@@ -2070,7 +2082,8 @@ var Nouns = map[string]func() Value{
 	"job":               func() Value { return new(Job) },
 	"job_core":          func() Value { return new(JobCore) },
 	"job_ids":           func() Value { return new(JobIds) },
-	"job_keys":          func() Value { return new(JobKeys) },
+	"job_keys":          func() Value { return new(JobKeyFile) },
+	"job_secrets":       func() Value { return new(JobSecrets) },
 	"join_request":      func() Value { return new(JoinRequest) },
 	"joined":            func() Value { return new(Joined) },
 	"key_bundle":        func() Value { return new(KeyBundle) },

@@ -1073,10 +1073,10 @@ export interface JobIds {
 }
 
 /**
- * The content of a key file. `body` is the job as it was signed, `input_secret` the content key and the salt,
- * `result_key` a seal key file.
+ * The key file of a job from before there were vaults. `body` is the job as it was signed, `input_secret` the content
+ * key and the salt, `result_key` a seal key file.
  */
-export interface JobKeys {
+export interface JobKeyFile {
   readonly type: "job_keys";
   readonly body: Uint8Array;
   readonly input_secret: Uint8Array;
@@ -1092,6 +1092,17 @@ export interface JobLimits {
   readonly fuel: bigint;
   readonly run_ms: bigint;
   readonly output_bytes: bigint;
+}
+
+/**
+ * What opens a private job. `body` is the job as it was signed. `kept` is sealed for the vault of its owner. Each of
+ * `granted` is wrapped for the recipient of a grant.
+ */
+export interface JobSecrets {
+  readonly type: "job_secrets";
+  readonly body: Uint8Array;
+  readonly kept: Uint8Array;
+  readonly granted: ReadonlyArray<Uint8Array>;
 }
 
 export interface JobWraps {
@@ -1328,11 +1339,13 @@ export interface Opening {
 }
 
 /**
- * One signed job, with the client's idempotency key (R14). If the key is empty, the job id is the key.
+ * One signed job, with the client's idempotency key (R14). If the key is empty, the job id is the key. `kept` is the
+ * content key of a private job, sealed for the vault of its owner.
  */
 export interface Order {
   readonly job: Signed;
   readonly key: string;
+  readonly kept: Uint8Array;
 }
 
 /**
@@ -2192,7 +2205,7 @@ export interface WrapInfo {
   readonly sender: Uint8Array;
   readonly recipient: Uint8Array;
   readonly key: Uint8Array;
-  readonly role: "input" | "live" | "log" | "result";
+  readonly role: "grant" | "input" | "live" | "log" | "result";
 }
 
 /**
@@ -2297,7 +2310,8 @@ export interface Nouns {
   job: Job;
   job_core: JobCore;
   job_ids: JobIds;
-  job_keys: JobKeys;
+  job_keys: JobKeyFile;
+  job_secrets: JobSecrets;
   join_request: JoinRequest;
   joined: Joined;
   key_bundle: KeyBundle;
