@@ -16,7 +16,6 @@ from msgspec.structs import asdict
 from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.answers import operators_line
-from quorate.cli.ends import failed
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ASKED, ENDED, FOUND, WORLD, epilogue
@@ -28,6 +27,7 @@ from quorate.cli.prepared import PreparedApp
 from quorate.cli.results import RECEIPT_PAGE, RESULT_PAGE, receipt, result
 from quorate.cli.run import QUOTE_PAGE, RUN_PAGE, SUBMIT_PAGE, quote, run, submit
 from quorate.cli.watching import ending, follow, teller
+from quorate.client.wording.ends import failed
 from quorate.doors.problems import exit_code
 
 if TYPE_CHECKING:

@@ -11,13 +11,13 @@ from cyclopts import Group, Parameter
 from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.contract_inputs import arguments_of, read_file
-from quorate.cli.contract_outcomes import exit_code, plain, readable, show
+from quorate.cli.contract_outcomes import exit_code, plain, show
 from quorate.cli.everywhere import PLAIN, OutputOptions
-from quorate.cli.explaining import PARTS, odds
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ASKED, ENDED, PAID, WORLD, epilogue
 from quorate.cli.options import CLOCKS
 from quorate.client.drafting.calls import function_named
+from quorate.client.wording.units import PARTS, odds, readable
 from quorate.doors import problems
 from quorate.errors import InvalidField
 from quorate.model.demands import ProofMethod

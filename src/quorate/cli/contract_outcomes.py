@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorate import errors
 from quorate.cli import render
+from quorate.client.wording.units import readable
 from quorate.doors import problems
 
 if TYPE_CHECKING:
@@ -16,13 +17,6 @@ if TYPE_CHECKING:
 def exit_code(outcome: CallOutcome) -> int:
     """A call that failed has the exit code of a failed job."""
     return problems.OK if outcome.status == "ok" else problems.TABLE[errors.JobFailed].exit_code
-
-
-def readable(data: bytes) -> str:
-    """As text if all bytes are printable ASCII, else as hexadecimal after 0x."""
-    if data and all(32 <= byte < 127 for byte in data):
-        return data.decode()
-    return "0x" + data.hex()
 
 
 def plain(outcome: CallOutcome) -> dict[str, Any]:

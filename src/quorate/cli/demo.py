@@ -136,10 +136,10 @@ def _draft(tell: _Telling) -> Draft:
 
 async def _run(home: Path, draft: Draft, tell: _Telling) -> Shown:
     from quorate.cli import summary
-    from quorate.cli.ends import failed
     from quorate.cli.quoting import fitted_soon
     from quorate.cli.watching import ending, follow, passing_teller
     from quorate.client.client import aconnect
+    from quorate.client.wording.ends import failed
 
     async with await aconnect(home) as client:
         draft, quote = await fitted_soon(client, draft)

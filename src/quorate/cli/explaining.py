@@ -7,13 +7,13 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 from quorate.cli import render
+from quorate.client.wording.units import odds
 from quorate.errors import QuorateError
 from quorate.model.reach import NO_PROVIDERS
 
 if TYPE_CHECKING:
     from quorate.model.views import Explanation, Member, OfferLine, Quote, Risk
 
-PARTS = 10**9
 SAID = {
     "nothing": "asked, no word yet",
     "ack": "has accepted",
@@ -187,14 +187,3 @@ def _print_offers(offers: tuple[OfferLine, ...]) -> None:
         for row in offers
     ]
     render.say_table(("operator", "node", "class", "region", "least", "most", "attempt", "simulated"), rows)
-
-
-def odds(parts_per_billion: int) -> str:
-    """Odds in the words people use: never, 1 in 1,250, 3.5 %, always."""
-    if parts_per_billion <= 0:
-        return "never"
-    if parts_per_billion >= PARTS:
-        return "always"
-    if parts_per_billion >= PARTS // 100:
-        return f"{parts_per_billion * 100 / PARTS:.3g} %"
-    return f"1 in {PARTS // parts_per_billion:,}"

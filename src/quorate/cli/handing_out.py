@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from quorate import errors
 from quorate.cli import render, summary
 from quorate.cli.answers import operators_line, print_result
-from quorate.cli.ends import RunTerms, limit_reached, program_error
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.files_out import require_place, write_whole
 from quorate.client.result_files import SavedFile, save_files
+from quorate.client.wording.ends import RunTerms, limit_reached, program_error
 from quorate.doors.problems import exit_code
 from quorate.model.media import is_of_media
 

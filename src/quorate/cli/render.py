@@ -15,6 +15,14 @@ from collections.abc import Iterable, Sequence
 from typing import IO, TYPE_CHECKING, Any
 
 from quorate.client.terminal import CONTROLS
+from quorate.client.wording.units import age as age
+from quorate.client.wording.units import duration as duration
+from quorate.client.wording.units import file_size as file_size
+from quorate.client.wording.units import money as money
+from quorate.client.wording.units import plural as plural
+from quorate.client.wording.units import printable as printable
+from quorate.client.wording.units import short as short
+from quorate.client.wording.units import size as size
 
 if TYPE_CHECKING:
     from rich.console import Console
@@ -24,7 +32,6 @@ FILLED_MAX = 100
 """The longest line of a sentence, in columns."""
 PLAIN_WIDTH = 200
 """Columns to use without a terminal, so that nothing is cut off in a file."""
-SHORT_ID = 12
 NOTE_NAMES = 8
 WORD_MAX, CELL_FRAME = 16, 2
 """Tables may break words that are longer than this; the columns that the frame of a cell takes."""
@@ -77,11 +84,6 @@ def note_field(name: str, text: str) -> None:
         margin = " " * (NOTE_NAMES + 1)
         line = textwrap.fill(line, max(40, _width(sys.stderr)), subsequent_indent=margin, break_on_hyphens=False)
     note(line)
-
-
-def printable(text: str) -> str:
-    """The text without characters that would steer a terminal. Names of files may come from strangers."""
-    return "".join(character if character.isprintable() else "?" for character in text)
 
 
 def silence(stream: IO[str]) -> None:
@@ -230,60 +232,3 @@ def title(text: str) -> None:
 def elapsed(milliseconds: int) -> str:
     """A time with its unit, as `status` prints it: 1.4s."""
     return f"{milliseconds / 1000:.1f}s"
-
-
-def duration(milliseconds: float) -> str:
-    """A time with its unit for people: 850 ms, 1.4 s, 2 min 5 s, 3 h 20 min."""
-    seconds = milliseconds / 1000
-    if seconds < 0.9995:
-        return f"{milliseconds:.0f} ms"
-    if seconds < 99.95:
-        return f"{seconds:.1f} s"
-    minutes, rest = divmod(round(seconds), 60)
-    if minutes < 60:
-        return f"{minutes} min {rest} s"
-    return f"{minutes // 60} h {minutes % 60} min"
-
-
-def size(count: int) -> str:
-    """A number of bytes with its unit: 99 bytes, 3.8 KiB, 64 MiB."""
-    if count < 1024:
-        return f"{count} bytes" if count != 1 else "1 byte"
-    for unit, factor in (("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)):
-        if count < factor << 10 or unit == "GiB":
-            return f"{count / factor:.1f}".removesuffix(".0") + f" {unit}"
-    raise AssertionError
-
-
-def file_size(count: int) -> str:
-    """The size of a user's files, as a file manager shows it: 99 bytes, 3.8 kB, 340 kB, 480 MB."""
-    for unit, factor in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
-        if count >= 0.9995 * factor:
-            return f"{count / factor:.{int(count < 10 * factor)}f}".removesuffix(".0") + f" {unit}"
-    return plural(count, "byte")
-
-
-def age(milliseconds: int) -> str:
-    """A time in its largest unit: 40 s, 5 min, 3 h, 12 d."""
-    seconds = max(0, milliseconds // 1000)
-    units = (("d", 86_400), ("h", 3_600), ("min", 60))
-    return next((f"{seconds // factor} {unit}" for unit, factor in units if seconds >= factor), f"{seconds} s")
-
-
-def money(micro: int) -> str:
-    """An amount of money with its unit."""
-    return f"{micro:,} micro-credits"
-
-
-def short(text: str) -> str:
-    """The beginning of an id. Commands accept it in place of the whole id."""
-    return text[:SHORT_ID]
-
-
-def plural(count: int, noun: str) -> str:
-    """`3 jobs`, `1 job`, `4 processes`, `2 copies`."""
-    if count == 1:
-        return f"1 {noun}"
-    if noun.endswith("s"):
-        return f"{count:,} {noun}es"
-    return f"{count:,} {noun[:-1]}ies" if noun.endswith("y") and noun[-2:-1] not in "aeou" else f"{count:,} {noun}s"

@@ -9,8 +9,8 @@ from types import TracebackType
 from typing import IO, TYPE_CHECKING, Any, Protocol
 
 from quorate.cli import render
-from quorate.cli.ends import more_time, out_of_stack
 from quorate.cli.live_log import LiveLog, work_line
+from quorate.client.wording.ends import more_time, out_of_stack
 from quorate.errors import NoNetwork, QuorateError
 from quorate.model.trap import RunStatus
 

@@ -16,8 +16,8 @@ from tests.support.desks import ECHO, NOW, BoxedDesk, open_door
 from tests.support.terminal import Done, beside, cli_for
 
 from quorate.cli import foreground
-from quorate.cli.ends import AT_THE_CAP, program_error
 from quorate.client import courier
+from quorate.client.wording.ends import AT_THE_CAP, program_error
 from quorate.model.units import JobId
 from quorate.node.roles.requester.views import view_of
 

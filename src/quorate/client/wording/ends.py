@@ -7,7 +7,7 @@ import re
 from typing import TYPE_CHECKING, Protocol
 
 from quorate import errors
-from quorate.cli.render import printable, short, size
+from quorate.client.wording.units import printable, short, size
 from quorate.model.units import DAY_MS, HOUR_MS, KIB, MIB
 
 if TYPE_CHECKING:

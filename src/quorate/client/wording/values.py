@@ -1,0 +1,44 @@
+"""What a function on shares has returned, as plain data and as lines."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Iterator
+from typing import Any
+
+PLACES = 6
+
+
+def plain_value(value: Any) -> Any:
+    """JSON has no NaN, so a number that is not defined becomes None."""
+    value = value.tolist() if hasattr(value, "tolist") else value
+    if isinstance(value, dict):
+        return {str(name): plain_value(item) for name, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [plain_value(item) for item in value]
+    return None if isinstance(value, float) and not math.isfinite(value) else value
+
+
+def value_lines(value: Any) -> Iterator[str]:
+    """One line for each name or row."""
+    if isinstance(value, dict):
+        width = max(map(len, value), default=0)
+        for name, item in value.items():
+            is_deep = isinstance(item, dict) or (isinstance(item, list) and any(isinstance(x, list) for x in item))
+            for at, line in enumerate(value_lines(item) if is_deep else [_row(item)]):
+                yield f"{'' if at else name:<{width}}  {line}"
+    else:
+        yield from map(_row, value if isinstance(value, list) else [value])
+
+
+def _row(value: Any) -> str:
+    return " ".join(map(_cell, value if isinstance(value, list) else [value]))
+
+
+def _cell(value: Any) -> str:
+    if isinstance(value, float):
+        return repr(round(value, PLACES)).removesuffix(".0") if abs(value) >= 0.1 else f"{value + 0:.{PLACES}g}"
+    if isinstance(value, list | dict):
+        return json.dumps(value, default=str)
+    return "undefined" if value is None else str(value)
