@@ -12,7 +12,7 @@ from typing import Any
 
 SYNCS = 100
 SYNC_BYTES = 4096
-OUR_LIBRARIES = ("wasmtime", "cryptography", "eclipse-zenoh", "msgspec", "fastapi", "uvicorn")
+OUR_LIBRARIES = ("wasmtime", "cryptography", "eclipse-zenoh", "msgspec", "starlette", "uvicorn")
 
 
 def fdatasync_ms(folder: Path) -> float:

@@ -18,7 +18,7 @@ OPTIONAL = {  # the extras, by the name under which they are imported
     "numba", "pqcrypto", "pyarrow", "psycopg", "sqlalchemy", "strawberry", "tokenizers", "ziglang",
 }  # fmt: skip
 FOR_TESTS = {"hypothesis", "importlinter", "mypy", "pytest"}
-FOR_DOORS = {"fastapi", "starlette", "uvicorn", "zenoh"}
+FOR_DOORS = {"starlette", "uvicorn", "zenoh"}
 
 
 def names_bound_in(text: str) -> set[str]:

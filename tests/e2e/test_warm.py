@@ -319,7 +319,7 @@ def test_a_fork_loads_nothing(network: Network) -> None:
     assert loaded(network.home, program) == set()
 
 
-OF_NODES = {"zenoh", "fastapi", "uvicorn", "sqlite3", "quorate.node.shell", "quorate.execute.pool.isolate"}
+OF_NODES = {"zenoh", "starlette", "uvicorn", "sqlite3", "quorate.node.shell", "quorate.execute.pool.isolate"}
 OF_CONTRACTS = {"quorate.language.binary", "quorate.language.translate", "quorate.language.compiler"}
 
 

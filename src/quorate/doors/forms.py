@@ -2,9 +2,9 @@
 
 | type               | travels as                       |
 | ------------------ | -------------------------------- |
-| a `Value`          | its canonical CBOR               |
+| a `Value`          | canonical CBOR, or JSON if asked |
 | `Parameters`       | parts of the path, and the query |
-| `bytes`            | themselves                       |
+| `bytes`, `str`     | themselves                       |
 | `None`             | nothing                          |
 | `bool`             | the status: 200 or 404           |
 | `JobChanges`       | server-sent events               |
@@ -15,23 +15,21 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 from functools import cache, partial
-from threading import Lock
 from types import NoneType
 from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
 
-from quorate.errors import MalformedBytes
 from quorate.model.codec import Value, decode, encode
+from quorate.model.json_form import from_json, prepare, to_json
 from quorate.model.views import JobView
 
 CBOR = "application/cbor"
 JSON = "application/json"
 BYTES = "application/octet-stream"
+TEXT = "text/plain"
 EVENTS = "text/event-stream"
 BODY = "body"
-_MAKING = Lock()
-"""Two threads must not make decoders at once: msgspec would hand one a half-made type, and the process would crash."""
 
 JobChanges: TypeAlias = AsyncIterator[JobView | None]
 """The view of a job at each change. None says that nothing has changed for a while."""
@@ -51,19 +49,19 @@ class BodyForm(NamedTuple):
 
 
 @cache
-def form_of(kind: Any) -> BodyForm:
+def form_of(kind: Any, as_json: bool = False) -> BodyForm:
+    """Only a value has two forms, between which `as_json` chooses."""
     if kind is NoneType:
         return BodyForm(None, lambda nothing: b"", lambda body: None)
     if kind is bytes:
         return BodyForm(BYTES, bytes, bytes)
-    if isinstance(kind, type) and issubclass(kind, Value):
+    if kind is str:
+        return BodyForm(TEXT, str.encode, partial(bytes.decode, errors="replace"))
+    if is_value(kind) and not as_json:
         return BodyForm(CBOR, encode, partial(decode, kind=kind))
-    with _MAKING:
-        return BodyForm(JSON, msgspec.json.encode, partial(_from_json, msgspec.json.Decoder(kind)))
+    prepare(kind)
+    return BodyForm(JSON, partial(to_json, kind=kind), partial(from_json, kind=kind))
 
 
-def _from_json(decoder: msgspec.json.Decoder[Any], body: bytes) -> Any:
-    try:
-        return decoder.decode(body)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as fault:
-        raise MalformedBytes(str(fault), field="body") from None
+def is_value(kind: Any) -> bool:
+    return isinstance(kind, type) and issubclass(kind, Value)

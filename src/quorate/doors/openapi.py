@@ -1,131 +1,136 @@
-"""The API document of the HTTP door (OpenAPI 3.1), made from the verbs and from the description of values."""
+"""The API document of the HTTP door (OpenAPI 3.1), made from the description of verbs, values and views."""
 
 from __future__ import annotations
 
 from functools import cache
-from types import NoneType
+from http import HTTPStatus
 from typing import Any
 
-import msgspec
-
 from quorate.doors import problems
-from quorate.doors.forms import BODY, BYTES, CBOR, EVENTS, JSON, JobChanges, Parameters, form_of
-from quorate.doors.verbs import EVERY_NODE, VERBS, Verb
-from quorate.doors.verbs.table import PURSE
-from quorate.model.codec import VERSION
-from quorate.model.schema import description
-from quorate.model.views import JobView
+from quorate.doors.description import door_description
+from quorate.doors.forms import BYTES, CBOR, EVENTS, JSON, TEXT
+from quorate.model.json_form import is_wide
 
-PLACE = "#/components/schemas/{name}"
 INFO = {
     "title": "Quorate",
     "version": "1",
     "summary": "Submit jobs to this node, follow them, fetch their sealed results and receipts.",
-    "description": "A CBOR body is one value in its canonical form: see docs/spec/values.md. In its schema, a string "
-    "of format `binary` is a CBOR byte string, and its length counts bytes.",
+    "description": "In JSON, bytes are hexadecimal, and an integer whose type may exceed 2^53 is a decimal string. "
+    "A value travels as canonical CBOR, unless `Content-Type` or `Accept` says `application/json`. "
+    "A view is always JSON.",
 }
+BEARER = {"type": "http", "scheme": "bearer", "description": "A token or a session. The Unix socket needs none."}
 LAST_EVENT = {
     "name": "Last-Event-ID",
     "in": "header",
-    "description": "The id of the last event that you have read. That state is not sent again.",
+    "description": "The id of the last event that you have read. The stream goes on after it.",
     "schema": {"type": "string"},
 }
+BINARY = {"type": "string", "format": "binary"}
+DECIMAL = {"type": "string", "format": "int64", "pattern": "^(0|[1-9][0-9]{0,18})$"}
+SIGNED_DECIMAL = DECIMAL | {"pattern": "^(0|-?[1-9][0-9]{0,18})$"}
 
 
 @cache
 def document() -> dict[str, Any]:
-    """The whole document. Each function below puts the types that it names into `schemas`."""
+    described = door_description()
+    refusals = _refusals(described["problems"])
     paths: dict[str, Any] = {}
-    schemas: dict[str, Any] = {}
-    for verb in VERBS:
-        paths.setdefault(verb.path, {})[verb.method.lower()] = _operation(verb, schemas)
-    return {"openapi": "3.1.0", "info": INFO, "paths": paths, "components": {"schemas": dict(sorted(schemas.items()))}}
+    for name, verb in described["verbs"].items():
+        paths.setdefault(verb["path"], {})[verb["method"].lower()] = _operation(name, verb, list(refusals))
+    schemas = {name: _map(entry) | {"additionalProperties": False} for name, entry in described["types"].items()}
+    schemas |= {name: _map(entry) for name, entry in described["views"].items()}
+    components = {"schemas": schemas, "responses": refusals, "securitySchemes": {"bearer": BEARER}}
+    return {"openapi": "3.1.0", "info": INFO, "paths": paths, "components": components}
 
 
-def _operation(verb: Verb[Any, Any], schemas: dict[str, Any]) -> dict[str, Any]:
-    body, parameters = verb.takes, [LAST_EVENT] if verb.gives == JobChanges else []
-    if issubclass(verb.takes, Parameters):
-        parameters += [_parameter(verb, field) for field in msgspec.structs.fields(verb.takes) if field.name != BODY]
-        body = bytes if BODY in verb.takes.__struct_fields__ else NoneType
+def _refusals(errors: dict[str, Any]) -> dict[str, Any]:
+    """One answer for each status that an error has."""
+    content = {problems.MEDIA_TYPE: {"schema": _field({"form": "map", "type": "Problem"})}}
+    found: dict[str, Any] = {}
+    for status in sorted({row["status"] for row in errors.values()}):
+        titles = ", ".join(title for title, row in errors.items() if row["status"] == status)
+        found[str(status)] = {"description": titles, "content": content}
+        if status == HTTPStatus.TOO_MANY_REQUESTS:
+            found[str(status)]["headers"] = {"Retry-After": {"required": True, "schema": {"type": "integer"}}}
+    return found
+
+
+def _operation(name: str, verb: dict[str, Any], refusals: list[str]) -> dict[str, Any]:
+    takes, gives = verb["takes"], verb["gives"]
+    parameters = [_parameter(*item) for item in verb["parameters"].items()]
+    if gives and gives["as"] == "events":
+        parameters.append(LAST_EVENT)
+    responses: dict[str, Any] = {str(verb["status"]): {"description": "Done."}}
+    if gives and gives["as"] == "status":
+        responses |= {status: {"description": "No." if status == "404" else "Refused."} for status in refusals}
+    else:
+        responses[str(verb["status"])] |= {"content": _content(gives)} if gives else {}
+        responses |= {status: {"$ref": f"#/components/responses/{status}"} for status in refusals}
     return {
-        "operationId": verb.name,
-        "summary": verb.summary,
-        "description": verb.scope.sentence
-        + ("" if verb.role in (EVERY_NODE, PURSE) else f" The node needs the role {verb.role}."),
+        "operationId": name,
+        "summary": verb["about"],
+        "security": [{"bearer": [verb["scope"]]}],
         "parameters": parameters,
-        **({} if body is NoneType else {"requestBody": {"required": True, "content": _content(body, schemas)}}),
-        "responses": _responses(verb, schemas),
+        **({"requestBody": {"required": True, "content": _content(takes)}} if takes else {}),
+        "responses": responses,
     }
 
 
-def _parameter(verb: Verb[Any, Any], field: msgspec.structs.FieldInfo) -> dict[str, Any]:
-    return {
-        "name": field.name,
-        "in": "path" if f"{{{field.name}}}" in verb.path else "query",
-        "required": field.required,
-        "schema": msgspec.json.schema(field.type) | ({} if field.required else {"default": field.default}),
-    }
+def _parameter(name: str, form: dict[str, Any]) -> dict[str, Any]:
+    schema = _field(form["of"] if form["form"] == "optional" else form)
+    return {"name": name, "in": form["in"], "required": "default" not in form, "schema": schema}
 
 
-def _responses(verb: Verb[Any, Any], schemas: dict[str, Any]) -> dict[str, Any]:
-    failed = {"description": "An error. /v1/problems has the status of each."}
-    if verb.gives is bool:
-        return {str(verb.status): {"description": "Yes."}, "404": {"description": "No."}, "default": failed}
-    answer = {} if verb.gives is NoneType else {"content": _content(verb.gives, schemas)}
-    return {
-        str(verb.status): {"description": "Done.", **answer},
-        "default": {**failed, "content": {problems.MEDIA_TYPE: {"schema": _view(problems.Problem, schemas)}}},
-    }
-
-
-def _content(kind: Any, schemas: dict[str, Any]) -> dict[str, Any]:
-    if kind == JobChanges:
-        stream = {"type": "string", "description": "Events named `state`. The data of each is a JobView in JSON."}
-        return {EVENTS: {"schema": stream, "x-event-data": _view(JobView, schemas)}}
-    if kind is bytes:
-        return {BYTES: {"schema": {"type": "string", "format": "binary"}}}
-    if form_of(kind).media == JSON:
-        return {JSON: {"schema": _view(kind, schemas)}}
-    schemas |= {name: _map(entry) for name, entry in description([kind])["types"].items()}
-    # Only the outermost map has the version.
-    inner = schemas[kind.__name__]
-    fields = {"v": {"type": "integer", "const": VERSION}, **inner["properties"]}
-    return {CBOR: {"schema": inner | {"title": kind.__name__, "properties": fields, "required": list(fields)}}}
-
-
-def _view(kind: Any, schemas: dict[str, Any]) -> dict[str, Any]:
-    (schema,), parts = msgspec.json.schema_components((kind,), ref_template=PLACE)
-    schemas |= parts
-    return schema
+def _content(body: dict[str, Any]) -> dict[str, Any]:
+    match body["as"]:
+        case "bytes":
+            return {BYTES: {"schema": BINARY}}
+        case "text":
+            return {TEXT: {"schema": {"type": "string"}}}
+        case "events":
+            return {EVENTS: {"x-event-data": _field(body["of"])}}
+        case "value":
+            about = f"The canonical bytes of {body['of']['type']}: see docs/spec/values.md."
+            return {JSON: {"schema": _field(body["of"])}, CBOR: {"schema": BINARY | {"description": about}}}
+    return {JSON: {"schema": _field(body["of"])}}
 
 
 def _map(entry: dict[str, Any]) -> dict[str, Any]:
-    """The JSON schema of one type of the description."""
-    fields = {"type": {"type": "string", "const": entry["noun"]}} if "noun" in entry else {}
-    fields |= {name: _field(form) for name, form in entry["fields"].items()}
+    noun = {"type": {"type": "string", "const": entry["noun"]}} if "noun" in entry else {}
     return {
         "type": "object",
         "description": f"{entry['about']} {entry.get('rules', '')}".strip(),
-        "properties": fields,
-        "required": list(fields),
-        "additionalProperties": False,
+        "properties": noun | {name: _field(form) for name, form in entry["fields"].items()},
+        "required": [name for name, form in entry["fields"].items() if "default" not in form],
     }
 
 
 def _field(form: dict[str, Any]) -> dict[str, Any]:
+    words = {"about": "description", "default": "default", "pattern": "pattern"}
+    return _shape(form) | {word: form[key] for key, word in words.items() if key in form}
+
+
+def _shape(form: dict[str, Any]) -> dict[str, Any]:
     match form["form"]:
         case "map":
-            return {"$ref": PLACE.format(name=form["type"])}
+            return {"$ref": f"#/components/schemas/{form['type']}"}
         case "boolean":
             return {"type": "boolean"}
         case "integer":
-            return {"type": "integer", "format": "int64", "minimum": int(form["least"]), "maximum": int(form["most"])}
+            least, most = int(form["least"]), int(form["most"])
+            if is_wide(least, most):
+                return SIGNED_DECIMAL if least < 0 else DECIMAL
+            return {"type": "integer", "minimum": least, "maximum": most}
         case "bytes":
-            return {"type": "string", "format": "binary", **_lengths(form, "minLength", "maxLength")}
+            digits = {key: 2 * size for key, size in _lengths(form, "minLength", "maxLength").items()}
+            return {"type": "string", "contentEncoding": "base16", "pattern": "^([0-9a-f]{2})*$", **digits}
         case "text":
             return {"type": "string", **_lengths(form, "minLength", "maxLength")}
         case "list":
             return {"type": "array", "items": _field(form["of"]), **_lengths(form, "minItems", "maxItems")}
+        case "table":
+            return {"type": "object", "additionalProperties": _field(form["of"])}
         case "tuple":
             items = [_field(item) for item in form["items"]]
             return {"type": "array", "prefixItems": items, "minItems": len(items), "maxItems": len(items)}
@@ -135,4 +140,5 @@ def _field(form: dict[str, Any]) -> dict[str, Any]:
 
 
 def _lengths(form: dict[str, Any], least: str, most: str) -> dict[str, int]:
-    return {least: form["length_min"]} | ({} if form["length_max"] is None else {most: form["length_max"]})
+    found = {least: form["length_min"] or None, most: form["length_max"]}
+    return {key: size for key, size in found.items() if size is not None}

@@ -143,7 +143,7 @@ class Problem(msgspec.Struct, frozen=True):
 
     type: str
     title: str
-    status: int
+    status: Small
     detail: str
     field: str = ""
     limit: str = ""
@@ -208,8 +208,8 @@ class ListedError(msgspec.Struct, frozen=True):
     """One class of errors, by its name."""
 
     title: str
-    status: int
-    exit_code: int
+    status: Small
+    exit_code: Small
 
 
 def listing() -> list[ListedError]:

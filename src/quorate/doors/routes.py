@@ -92,7 +92,7 @@ async def _events(changes: JobChanges, seen: str) -> AsyncIterator[bytes]:
             yield KEEPALIVE_COMMENT
         elif (version := version_of(view)) != seen:
             seen = version
-            yield format_sse_event(data_str=msgspec.json.encode(view).decode(), event="state", id=version)
+            yield format_sse_event(data_str=form_of(JobView).write(view).decode(), event="state", id=version)
 
 
 def version_of(view: JobView) -> str:

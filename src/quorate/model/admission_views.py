@@ -6,6 +6,8 @@ from typing import Literal
 
 import msgspec
 
+from quorate.model.units import Small
+
 USUAL_MINUTES = 15
 MINUTES_MAX = 366 * 24 * 60
 MACHINES_MAX = 4096
@@ -38,8 +40,8 @@ class InvitationView(msgspec.Struct, frozen=True):
     roles: tuple[str, ...]
     operator: str
     neighbourhood: str
-    machines: int
-    used: int
+    machines: Small
+    used: Small
     expires_ms: int
 
 

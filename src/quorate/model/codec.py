@@ -108,7 +108,7 @@ def judged(data: bytes, kind: type[V]) -> V:
         value = msgspec.convert(plain, kind, strict=True, builtin_types=(bytes,))
     except (msgspec.ValidationError, RecursionError, InvalidField) as fault:
         _require_canonical(data)
-        raise _misfit(fault, kind, data) from None
+        raise misfit(fault, kind.__name__, noun(kind), data) from None
     if _encoder(kind)(value) != data:
         _require_canonical(data)
         if len(data) > DIAGNOSED_BYTES_MAX:
@@ -196,8 +196,8 @@ def _require_canonical(data: bytes) -> None:
         raise MalformedBytes(more or "not the canonical form", field="encoding", evidence=data[:256])
 
 
-def _misfit(fault: Exception, kind: type[Value], data: bytes) -> MalformedBytes:
-    """The error for bytes that are not a value of this type. It names the wrong field."""
+def misfit(fault: Exception, name: str, whole: str, data: bytes = b"") -> MalformedBytes:
+    """The error for bytes that are not of the type `name`. It names the wrong field, or else `whole`."""
     if isinstance(fault, InvalidField):
         said, field, limit = fault.message, fault.field, fault.limit
     else:
@@ -206,5 +206,5 @@ def _misfit(fault: Exception, kind: type[Value], data: bytes) -> MalformedBytes:
         named = _NAMED.fullmatch(place["text"])
         said, limit = place["text"], ""
         field = ".".join(part for part in (place["path"], named and named[1]) if part)
-    field = (field or noun(kind))[:_FIELD_CHARS_MAX]
-    return MalformedBytes(f"{kind.__name__}: {said}"[:512], field=field, limit=limit, evidence=data[:256])
+    field = (field or whole)[:_FIELD_CHARS_MAX]
+    return MalformedBytes(f"{name}: {said}"[:512], field=field, limit=limit, evidence=data[:256])

@@ -45,6 +45,13 @@ def exact_size(info: inspect.Type) -> int | None:
     return None
 
 
+def bounds_of(info: inspect.IntType) -> tuple[int, int]:
+    """The least and the most of an integer. Without a bound, it has 64 bits with a sign."""
+    least = info.ge if info.gt is None else info.gt + 1
+    most = info.le if info.lt is None else info.lt - 1
+    return -(2**63) if least is None else least, 2**63 - 1 if most is None else most
+
+
 def optional_part(info: inspect.UnionType) -> inspect.Type:
     """What an optional field holds when it is not None. Values have no other unions."""
     parts = [part for part in info.types if not isinstance(part, inspect.NoneType)]

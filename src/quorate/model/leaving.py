@@ -9,7 +9,7 @@ import msgspec
 from quorate.errors import BadBackup
 from quorate.model.codec import Part, Value
 from quorate.model.transaction import SealedOpening
-from quorate.model.units import Bytes32, Count, Hash
+from quorate.model.units import Bytes32, Count, Hash, Small
 
 OBLIGATIONS_MAX = 128
 
@@ -53,7 +53,7 @@ class ServiceView(msgspec.Struct, frozen=True):
     """`service` is serving, drained, recovering or left. `jobs_open` also counts jobs that hold the node in reserve."""
 
     service: str
-    jobs_open: int
+    jobs_open: Small
 
 
 class DepartureView(msgspec.Struct, frozen=True):

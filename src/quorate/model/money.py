@@ -11,7 +11,7 @@ from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.signature import Stamp
 from quorate.model.transaction import DepositStake, TakeStake, TransferCredits
-from quorate.model.units import Bytes32, Count, Hash, Micro, Ms, Node, Word
+from quorate.model.units import Bytes32, Count, Hash, Micro, Ms, Node, Small, Word
 
 Move: TypeAlias = TransferCredits | DepositStake | TakeStake
 LEAVING_MAX = 1_024
@@ -83,7 +83,7 @@ class AccountView(msgspec.Struct, frozen=True):
     role: str
     operator: str
     removed: bool
-    reputation: int
+    reputation: Small
     balance_micro: int
     stake_micro: int
     lent_micro: int

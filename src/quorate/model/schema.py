@@ -1,67 +1,91 @@
-"""Describes values as plain data, from their types. `make vectors` publishes the description as
+"""Describes values and views as plain data, from their types. `make vectors` publishes the description as
 `docs/spec/values.json`; `docs/spec/values.md` says how to read it."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Any
 
+import msgspec
 from msgspec import inspect
 
-from quorate.model.codec import ITEMS_MAX, VERSION, Value, noun
-from quorate.model.layout import described, optional_part, words_of
+from quorate.model.codec import ITEMS_MAX, VERSION, Part, Value, noun
+from quorate.model.json_form import to_plain
+from quorate.model.layout import bounds_of, optional_part, words_of
 
 
-def description(kinds: Iterable[type[Value]]) -> dict[str, Any]:
-    """These values, and every type in them. Raises TypeError for a field that it cannot describe completely."""
-    types: dict[str, Any] = {}
-    for kind in kinds:
-        _form(described(kind), types)
-    return {"version": VERSION, "items_max": ITEMS_MAX, "types": dict(sorted(types.items()))}
+class Describer:
+    """Collects every value and view that it meets. Raises TypeError for a field that it cannot describe completely."""
+
+    def __init__(self) -> None:
+        self._kinds: dict[str, type] = {}
+        self._types: dict[str, Any] = {}
+        self._views: dict[str, Any] = {}
+
+    def description(self) -> dict[str, Any]:
+        types, views = dict(sorted(self._types.items())), dict(sorted(self._views.items()))
+        return {"version": VERSION, "items_max": ITEMS_MAX, "types": types, "views": views}
+
+    def form(self, kind: Any) -> dict[str, Any]:
+        return self._form(inspect.type_info(kind), in_value=False)
+
+    def field(self, field: msgspec.structs.FieldInfo) -> dict[str, Any]:
+        """A field of a view, which may have a default."""
+        if field.required:
+            return self.form(field.type)
+        default = field.default_factory() if field.default is msgspec.NODEFAULT else field.default
+        return self.form(field.type) | {"default": to_plain(default, field.type)}
+
+    def _form(self, info: inspect.Type, in_value: bool) -> dict[str, Any]:
+        match info:
+            case inspect.Metadata(extra_json_schema={"description": about}):
+                return self._form(info.type, in_value) | {"about": about}
+            case inspect.StructType():
+                self._meet(info, in_value or issubclass(info.cls, (Value, Part)))
+                return {"form": "map", "type": info.cls.__name__}
+            case inspect.BoolType():
+                return {"form": "boolean"}
+            case inspect.IntType(multiple_of=None):
+                if in_value and (None, None) in ((info.ge, info.gt), (info.le, info.lt)):
+                    raise TypeError("an integer of a value needs both bounds: use a type of model/units.py")
+                # As text, because many readers of JSON round numbers above 2^53.
+                least, most = map(str, bounds_of(info))
+                return {"form": "integer", "least": least, "most": most}
+            case inspect.BytesType():
+                return {"form": "bytes", **_lengths(info)}
+            case inspect.StrType(pattern=None):
+                return {"form": "text", **_lengths(info)}
+            case inspect.StrType() if not in_value:
+                return {"form": "text", **_lengths(info), "pattern": info.pattern}
+            case inspect.VarTupleType() | inspect.ListType():
+                return {"form": "list", **_lengths(info), "of": self._form(info.item_type, in_value)}
+            case inspect.DictType(key_type=inspect.StrType()) if not in_value:
+                return {"form": "table", "of": self._form(info.value_type, in_value)}
+            case inspect.TupleType():
+                return {"form": "tuple", "items": [self._form(item, in_value) for item in info.item_types]}
+            case inspect.UnionType():
+                return {"form": "optional", "of": self._form(optional_part(info), in_value)}
+        return {"form": "word", "words": sorted(map(str, words_of(info)))}
+
+    def _meet(self, info: inspect.StructType, in_value: bool) -> None:
+        kind, name = info.cls, info.cls.__name__
+        if self._kinds.setdefault(name, kind) is not kind:
+            raise TypeError(f"two values or views are named {name}")
+        if name in self._types or name in self._views:
+            return
+        found: dict[str, Any] = {"noun": noun(kind), "size_max": kind.size_max} if issubclass(kind, Value) else {}
+        found["about"] = _sentences(kind)
+        if check := getattr(kind, "__post_init__", None):
+            if not check.__doc__:
+                raise TypeError(f"{name}.__post_init__ needs a docstring that states its rules")
+            found["rules"] = _sentences(check)
+        if in_value:
+            self._types[name] = found | {"fields": {one.name: self._form(one.type, in_value) for one in info.fields}}
+        else:
+            self._views[name] = found | {"fields": {one.name: self.field(one) for one in msgspec.structs.fields(kind)}}
 
 
-def _form(info: inspect.Type, types: dict[str, Any]) -> dict[str, Any]:
-    """What a field of this type holds. Adds the maps that it meets to `types`."""
-    match info:
-        case inspect.StructType():
-            if info.cls.__name__ not in types:
-                types[info.cls.__name__] = _map(info, types)
-            return {"form": "map", "type": info.cls.__name__}
-        case inspect.BoolType():
-            return {"form": "boolean"}
-        case inspect.IntType(multiple_of=None):
-            least = info.ge if info.gt is None else info.gt + 1
-            most = info.le if info.lt is None else info.lt - 1
-            if least is None or most is None:
-                raise TypeError("an integer of a value needs both bounds: use a type of model/units.py")
-            # As text, because many readers of JSON round numbers above 2^53.
-            return {"form": "integer", "least": str(least), "most": str(most)}
-        case inspect.BytesType():
-            return {"form": "bytes", **_lengths(info)}
-        case inspect.StrType(pattern=None):
-            return {"form": "text", **_lengths(info)}
-        case inspect.VarTupleType():
-            return {"form": "list", **_lengths(info), "of": _form(info.item_type, types)}
-        case inspect.TupleType():
-            return {"form": "tuple", "items": [_form(item, types) for item in info.item_types]}
-        case inspect.UnionType():
-            return {"form": "optional", "of": _form(optional_part(info), types)}
-    return {"form": "word", "words": sorted(map(str, words_of(info)))}
-
-
-def _lengths(info: inspect.BytesType | inspect.StrType | inspect.VarTupleType) -> dict[str, int | None]:
+def _lengths(info: inspect.BytesType | inspect.StrType | inspect.CollectionType) -> dict[str, int | None]:
     return {"length_min": info.min_length or 0, "length_max": info.max_length}
-
-
-def _map(info: inspect.StructType, types: dict[str, Any]) -> dict[str, Any]:
-    kind = info.cls
-    found: dict[str, Any] = {"noun": noun(kind), "size_max": kind.size_max} if issubclass(kind, Value) else {}
-    found["about"] = _sentences(kind)
-    if check := getattr(kind, "__post_init__", None):
-        if not check.__doc__:
-            raise TypeError(f"{kind.__name__}.__post_init__ needs a docstring that states its rules")
-        found["rules"] = _sentences(check)
-    return found | {"fields": {field.name: _form(field.type, types) for field in info.fields}}
 
 
 def _sentences(documented: object) -> str:

@@ -11,6 +11,7 @@ import msgspec
 
 from quorate.model.live import StreamName
 from quorate.model.outcome import ENDINGS
+from quorate.model.units import Small
 
 VERIFYING = "verifying"
 NO_STAKE = "a stake: have credits sent to the id that quorate account shows, then quorate stake add AMOUNT"
@@ -38,11 +39,11 @@ class JobView(msgspec.Struct, frozen=True):
     state: str
     outcome: str
     doing: str
-    round: int
-    rounds_max: int
-    replied: int
-    replicas: int
-    elements: int
+    round: Small
+    rounds_max: Small
+    replied: Small
+    replicas: Small
+    elements: Small
     elapsed_ms: int
     submitted_ms: int
     ended_ms: int
@@ -63,7 +64,7 @@ class JobView(msgspec.Struct, frozen=True):
     paid_micro: int
     settled: bool
     needs_wraps: bool
-    agreed: int
+    agreed: Small
     setbacks: tuple[str, ...]
     notes: tuple[NoteView, ...] = ()
 
@@ -165,7 +166,7 @@ class Member(msgspec.Struct, frozen=True):
     lost its place."""
 
     node: str
-    round: int
+    round: Small
     said: str
     holds: bool
 
@@ -180,8 +181,8 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True):
     detail: str
     clock: str
     clock_left_ms: int
-    round: int
-    rounds_max: int
+    round: Small
+    rounds_max: Small
     removed: tuple[RemovedNode, ...]
     members: tuple[Member, ...]
     notes: tuple[NoteView, ...]
@@ -208,11 +209,11 @@ class OfferLine(msgspec.Struct, frozen=True):
 class Risk(msgspec.Struct, frozen=True):
     """The odds in parts per 10^9, if this many operators of the roster collude and all weights are equal."""
 
-    operators: int
-    colluders: int
-    colluders_per_mille: int
-    wrong_ppb: int
-    stall_ppb: int
+    operators: Small
+    colluders: Small
+    colluders_per_mille: Small
+    wrong_ppb: Small
+    stall_ppb: Small
     sentence: str
 
 
@@ -221,10 +222,10 @@ class SessionQuote(msgspec.Struct, frozen=True):
     `upload_bytes`. `odds_ppb` are the odds, in 10^9, that enough colluders are drawn to read the data; `sentence` says
     so."""
 
-    rounds: int
+    rounds: Small
     sent_bytes: int
     upload_bytes: int
-    odds_ppb: int = 0
+    odds_ppb: Small = 0
     sentence: str = ""
 
 
@@ -249,11 +250,11 @@ class Quote(msgspec.Struct, frozen=True, kw_only=True):
     bond_micro: int
     escrow_micro: int
     budget_micro: int
-    replicas: int
-    elements: int
-    needed: int
-    rounds: int
-    reserves: int
+    replicas: Small
+    elements: Small
+    needed: Small
+    rounds: Small
+    reserves: Small
     engine: str
     offers: tuple[OfferLine, ...]
     who_sees: tuple[str, ...]
@@ -277,7 +278,7 @@ class HeldData(msgspec.Struct, frozen=True):
 
     digest: str
     size_bytes: int
-    missing_chunks: int
+    missing_chunks: Small
 
 
 class ChunkCheck(msgspec.Struct, frozen=True):
@@ -300,11 +301,11 @@ class NodeView(msgspec.Struct, frozen=True):
     removed: bool
     service: str
     waits_for: str
-    peers: int
-    jobs_open: int
+    peers: Small
+    jobs_open: Small
     capabilities: tuple[str, ...]
-    offers: int
-    offers_missing: int
+    offers: Small
+    offers_missing: Small
     removed_founders: tuple[str, ...]
     copies: str = ""
 
@@ -326,7 +327,7 @@ class LedgerView(msgspec.Struct, frozen=True):
     kind: str
     era: int
     validators: tuple[ValidatorView, ...]
-    faults_tolerated: int
+    faults_tolerated: Small
     tolerance: str
     halted: str
     height: int
@@ -340,9 +341,9 @@ class NetworkView(msgspec.Struct, frozen=True):
     name: str
     node: str
     sequencer: str
-    peers: int
-    standing_offers: int
-    jobs_open: int
+    peers: Small
+    standing_offers: Small
+    jobs_open: Small
     ledger_height: int
     lacks: str
     clocks_off_ms: dict[str, int]

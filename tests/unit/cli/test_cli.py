@@ -21,7 +21,7 @@ from quorate.cli import tree as cli_tree
 from quorate.doors import problems
 from quorate.errors import AboveCap, PathTooLong
 
-HEAVY = {"wasmtime", "zenoh", "fastapi", "cryptography", "h11", "uvicorn", "asyncio", "cbor2", "rich.markdown"}
+HEAVY = {"wasmtime", "zenoh", "starlette", "cryptography", "h11", "uvicorn", "asyncio", "cbor2", "rich.markdown"}
 HELP_TO_LIBRARY_MAX = 2.5
 
 

@@ -21,7 +21,7 @@ def test_the_table_loads_nothing_of_a_node() -> None:
     loaded = set(subprocess.check_output([sys.executable, "-c", script], text=True).split())
     parts = {name.split(".")[1] for name in loaded if name.startswith("quorate.")}
     assert parts == {"errors", "model", "crypto", "doors"}
-    assert not loaded & {"fastapi", "starlette", "uvicorn"}
+    assert not loaded & {"starlette", "uvicorn"}
 
 
 def test_client_and_commands_name_no_path() -> None:

@@ -450,7 +450,7 @@ async def test_a_worker_imports_no_heavy_part_of_the_node():
     for heavy in (
         "asyncio",
         "zenoh",
-        "fastapi",
+        "starlette",
         "cryptography",
         "nacl",
         "h11",

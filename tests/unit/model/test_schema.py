@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import sys
+from pathlib import Path
 from typing import Annotated, Any
 
 import msgspec
@@ -14,8 +15,8 @@ from tests.support.described_codec import Codec
 from tests.support.repository import ROOT
 from tests.support.value_types import value_types
 
+from quorate.doors.description import whole_description
 from quorate.model.codec import Value
-from quorate.model.schema import description
 
 PUBLISHED = ROOT / "docs" / "spec" / "values.json"
 VECTORS = sorted((ROOT / "tests" / "vectors" / "values").glob("*.json"))
@@ -23,10 +24,16 @@ VECTORS = sorted((ROOT / "tests" / "vectors" / "values").glob("*.json"))
 
 def file_text(item: Any, depth: int = 0) -> str:
     """JSON with one field of a value to a line."""
-    if not isinstance(item, dict) or depth == 4:
+    if not isinstance(item, dict) or depth == 4 or not item:
         return json.dumps(item)
     lines = ",\n".join(f'{" " * depth} "{key}": {file_text(inner, depth + 1)}' for key, inner in item.items())
     return f"{{\n{lines}\n{' ' * depth}}}" + ("" if depth else "\n")
+
+
+def published() -> dict[Path, str]:
+    return {
+        PUBLISHED: file_text(whole_description(value_types())),
+    }
 
 
 @pytest.fixture(scope="module")
@@ -35,7 +42,7 @@ def codec() -> Codec:
 
 
 def test_the_published_description_is_current() -> None:
-    assert json.loads(PUBLISHED.read_text()) == description(value_types()), "run make vectors"
+    assert [path.name for path, text in published().items() if path.read_text() != text] == [], "run make vectors"
 
 
 def test_the_description_is_enough_to_read_and_write_every_vector(codec: Codec) -> None:
@@ -63,16 +70,17 @@ def test_the_description_is_enough_to_refuse_every_bad_vector(codec: Codec) -> N
 @pytest.mark.parametrize("field", [float, int, dict[str, str], bool | str, Annotated[str, msgspec.Meta(pattern="a")]])
 def test_a_field_that_cannot_be_described_is_refused(field: Any) -> None:
     with pytest.raises(TypeError, match="value"):
-        description([msgspec.defstruct("Odd", [("field", field)], bases=(Value,), tag="odd")])
+        whole_description([msgspec.defstruct("Odd", [("field", field)], bases=(Value,), tag="odd")])
 
 
 def test_a_check_that_does_not_state_its_rules_is_refused() -> None:
     kind = msgspec.defstruct("Odd", [], bases=(Value,), tag="odd", namespace={"__post_init__": lambda self: None})
     with pytest.raises(TypeError, match="states its rules"):
-        description([kind])
+        whole_description([kind])
 
 
 if __name__ == "__main__":
     if sys.argv[1:] != ["--rewrite"]:
         sys.exit("usage: python -m tests.unit.model.test_schema --rewrite")
-    PUBLISHED.write_text(file_text(description(value_types())))
+    for path, text in published().items():
+        path.write_text(text)

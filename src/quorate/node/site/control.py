@@ -31,7 +31,8 @@ from quorate.errors import (
     WorldError,
     WrongNetwork,
 )
-from quorate.model.views import NO_STAKE, NodeView
+from quorate.model.json_form import from_plain
+from quorate.model.views import NO_STAKE, NetworkView, NodeView
 from quorate.node.config import check_socket_path, load_config, load_genesis
 from quorate.node.home import DOOR, WARM, start_command, stop_command
 from quorate.node.site.configs import AS_BEFORE, Switches, checked_switches, configure, process_names
@@ -270,13 +271,14 @@ def end_supervisor(home: Path) -> None:
 
 def overview(door: Path) -> dict[str, Any]:
     """The network as the requester's node reports it. Empty if the node does not answer."""
-    return _asked(door, "/v1/network")
+    found = _asked(door, "/v1/network")
+    return msgspec.structs.asdict(from_plain(found, NetworkView)) if found else {}
 
 
 def node_view(home: Path) -> NodeView | None:
     """What the node of a site says about itself. None if it does not answer."""
     found = _asked(home / DOOR, "/v1/node", ANSWER_S)
-    return msgspec.convert(found, NodeView) if found else None
+    return from_plain(found, NodeView) if found else None
 
 
 def _asked(door: Path, path: str, patience_s: float = 2) -> dict[str, Any]:
