@@ -73,8 +73,10 @@ def main(arguments: list[str]) -> int:
         uv = resolver(Path(folder) / "venv")
         for name, wanted in requirements_by_lock(project).items():
             options = [] if name == "requirements.lock" else ["--constraint", "requirements.lock"]
-            if name == "requirements-guests.lock":  # both hold numpy, and they are installed together
-                options += ["--constraint", "requirements-shares.lock"]
+            if (
+                name == "requirements-guests.lock"
+            ):  # it shares numpy and pytest with them, and they are installed together
+                options += ["--constraint", "requirements-shares.lock", "--constraint", "requirements-dev.lock"]
             compile_lock(uv, ROOT / name, wanted, [*options, *arguments])
             print(f"lock: wrote {name}")
     return 0
