@@ -56,7 +56,7 @@ def _verb(verb: Verb[Any, Any], describer: Describer) -> dict[str, Any]:
         "method": verb.method,
         "path": verb.path,
         "status": verb.status,
-        "scope": verb.who.name,
+        "scope": verb.scope.value,
         "role": verb.role,
         "parameters": parameters_of(verb),
         "takes": _body(takes, describer),

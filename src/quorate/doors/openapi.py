@@ -6,6 +6,7 @@ from functools import cache
 from http import HTTPStatus
 from typing import Any
 
+from quorate.access.caller import Scope
 from quorate.doors import problems
 from quorate.doors.description import door_description
 from quorate.doors.forms import BYTES, CBOR, EVENTS, JSON, TEXT
@@ -70,7 +71,8 @@ def _operation(name: str, verb: dict[str, Any], refusals: list[str]) -> dict[str
     return {
         "operationId": name,
         "summary": verb["about"],
-        "security": [{"bearer": [verb["scope"]]}],
+        "description": Scope(verb["scope"]).sentence,
+        "security": [] if verb["scope"] == Scope.PUBLIC else [{"bearer": [verb["scope"]]}],
         "parameters": parameters,
         **({"requestBody": {"required": True, "content": _content(takes)}} if takes else {}),
         "responses": responses,
