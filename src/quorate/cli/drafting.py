@@ -45,7 +45,7 @@ HOURS_MIN, HOURS_MAX = 0.001, 24
 def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
     """The job as a draft, not sealed yet. `words` are the program and its arguments. Raises a UserError."""
     request = request_of(options, words)
-    builder = builder_of(request)
+    builder = builder_of(request).name(options.name)
     for path in options.dependency:
         builder.dependency(path)
     builder.timeouts(**clocks_of(options)).resources(**resources_of(options)).regions(*options.region)

@@ -86,6 +86,8 @@ class JobOptions(TableOptions):
     """The name of a data set from `quorate data add`. Its files are in the working folder, read-only. Repeat it."""
     env: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
     """A variable of the program's environment: NAME=value, or NAME for the value that it has here. Repeat it."""
+    name: Annotated[str, Parameter(group=WHAT)] = ""
+    """A name to find the job by. It is not sealed: your node and your tenant can read it."""
     runtime: Annotated[str, Parameter(group=WHAT)] = ""
     """The runtime of a script: python or python-small (default: one that has what the script imports)."""
     container: Annotated[str, Parameter(group=WHAT)] = ""

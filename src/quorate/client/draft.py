@@ -17,6 +17,7 @@ from quorate.model import job as model
 from quorate.model.call import ContractCall
 from quorate.model.dataset import DataUse
 from quorate.model.demands import Demands, Proof, Timeouts
+from quorate.model.listing import checked_name
 from quorate.model.program import Program
 from quorate.model.resources import Resources
 from quorate.model.units import AMOUNT_MAX, Digest, Fuel, MicroCredits, Millis
@@ -84,6 +85,8 @@ class Draft:
     left_open: frozenset[str] = frozenset()
     name: str = field(default="", repr=False)
     """For the user's list of jobs. It stays with the client."""
+    listed_name: str = ""
+    """The name under which the node lists the job. The node and all who may see the job can read it."""
     finish: bytes = field(default=b"", repr=False)
     """What the client does with the outputs of a plan. It stays beside the job's keys."""
     data: tuple[DataUse, ...] = ()
@@ -91,6 +94,7 @@ class Draft:
 
     def __post_init__(self) -> None:
         self.require_protections()
+        checked_name(self.listed_name)
         _ = self.tier  # refuses a tier that is not built
         if self.data:
             kind_of(self.program).require_data_use(self.program, private=self.private)
@@ -135,7 +139,7 @@ class Draft:
         rest = {
             name: getattr(self, name)
             for name in self.__dataclass_fields__
-            if name not in ("module", "dependencies", "input", "protections", "name", *self.left_open)
+            if name not in ("module", "dependencies", "input", "protections", "name", "listed_name", *self.left_open)
         }
         rest["program"] = self.variants[0].program
         limits = msgspec.structs.asdict(self.limits)

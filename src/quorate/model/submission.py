@@ -12,6 +12,7 @@ from quorate.model.codec import Part, Value
 from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.job import JobCore
+from quorate.model.listing import NAME_CHARACTERS_MAX
 from quorate.model.program import ShownProgram
 from quorate.model.signature import Stamp
 from quorate.model.units import MIB, Count, Job32, KeyBytes, Node
@@ -28,6 +29,7 @@ class Order(Part, frozen=True):
 
     job: Signed
     key: ClientKey
+    name: Annotated[str, msgspec.Meta(max_length=NAME_CHARACTERS_MAX)]
     kept: KeptSecret
 
 

@@ -67,6 +67,8 @@ class JobView(msgspec.Struct, frozen=True):
     agreed: Small
     setbacks: tuple[str, ...]
     notes: tuple[NoteView, ...] = ()
+    name: str = ""
+    requester: str = ""
 
     @property
     def ended(self) -> bool:
@@ -146,10 +148,11 @@ class Ready(msgspec.Struct, frozen=True):
 
 class JobList(msgspec.Struct, frozen=True):
     """Jobs without their notes, newest first or in the order of the question. `results` are there only if they were
-    asked for."""
+    asked for. `next` is the cursor of the next page, or empty at the end."""
 
     jobs: tuple[JobView, ...]
     results: tuple[Ready, ...] = ()
+    next: str = ""
 
 
 class RemovedNode(msgspec.Struct, frozen=True):

@@ -14,6 +14,7 @@ StepName = Literal["submit", "match", "distribute", "execute", "verify", "settle
 StepState = Literal["done", "under_way", "to_come", "failed", "skipped"]
 VoteState = Literal["due", "sealed", "shown", "agreed", "dissented", "failed", "none"]
 Period = Literal["minute", "hour"]
+PERIODS_KEPT: dict[Period, int] = {"minute": 24 * 60, "hour": 90 * 24}
 
 
 class JobChange(msgspec.Struct, frozen=True):
@@ -132,3 +133,13 @@ class Health(msgspec.Struct, frozen=True):
     """The answer to a probe that holds."""
 
     status: Literal["alive", "ready"]
+
+
+class BackupView(msgspec.Struct, frozen=True):
+    """A backup at `path` on the machine of the node. A restore also needs the files `kept_apart`."""
+
+    name: str
+    path: str
+    made_ms: int
+    size_bytes: int
+    kept_apart: tuple[str, ...]

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import time
+
 from quorate.crypto.checkpoints import faults_tolerated, tolerance
-from quorate.errors import LedgerHalted
+from quorate.errors import LedgerHalted, QuorateError
 from quorate.model.views import LedgerView, NodeView, ValidatorView
 from quorate.node.shell import Shell
 
@@ -28,6 +30,29 @@ def condition_of(node: Shell) -> NodeView:
         offers_missing=sum(part.offers_missing for part in parts),
         removed_founders=tuple(one.name for one in founders if one.removed_ms),
         copies=(node.ports.copies.backlog() or "up to date") if node.ports.copies else "",
+    )
+
+
+def hindrance(node: Shell) -> str:
+    """Why the node takes no work, or an empty text. Anybody may read it, so it names no path and no member."""
+    try:
+        node.require_room()
+    except QuorateError as fault:
+        return f"refuses work with {type(fault).__name__}"
+    return "waits for the ledger" if _awaited(node) or any(role.condition().waits_for for role in node.roles) else ""
+
+
+def metrics_of(node: Shell) -> str:
+    return node.telemetry.text(
+        {
+            "quorate_ready": int(not hindrance(node)),
+            "quorate_peers": len(node.peers() - {node.node_id}),
+            "quorate_saves_total": node.disk.saves,
+            "quorate_save_seconds_total": node.disk.saves_s,
+            "quorate_refusals_total": node.complaints.refused,
+            "quorate_faults_total": node.complaints.faults,
+            "process_cpu_seconds_total": time.process_time(),
+        }
     )
 
 

@@ -48,6 +48,8 @@ class Disk:
         self._last: asyncio.Future[None] | None = None
         self._full = ""
         self.lack = ""
+        self.saves = 0
+        self.saves_s = 0.0
 
     def look(self) -> None:
         """Checks whether there is room. Nodes call this every second."""
@@ -139,4 +141,8 @@ class Disk:
 
     async def _save_rows(self, rows: Rows) -> None:
         if rows:
+            now_s = asyncio.get_running_loop().time
+            began_s = now_s()
             await self._store.save([Row(kind, key, value) for (kind, key), value in rows.items()])
+            self.saves += 1
+            self.saves_s += now_s() - began_s

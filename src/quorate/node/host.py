@@ -57,8 +57,8 @@ class Ageing(NamedTuple, Generic[State]):
 
 class MachineKind(NamedTuple, Generic[State, Event, Effect]):
     """One kind of machine. `noun` names its rows in the store. `tick` makes the event for a deadline that has passed,
-    `restarted` is the event for a machine that continues after a restart. `listings` names empty rows by whose keys a
-    machine can be found; they are the same for all its states, and go with its remains. `abandoned` replaces
+    `restarted` is the event for a machine that continues after a restart. `listings` names rows by whose keys a
+    machine can be found; the keys are the same for all its states, and go with its remains. `abandoned` replaces
     `restarted` if the state comes from a backup; a machine needs it if it must never contradict itself."""
 
     noun: str

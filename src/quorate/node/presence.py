@@ -69,6 +69,10 @@ class Presence:
         """Whether the peer has just stopped taking work, so that the ledger may still list its offer."""
         return self.service_of(peer) != "serving" and self._looked_ms < self._services[peer][1] + WITHDRAWAL_MS
 
+    def missed_since(self, peer: NodeId) -> int:
+        """When an absent peer went, or 0 if this node has never seen it."""
+        return self._goodbyes.get(peer) or self._missed_ms.get(peer, 0)
+
     def absence(self, peer: NodeId) -> str:
         """Why a peer should not be drawn; the text continues "it ...". Empty if it may be."""
         if peer in self._goodbyes:

@@ -47,6 +47,7 @@ from quorate.node.retention.sweeper import SWEEP_EVERY_MS, Sweeper
 from quorate.node.role import LetterReader, Role
 from quorate.node.rows import SideRows
 from quorate.node.serving import Service
+from quorate.node.telemetry.spans import Telemetry
 from quorate.node.timers import Alarm, SteadyClock, TimerKey, Timers
 from quorate.node.transactions import Transactions, signed_first
 from quorate.node.turn import Turn
@@ -134,6 +135,7 @@ class Shell:
             noun(Proven): [self._proven],
         }
         self._inbox = Inbox()
+        self.telemetry = Telemetry({"quorate_inbox_items": lambda: len(self._inbox)})
         self._outbox = Outbox(self.postbox, ports.transport, ports.chain, self.lineage, self.complaints, self._arrived)
         self._idle_saves = asyncio.Semaphore(SAVES_IN_FLIGHT_MAX)
         self._background: set[asyncio.Task[None]] = set()
@@ -321,6 +323,7 @@ class Shell:
         await self._idle_saves.acquire()
         turn = Turn()
         fill(turn)
+        self.telemetry.count("quorate_turns_total")
         for role in self.roles:
             role.end_of_turn(turn)
         if self.members.ids is not self._members_told:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from functools import partial
 from pathlib import Path
 
@@ -23,6 +24,8 @@ async def start(config: NodeConfig, node: Shell) -> None:
     ask = partial(answer, authority) if authority else partial(call_desk, desk, fingerprint_of(papers.authority_pem))
     listener = DeskListener(desk, Path(config.home), ask) if authority else None
     renewal = Renewal(node, papers, ask)
+    if os.environ.get("QUORATE_TRACES"):
+        _export_spans(node)
     await renewal.before_start()
     if node.ports.copies is not None:
         node.spawn(node.ports.copies.keep_up())
@@ -30,3 +33,12 @@ async def start(config: NodeConfig, node: Shell) -> None:
     node.spawn(renewal.keep_up())
     if listener is not None:
         node.spawn(listener.serve())
+
+
+def _export_spans(node: Shell) -> None:
+    from quorate.node.telemetry.otlp import Collector
+
+    collector = Collector(os.environ)
+    node.telemetry.one_in = collector.one_in
+    source = {"service.name": f"quorate-{node.role_names}", "service.instance.id": node.node_id.hex()}
+    node.spawn(collector.keep_up(node.telemetry, source, node.complaints))

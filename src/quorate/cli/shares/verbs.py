@@ -25,6 +25,7 @@ __all__ = ["call_of", "preview", "quote", "run", "submit"]
 
 HONOURED = (
     *FOR_SHARES,
+    "name",
     *("privacy", "operators", "file", "arg", "entry", "allow", "budget", "region", "hours", "run_seconds", "no_ray"),
     *("match_seconds", "transfer_seconds", "verify_seconds", "cpu_cores", "storage_mib", "bandwidth_kib", "gpu_units"),
 )
@@ -48,6 +49,7 @@ def call_of(options: JobOptions, words: Sequence[str]) -> ReadyCall:
         timeouts=drafting.clocks_of(options),
         resources=drafting.resources_of(options),
         name=path.name,
+        listed_name=options.name,
     )
     with as_script(path):
         return ready(*_bound(path, options), terms, ", ".join(entry.partition("=")[0] for entry in options.arg))

@@ -258,6 +258,11 @@ class Builder:
         self._rest["expires_in_ms"] = Millis(milliseconds)
         return self
 
+    def name(self, name: str) -> Builder:
+        """A name for lists. It is not sealed: your node can read it. Providers and the ledger do not get it."""
+        self._rest["listed_name"] = name
+        return self
+
     def regions(self, *names: str) -> Builder:
         """Allows only providers that say they are in one of these regions."""
         if len(names) > REGIONS_MAX or len(set(names)) < len(names) or not all(0 < len(name) <= 128 for name in names):

@@ -29,6 +29,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
     data: list[str] = []
     env: dict[str, str] = {}
     out: str | None = None
+    name: str = ""
     runtime: str = ""
     memory_mib: _Positive | None = None
     fuel: _Positive | None = None
@@ -70,7 +71,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def applied(self, builder: Builder) -> Builder:
-        builder.operators(*self.operators)
+        builder.operators(*self.operators).name(self.name)
         if self.proof is not None:
             builder.proof(self.proof)
         if self.replication is not None:

@@ -34,7 +34,7 @@ FUEL_PER_MS = 10**6
 
 
 class PlanOptions(TypedDict, total=False):
-    """`allow` names simulated parts. `name` is for the user's list of jobs. None stands for the default."""
+    """`allow` names simulated parts. `Draft` explains the two names. None stands for the default."""
 
     operators: str | Sequence[str] | None
     budget_micro: int | None
@@ -45,6 +45,7 @@ class PlanOptions(TypedDict, total=False):
     timeouts: dict[str, int]
     resources: dict[str, int]
     name: str
+    listed_name: str
 
 
 def draft_of(plan: Plan, arrays: Sequence[NDArray[Any]], finish: bytes = b"", **options: Unpack[PlanOptions]) -> Draft:
@@ -79,6 +80,7 @@ def draft_of(plan: Plan, arrays: Sequence[NDArray[Any]], finish: bytes = b"", **
         .proof("quorum", threshold=tier.results)
         .replication(PARTS)
         .limits(limits)
+        .name(options.get("listed_name", ""))
         .timeouts(**options.get("timeouts", {}))
         .resources(**options.get("resources", {}))
         .regions(*options.get("regions", ()))

@@ -138,8 +138,8 @@ def _committed(state: JobState, slot: Slot, commit: Commit, event: Received, now
         return note(state, now, f"{slot.member.hex()[:8]} signed two commitments: reported"), (Post(proof),)
     if state.stage != "round":
         return state, ()
-    started = slot.started_ms or now
-    slot = msgspec.structs.replace(slot, commit=event.evidence, commitment=commit.commit, started_ms=started)
+    times = {"started_ms": slot.started_ms or now, "committed_ms": now}
+    slot = msgspec.structs.replace(slot, commit=event.evidence, commitment=commit.commit, **times)
     state = replace(with_round(state, with_slot(state.current, slot)), begun=True)
     return _close_if_ready(_counted(state, now), now)
 
@@ -265,7 +265,7 @@ def _opened(state: JobState, slot: Slot, opening: Opening, now: Millis) -> JobSt
     bound = own and opening.assignment == decode(slot.commit.body, Commit).assignment
     if not bound or not opens(opening, slot.commitment, state.terms.proof):
         return note(state, now, f"{slot.member.hex()[:8]} sent an opening that does not open its commitment"), ()
-    state = with_round(state, with_slot(current, msgspec.structs.replace(slot, opening=opening)))
+    state = with_round(state, with_slot(current, msgspec.structs.replace(slot, opening=opening, opened_ms=now)))
     return _decide(state, now) if state.stage == "opening" else (_counted_late(state), ())
 
 

@@ -46,6 +46,8 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
     commit: Signed | None = None
     commitment: bytes = b""
     opening: Opening | None = None
+    committed_ms: Millis = Millis(0)
+    opened_ms: Millis = Millis(0)
     gone: str = ""
     came_back: bool = False
     reported: bool = False
@@ -132,6 +134,7 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     ended_ms: Millis = Millis(0)
     settled_ms: Millis = Millis(0)
     notes: tuple[Note, ...] = ()
+    name: str = ""
     kept: bytes = b""
 
     @property

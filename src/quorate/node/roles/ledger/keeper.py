@@ -69,6 +69,7 @@ from quorate.node.roles.ledger.pruning import Pruner
 from quorate.node.roles.ledger.records import BLOCK, LedgerRecords, height_key
 from quorate.node.roles.ledger.snapshots import Snapshots, replay_work
 from quorate.node.shell import Shell
+from quorate.node.telemetry.spans import ROOT, Span
 from quorate.node.turn import Turn
 from quorate.ports import Row
 
@@ -106,6 +107,7 @@ class LedgerKeeper(Role, ABC):
         self._close_overdue = node.alarm("overdue", self._overdue)
         self._call_roll = node.alarm("roll", self._call_again)
         self._next_look = node.alarm("history", self._look_back)
+        node.telemetry.read["quorate_ledger_height"] = lambda: self.state.height
         self._resume()
 
     def _resume(self) -> None:
@@ -295,9 +297,18 @@ class LedgerKeeper(Role, ABC):
                 event = decode(logged.event, kind)
                 self.overdue.note(self.state, event)
                 self.rolls.note(self.state, event)
+                self._trace(event)
         self._schedule()
         if self.rolls and not known:
             self._call_roll.set(Millis(self.node.now() + ROLL_AGAIN_MS))
+
+    def _trace(self, event: Value) -> None:
+        """The ledger's span of a job is the time in which it held the money."""
+        if not isinstance(event, Settlement) or not self.node.telemetry.traces(event.job):
+            return
+        if escrow := self.state.escrows.get(event.agreement):
+            key, facts = self.node.node_id + b"escrow", {"quorate.cause": event.cause}
+            self.node.telemetry.add([Span(event.job, key, ROOT, "escrow", escrow.opened.time_ms, event.time_ms, facts)])
 
     def _answer(self, reply: Reply, tx: AuthenticatedTx, couriers: set[NodeId], turn: Turn) -> None:
         if isinstance(tx.value, OpenEscrow | DrawPanel) and reply.answer.status == "ok" and not reply.events:

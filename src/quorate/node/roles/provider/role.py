@@ -23,7 +23,7 @@ from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.jobs.events import Abandoned
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseEvent, LeaseState
-from quorate.jobs.member.state import brief_of
+from quorate.jobs.member.state import LeaseStage, brief_of
 from quorate.jobs.member.statements import claim, nothing_runs
 from quorate.mail.nouns import EVENTS, VALUES
 from quorate.mail.postbox import Letter
@@ -69,8 +69,10 @@ from quorate.node.roles.provider.promise import Promise
 from quorate.node.roles.provider.pulses import Pulses
 from quorate.node.roles.provider.runs import Ended, Runs, named
 from quorate.node.roles.provider.sessions import WithSessions
+from quorate.node.roles.provider.stages import LeaseSpans
 from quorate.node.rows import pack
 from quorate.node.shell import Shell
+from quorate.node.telemetry.meters import by_stage
 from quorate.node.turn import Turn
 from quorate.ports import Row
 
@@ -114,7 +116,9 @@ class Provider(Role):
         self.promise: Promise
         self.runs: Runs
         self.held = HeldBlobs(node)
-        self.leases = Machines(node, LEASE, self._carry_out)
+        self.leases = Machines(node, LEASE, self._carry_out, LeaseSpans(node).changed)
+        node.telemetry.read["quorate_leases_open"] = lambda: by_stage(LeaseStage, self.leases.live.values())
+        node.telemetry.read["quorate_workers"] = lambda: self.promise.offer.slots
         self.briefs = Briefs()
         self.pulses = Pulses(
             node, self.leases.live, lambda key: self.runs.arrays.glimpse(key), lambda key: key in self.runs.fetching

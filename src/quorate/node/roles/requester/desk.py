@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 
 from quorate.cohort.selection import wrapped_members
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
@@ -15,18 +16,21 @@ from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped
 from quorate.model.job import Job, JobCore
+from quorate.model.listing import JobFilter, checked_name
 from quorate.model.live import StreamName
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.submission import Accepted, Await, DeployOrder, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
 from quorate.model.transaction import AskContract, ContractHead
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId, NodeId
-from quorate.model.views import Explanation, JobView, LiveView, NetworkView, Quote
+from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, Quote
 from quorate.node.fetching import Shelf
 from quorate.node.retention.calendar import YEAR_DAYS
 from quorate.node.roles.requester import views
 from quorate.node.roles.requester.ageing import RESULT_DAYS
 from quorate.node.roles.requester.data import DataDesk
+from quorate.node.roles.requester.history import Accounts
 from quorate.node.roles.requester.role import Requester
+from quorate.node.roles.requester.watching import WatchDesk
 from quorate.node.turn import Turn, in_turn
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
@@ -47,6 +51,7 @@ class JobDesk:
         self._jobs = requester.jobs
         self._unsaved_keys: dict[bytes, bytes] = {}
         self.data = DataDesk(self._node.data)
+        self.watch = WatchDesk(requester)
         self.genesis = self._node.genesis
         self.node_id = self._node.node_id
 
@@ -103,6 +108,7 @@ class JobDesk:
             )
 
     def _admitted(self, order: Order) -> Job:
+        checked_name(order.name)
         self._node.postbox.verify(order.job)
         job = job_of(order.job.body)
         if order.job.noun != "job" or order.job.signer != job.core.requester:
@@ -198,6 +204,9 @@ class JobDesk:
         so. Each is read when the caller takes it."""
         history = self._requester.history
         return history.beginning(beginning) if beginning else history.newest(account)
+
+    async def page(self, accounts: Accounts, wanted: JobFilter, after: bytes, limit: int) -> JobList:
+        return await self._requester.history.page(accounts, wanted, after, limit, partial(self.view, notes=False))
 
     def view(self, state: JobState, *, notes: bool = True) -> JobView:
         return views.view_of(state, self._node.ports.clock.now_ms(), notes=notes)

@@ -19,6 +19,7 @@ from quorate.jobs.requester.state import (
     JobState,
     Opened,
     Returned,
+    Stage,
     Stored,
     Tick,
     has_no_use_for,
@@ -43,6 +44,7 @@ from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after
 from quorate.node.role import LetterReader, Role, RoleCondition
 from quorate.node.roles.requester.ageing import job_ageing
+from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
 from quorate.node.roles.requester.history import JobHistory, listing
 from quorate.node.roles.requester.live import LiveJobs
@@ -51,6 +53,7 @@ from quorate.node.roles.requester.parcels import Parcels
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.waiting import Waiting
 from quorate.node.shell import Shell
+from quorate.node.telemetry.meters import by_stage
 from quorate.node.turn import Turn
 
 log = logging.getLogger("quorate.node")
@@ -78,12 +81,14 @@ class Requester(Role):
         self.offers = Offers(node, self.trade)
         self.contracts = ContractDesk(node)
         self.waiting = Waiting()
+        self.chronicle = Chronicle(node)
         self.live = LiveJobs()
         self._parcels = Parcels(node.ports.blobs)
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self.history = JobHistory(self.jobs, node.ports.store)
         self.by_agreement: dict[bytes, JobId] = {}
         self._agreements: dict[bytes, Signed] = {}
+        node.telemetry.read["quorate_jobs_open"] = lambda: by_stage(Stage, self.jobs.live.values())
         node.data.needs.append(lambda: (use for state in self.jobs.live.values() for use in state.value.core.data))
 
     def machine(self) -> MachineKind[JobState, JobEvent, Effect]:
@@ -186,6 +191,7 @@ class Requester(Role):
                 turn.after.append(partial(self.contracts.keep_state, state))
         elif state.agreement:
             turn.put(self.by_agreement, state.agreement_id, state.job_id)
+        self.chronicle.changed(state, turn)
         turn.after.append(partial(self.waiting.changed, state))
 
     def _carry_out(self, key: bytes, effects: tuple[Effect, ...], turn: Turn) -> None:

@@ -107,6 +107,11 @@ class Trade:
             self._promised_by = {entry.offer: entry.provider for entry in answer.entries}
             self._reputation = {entry.provider: entry.reputation for entry in answer.entries}
 
+    def about(self, provider: NodeId) -> tuple[Offer | None, int | None]:
+        """The newest offer of a provider, and its reputation if the ledger lists an offer of it."""
+        listing = self._book.get(provider)
+        return listing.offer if listing else None, self._reputation.get(provider)
+
     def standing_offers(self) -> int:
         """How many offers are known here and valid on the ledger."""
         return sum(1 for _ in self._book.live(Millis(0), self._standing))

@@ -190,6 +190,8 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
         agreed=len(state.current.tally.agreed) if state.accepted and state.current.tally else 0,
         setbacks=setbacks(state),
         notes=tuple(NoteView(line.time_ms, line.text) for line in state.notes) if notes else (),
+        name=state.name,
+        requester=state.job.signer.hex(),
     )
 
 

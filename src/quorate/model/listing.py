@@ -1,0 +1,42 @@
+"""The name under which a node lists a job, and the filter of a list."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from quorate.errors import InvalidField
+from quorate.model.outcome import ENDINGS
+
+NAME_CHARACTERS_MAX = 80
+OPEN_STATES = ("pending", "assigned", "running")
+STATE_WORDS = ("open", *OPEN_STATES, *sorted(ENDINGS))
+
+
+def checked_name(name: str, field: str = "name") -> str:
+    if len(name) > NAME_CHARACTERS_MAX or not name.isprintable():
+        limit = f"{NAME_CHARACTERS_MAX} printable characters"
+        raise InvalidField(ascii(name[:20]), field=field, limit=limit, fix="write one short line")
+    return name
+
+
+class JobFilter(NamedTuple):
+    """An empty field admits every job."""
+
+    states: frozenset[str]
+    text: str
+    since_ms: int
+
+    @classmethod
+    def of(cls, state: str, text: str, since_ms: int) -> JobFilter:
+        """`state` has words with commas between them. Raises InvalidField."""
+        states = set(state.split(",") if state else ())
+        if unknown := states.difference(STATE_WORDS):
+            limit, fix = ", ".join(STATE_WORDS), "such as failed,timed_out"
+            raise InvalidField(ascii(min(unknown)[:20]), field="state", limit=limit, fix=fix)
+        states.update(OPEN_STATES if "open" in states else ())
+        return cls(frozenset(states), checked_name(text, "text").casefold(), since_ms)
+
+    def admits(self, state: str, name: str, job: bytes) -> bool:
+        """`job` is an id or its beginning. Fewer than four digits would find ids by chance."""
+        is_named = len(self.text) >= 4 and job.hex().startswith(self.text[: 2 * len(job)])
+        return (not self.states or state in self.states) and (is_named or self.text in name.casefold())

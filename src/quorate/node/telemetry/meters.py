@@ -1,0 +1,83 @@
+"""The metrics of one node, and their text for Prometheus. No label names a job, a person or a tenant."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import accumulate
+from typing import Any, Literal, NamedTuple, get_args
+
+
+class Metric(NamedTuple):
+    kind: Literal["counter", "gauge", "histogram"]
+    meaning: str
+    label: str = ""
+
+
+METRICS = {
+    "quorate_ready": Metric("gauge", "1 if the node takes work."),
+    "quorate_peers": Metric("gauge", "Nodes that can be reached."),
+    "quorate_inbox_items": Metric("gauge", "Letters and calls that wait for a turn."),
+    "quorate_turns_total": Metric("counter", "Turns of the node's loop."),
+    "quorate_saves_total": Metric("counter", "Saves of turns."),
+    "quorate_save_seconds_total": Metric("counter", "Time that these saves took."),
+    "quorate_refusals_total": Metric("counter", "Letters and calls that broke a rule."),
+    "quorate_faults_total": Metric("counter", "Unforeseen errors. Each is a bug."),
+    "quorate_door_refusals_total": Metric("counter", "Questions that the door answered with an error.", "error"),
+    "quorate_spans_lost_total": Metric("counter", "Spans that did not reach the collector."),
+    "quorate_jobs_open": Metric("gauge", "Jobs that are not settled.", "stage"),
+    "quorate_jobs_total": Metric("counter", "Settled jobs.", "end"),
+    "quorate_step_seconds": Metric("histogram", "Time of the steps that settled jobs have finished.", "step"),
+    "quorate_streams": Metric("gauge", "Open streams of events."),
+    "quorate_leases_open": Metric("gauge", "Jobs at a provider. Running ones may wait for a worker.", "stage"),
+    "quorate_workers": Metric("gauge", "Guests that a provider can run at once."),
+    "quorate_ledger_height": Metric("gauge", "The newest block of a node that keeps the ledger."),
+    "process_cpu_seconds_total": Metric("counter", "Processor time of the node, without its workers."),
+}
+BUCKETS_MS = (5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 10_000, 60_000, 600_000, 3_600_000)
+Reading = float | Mapping[str, float]
+"""The value of a metric, or one for each word of its label."""
+
+
+class Meters:
+    """A metric is counted when it happens, or has a function in `read` that runs when somebody asks."""
+
+    def __init__(self, read: dict[str, Callable[[], Reading]]) -> None:
+        self.read = read
+        self._sums: dict[str, Counter[str]] = {name: Counter() for name in METRICS}
+        self._buckets: dict[tuple[str, str], list[int]] = {}
+
+    def count(self, name: str, word: str = "", by: int = 1) -> None:
+        """`word` comes from a fixed set in the code, never from outside."""
+        self._sums[name][word] += by
+
+    def observe(self, name: str, word: str, took_ms: int) -> None:
+        self.count(name, word, took_ms)
+        self._buckets.setdefault((name, word), [0] * (len(BUCKETS_MS) + 1))[bisect_left(BUCKETS_MS, took_ms)] += 1
+
+    def text(self, more: Mapping[str, Reading]) -> str:
+        """Prometheus' text format 0.0.4."""
+        readings = {**self._sums, **{name: read() for name, read in self.read.items()}, **more}
+        return "".join(f"{line}\n" for name, reading in readings.items() for line in self._lines(name, reading))
+
+    def _lines(self, name: str, reading: Reading) -> Iterator[str]:
+        kind, meaning, label = METRICS[name]
+        values = reading if isinstance(reading, Mapping) else {"": reading}
+        if values:
+            yield from (f"# HELP {name} {meaning}", f"# TYPE {name} {kind}")
+        for word, value in sorted(values.items()):
+            labels = f'{{{label}="{word}"}}' if label else ""
+            if kind != "histogram":
+                yield f"{name}{labels} {value}"
+                continue
+            counts = self._buckets[name, word]
+            for bound, count in zip((*(ms / 1000 for ms in BUCKETS_MS), "+Inf"), accumulate(counts), strict=True):
+                yield f'{name}_bucket{{{label}="{word}",le="{bound}"}} {count}'
+            yield from (f"{name}_sum{labels} {value / 1000}", f"{name}_count{labels} {sum(counts)}")
+
+
+def by_stage(stages: object, states: Iterable[Any]) -> Reading:
+    """How many live machines are in each of the `stages`, which is a Literal."""
+    found = Counter(state.stage for state in states)
+    return {stage: found[stage] for stage in get_args(stages) if stage != "done"}
