@@ -49,10 +49,12 @@ from quorate.model.transaction import Standing, StandingEntry
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB, Digest, Fuel, JobId, MicroCredits, Millis, NodeId
 from quorate.model.verdict import Tally
-from quorate.model.views import Explanation, JobView, LiveView, NetworkView, Quote
+from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, Quote
+from quorate.model.watch_views import JobChange
 from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.views import view_of
+from quorate.node.roles.requester.watching import version_of
 from quorate.privacy.tier import OpenedInput, Place
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
@@ -452,8 +454,24 @@ class BoxedDesk:
             raise UnknownJob(f"no job {job.hex()[:16]} here", field="job")
         return self.jobs[job]
 
-    def states(self, account: bytes | None, beginning: str) -> Iterable[JobState]:
-        return [state for job, state in reversed(self.jobs.items()) if job.hex().startswith(beginning)]
+    def beginning(self, text: str) -> Iterable[JobState]:
+        return [state for job, state in self.jobs.items() if job.hex().startswith(text)]
+
+    async def page(self, accounts: object, wanted: object, after: bytes, limit: int) -> JobList:
+        return JobList(tuple(self.view(state, notes=False) for state in reversed(self.jobs.values()))[:limit])
+
+    @property
+    def watch(self) -> BoxedDesk:
+        return self
+
+    async def events(self, job: JobId, seen: str) -> AsyncIterator[JobChange]:
+        while True:
+            view = self.view(self.state(job))
+            if version_of(view) != seen:
+                yield JobChange(seen := version_of(view), view)
+            if view.settled:
+                return
+            await asyncio.sleep(0.01)
 
     async def wait(self, ask: Await) -> list[JobState]:
         until = asyncio.get_running_loop().time() + ask.wait_ms / 1000

@@ -19,6 +19,7 @@ from quorate.errors import NoNetwork, ResultGone, UnknownJob
 from quorate.jobs import admission
 from quorate.language.assembler import assemble
 from quorate.ledger import contracts
+from quorate.model.listing import JobFilter
 from quorate.model.units import JobId, NodeId
 from quorate.node.retention import calendar
 from quorate.receipt.verify import check
@@ -291,7 +292,7 @@ def test_a_start_a_list_and_a_prefix_read_no_other_old_job() -> None:
         await restart(node)
         assert [view.job for view in await client.list(2)] == [jobs[3], jobs[2]]
         assert (await client.status(jobs[2][:5])).job == jobs[2]
-        assert not list(node.role.history.newest(node.node_id)), "another account has no jobs"
+        assert not (await node.desk.page({node.node_id}, JobFilter.of("", "", 0), b"", 9)).jobs, "another account"
 
     live(story)
 

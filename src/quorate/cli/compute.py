@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import sys
 import time
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import msgspec
-from cyclopts import App
+from cyclopts import App, Parameter
 from msgspec.structs import asdict
 
 from quorate import errors
@@ -100,7 +101,7 @@ async def _at_work(client: Client, view: JobView) -> Live | None:
 
 def _print_view(view: JobView, client: Client, seen: Live | None) -> None:
     render.say(f"job: {view.job}")
-    if name := client.name_of(view.job):
+    if name := view.name or client.name_of(view.job):
         render.say(f"name: {render.printable(name)}")
     render.say(f"state: {view.line}")
     if is_joint(view):
@@ -124,7 +125,27 @@ def _print_view(view: JobView, client: Client, seen: Live | None) -> None:
         render.say(f"price: at most {render.money(view.price_max_micro)}")
 
 
-def list_jobs(*, limit: int = 100, privacy: OfPrivacy = None, output: OutputOptions = PLAIN) -> int:
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class ListOptions:
+    """The options that choose the jobs of a list."""
+
+    state: str = ""
+    """Only jobs in these states, such as failed,timed_out. open stands for all that have not ended."""
+    text: str = ""
+    """Only jobs with this text in their --name, or at the beginning of their id."""
+    hours: float | None = None
+    """Only jobs that were submitted in the last so many hours."""
+    cursor: str = ""
+    """Go on where an earlier list has stopped."""
+
+
+EVERY_JOB = ListOptions()
+
+
+def list_jobs(
+    *, limit: int = 100, only: ListOptions = EVERY_JOB, privacy: OfPrivacy = None, output: OutputOptions = PLAIN
+) -> int:
     """List your jobs, newest first.
 
     Parameters
@@ -132,16 +153,25 @@ def list_jobs(*, limit: int = 100, privacy: OfPrivacy = None, output: OutputOpti
     limit
         How many at most.
     """
+    if only.hours is not None and not only.hours > 0:
+        raise errors.InvalidField(f"{only.hours:g}", field="hours", limit="more than 0", fix="such as 24")
+    since_ms = int(1000 * max(0, time.time() - 3600 * only.hours)) if only.hours else 0
 
     async def work(client: Client) -> int:
-        views = await newest_jobs(client, limit, privacy)
+        page = await newest_jobs(
+            client, limit, privacy, only.cursor, state=only.state, text=only.text, since_ms=since_ms
+        )
+        named = [(view, view.name or client.name_of(view.job)) for view in page.jobs]
         if output.json:
-            render.say_json({"jobs": [asdict(view) | {"name": client.name_of(view.job)} for view in views]})
-        elif not views:
-            render.note("no jobs yet: quorate run --help shows how to run one")
-        else:
+            render.say_json({"jobs": [asdict(view) | {"name": name} for view, name in named], "next": page.next})
+            return 0
+        if named:
             titles = ("job", "name", "age", "state", "elapsed", "micro-credits")
-            render.say_table(titles, [_listed(view, client.name_of(view.job)) for view in views])
+            render.say_table(titles, [_listed(view, name) for view, name in named])
+        else:
+            render.note("no jobs yet: quorate run --help shows how to run one" if only == EVERY_JOB else "no such jobs")
+        if page.next:
+            render.note_field("older", f"the same command with --cursor {page.next}")
         return 0
 
     return with_client(work)

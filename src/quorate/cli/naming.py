@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import Parameter
+from msgspec.structs import replace
 
 from quorate.errors import InvalidField, UnknownJob
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.model.views import JobView
+    from quorate.model.views import JobList, JobView
     from quorate.privacy.tier import Tier
 
 JobArgument = Annotated[str | None, Parameter(help="The job id, or its beginning (default: your newest job).")]
@@ -20,14 +21,15 @@ SEARCHED = 1000
 """So many of the newest jobs are searched for those of a tier."""
 
 
-async def newest_jobs(client: Client, limit: int, privacy: str | None) -> list[JobView]:
-    views = await client.list(limit)
-    if privacy is None:
-        return list(views)
-    tier = _tier(privacy)
-    if limit < SEARCHED and any(_tier(view.privacy) is not tier for view in views):
-        views = await client.list(SEARCHED)
-    return [view for view in views if _tier(view.privacy) is tier][:limit]
+async def newest_jobs(client: Client, limit: int, privacy: str | None, cursor: str = "", **wanted: Any) -> JobList:
+    """A page of jobs. `wanted` is the filter of `Client.page`."""
+    tier, found, searched = None if privacy is None else _tier(privacy), list["JobView"](), 0
+    while True:
+        page = await client.page(limit - len(found), cursor=cursor, **wanted)
+        found += [view for view in page.jobs if tier is None or _tier(view.privacy) is tier]
+        cursor, searched = page.next, searched + len(page.jobs)
+        if not cursor or len(found) >= limit or searched >= SEARCHED:
+            return replace(page, jobs=tuple(found))
 
 
 def _tier(word: str) -> Tier:
@@ -43,7 +45,7 @@ def is_joint(view: JobView) -> bool:
 async def job_named(client: Client, job: str | None, privacy: str | None = None) -> JobView:
     """The state of that job. An empty word is refused: `quorate cancel "$JOB"` must not hit another job."""
     if job is None:
-        newest = await newest_jobs(client, 1, privacy)
+        newest = (await newest_jobs(client, 1, privacy)).jobs
         if not newest:
             said = f"none of your newest jobs has the privacy {privacy}" if privacy else "you have no jobs yet"
             raise UnknownJob(said, field="job", fix="quorate run --help shows how to run one")

@@ -35,7 +35,8 @@ from quorate.model.money import AccountView
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
 from quorate.model.transaction import ContractHead
-from quorate.model.views import DeploymentQuote, Explanation, JobView, LedgerView, NetworkView, NodeView, Quote
+from quorate.model.views import DeploymentQuote, Explanation, JobList, JobView, LedgerView, NetworkView, NodeView, Quote
+from quorate.model.watch_views import BackupView, Counts, JobChange, Period, ProviderList, Timeline
 from quorate.mpc.blame import Blame
 
 T = TypeVar("T")
@@ -244,8 +245,40 @@ class Quorate:
     def fit(self, draft: Draft) -> Fitted:
         return self._run(self._client.fit(draft))
 
-    def list(self, limit: int = 100) -> tuple[JobView, ...]:
-        return self._run(self._client.list(limit))
+    def list(self, limit: int = 100, *, state: str = "", text: str = "") -> tuple[JobView, ...]:
+        return self._run(self._client.list(limit, state=state, text=text))
+
+    def page(
+        self, limit: int = 100, *, state: str = "", text: str = "", since_ms: int = 0, cursor: str = ""
+    ) -> JobList:
+        return self._run(self._client.page(limit, state=state, text=text, since_ms=since_ms, cursor=cursor))
+
+    def changes(self, after: str = "") -> Iterator[JobChange]:
+        return self._each(self._client.changes(after))
+
+    def timeline(self, job: str) -> Timeline:
+        return self._run(self._client.timeline(job))
+
+    def counts(self, per: Period = "minute", last: int = 60) -> Counts:
+        return self._run(self._client.counts(per, last))
+
+    def providers(self) -> ProviderList:
+        return self._run(self._client.providers())
+
+    def metrics(self) -> str:
+        return self._run(self._client.metrics())
+
+    def is_ready(self) -> bool:
+        return self._run(self._client.is_ready())
+
+    def back_up(self) -> BackupView:
+        return self._run(self._client.back_up())
+
+    def backups(self) -> tuple[BackupView, ...]:
+        return self._run(self._client.backups())
+
+    def check_backup(self, name: str) -> BackupView:
+        return self._run(self._client.check_backup(name))
 
     def ledger_state(self) -> LedgerView:
         return self._run(self._client.ledger_state())

@@ -35,10 +35,11 @@ from quorate.client.sealing import Parties
 from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted, attempted
 from quorate.client.sessions.reading import OwnSessions
 from quorate.client.submitting import Submitter
+from quorate.client.watching import Watching
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.doors import verbs
 from quorate.doors.problems import error_named
-from quorate.doors.verbs import JobName, Newest, digest_named, require_job_id
+from quorate.doors.verbs import JobName, digest_named, require_job_id
 from quorate.errors import BadCommitment, MissingKey, NoNetwork, PolicyRefused, QuorateError, WorldError
 from quorate.execute.declared import contract_of
 from quorate.execute.kinds import kind_of
@@ -119,7 +120,7 @@ async def _node_behind(courier: Courier, genesis: Genesis) -> NodeId:
     return NodeId(digest_named(overview.node, "node"))
 
 
-class Client:
+class Client(Watching):
     """One user at one node. Name a job by its id in hexadecimal, or by the beginning of it."""
 
     def __init__(self, parties: Parties, notary: Notary, keyring: Keyring, courier: Courier) -> None:
@@ -185,8 +186,9 @@ class Client:
         view = None
         while view is None or not view.settled:
             try:
-                async for view in self._courier.follow(verbs.events, _named(job)):
-                    yield view
+                async for change in self._courier.changes(verbs.events, verbs.JobEventPlace(_named(job).job)):
+                    if view := change.job:
+                        yield view
             except NoNetwork:
                 await self._courier.wait_for_return()
 
@@ -463,10 +465,6 @@ class Client:
             best, offers = best_offered([(each, quote.offers) for each, quote in quotes])
             draft = within_offers(best, offers, quotes[0][1].removed)
         return Fitted(draft, await self.quote(draft))
-
-    async def list(self, limit: int = 100) -> tuple[JobView, ...]:
-        """Jobs, newest first."""
-        return (await self._courier.ask(verbs.listing, Newest(limit))).jobs
 
     async def ledger_state(self) -> LedgerView:
         """Who orders the ledger, and whether it goes on."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
 from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import quote
@@ -23,6 +23,7 @@ from quorate.doors.verbs import BlobName, Verb
 from quorate.errors import MalformedBytes, NoNetwork, QuorateError, WorldError
 from quorate.model.units import Digest
 from quorate.model.views import JobView
+from quorate.model.watch_views import JobChange
 from quorate.node.config import check_socket_path
 from quorate.node.home import start_command
 
@@ -55,11 +56,17 @@ class Courier:
         answer: A = _read(verb.gives, await self.send(verb.method, path, body, wait_ms))
         return answer
 
-    async def follow(self, verb: Verb[Q, JobChanges], question: Q) -> AsyncIterator[JobView]:
-        """Yields the views that a verb sends, until the node ends the stream."""
-        path, _ = request_of(verb, question)
-        async for data in self.events(path):
-            yield _read(JobView, data)
+    async def changes(self, verb: Verb[Q, JobChanges], question: Q) -> AsyncGenerator[JobChange, None]:
+        """Yields the events that a verb sends, until the node ends the stream."""
+        fields: dict[bytes, bytes] = {}
+        async with contextlib.aclosing(self.events(request_of(verb, question)[0])) as lines:
+            async for line in lines:
+                name, _, text = line.partition(b": ")
+                if name in (b"id", b"data"):
+                    fields[name] = text
+                elif not line and fields:
+                    cursor, data = fields.pop(b"id", b"").decode(errors="replace"), fields.pop(b"data", None)
+                    yield JobChange(cursor, _read(JobView, data) if data else None)
 
     async def get(self, digest: Digest) -> bytes:
         return await self.ask(verbs.get_blob, BlobName(digest.hex()))
@@ -99,14 +106,13 @@ class Courier:
             connection.close()
         return answer
 
-    async def events(self, path: str) -> AsyncIterator[bytes]:
-        """Yields the data of server-sent events until the node ends the stream."""
+    async def events(self, path: str) -> AsyncGenerator[bytes, None]:
+        """Yields the lines of server-sent events until the node ends the stream."""
         async with self._places:
             connection = await self._connect()
             try:
                 async for line in _lines(connection, path):
-                    if line.startswith(b"data: "):
-                        yield line[6:]
+                    yield line
             except TimeoutError:
                 raise _too_slow() from None
             except Broken:
@@ -149,7 +155,7 @@ def request_of(verb: Verb[Q, Any], question: Q) -> tuple[str, bytes | None]:
     fields = msgspec.structs.asdict(question)
     body = fields.pop(BODY, b"" if verb.method == "POST" else None)
     texts = {name: quote(str(item), safe="") for name, item in fields.items()}
-    query = "&".join(f"{name}={text}" for name, text in texts.items() if f"{{{name}}}" not in verb.path)
+    query = "&".join(f"{name}={text}" for name, text in texts.items() if f"{{{name}}}" not in verb.path and text)
     return verb.path.format_map(texts) + (f"?{query}" if query else ""), body
 
 

@@ -172,7 +172,10 @@ class Submitter:
             inline = await self._send_blobs(drafts, sealed)
             signed, stamp = self._notary.sign_jobs([(job.job_id, job.body) for job in sealed])
             submission = Submission(
-                orders=tuple(Order(job=job, key=key, kept=made.kept) for job, made in zip(signed, sealed, strict=True)),
+                orders=tuple(
+                    Order(job=job, key=key, name=draft.listed_name, kept=made.kept)
+                    for job, draft, made in zip(signed, drafts, sealed, strict=True)
+                ),
                 stamps=(stamp,),
                 bundles=(self._notary.identity.bundle,),
                 blobs=inline,

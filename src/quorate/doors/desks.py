@@ -15,4 +15,6 @@ def desks_of(node: Shell) -> Desks:
     """A role is its own desk, except the requester's."""
     desks = {role.name: JobDesk(role) if isinstance(role, Requester) else role for role in node.roles}
     purse = Purse(node)
-    return {EVERY_NODE: node, ACCESS: Gate(node), PURSE: purse, LEAVING: LeavingDesk(node, purse), **desks}
+    gate = Gate(node)
+    node.telemetry.read["quorate_door_refusals_total"] = lambda: gate.refusals
+    return {EVERY_NODE: node, ACCESS: gate, PURSE: purse, LEAVING: LeavingDesk(node, purse), **desks}

@@ -13,7 +13,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, Callable
 from functools import cache, partial
 from types import NoneType
 from typing import Any, NamedTuple, TypeAlias
@@ -22,7 +22,7 @@ import msgspec
 
 from quorate.model.codec import Value, decode, encode
 from quorate.model.json_form import from_json, prepare, to_json
-from quorate.model.views import JobView
+from quorate.model.watch_views import JobChange
 
 CBOR = "application/cbor"
 JSON = "application/json"
@@ -31,8 +31,7 @@ TEXT = "text/plain"
 EVENTS = "text/event-stream"
 BODY = "body"
 
-JobChanges: TypeAlias = AsyncIterator[JobView | None]
-"""The view of a job at each change. None says that nothing has changed for a while."""
+JobChanges: TypeAlias = AsyncGenerator[JobChange, None]
 
 
 class Parameters(msgspec.Struct, frozen=True):

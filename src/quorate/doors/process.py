@@ -15,8 +15,10 @@ import uvloop
 from quorate.crypto import ristretto
 from quorate.doors import rest
 from quorate.doors.desks import desks_of
+from quorate.doors.verbs.operating import BACKUPS
 from quorate.errors import QuorateError
 from quorate.node.config import NodeConfig, load_config
+from quorate.node.site.backup_shelf import BackupShelf
 from quorate.node.site.processes import LastError, leave_error
 from quorate.node.starting import start
 from quorate.node.wiring import build
@@ -34,7 +36,8 @@ async def serve(config: NodeConfig) -> int:
     gc.freeze()
     gc.set_threshold(50_000, 20, 20)
     await start(config, node)
-    door = asyncio.ensure_future(rest.serve(desks_of(node), config.folder / "door.sock"))
+    desks = {**desks_of(node), **({BACKUPS: BackupShelf(config)} if config.name == "node" else {})}
+    door = asyncio.ensure_future(rest.serve(desks, config.folder / "door.sock"))
     waits = [asyncio.ensure_future(stop.wait()), asyncio.ensure_future(node.failed()), door]
     done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
     asked = waits[0] in done

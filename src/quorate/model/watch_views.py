@@ -7,7 +7,7 @@ from typing import Literal
 
 import msgspec
 
-from quorate.model.units import Micro
+from quorate.model.units import Micro, Small
 from quorate.model.views import JobView
 
 StepName = Literal["submit", "match", "distribute", "execute", "verify", "settle", "return"]
@@ -44,7 +44,7 @@ class PlaceView(msgspec.Struct, frozen=True, kw_only=True):
     operator: str
     region: str
     simulated: tuple[str, ...]
-    round: int = 0
+    round: Small = 0
     asked_ms: int = 0
     started_ms: int = 0
     committed_ms: int = 0
@@ -64,7 +64,7 @@ class Timeline(msgspec.Struct, frozen=True, kw_only=True):
     now_ms: int
     deadline_ms: int
     trace: str
-    needed: int
+    needed: Small
     steps: tuple[StepView, ...]
     places: tuple[PlaceView, ...]
     escrow_micro: Micro
@@ -76,14 +76,14 @@ class PeriodCount(msgspec.Struct, frozen=True, kw_only=True):
     those no two votes differed. `median_ms` is the time to a result of the completed ones, to two digits."""
 
     start_ms: int
-    jobs: int
-    completed: int
-    failed: int
-    timed_out: int
-    cancelled: int
-    rejected: int
-    voted: int
-    unanimous: int
+    jobs: Small
+    completed: Small
+    failed: Small
+    timed_out: Small
+    cancelled: Small
+    rejected: Small
+    voted: Small
+    unanimous: Small
     median_ms: int
     paid_micro: Micro
 
@@ -95,8 +95,8 @@ class Counts(msgspec.Struct, frozen=True, kw_only=True):
     per: Period
     periods: tuple[PeriodCount, ...]
     total: PeriodCount
-    open: int
-    need_wraps: int
+    open: Small
+    need_wraps: Small
     escrow_micro: Micro
 
 
@@ -110,8 +110,8 @@ class ProviderView(msgspec.Struct, frozen=True, kw_only=True):
     state: Literal["ready", "silent", "away", "no_offer"]
     why: str
     absent_since_ms: int
-    busy: int
-    reputation: int
+    busy: Small
+    reputation: Small
     region: str
     slots: int
     base_micro: Micro

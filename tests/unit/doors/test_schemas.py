@@ -12,7 +12,6 @@ from tests.support.desks import NOW, BoxedDesk
 from quorate.client.draft import Draft
 from quorate.client.sealing import Parties, seal
 from quorate.doors.openapi import document
-from quorate.doors.routes import version_of
 from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobState, Round, Slot
@@ -21,6 +20,7 @@ from quorate.model.settlement import Payment, Settlement
 from quorate.model.units import Digest, MicroCredits, Millis, NodeId
 from quorate.model.views import JobView, NoteView
 from quorate.node.roles.requester.views import view_of
+from quorate.node.roles.requester.watching import version_of
 
 
 @pytest.fixture

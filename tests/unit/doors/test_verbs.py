@@ -34,7 +34,7 @@ def test_no_two_verbs_share_a_place() -> None:
 
 
 def test_parameters_become_path_query_and_body() -> None:
-    assert request_of(verbs.listing, Newest(7)) == ("/v1/jobs?limit=7", None)
+    assert request_of(verbs.listing, Newest(7)) == ("/v1/jobs?limit=7&since_ms=0", None)
     assert request_of(verbs.cancel, JobName("abcd")) == ("/v1/jobs/abcd/cancel", b"")
     assert request_of(verbs.put_blob, NamedBlob("ab", b"data")) == ("/v1/blobs/ab", b"data")
     assert request_of(verbs.status, JobName("a?b c")) == ("/v1/jobs/a%3Fb%20c", None)

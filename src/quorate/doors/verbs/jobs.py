@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from itertools import islice
 from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta
 
-from quorate.doors.forms import JobChanges, Parameters
+from quorate.doors.forms import Parameters
 from quorate.doors.verbs.table import HEX, Caller, Scope, verb
 from quorate.errors import InvalidField, QuorateError, UnknownJob
 from quorate.model.claim import INLINE_BYTES_MAX
@@ -33,13 +32,9 @@ if TYPE_CHECKING:
 
 WAIT_MS_MAX = 60_000
 """The longest that one question may wait for its answer."""
-LISTED_MAX = 1_000
 PREFIX_MIN = 4
 RESULTS_BYTES_MAX = 4 * MIB
 """The most bytes of result copies that one answer carries beside the states of jobs."""
-POLL_S = 0.05
-QUIET_POLLS = 300
-"""After so many looks without a change, a reader of events gets a sign of life."""
 
 
 class JobName(Parameters, frozen=True):
@@ -51,10 +46,6 @@ class JobName(Parameters, frozen=True):
 class LogPlace(JobName, frozen=True):
     stdout: Annotated[int, Meta(ge=0, description="How many bytes of standard output the caller has read.")] = 0
     stderr: Annotated[int, Meta(ge=0, description="How many bytes of standard error the caller has read.")] = 0
-
-
-class Newest(Parameters, frozen=True):
-    limit: Annotated[int, Meta(ge=1, le=LISTED_MAX, description="The most jobs in the answer.")] = 100
 
 
 @verb("POST", "/v1/quote", Scope.JOBS_READ, weight=5)
@@ -101,77 +92,58 @@ async def wait(desk: JobDesk, caller: Caller, ask: Await) -> JobList:
     return JobList(tuple(desk.view(state, notes=False) for state in states), ready)
 
 
-@verb("GET", "/v1/jobs", Scope.JOBS_READ, weight=10)
-async def listing(desk: JobDesk, caller: Caller, ask: Newest) -> JobList:
-    """Jobs, newest first."""
-    if not 1 <= ask.limit <= LISTED_MAX:
-        raise InvalidField(str(ask.limit), field="limit", limit=f"1 to {LISTED_MAX}", fix="choose a number in between")
-    return JobList(tuple(desk.view(state, notes=False) for state in islice(_jobs_of(desk, caller), ask.limit)))
-
-
 @verb("GET", "/v1/jobs/{job}", Scope.JOBS_READ)
 async def status(desk: JobDesk, caller: Caller, ask: JobName) -> JobView:
     """The state of one job."""
-    return desk.view(_find(desk, caller, ask))
-
-
-@verb("GET", "/v1/jobs/{job}/events", Scope.JOBS_READ)
-async def events(desk: JobDesk, caller: Caller, ask: JobName) -> JobChanges:
-    """The state of a job at each change, until the job is settled."""
-    return _changes(desk, _find(desk, caller, ask).job_id)
+    return desk.view(find_job(desk, caller, ask))
 
 
 @verb("GET", "/v1/jobs/{job}/live", Scope.RESULTS_READ)
 async def live(desk: JobDesk, caller: Caller, ask: LogPlace) -> LiveView:
     """What each member is doing, and the live log. For a private job, progress and log are sealed."""
-    return desk.live(_find(desk, caller, ask), {"stdout": ask.stdout, "stderr": ask.stderr})
+    return desk.live(find_job(desk, caller, ask), {"stdout": ask.stdout, "stderr": ask.stderr})
 
 
 @verb("GET", "/v1/jobs/{job}/explain", Scope.JOBS_READ)
 async def explain(desk: JobDesk, caller: Caller, ask: JobName) -> Explanation:
     """Why a job is in its present state: which rule left which node out, who was asked, and which clock runs."""
-    return desk.explain(_find(desk, caller, ask))
+    return desk.explain(find_job(desk, caller, ask))
 
 
 @verb("POST", "/v1/jobs/{job}/cancel", Scope.JOBS_CANCEL)
 async def cancel(desk: JobDesk, caller: Caller, ask: JobName) -> JobView:
     """Cancels a job. The answer comes when its program no longer runs anywhere."""
-    return desk.view(await desk.cancel(_find(desk, caller, ask).job_id))
+    return desk.view(await desk.cancel(find_job(desk, caller, ask).job_id))
 
 
 @verb("GET", "/v1/jobs/{job}/result", Scope.RESULTS_READ)
 async def result(desk: JobDesk, caller: Caller, ask: JobName) -> Outcome:
     """How the job ended, and the sealed copies of its result by digest."""
-    return desk.result(_find(desk, caller, ask).job_id)
+    return desk.result(find_job(desk, caller, ask).job_id)
 
 
 @verb("GET", "/v1/jobs/{job}/secrets", Scope.RESULTS_READ)
 async def job_secrets(desk: JobDesk, caller: Caller, ask: JobName) -> JobSecrets:
     """The sealed keys of a job. The node cannot open them."""
-    state = _find(desk, caller, ask)
+    state = find_job(desk, caller, ask)
     return JobSecrets(body=state.job.body, kept=state.kept, granted=())
 
 
 @verb("GET", "/v1/jobs/{job}/receipt", Scope.RESULTS_READ, weight=10)
 async def receipt(desk: JobDesk, caller: Caller, ask: JobName) -> Receipt:
     """The receipt, which verifies offline."""
-    return await desk.receipt(_find(desk, caller, ask).job_id)
+    return await desk.receipt(find_job(desk, caller, ask).job_id)
 
 
 # What belongs to a caller
 
 
-def _jobs_of(desk: JobDesk, caller: Caller, prefix: str = "") -> Iterator[JobState]:
-    """The caller's jobs, newest first, or those whose ids begin with `prefix`."""
-    return (state for state in desk.states(None, prefix) if caller.owns(state.job))
-
-
-def _find(desk: JobDesk, caller: Caller, name: JobName) -> JobState:
+def find_job(desk: JobDesk, caller: Caller, name: JobName) -> JobState:
     """The caller's job of this name. Raises UnknownJob, or InvalidField if several ids begin so."""
     require_job_id(name.job)
     if len(name.job) == 2 * DIGEST_BYTES:
         return desk.state(JobId(bytes.fromhex(name.job)))
-    found = list(islice(_jobs_of(desk, caller, name.job), 2))
+    found = list(islice((state for state in desk.beginning(name.job) if caller.owns(state.job)), 2))
     if not found:
         raise UnknownJob(f"no job begins with {name.job}", field="job", fix="see `quorate list`")
     if len(found) > 1:
@@ -192,20 +164,6 @@ def require_job_id(text: str) -> None:
 def _require_short_wait(wait_ms: int) -> None:
     if not 0 <= wait_ms <= WAIT_MS_MAX:
         raise InvalidField(str(wait_ms), field="wait_ms", limit=f"0 to {WAIT_MS_MAX} ms", fix="ask again instead")
-
-
-async def _changes(desk: JobDesk, job: JobId) -> JobChanges:
-    last, polls = None, 0
-    while last is None or last.stage != "done":
-        state = desk.state(job)
-        if state is not last:
-            last = state
-            yield desk.view(state)
-            continue
-        polls += 1
-        if polls % QUIET_POLLS == 0:
-            yield None
-        await asyncio.sleep(POLL_S)
 
 
 async def _results(desk: JobDesk, states: Iterable[JobState]) -> tuple[Ready, ...]:

@@ -53,10 +53,10 @@ SETTLE_RETRY_MS = 15_000
 """How often the closing transaction is posted again until its event arrives. The ledger repeats the event then."""
 
 
-def begin(job: Signed, job_id: JobId, secret: bytes, now: Millis, kept: bytes = b"") -> JobStep:
-    """The first state of a submitted job. `secret` is 32 new random bytes. `kept` is that of its `Order`."""
-    state = JobState(job=job, job_id=job_id, secret=secret, stage="matching", submitted_ms=now, stage_ms=now, kept=kept)
-    return note(state, now, "submitted"), (FindOffers(),)
+def begin(job: Signed, job_id: JobId, secret: bytes, now: Millis, kept: bytes = b"", name: str = "") -> JobStep:
+    """The first state of a submitted job. `secret` is 32 new random bytes. The rest is of its `Order`."""
+    state = JobState(job=job, job_id=job_id, secret=secret, stage="matching", submitted_ms=now, stage_ms=now)
+    return note(replace(state, kept=kept, name=name), now, "submitted"), (FindOffers(),)
 
 
 def step(state: JobState, event: JobEvent, now: Millis) -> JobStep:

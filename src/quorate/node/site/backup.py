@@ -113,7 +113,7 @@ def _roles(home: Path) -> tuple[str, ...]:
     return roles
 
 
-def _kept_apart(home: Path) -> tuple[str, ...]:
+def kept_apart(home: Path) -> tuple[str, ...]:
     """What a restore needs and no backup has."""
     if "authority" not in _roles(home):
         return ()
@@ -122,7 +122,7 @@ def _kept_apart(home: Path) -> tuple[str, ...]:
 
 def _described(home: Path, files: int, file: Path) -> Backup:
     node, network = identity_under(home).node_id.hex(), load_genesis(home).name
-    return Backup(node, network, files, file.stat().st_size, _kept_apart(home), any(home.glob("*/consensus.key")))
+    return Backup(node, network, files, file.stat().st_size, kept_apart(home), any(home.glob("*/consensus.key")))
 
 
 async def _mark(path: Path) -> None:
@@ -161,6 +161,13 @@ def restore_backup(home: Path, source: Path, listen: str | None = None, *, old_n
     return _described(home, files, source)
 
 
+def rehearse_restore(source: Path) -> None:
+    """Raises what a restore would raise about this file. Nothing is left afterwards."""
+    with source.open("rb") as file, tempfile.TemporaryDirectory(prefix=".restore-", dir=source.parent) as folder:
+        backup_tools().read_archive(file, Path(folder), KEPT)
+        _check(Path(folder))
+
+
 def _require_no_node(home: Path) -> None:
     if is_up(home) or any(os.path.lexists(home / name) for name in ("node", "client")):
         away = "its folders node and client" if (home / "authority.key").exists() else home
@@ -170,7 +177,7 @@ def _require_no_node(home: Path) -> None:
 
 def _require_rest(folder: Path, home: Path) -> None:
     """A founder is restored beside what its backup lacks. All other nodes need a home without a network."""
-    apart = _kept_apart(folder)
+    apart = kept_apart(folder)
     is_other = (home / GENESIS).exists() and load_genesis(home) != load_genesis(folder)
     if is_other or (not apart and any((home / name).exists() for name in (GENESIS, "authority.key"))):
         raise AlreadyJoined(f"{home} belongs to another site", field="QUORATE_HOME", fix="choose another QUORATE_HOME")

@@ -21,7 +21,7 @@ from quorate.model.live import StreamName
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.submission import Accepted, Await, DeployOrder, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
 from quorate.model.transaction import AskContract, ContractHead
-from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId, NodeId
+from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId
 from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, Quote
 from quorate.node.fetching import Shelf
 from quorate.node.retention.calendar import YEAR_DAYS
@@ -148,7 +148,8 @@ class JobDesk:
         if order.key:
             self._save_key(_client_key(order), job_id, turn)
         secret = self._node.ports.entropy.draw(32)
-        self._jobs.begin(job_id, *lifecycle.begin(order.job, job_id, secret, self._node.now(), order.kept), turn)
+        begun = lifecycle.begin(order.job, job_id, secret, self._node.now(), order.kept, order.name)
+        self._jobs.begin(job_id, *begun, turn)
         return job_id
 
     def _save_key(self, key: bytes, job_id: JobId, turn: Turn) -> None:
@@ -199,11 +200,9 @@ class JobDesk:
             raise UnknownJob(f"no job {job.hex()[:16]} here", field="job", limit=kept, fix="quorate list")
         return state
 
-    def states(self, account: NodeId | None, beginning: str) -> Iterable[JobState]:
-        """The jobs of one account or of all, newest first. With a `beginning`, the jobs of any account whose ids begin
-        so. Each is read when the caller takes it."""
-        history = self._requester.history
-        return history.beginning(beginning) if beginning else history.newest(account)
+    def beginning(self, text: str) -> Iterable[JobState]:
+        """The jobs of any account whose ids begin so. Each is read when the caller takes it."""
+        return self._requester.history.beginning(text)
 
     async def page(self, accounts: Accounts, wanted: JobFilter, after: bytes, limit: int) -> JobList:
         return await self._requester.history.page(accounts, wanted, after, limit, partial(self.view, notes=False))

@@ -14,7 +14,6 @@ from collections.abc import Collection
 from functools import partial
 from itertools import takewhile
 
-from quorate.errors import InvalidField
 from quorate.jobs.requester.state import JobState
 from quorate.model.units import DAY_MS, DIGEST_BYTES, JobId
 from quorate.node.retention.calendar import Calendar
@@ -65,15 +64,13 @@ class Feed:
                     reader.set()
 
     def present(self) -> int:
-        """The mark up to which readers can see all changes. It moves with the clock, so a quiet reader's stays valid."""
+        """The mark up to which readers can see all changes. It also moves with the clock."""
         if not self._unsaved:
             self._shown = self._given = max(self._given, self._by_clock())
         return self._shown
 
-    def require_known(self, mark: int) -> None:
-        if not self._by_clock() - FEED_DAYS * DAY_MS * MARKS_PER_MS <= mark <= self.present():
-            fix = "begin without it, then list the jobs"
-            raise InvalidField("is too old, or not of this node", field="after", limit=f"{FEED_DAYS} days", fix=fix)
+    def knows(self, mark: int) -> bool:
+        return self._by_clock() - FEED_DAYS * DAY_MS * MARKS_PER_MS <= mark <= self.present()
 
     def after(self, cursor: int, accounts: Accounts) -> tuple[list[tuple[int, JobId]], int]:
         """A portion of the changes that follow `cursor`, and the mark up to which it is complete."""

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncGenerator, Iterator
 
 import msgspec
 
 from quorate.cohort.selection import wrapped_members
 from quorate.crypto.digests import digest
-from quorate.errors import NoNetwork
+from quorate.errors import InvalidField, NoNetwork
 from quorate.jobs.explain import explain
 from quorate.jobs.requester.state import JobState
 from quorate.jobs.steps import steps_of, vote_state
@@ -22,7 +22,7 @@ from quorate.model.units import JobId, MicroCredits, NodeId
 from quorate.model.views import JobView
 from quorate.model.watch_views import Counts, JobChange, Period, PlaceView, ProviderList, ProviderView, Timeline
 from quorate.node.roles.requester.counting import counted
-from quorate.node.roles.requester.feed import EVERY_JOB
+from quorate.node.roles.requester.feed import EVERY_JOB, FEED_DAYS
 from quorate.node.roles.requester.history import Accounts
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.requester.views import view_of
@@ -46,7 +46,7 @@ class WatchDesk:
 
     # Streams
 
-    async def events(self, job: JobId, seen: str) -> AsyncIterator[JobChange]:
+    async def events(self, job: JobId, seen: str) -> AsyncGenerator[JobChange, None]:
         """The view of one job whenever it differs from the version `seen`, until the job is settled."""
         last = None
         with self._streaming():
@@ -58,20 +58,23 @@ class WatchDesk:
                 elif not await self._feed.next_change((job,), QUIET_S):
                     yield JobChange(seen)
 
-    def changes(self, accounts: Accounts, after: int | None) -> AsyncIterator[JobChange]:
+    def changes(self, accounts: Accounts, after: int | None) -> AsyncGenerator[JobChange, None]:
         """The newest view of each job that changes after a mark, or from now on. Raises InvalidField at once."""
         cursor = self._feed.present() if after is None else after
-        self._feed.require_known(cursor)
+        if not self._feed.knows(cursor):
+            fix = "begin without it, then list the jobs"
+            raise InvalidField("is too old, or from the future", field="after", limit=f"{FEED_DAYS} days", fix=fix)
         return self._changes(accounts, cursor)
 
-    async def _changes(self, accounts: Accounts, cursor: int) -> AsyncIterator[JobChange]:
+    async def _changes(self, accounts: Accounts, cursor: int) -> AsyncGenerator[JobChange, None]:
         due_ms = 0
         with self._streaming():
             while True:
                 if self._node.now() >= due_ms:
                     yield JobChange(f"{cursor:016x}")
                     due_ms = self._node.now() + 1000 * QUIET_S
-                self._feed.require_known(cursor)
+                if not self._feed.knows(cursor):
+                    return
                 portion, cursor = self._feed.after(cursor, accounts)
                 for mark, job in portion:
                     if state := self._saved(job):

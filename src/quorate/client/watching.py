@@ -1,0 +1,80 @@
+"""The part of the client that watches a node and its jobs. It needs no key."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator
+
+from quorate.client.courier import Courier
+from quorate.doors import verbs
+from quorate.errors import NotServing
+from quorate.model.units import HOUR_MS
+from quorate.model.views import JobList, JobView
+from quorate.model.watch_views import BackupView, Counts, JobChange, Period, ProviderList, Timeline
+
+
+class Watching:
+    _courier: Courier
+
+    async def page(
+        self, limit: int = 100, *, state: str = "", text: str = "", since_ms: int = 0, cursor: str = ""
+    ) -> JobList:
+        """Jobs, newest first. `state` is `open`, or states with commas between them. `text` is a part of the name, or
+        the beginning of the id. `cursor` is the `next` of the page before."""
+        jobs: tuple[JobView, ...] = ()
+        while True:
+            part = await self._courier.ask(
+                verbs.listing, verbs.Newest(limit - len(jobs), state, text, since_ms, cursor)
+            )
+            jobs, cursor = jobs + part.jobs, part.next
+            if not cursor or len(jobs) >= limit:
+                return JobList(jobs, next=cursor)
+
+    async def list(self, limit: int = 100, *, state: str = "", text: str = "") -> tuple[JobView, ...]:
+        """The jobs of the first `page`."""
+        return (await self.page(limit, state=state, text=text)).jobs
+
+    async def changes(self, after: str = "") -> AsyncIterator[JobChange]:
+        """Yields the newest view of each job that changes after this cursor, or from now on. The first change, and one
+        in 15 s, has no job. Raises NoNetwork when the node goes: call it again with the last cursor."""
+        while True:  # a stream ends with its session
+            async with contextlib.aclosing(self._courier.changes(verbs.changes, verbs.EventPlace(after))) as stream:
+                async for change in stream:
+                    after = change.cursor
+                    yield change
+
+    async def timeline(self, job: str) -> Timeline:
+        """The steps of a job with their times, who ran it, how they voted, and what they were paid."""
+        verbs.require_job_id(named := job.strip().lower())
+        return await self._courier.ask(verbs.timeline, verbs.JobName(named))
+
+    async def counts(self, per: Period = "minute", last: int = 60) -> Counts:
+        """Your settled jobs in each of the `last` minutes or hours."""
+        return await self._courier.ask(verbs.counts, verbs.LastPeriods(per, last))
+
+    async def providers(self) -> ProviderList:
+        return await self._courier.ask(verbs.providers, None)
+
+    async def metrics(self) -> str:
+        """The metrics of your node, as Prometheus reads them."""
+        return await self._courier.ask(verbs.metrics, None)
+
+    async def is_ready(self) -> bool:
+        """Whether your node takes work."""
+        try:
+            await self._courier.ask(verbs.readiness, None)
+        except NotServing:
+            return False
+        return True
+
+    async def back_up(self) -> BackupView:
+        """Lets the node write a backup on its own machine."""
+        return await self._courier.ask(verbs.back_up, None, HOUR_MS)
+
+    async def backups(self) -> tuple[BackupView, ...]:
+        views = await self._courier.ask(verbs.backups, None)
+        return tuple(views)
+
+    async def check_backup(self, name: str) -> BackupView:
+        """Raises BadBackup unless the backup passes the checks that a restore makes of its file."""
+        return await self._courier.ask(verbs.check_backup, verbs.BackupName(name), HOUR_MS)

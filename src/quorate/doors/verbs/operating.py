@@ -1,0 +1,65 @@
+"""The verbs for those who run a node: probes, metrics and backups."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+from msgspec import Meta
+
+from quorate.doors.forms import Parameters
+from quorate.doors.verbs.table import EVERY_NODE, Caller, Scope, verb
+from quorate.errors import NotServing
+from quorate.model.watch_views import BackupView, Health
+
+if TYPE_CHECKING:
+    from quorate.node.shell import Shell
+    from quorate.node.site.backup_shelf import BackupShelf
+
+BACKUPS = "backups"
+"""The role of the verbs for backups. The process `node` of a machine has their desk."""
+
+
+class BackupName(Parameters, frozen=True):
+    name: Annotated[str, Meta(description="The name of a backup.")]
+
+
+@verb("GET", "/healthz", Scope.PUBLIC, role=EVERY_NODE)
+async def health(desk: Shell, caller: Caller, ask: None) -> Health:
+    """Answers while the process works. A node whose loop or disk fails ends itself."""
+    return Health("alive")
+
+
+@verb("GET", "/readyz", Scope.PUBLIC, role=EVERY_NODE)
+async def readiness(desk: Shell, caller: Caller, ask: None) -> Health:
+    """Answers with 503 while the node takes no work."""
+    from quorate.node.condition import hindrance
+
+    if why := hindrance(desk):
+        raise NotServing(why, field="node", fix="quorate node status says more")
+    return Health("ready")
+
+
+@verb("GET", "/metrics", Scope.METRICS_READ, role=EVERY_NODE, weight=5)
+async def metrics(desk: Shell, caller: Caller, ask: None) -> str:
+    """The metrics of this process, for Prometheus. They name no job, person or tenant."""
+    from quorate.node.condition import metrics_of
+
+    return metrics_of(desk)
+
+
+@verb("POST", "/v1/backups", Scope.NODE_OPERATE, status=201, role=BACKUPS, weight=10)
+async def back_up(desk: BackupShelf, caller: Caller, ask: None) -> BackupView:
+    """Writes a backup on the machine of the node. It has the node's keys, so no door hands it out."""
+    return await desk.write()
+
+
+@verb("GET", "/v1/backups", Scope.NODE_OPERATE, role=BACKUPS)
+async def backups(desk: BackupShelf, caller: Caller, ask: None) -> list[BackupView]:
+    """The backups that `back_up` has written, newest first."""
+    return desk.listed()
+
+
+@verb("POST", "/v1/backups/{name}/check", Scope.NODE_OPERATE, role=BACKUPS, weight=10)
+async def check_backup(desk: BackupShelf, caller: Caller, ask: BackupName) -> BackupView:
+    """Unpacks and checks a backup as a restore would, and changes nothing. A restore needs a stopped node."""
+    return await desk.check(ask.name)
