@@ -1024,6 +1024,17 @@ type JoinRequest struct {
 
 func (JoinRequest) ValueNoun() string { return "join_request" }
 
+// The secret of an invitation, a sign-in of the key that joins, and the `register` with which this key opens its
+// account on the ledger.
+type JoinTenant struct {
+	Secret       Digest      `json:"secret"`
+	Proof        SignInOrder `json:"proof"`
+	Registration Signed      `json:"registration"`
+	Stamp        Stamp       `json:"stamp"`
+}
+
+func (JoinTenant) ValueNoun() string { return "join_tenant" }
+
 // Ledger event: the authority has admitted `account`. The treasury has lent it `stake_micro`, and given
 // `credits_micro` to its `user`, or else to itself. `number` counts the changes of members, from 1, so that a node
 // notices a gap.
@@ -1218,6 +1229,7 @@ func (Opening) ValueNoun() string { return "opening" }
 type Order struct {
 	Job  Signed `json:"job"`
 	Key  string `json:"key"`
+	Name string `json:"name"`
 	Kept []byte `json:"kept"`
 }
 
@@ -1695,6 +1707,25 @@ type Settlement struct {
 
 func (Settlement) ValueNoun() string { return "settlement" }
 
+// A challenge of one node. It can be answered once, until `expires_ms`.
+type SignIn struct {
+	Network   Digest `json:"network"`
+	Node      Digest `json:"node"`
+	Nonce     Digest `json:"nonce"`
+	ExpiresMs int64  `json:"expires_ms"`
+}
+
+func (SignIn) ValueNoun() string { return "sign_in" }
+
+// A challenge with the signature over its digest, in the domain `sign_in`, and the keys that made it.
+type SignInOrder struct {
+	SignIn    SignIn    `json:"sign_in"`
+	Bundle    KeyBundle `json:"bundle"`
+	Signature []byte    `json:"signature"`
+}
+
+func (SignInOrder) ValueNoun() string { return "sign_in_order" }
+
 // Leaf `index` of the stamp. The salt hides other leaves: without it, somebody could guess a value and confirm the
 // guess by the digest in a path.
 type Signature struct {
@@ -2012,6 +2043,505 @@ type SecretSeed struct {
 
 func (SecretSeed) ValueNoun() string { return "secret_seal_key" }
 
+// The money of an account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving` comes
+// in addition to `stake_micro`. `reputation` is of 10,000.
+type AccountView struct {
+	Account      string        `json:"account"`
+	Name         string        `json:"name"`
+	Role         string        `json:"role"`
+	Operator     string        `json:"operator"`
+	Removed      bool          `json:"removed"`
+	Reputation   int64         `json:"reputation"`
+	BalanceMicro int64         `json:"balance_micro"`
+	StakeMicro   int64         `json:"stake_micro"`
+	LentMicro    int64         `json:"lent_micro"`
+	Leaving      []LeavingView `json:"leaving"`
+}
+
+// A backup at `path` on the machine of the node. A restore also needs the files `kept_apart`.
+type BackupView struct {
+	Name      string   `json:"name"`
+	Path      string   `json:"path"`
+	MadeMs    int64    `json:"made_ms"`
+	SizeBytes int64    `json:"size_bytes"`
+	KeptApart []string `json:"kept_apart"`
+}
+
+// Whether the node has a chunk with the right digest.
+type ChunkCheck struct {
+	IsSound bool `json:"is_sound"`
+}
+
+// The caller's jobs. `periods` are oldest first and have no gaps; `total` is all of them together. `open` jobs have
+// not ended, and `need_wraps` of those wait for their client. `escrow_micro` is held for jobs now.
+type Counts struct {
+	Per         string        `json:"per"`
+	Periods     []PeriodCount `json:"periods"`
+	Total       PeriodCount   `json:"total"`
+	Open        int64         `json:"open"`
+	NeedWraps   int64         `json:"need_wraps"`
+	EscrowMicro int64         `json:"escrow_micro"`
+}
+
+// A node that has left stays a `member` while it or its user has money. `free_micro` can be sent now. `stake_micro` is
+// their own stake; what is on its way back is free at `due_ms`.
+type DepartureView struct {
+	Member     bool  `json:"member"`
+	FreeMicro  int64 `json:"free_micro"`
+	StakeMicro int64 `json:"stake_micro"`
+	DueMs      int64 `json:"due_ms"`
+}
+
+// `clock` is the running phase clock, or `none`. `clock_left_ms` is the time left on it.
+type Explanation struct {
+	Job         string        `json:"job"`
+	State       string        `json:"state"`
+	Stage       string        `json:"stage"`
+	Error       string        `json:"error"`
+	Detail      string        `json:"detail"`
+	Clock       string        `json:"clock"`
+	ClockLeftMs int64         `json:"clock_left_ms"`
+	Round       int64         `json:"round"`
+	RoundsMax   int64         `json:"rounds_max"`
+	Removed     []RemovedNode `json:"removed"`
+	Members     []Member      `json:"members"`
+	Notes       []NoteView    `json:"notes"`
+}
+
+// The answer to a probe that holds.
+type Health struct {
+	Status string `json:"status"`
+}
+
+// A data set that a node keeps for a user.
+type HeldData struct {
+	Digest        string `json:"digest"`
+	SizeBytes     int64  `json:"size_bytes"`
+	MissingChunks int64  `json:"missing_chunks"`
+}
+
+// Digests in hexadecimal, for questions and answers about blobs.
+type Ids struct {
+	Digests []string `json:"digests"`
+}
+
+// Without an `operator`, the invitation gets a new one. Without a `neighbourhood`, an operator keeps what it has, or
+// is its own. `role` is provider, requester or validator; without it, a newcomer chooses one of the first two.
+type InvitationOrder struct {
+	Operator      string `json:"operator"`
+	Neighbourhood string `json:"neighbourhood"`
+	Role          string `json:"role"`
+	Machines      int64  `json:"machines"`
+	Minutes       int64  `json:"minutes"`
+}
+
+// An invitation without its secret. `used` of its `machines` have joined.
+type InvitationView struct {
+	ID            string   `json:"id"`
+	State         string   `json:"state"`
+	Roles         []string `json:"roles"`
+	Operator      string   `json:"operator"`
+	Neighbourhood string   `json:"neighbourhood"`
+	Machines      int64    `json:"machines"`
+	Used          int64    `json:"used"`
+	ExpiresMs     int64    `json:"expires_ms"`
+}
+
+// Jobs without their notes, newest first or in the order of the question. `results` are there only if they were asked
+// for. `next` is the cursor of the next page, or empty at the end.
+type JobList struct {
+	Jobs    []JobView `json:"jobs"`
+	Results []Ready   `json:"results"`
+	Next    string    `json:"next"`
+}
+
+// The view of one job. `state` is one of eight words; `doing` says the same for people, with more detail. In `round`,
+// `replied` of `replicas` members have committed to their claims or, later, opened them. `elements` is 1 unless the
+// job is an array. `clock` is the phase clock that runs. `settled`: the job will not change any more. `needs_wraps`:
+// the node waits for the client to wrap the input key. `outcome` says how the program ended, as the members agreed, in
+// a word of `quorate.model.trap`. The four fields from `fuel_max` on are the limits of one run of the program.
+// `agreed` members stand behind the result, and `setbacks` says of each other member of that round what went wrong.
+// `privacy` names the tier. `private` means that each member reads the sealed input, so a job on shares is not
+// private: there, any two operators together could read it.
+type JobView struct {
+	Job            string     `json:"job"`
+	State          string     `json:"state"`
+	Outcome        string     `json:"outcome"`
+	Doing          string     `json:"doing"`
+	Round          int64      `json:"round"`
+	RoundsMax      int64      `json:"rounds_max"`
+	Replied        int64      `json:"replied"`
+	Replicas       int64      `json:"replicas"`
+	Elements       int64      `json:"elements"`
+	ElapsedMs      int64      `json:"elapsed_ms"`
+	SubmittedMs    int64      `json:"submitted_ms"`
+	EndedMs        int64      `json:"ended_ms"`
+	Clock          string     `json:"clock"`
+	Error          string     `json:"error"`
+	Detail         string     `json:"detail"`
+	Private        bool       `json:"private"`
+	Privacy        string     `json:"privacy"`
+	Proof          string     `json:"proof"`
+	Program        string     `json:"program"`
+	InputMedia     string     `json:"input_media"`
+	OutputMedia    string     `json:"output_media"`
+	FuelMax        int64      `json:"fuel_max"`
+	RunMsMax       int64      `json:"run_ms_max"`
+	MemoryBytesMax int64      `json:"memory_bytes_max"`
+	OutputBytesMax int64      `json:"output_bytes_max"`
+	PriceMaxMicro  int64      `json:"price_max_micro"`
+	PaidMicro      int64      `json:"paid_micro"`
+	Settled        bool       `json:"settled"`
+	NeedsWraps     bool       `json:"needs_wraps"`
+	Agreed         int64      `json:"agreed"`
+	Setbacks       []string   `json:"setbacks"`
+	Notes          []NoteView `json:"notes"`
+	Name           string     `json:"name"`
+	Requester      string     `json:"requester"`
+}
+
+// Stake that can be slashed until `due_ms`, and is free from then on.
+type LeavingView struct {
+	AmountMicro int64 `json:"amount_micro"`
+	DueMs       int64 `json:"due_ms"`
+}
+
+// Who orders the ledger, as one node sees it. `halted` says why it does not go on, or is empty. Only a validator knows
+// `height`, the last block of its engine.
+type LedgerView struct {
+	Kind            string          `json:"kind"`
+	Era             int64           `json:"era"`
+	Validators      []ValidatorView `json:"validators"`
+	FaultsTolerated int64           `json:"faults_tolerated"`
+	Tolerance       string          `json:"tolerance"`
+	Halted          string          `json:"halted"`
+	Height          int64           `json:"height"`
+}
+
+// One class of errors, by its name.
+type ListedError struct {
+	Title    string `json:"title"`
+	Status   int64  `json:"status"`
+	ExitCode int64  `json:"exit_code"`
+}
+
+// The bytes of a stream before position `end`, as the member `node` sent them: sealed, if the job is private.
+type LivePart struct {
+	Node   string `json:"node"`
+	Stream string `json:"stream"`
+	End    int64  `json:"end"`
+	Data   []byte `json:"data"`
+}
+
+// What the members of a job tell while they work. Nobody has voted on it.
+type LiveView struct {
+	Agreement string        `json:"agreement"`
+	Ended     bool          `json:"ended"`
+	Members   []MemberPulse `json:"members"`
+	Parts     []LivePart    `json:"parts"`
+}
+
+// One member of a round. `said` is its last message (nothing, ack, started, commit, opening), or the reason why it
+// lost its place.
+type Member struct {
+	Node  string `json:"node"`
+	Round int64  `json:"round"`
+	Said  string `json:"said"`
+	Holds bool   `json:"holds"`
+}
+
+// One member of the present round. `stage` is asked, fetching, preparing, running, withholding, done, or silent after
+// three missing signs of life. `cpu_ms` and `progress` are those of its last pulse.
+type MemberPulse struct {
+	Node     string `json:"node"`
+	Stage    string `json:"stage"`
+	CpuMs    int64  `json:"cpu_ms"`
+	Progress []byte `json:"progress"`
+}
+
+// A member as one node sees it. Two members that are both behind NAT see each other as `unreachable`. `drained`,
+// `recovering` and `left` are the member's own word.
+type MemberView struct {
+	ID            string `json:"id"`
+	Name          string `json:"name"`
+	Role          string `json:"role"`
+	Operator      string `json:"operator"`
+	Neighbourhood string `json:"neighbourhood"`
+	State         string `json:"state"`
+	JoinedMs      int64  `json:"joined_ms"`
+}
+
+// The network as one node sees it. `lacks` says why the node takes no new work, or is empty. `clocks_off_ms` has the
+// peers whose clocks differ too much from the node's.
+type NetworkView struct {
+	Network        string           `json:"network"`
+	Name           string           `json:"name"`
+	Node           string           `json:"node"`
+	Sequencer      string           `json:"sequencer"`
+	Peers          int64            `json:"peers"`
+	StandingOffers int64            `json:"standing_offers"`
+	JobsOpen       int64            `json:"jobs_open"`
+	LedgerHeight   int64            `json:"ledger_height"`
+	Lacks          string           `json:"lacks"`
+	ClocksOffMs    map[string]int64 `json:"clocks_off_ms"`
+}
+
+// `line` is what a newcomer pastes. It has the secret, which the node does not keep.
+type NewInvitation struct {
+	ID            string   `json:"id"`
+	State         string   `json:"state"`
+	Roles         []string `json:"roles"`
+	Operator      string   `json:"operator"`
+	Neighbourhood string   `json:"neighbourhood"`
+	Machines      int64    `json:"machines"`
+	Used          int64    `json:"used"`
+	ExpiresMs     int64    `json:"expires_ms"`
+	Line          string   `json:"line"`
+}
+
+// What a node says about itself. `waits_for` is empty if nothing keeps it from its work. `capabilities` are those of
+// its own standing offer. A requester's node has `offers` of providers, and still lacks `offers_missing` that the
+// ledger lists. `removed_founders` are the names from the genesis that are no members any more. `copies` says how far
+// the bucket has followed, if there is one.
+type NodeView struct {
+	Network         string   `json:"network"`
+	Node            string   `json:"node"`
+	Name            string   `json:"name"`
+	Operator        string   `json:"operator"`
+	Roles           []string `json:"roles"`
+	Removed         bool     `json:"removed"`
+	Service         string   `json:"service"`
+	WaitsFor        string   `json:"waits_for"`
+	Peers           int64    `json:"peers"`
+	JobsOpen        int64    `json:"jobs_open"`
+	Capabilities    []string `json:"capabilities"`
+	Offers          int64    `json:"offers"`
+	OffersMissing   int64    `json:"offers_missing"`
+	RemovedFounders []string `json:"removed_founders"`
+	Copies          string   `json:"copies"`
+}
+
+// One line of the job's own history.
+type NoteView struct {
+	TimeMs int64  `json:"time_ms"`
+	Text   string `json:"text"`
+}
+
+// One offer of the roster: its prices for a run and for each 10^6 of fuel begun, the least and the most that a run
+// costs there, and its fee for an attempt.
+type OfferLine struct {
+	Provider         string   `json:"provider"`
+	Operator         string   `json:"operator"`
+	DeviceClass      string   `json:"device_class"`
+	Region           string   `json:"region"`
+	BaseMicro        int64    `json:"base_micro"`
+	PerMegaFuelMicro int64    `json:"per_mega_fuel_micro"`
+	LeastMicro       int64    `json:"least_micro"`
+	MostMicro        int64    `json:"most_micro"`
+	AttemptMicro     int64    `json:"attempt_micro"`
+	MemoryBytesMax   int64    `json:"memory_bytes_max"`
+	FuelMax          int64    `json:"fuel_max"`
+	Simulated        []string `json:"simulated"`
+}
+
+// The jobs that were settled in one period, by their end. `voted` of them came to a vote, and in `unanimous` of those
+// no two votes differed. `median_ms` is the time to a result of the completed ones, to two digits.
+type PeriodCount struct {
+	StartMs   int64 `json:"start_ms"`
+	Jobs      int64 `json:"jobs"`
+	Completed int64 `json:"completed"`
+	Failed    int64 `json:"failed"`
+	TimedOut  int64 `json:"timed_out"`
+	Cancelled int64 `json:"cancelled"`
+	Rejected  int64 `json:"rejected"`
+	Voted     int64 `json:"voted"`
+	Unanimous int64 `json:"unanimous"`
+	MedianMs  int64 `json:"median_ms"`
+	PaidMicro int64 `json:"paid_micro"`
+}
+
+// A provider in one round, or in reserve if `round` is 0. The times say when the node asked it and heard from it.
+// Equal votes have equal `vote_digest`. `gone` says why it lost its place. `has_key`: it was sent the input key.
+type PlaceView struct {
+	Node        string   `json:"node"`
+	Name        string   `json:"name"`
+	Operator    string   `json:"operator"`
+	Region      string   `json:"region"`
+	Simulated   []string `json:"simulated"`
+	Round       int64    `json:"round"`
+	AskedMs     int64    `json:"asked_ms"`
+	StartedMs   int64    `json:"started_ms"`
+	CommittedMs int64    `json:"committed_ms"`
+	OpenedMs    int64    `json:"opened_ms"`
+	Vote        string   `json:"vote"`
+	VoteDigest  string   `json:"vote_digest"`
+	Gone        string   `json:"gone"`
+	HasKey      bool     `json:"has_key"`
+	PaidMicro   int64    `json:"paid_micro"`
+}
+
+// Problem details. `title` is the name of the class. `detail` is the message without field, limit and fix.
+type Problem struct {
+	Type        string `json:"type"`
+	Title       string `json:"title"`
+	Status      int64  `json:"status"`
+	Detail      string `json:"detail"`
+	Field       string `json:"field"`
+	Limit       string `json:"limit"`
+	Fix         string `json:"fix"`
+	Extra       string `json:"extra"`
+	RetryAfterS int64  `json:"retry_after_s"`
+}
+
+// The providers that are members, by name.
+type ProviderList struct {
+	NowMs     int64          `json:"now_ms"`
+	Providers []ProviderView `json:"providers"`
+}
+
+// A provider as this node sees it. `why` says why it is not ready, and continues "it ...". `busy` counts only the
+// caller's jobs. `reputation` is 0 to 10,000. The fields from `region` on are of its newest offer, if there is one.
+type ProviderView struct {
+	Node             string   `json:"node"`
+	Name             string   `json:"name"`
+	Operator         string   `json:"operator"`
+	State            string   `json:"state"`
+	Why              string   `json:"why"`
+	AbsentSinceMs    int64    `json:"absent_since_ms"`
+	Busy             int64    `json:"busy"`
+	Reputation       int64    `json:"reputation"`
+	Region           string   `json:"region"`
+	Slots            int64    `json:"slots"`
+	BaseMicro        int64    `json:"base_micro"`
+	PerMegaFuelMicro int64    `json:"per_mega_fuel_micro"`
+	AttemptMicro     int64    `json:"attempt_micro"`
+	Privacy          []string `json:"privacy"`
+	Capabilities     []string `json:"capabilities"`
+	Simulated        []string `json:"simulated"`
+}
+
+// `error` is empty if the job could be matched now. Otherwise amounts and odds are missing, and `needed_micro` may say
+// which budget would be enough.
+type Quote struct {
+	Error         string        `json:"error"`
+	Detail        string        `json:"detail"`
+	NeededMicro   int64         `json:"needed_micro"`
+	LeastMicro    int64         `json:"least_micro"`
+	MostMicro     int64         `json:"most_micro"`
+	AttemptsMicro int64         `json:"attempts_micro"`
+	BondMicro     int64         `json:"bond_micro"`
+	EscrowMicro   int64         `json:"escrow_micro"`
+	BudgetMicro   int64         `json:"budget_micro"`
+	Replicas      int64         `json:"replicas"`
+	Elements      int64         `json:"elements"`
+	Needed        int64         `json:"needed"`
+	Rounds        int64         `json:"rounds"`
+	Reserves      int64         `json:"reserves"`
+	Engine        string        `json:"engine"`
+	Offers        []OfferLine   `json:"offers"`
+	WhoSees       []string      `json:"who_sees"`
+	Risk          *Risk         `json:"risk"`
+	Privacy       []Setting     `json:"privacy"`
+	Proof         []Setting     `json:"proof"`
+	Sentences     []string      `json:"sentences"`
+	Removed       []string      `json:"removed"`
+	Session       *SessionQuote `json:"session"`
+}
+
+// A result that is sent along with the state of its job: the canonical bytes of its `outcome` value, and its first
+// copy. If the copy is empty, the client has to fetch it.
+type Ready struct {
+	Result []byte `json:"result"`
+	Copy   []byte `json:"copy"`
+}
+
+// `node` is the name of a member, or at least eight digits of its id. The member knows the secret of its invitation
+// and could come back with new keys. So that invitation is revoked, except with `keep_invitation`.
+type RemovalOrder struct {
+	Node           string `json:"node"`
+	KeepInvitation bool   `json:"keep_invitation"`
+}
+
+// `revoked` is the id of the invitation that was revoked with the member, if one was.
+type RemovalView struct {
+	ID      string `json:"id"`
+	Name    string `json:"name"`
+	Revoked string `json:"revoked"`
+}
+
+// A node that was left out, and the first rule that it failed, in the order of `market.matching.RULES`.
+type RemovedNode struct {
+	Node   string `json:"node"`
+	Rule   string `json:"rule"`
+	Why    string `json:"why"`
+	TimeMs int64  `json:"time_ms"`
+}
+
+// The odds in parts per 10^9, if this many operators of the roster collude and all weights are equal.
+type Risk struct {
+	Operators         int64  `json:"operators"`
+	Colluders         int64  `json:"colluders"`
+	ColludersPerMille int64  `json:"colluders_per_mille"`
+	WrongPpb          int64  `json:"wrong_ppb"`
+	StallPpb          int64  `json:"stall_ppb"`
+	Sentence          string `json:"sentence"`
+}
+
+// `service` is serving, drained, recovering or left. `jobs_open` also counts jobs that hold the node in reserve.
+type ServiceView struct {
+	Service  string `json:"service"`
+	JobsOpen int64  `json:"jobs_open"`
+}
+
+// What members that compute together exchange: each sends `sent_bytes` in `rounds`. The client sends `upload_bytes`.
+// `odds_ppb` are the odds, in 10^9, that enough colluders are drawn to read the data; `sentence` says so.
+type SessionQuote struct {
+	Rounds      int64  `json:"rounds"`
+	SentBytes   int64  `json:"sent_bytes"`
+	UploadBytes int64  `json:"upload_bytes"`
+	OddsPpb     int64  `json:"odds_ppb"`
+	Sentence    string `json:"sentence"`
+}
+
+// One privacy tier or proof method. `state` is `chosen`, `available` or `not built`.
+type Setting struct {
+	Name    string `json:"name"`
+	State   string `json:"state"`
+	Meaning string `json:"meaning"`
+}
+
+// One of the seven steps of a job. `detail` says what came of it, in a few words.
+type StepView struct {
+	Name    string `json:"name"`
+	State   string `json:"state"`
+	BeganMs int64  `json:"began_ms"`
+	EndedMs int64  `json:"ended_ms"`
+	Detail  string `json:"detail"`
+}
+
+// All about one job. Its history is in `job.notes`. `needed` votes must be equal. `deadline_ms` is when the running
+// clock ends. `trace` is the id of its trace on every node.
+type Timeline struct {
+	Job           JobView     `json:"job"`
+	NowMs         int64       `json:"now_ms"`
+	DeadlineMs    int64       `json:"deadline_ms"`
+	Trace         string      `json:"trace"`
+	Needed        int64       `json:"needed"`
+	Steps         []StepView  `json:"steps"`
+	Places        []PlaceView `json:"places"`
+	EscrowMicro   int64       `json:"escrow_micro"`
+	RefundedMicro int64       `json:"refunded_micro"`
+}
+
+// A validator. Without a seat its `power` is 0. `reached` says whether this node has a connection to it.
+type ValidatorView struct {
+	ID       string `json:"id"`
+	Name     string `json:"name"`
+	Operator string `json:"operator"`
+	Power    int64  `json:"power"`
+	Reached  bool   `json:"reached"`
+}
+
 // Nouns makes an empty value of each noun.
 var Nouns = map[string]func() Value{
 	"accepted":          func() Value { return new(Accepted) },
@@ -2085,6 +2615,7 @@ var Nouns = map[string]func() Value{
 	"job_keys":          func() Value { return new(JobKeyFile) },
 	"job_secrets":       func() Value { return new(JobSecrets) },
 	"join_request":      func() Value { return new(JoinRequest) },
+	"join_tenant":       func() Value { return new(JoinTenant) },
 	"joined":            func() Value { return new(Joined) },
 	"key_bundle":        func() Value { return new(KeyBundle) },
 	"log":               func() Value { return new(Log) },
@@ -2122,6 +2653,8 @@ var Nouns = map[string]func() Value{
 	"session_record":    func() Value { return new(SessionRecord) },
 	"settle":            func() Value { return new(Settle) },
 	"settlement":        func() Value { return new(Settlement) },
+	"sign_in":           func() Value { return new(SignIn) },
+	"sign_in_order":     func() Value { return new(SignInOrder) },
 	"signature":         func() Value { return new(Signature) },
 	"signed":            func() Value { return new(Signed) },
 	"slashed":           func() Value { return new(Slashed) },

@@ -5,18 +5,19 @@ OpenAPI, the page /docs, the GraphQL schema and the types of the SDKs are all ma
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import Iterable
 from functools import cache
 from types import NoneType
-from typing import Any, get_args, get_origin
+from typing import Any
 
 import msgspec
 
 from quorate.doors import problems
-from quorate.doors.forms import BODY, Parameters, is_value
+from quorate.doors.forms import BODY, JobChanges, Parameters, is_value
 from quorate.doors.verbs import VERBS, Verb
 from quorate.model.codec import Value
 from quorate.model.schema import Describer
+from quorate.model.views import JobView
 
 PLAIN_BODIES = {bytes: "bytes", str: "text", bool: "status"}
 
@@ -69,6 +70,6 @@ def _body(kind: Any, describer: Describer) -> dict[str, Any] | None:
         return None
     if kind in PLAIN_BODIES:
         return {"as": PLAIN_BODIES[kind]}
-    if get_origin(kind) is AsyncIterator:
-        return {"as": "events", "of": describer.form(get_args(kind)[0])["of"]}
+    if kind == JobChanges:
+        return {"as": "events", "of": describer.form(JobView)}
     return {"as": "value" if is_value(kind) else "json", "of": describer.form(kind)}

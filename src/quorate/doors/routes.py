@@ -7,20 +7,19 @@ and /docs.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from functools import cache, partial
 from typing import Any, get_type_hints
 
 import msgspec
 from fastapi import FastAPI, Request, Response
 from fastapi.responses import StreamingResponse
-from fastapi.sse import KEEPALIVE_COMMENT, format_sse_event
 from starlette.exceptions import HTTPException
 from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from quorate.crypto.digests import digest
 from quorate.doors import openapi, problems
+from quorate.doors.events import written_events
 from quorate.doors.forms import BODY, EVENTS, JobChanges, Parameters, form_of
 from quorate.doors.verbs import VERBS, Caller, Verb
 from quorate.doors.verbs.table import EVERY_NODE, Desks
@@ -28,7 +27,6 @@ from quorate.errors import InvalidField, QuorateError, TooLarge, UserError, Worl
 from quorate.model.codec import Value
 from quorate.model.dataset import SEALED_CHUNK_BYTES
 from quorate.model.units import AMOUNT_MAX, MIB
-from quorate.model.views import JobView
 
 SMALL_BODY_MAX = MIB
 BODY_MAX: dict[str, int] = {
@@ -66,7 +64,7 @@ async def _answer(verb: Verb[Any, Any], desks: Desks, caller: Caller, request: R
     if verb.gives is bool:
         return Response(status_code=verb.status if answer else 404)
     if verb.gives == JobChanges:
-        events = _events(answer, request.headers.get("last-event-id", ""))
+        events = written_events(answer)
         return StreamingResponse(events, media_type=EVENTS, headers={"Cache-Control": "no-store"})
     form = form_of(verb.gives)
     return Response(form.write(answer), status_code=verb.status, media_type=form.media)
@@ -83,22 +81,6 @@ async def _question(kind: Any, request: Request) -> Any:
         elif (text := request.path_params.get(name) or request.query_params.get(name)) is not None:
             given[name] = _number(text, name) if hint is int else text
     return kind(**given)
-
-
-async def _events(changes: JobChanges, seen: str) -> AsyncIterator[bytes]:
-    """The ids of events are versions, so that a reader can continue where it stopped."""
-    async for view in changes:
-        if view is None:
-            yield KEEPALIVE_COMMENT
-        elif (version := version_of(view)) != seen:
-            seen = version
-            yield format_sse_event(data_str=form_of(JobView).write(view).decode(), event="state", id=version)
-
-
-def version_of(view: JobView) -> str:
-    """A version that changes with the view. It ignores fields that only count time."""
-    steady = msgspec.structs.replace(view, elapsed_ms=0)
-    return digest("job view", msgspec.json.encode(steady)).hex()[:16]
 
 
 class BodyLimit:

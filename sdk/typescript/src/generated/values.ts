@@ -1128,6 +1128,18 @@ export interface JoinRequest {
 }
 
 /**
+ * The secret of an invitation, a sign-in of the key that joins, and the `register` with which this key opens its
+ * account on the ledger.
+ */
+export interface JoinTenant {
+  readonly type: "join_tenant";
+  readonly secret: Uint8Array;
+  readonly proof: SignInOrder;
+  readonly registration: Signed;
+  readonly stamp: Stamp;
+}
+
+/**
  * Ledger event: the authority has admitted `account`. The treasury has lent it `stake_micro`, and given
  * `credits_micro` to its `user`, or else to itself. `number` counts the changes of members, from 1, so that a node
  * notices a gap.
@@ -1345,6 +1357,7 @@ export interface Opening {
 export interface Order {
   readonly job: Signed;
   readonly key: string;
+  readonly name: string;
   readonly kept: Uint8Array;
 }
 
@@ -1884,6 +1897,27 @@ export interface Settlement {
 }
 
 /**
+ * A challenge of one node. It can be answered once, until `expires_ms`.
+ */
+export interface SignIn {
+  readonly type: "sign_in";
+  readonly network: Uint8Array;
+  readonly node: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly expires_ms: bigint;
+}
+
+/**
+ * A challenge with the signature over its digest, in the domain `sign_in`, and the keys that made it.
+ */
+export interface SignInOrder {
+  readonly type: "sign_in_order";
+  readonly sign_in: SignIn;
+  readonly bundle: KeyBundle;
+  readonly signature: Uint8Array;
+}
+
+/**
  * Leaf `index` of the stamp. The salt hides other leaves: without it, somebody could guess a value and confirm the
  * guess by the digest in a path.
  */
@@ -2240,6 +2274,591 @@ export interface SecretSeed {
   readonly check: Uint8Array;
 }
 
+/**
+ * The money of an account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving` comes
+ * in addition to `stake_micro`. `reputation` is of 10,000.
+ */
+export interface AccountView {
+  readonly account: string;
+  readonly name: string;
+  readonly role: string;
+  readonly operator: string;
+  readonly removed: boolean;
+  readonly reputation: number;
+  readonly balance_micro: bigint;
+  readonly stake_micro: bigint;
+  readonly lent_micro: bigint;
+  readonly leaving: ReadonlyArray<LeavingView>;
+}
+
+/**
+ * A backup at `path` on the machine of the node. A restore also needs the files `kept_apart`.
+ */
+export interface BackupView {
+  readonly name: string;
+  readonly path: string;
+  readonly made_ms: bigint;
+  readonly size_bytes: bigint;
+  readonly kept_apart: ReadonlyArray<string>;
+}
+
+/**
+ * Whether the node has a chunk with the right digest.
+ */
+export interface ChunkCheck {
+  readonly is_sound: boolean;
+}
+
+/**
+ * The caller's jobs. `periods` are oldest first and have no gaps; `total` is all of them together. `open` jobs have
+ * not ended, and `need_wraps` of those wait for their client. `escrow_micro` is held for jobs now.
+ */
+export interface Counts {
+  readonly per: "hour" | "minute";
+  readonly periods: ReadonlyArray<PeriodCount>;
+  readonly total: PeriodCount;
+  readonly open: number;
+  readonly need_wraps: number;
+  readonly escrow_micro: bigint;
+}
+
+/**
+ * A node that has left stays a `member` while it or its user has money. `free_micro` can be sent now. `stake_micro` is
+ * their own stake; what is on its way back is free at `due_ms`.
+ */
+export interface DepartureView {
+  readonly member: boolean;
+  readonly free_micro: bigint;
+  readonly stake_micro: bigint;
+  readonly due_ms: bigint;
+}
+
+/**
+ * `clock` is the running phase clock, or `none`. `clock_left_ms` is the time left on it.
+ */
+export interface Explanation {
+  readonly job: string;
+  readonly state: string;
+  readonly stage: string;
+  readonly error: string;
+  readonly detail: string;
+  readonly clock: string;
+  readonly clock_left_ms: bigint;
+  readonly round: number;
+  readonly rounds_max: number;
+  readonly removed: ReadonlyArray<RemovedNode>;
+  readonly members: ReadonlyArray<Member>;
+  readonly notes: ReadonlyArray<NoteView>;
+}
+
+/**
+ * The answer to a probe that holds.
+ */
+export interface Health {
+  readonly status: "alive" | "ready";
+}
+
+/**
+ * A data set that a node keeps for a user.
+ */
+export interface HeldData {
+  readonly digest: string;
+  readonly size_bytes: bigint;
+  readonly missing_chunks: number;
+}
+
+/**
+ * Digests in hexadecimal, for questions and answers about blobs.
+ */
+export interface Ids {
+  readonly digests: ReadonlyArray<string>;
+}
+
+/**
+ * Without an `operator`, the invitation gets a new one. Without a `neighbourhood`, an operator keeps what it has, or
+ * is its own. `role` is provider, requester or validator; without it, a newcomer chooses one of the first two.
+ */
+export interface InvitationOrder {
+  readonly operator: string;
+  readonly neighbourhood: string;
+  readonly role: string;
+  readonly machines: bigint;
+  readonly minutes: bigint;
+}
+
+/**
+ * An invitation without its secret. `used` of its `machines` have joined.
+ */
+export interface InvitationView {
+  readonly id: string;
+  readonly state: "expired" | "open" | "revoked" | "used";
+  readonly roles: ReadonlyArray<string>;
+  readonly operator: string;
+  readonly neighbourhood: string;
+  readonly machines: number;
+  readonly used: number;
+  readonly expires_ms: bigint;
+}
+
+/**
+ * Jobs without their notes, newest first or in the order of the question. `results` are there only if they were asked
+ * for. `next` is the cursor of the next page, or empty at the end.
+ */
+export interface JobList {
+  readonly jobs: ReadonlyArray<JobView>;
+  readonly results: ReadonlyArray<Ready>;
+  readonly next: string;
+}
+
+/**
+ * The view of one job. `state` is one of eight words; `doing` says the same for people, with more detail. In `round`,
+ * `replied` of `replicas` members have committed to their claims or, later, opened them. `elements` is 1 unless the
+ * job is an array. `clock` is the phase clock that runs. `settled`: the job will not change any more. `needs_wraps`:
+ * the node waits for the client to wrap the input key. `outcome` says how the program ended, as the members agreed, in
+ * a word of `quorate.model.trap`. The four fields from `fuel_max` on are the limits of one run of the program.
+ * `agreed` members stand behind the result, and `setbacks` says of each other member of that round what went wrong.
+ * `privacy` names the tier. `private` means that each member reads the sealed input, so a job on shares is not
+ * private: there, any two operators together could read it.
+ */
+export interface JobView {
+  readonly job: string;
+  readonly state: string;
+  readonly outcome: string;
+  readonly doing: string;
+  readonly round: number;
+  readonly rounds_max: number;
+  readonly replied: number;
+  readonly replicas: number;
+  readonly elements: number;
+  readonly elapsed_ms: bigint;
+  readonly submitted_ms: bigint;
+  readonly ended_ms: bigint;
+  readonly clock: string;
+  readonly error: string;
+  readonly detail: string;
+  readonly private: boolean;
+  readonly privacy: string;
+  readonly proof: string;
+  readonly program: string;
+  readonly input_media: string;
+  readonly output_media: string;
+  readonly fuel_max: bigint;
+  readonly run_ms_max: bigint;
+  readonly memory_bytes_max: bigint;
+  readonly output_bytes_max: bigint;
+  readonly price_max_micro: bigint;
+  readonly paid_micro: bigint;
+  readonly settled: boolean;
+  readonly needs_wraps: boolean;
+  readonly agreed: number;
+  readonly setbacks: ReadonlyArray<string>;
+  readonly notes: ReadonlyArray<NoteView>;
+  readonly name: string;
+  readonly requester: string;
+}
+
+/**
+ * Stake that can be slashed until `due_ms`, and is free from then on.
+ */
+export interface LeavingView {
+  readonly amount_micro: bigint;
+  readonly due_ms: bigint;
+}
+
+/**
+ * Who orders the ledger, as one node sees it. `halted` says why it does not go on, or is empty. Only a validator knows
+ * `height`, the last block of its engine.
+ */
+export interface LedgerView {
+  readonly kind: string;
+  readonly era: bigint;
+  readonly validators: ReadonlyArray<ValidatorView>;
+  readonly faults_tolerated: number;
+  readonly tolerance: string;
+  readonly halted: string;
+  readonly height: bigint;
+}
+
+/**
+ * One class of errors, by its name.
+ */
+export interface ListedError {
+  readonly title: string;
+  readonly status: number;
+  readonly exit_code: number;
+}
+
+/**
+ * The bytes of a stream before position `end`, as the member `node` sent them: sealed, if the job is private.
+ */
+export interface LivePart {
+  readonly node: string;
+  readonly stream: "stderr" | "stdout";
+  readonly end: bigint;
+  readonly data: Uint8Array;
+}
+
+/**
+ * What the members of a job tell while they work. Nobody has voted on it.
+ */
+export interface LiveView {
+  readonly agreement: string;
+  readonly ended: boolean;
+  readonly members: ReadonlyArray<MemberPulse>;
+  readonly parts: ReadonlyArray<LivePart>;
+}
+
+/**
+ * One member of a round. `said` is its last message (nothing, ack, started, commit, opening), or the reason why it
+ * lost its place.
+ */
+export interface Member {
+  readonly node: string;
+  readonly round: number;
+  readonly said: string;
+  readonly holds: boolean;
+}
+
+/**
+ * One member of the present round. `stage` is asked, fetching, preparing, running, withholding, done, or silent after
+ * three missing signs of life. `cpu_ms` and `progress` are those of its last pulse.
+ */
+export interface MemberPulse {
+  readonly node: string;
+  readonly stage: string;
+  readonly cpu_ms: bigint;
+  readonly progress: Uint8Array;
+}
+
+/**
+ * A member as one node sees it. Two members that are both behind NAT see each other as `unreachable`. `drained`,
+ * `recovering` and `left` are the member's own word.
+ */
+export interface MemberView {
+  readonly id: string;
+  readonly name: string;
+  readonly role: string;
+  readonly operator: string;
+  readonly neighbourhood: string;
+  readonly state: "drained" | "left" | "reachable" | "recovering" | "removed" | "this node" | "unreachable";
+  readonly joined_ms: bigint;
+}
+
+/**
+ * The network as one node sees it. `lacks` says why the node takes no new work, or is empty. `clocks_off_ms` has the
+ * peers whose clocks differ too much from the node's.
+ */
+export interface NetworkView {
+  readonly network: string;
+  readonly name: string;
+  readonly node: string;
+  readonly sequencer: string;
+  readonly peers: number;
+  readonly standing_offers: number;
+  readonly jobs_open: number;
+  readonly ledger_height: bigint;
+  readonly lacks: string;
+  readonly clocks_off_ms: Readonly<Record<string, bigint>>;
+}
+
+/**
+ * `line` is what a newcomer pastes. It has the secret, which the node does not keep.
+ */
+export interface NewInvitation {
+  readonly id: string;
+  readonly state: "expired" | "open" | "revoked" | "used";
+  readonly roles: ReadonlyArray<string>;
+  readonly operator: string;
+  readonly neighbourhood: string;
+  readonly machines: number;
+  readonly used: number;
+  readonly expires_ms: bigint;
+  readonly line: string;
+}
+
+/**
+ * What a node says about itself. `waits_for` is empty if nothing keeps it from its work. `capabilities` are those of
+ * its own standing offer. A requester's node has `offers` of providers, and still lacks `offers_missing` that the
+ * ledger lists. `removed_founders` are the names from the genesis that are no members any more. `copies` says how far
+ * the bucket has followed, if there is one.
+ */
+export interface NodeView {
+  readonly network: string;
+  readonly node: string;
+  readonly name: string;
+  readonly operator: string;
+  readonly roles: ReadonlyArray<string>;
+  readonly removed: boolean;
+  readonly service: string;
+  readonly waits_for: string;
+  readonly peers: number;
+  readonly jobs_open: number;
+  readonly capabilities: ReadonlyArray<string>;
+  readonly offers: number;
+  readonly offers_missing: number;
+  readonly removed_founders: ReadonlyArray<string>;
+  readonly copies: string;
+}
+
+/**
+ * One line of the job's own history.
+ */
+export interface NoteView {
+  readonly time_ms: bigint;
+  readonly text: string;
+}
+
+/**
+ * One offer of the roster: its prices for a run and for each 10^6 of fuel begun, the least and the most that a run
+ * costs there, and its fee for an attempt.
+ */
+export interface OfferLine {
+  readonly provider: string;
+  readonly operator: string;
+  readonly device_class: string;
+  readonly region: string;
+  readonly base_micro: bigint;
+  readonly per_mega_fuel_micro: bigint;
+  readonly least_micro: bigint;
+  readonly most_micro: bigint;
+  readonly attempt_micro: bigint;
+  readonly memory_bytes_max: bigint;
+  readonly fuel_max: bigint;
+  readonly simulated: ReadonlyArray<string>;
+}
+
+/**
+ * The jobs that were settled in one period, by their end. `voted` of them came to a vote, and in `unanimous` of those
+ * no two votes differed. `median_ms` is the time to a result of the completed ones, to two digits.
+ */
+export interface PeriodCount {
+  readonly start_ms: bigint;
+  readonly jobs: number;
+  readonly completed: number;
+  readonly failed: number;
+  readonly timed_out: number;
+  readonly cancelled: number;
+  readonly rejected: number;
+  readonly voted: number;
+  readonly unanimous: number;
+  readonly median_ms: bigint;
+  readonly paid_micro: bigint;
+}
+
+/**
+ * A provider in one round, or in reserve if `round` is 0. The times say when the node asked it and heard from it.
+ * Equal votes have equal `vote_digest`. `gone` says why it lost its place. `has_key`: it was sent the input key.
+ */
+export interface PlaceView {
+  readonly node: string;
+  readonly name: string;
+  readonly operator: string;
+  readonly region: string;
+  readonly simulated: ReadonlyArray<string>;
+  readonly round: number;
+  readonly asked_ms: bigint;
+  readonly started_ms: bigint;
+  readonly committed_ms: bigint;
+  readonly opened_ms: bigint;
+  readonly vote: "agreed" | "dissented" | "due" | "failed" | "none" | "sealed" | "shown";
+  readonly vote_digest: string;
+  readonly gone: string;
+  readonly has_key: boolean;
+  readonly paid_micro: bigint;
+}
+
+/**
+ * Problem details. `title` is the name of the class. `detail` is the message without field, limit and fix.
+ */
+export interface Problem {
+  readonly type: string;
+  readonly title: string;
+  readonly status: number;
+  readonly detail: string;
+  readonly field: string;
+  readonly limit: string;
+  readonly fix: string;
+  readonly extra: string;
+  readonly retry_after_s: number;
+}
+
+/**
+ * The providers that are members, by name.
+ */
+export interface ProviderList {
+  readonly now_ms: bigint;
+  readonly providers: ReadonlyArray<ProviderView>;
+}
+
+/**
+ * A provider as this node sees it. `why` says why it is not ready, and continues "it ...". `busy` counts only the
+ * caller's jobs. `reputation` is 0 to 10,000. The fields from `region` on are of its newest offer, if there is one.
+ */
+export interface ProviderView {
+  readonly node: string;
+  readonly name: string;
+  readonly operator: string;
+  readonly state: "away" | "no_offer" | "ready" | "silent";
+  readonly why: string;
+  readonly absent_since_ms: bigint;
+  readonly busy: number;
+  readonly reputation: number;
+  readonly region: string;
+  readonly slots: bigint;
+  readonly base_micro: bigint;
+  readonly per_mega_fuel_micro: bigint;
+  readonly attempt_micro: bigint;
+  readonly privacy: ReadonlyArray<string>;
+  readonly capabilities: ReadonlyArray<string>;
+  readonly simulated: ReadonlyArray<string>;
+}
+
+/**
+ * `error` is empty if the job could be matched now. Otherwise amounts and odds are missing, and `needed_micro` may say
+ * which budget would be enough.
+ */
+export interface Quote {
+  readonly error: string;
+  readonly detail: string;
+  readonly needed_micro: bigint;
+  readonly least_micro: bigint;
+  readonly most_micro: bigint;
+  readonly attempts_micro: bigint;
+  readonly bond_micro: bigint;
+  readonly escrow_micro: bigint;
+  readonly budget_micro: bigint;
+  readonly replicas: number;
+  readonly elements: number;
+  readonly needed: number;
+  readonly rounds: number;
+  readonly reserves: number;
+  readonly engine: string;
+  readonly offers: ReadonlyArray<OfferLine>;
+  readonly who_sees: ReadonlyArray<string>;
+  readonly risk: Risk | null;
+  readonly privacy: ReadonlyArray<Setting>;
+  readonly proof: ReadonlyArray<Setting>;
+  readonly sentences: ReadonlyArray<string>;
+  readonly removed: ReadonlyArray<string>;
+  readonly session: SessionQuote | null;
+}
+
+/**
+ * A result that is sent along with the state of its job: the canonical bytes of its `outcome` value, and its first
+ * copy. If the copy is empty, the client has to fetch it.
+ */
+export interface Ready {
+  readonly result: Uint8Array;
+  readonly copy: Uint8Array;
+}
+
+/**
+ * `node` is the name of a member, or at least eight digits of its id. The member knows the secret of its invitation
+ * and could come back with new keys. So that invitation is revoked, except with `keep_invitation`.
+ */
+export interface RemovalOrder {
+  readonly node: string;
+  readonly keep_invitation: boolean;
+}
+
+/**
+ * `revoked` is the id of the invitation that was revoked with the member, if one was.
+ */
+export interface RemovalView {
+  readonly id: string;
+  readonly name: string;
+  readonly revoked: string;
+}
+
+/**
+ * A node that was left out, and the first rule that it failed, in the order of `market.matching.RULES`.
+ */
+export interface RemovedNode {
+  readonly node: string;
+  readonly rule: string;
+  readonly why: string;
+  readonly time_ms: bigint;
+}
+
+/**
+ * The odds in parts per 10^9, if this many operators of the roster collude and all weights are equal.
+ */
+export interface Risk {
+  readonly operators: number;
+  readonly colluders: number;
+  readonly colluders_per_mille: number;
+  readonly wrong_ppb: number;
+  readonly stall_ppb: number;
+  readonly sentence: string;
+}
+
+/**
+ * `service` is serving, drained, recovering or left. `jobs_open` also counts jobs that hold the node in reserve.
+ */
+export interface ServiceView {
+  readonly service: string;
+  readonly jobs_open: number;
+}
+
+/**
+ * What members that compute together exchange: each sends `sent_bytes` in `rounds`. The client sends `upload_bytes`.
+ * `odds_ppb` are the odds, in 10^9, that enough colluders are drawn to read the data; `sentence` says so.
+ */
+export interface SessionQuote {
+  readonly rounds: number;
+  readonly sent_bytes: bigint;
+  readonly upload_bytes: bigint;
+  readonly odds_ppb: number;
+  readonly sentence: string;
+}
+
+/**
+ * One privacy tier or proof method. `state` is `chosen`, `available` or `not built`.
+ */
+export interface Setting {
+  readonly name: string;
+  readonly state: string;
+  readonly meaning: string;
+}
+
+/**
+ * One of the seven steps of a job. `detail` says what came of it, in a few words.
+ */
+export interface StepView {
+  readonly name: "distribute" | "execute" | "match" | "return" | "settle" | "submit" | "verify";
+  readonly state: "done" | "failed" | "skipped" | "to_come" | "under_way";
+  readonly began_ms: bigint;
+  readonly ended_ms: bigint;
+  readonly detail: string;
+}
+
+/**
+ * All about one job. Its history is in `job.notes`. `needed` votes must be equal. `deadline_ms` is when the running
+ * clock ends. `trace` is the id of its trace on every node.
+ */
+export interface Timeline {
+  readonly job: JobView;
+  readonly now_ms: bigint;
+  readonly deadline_ms: bigint;
+  readonly trace: string;
+  readonly needed: number;
+  readonly steps: ReadonlyArray<StepView>;
+  readonly places: ReadonlyArray<PlaceView>;
+  readonly escrow_micro: bigint;
+  readonly refunded_micro: bigint;
+}
+
+/**
+ * A validator. Without a seat its `power` is 0. `reached` says whether this node has a connection to it.
+ */
+export interface ValidatorView {
+  readonly id: string;
+  readonly name: string;
+  readonly operator: string;
+  readonly power: bigint;
+  readonly reached: boolean;
+}
+
 /** The values that stand alone, by their nouns. */
 export interface Nouns {
   accepted: Accepted;
@@ -2313,6 +2932,7 @@ export interface Nouns {
   job_keys: JobKeyFile;
   job_secrets: JobSecrets;
   join_request: JoinRequest;
+  join_tenant: JoinTenant;
   joined: Joined;
   key_bundle: KeyBundle;
   log: Log;
@@ -2350,6 +2970,8 @@ export interface Nouns {
   session_record: SessionRecord;
   settle: Settle;
   settlement: Settlement;
+  sign_in: SignIn;
+  sign_in_order: SignInOrder;
   signature: Signature;
   signed: Signed;
   slashed: Slashed;
@@ -2376,4 +2998,209 @@ export interface Nouns {
 
 /** What each verb of a door takes and gives. */
 export interface Verbs {
+  /**
+   * Answers while the process works. A node whose loop or disk fails ends itself.
+   */
+  health: { takes: {  }; gives: Health };
+  /**
+   * The metrics of this process, for Prometheus. They name no job, person or tenant.
+   */
+  metrics: { takes: {  }; gives: string };
+  /**
+   * Answers with 503 while the node takes no work.
+   */
+  readiness: { takes: {  }; gives: Health };
+  /**
+   * The credits and the stake of an account. The ledger shows them to every member.
+   */
+  account: { takes: { account: string }; gives: AccountView };
+  /**
+   * The backups that `back_up` has written, newest first.
+   */
+  backups: { takes: {  }; gives: ReadonlyArray<BackupView> };
+  /**
+   * Writes a backup on the machine of the node. It has the node's keys, so no door hands it out.
+   */
+  back_up: { takes: {  }; gives: BackupView };
+  /**
+   * Unpacks and checks a backup as a restore would, and changes nothing. A restore needs a stopped node.
+   */
+  check_backup: { takes: { name: string }; gives: BackupView };
+  /**
+   * Which of these blobs the caller has to send. A tenant also has to send those that only others have sent.
+   */
+  missing_blobs: { takes: { body: Ids }; gives: Ids };
+  /**
+   * The bytes with this digest. A tenant gets what it has sent, and what its results and contracts have named.
+   */
+  get_blob: { takes: { digest: string }; gives: Uint8Array };
+  /**
+   * Whether the bytes with this digest are here.
+   */
+  has_blob: { takes: { digest: string }; gives: boolean };
+  /**
+   * Stores bytes under their digest. They are on disk when the answer comes.
+   */
+  put_blob: { takes: { digest: string; body: Uint8Array }; gives: void };
+  /**
+   * Deploys a signed contract. The answer comes when the ledger has it.
+   */
+  deploy: { takes: { body: DeployOrder }; gives: ContractHead };
+  /**
+   * The head of a contract.
+   */
+  contract: { takes: { body: AskContract }; gives: ContractHead };
+  /**
+   * How many jobs were settled in each minute or hour, how long they took, and what they cost.
+   */
+  counts: { takes: { per?: "hour" | "minute"; last?: number }; gives: Counts };
+  /**
+   * The data sets that the node keeps, and how many chunks each lacks.
+   */
+  held_data: { takes: {  }; gives: ReadonlyArray<HeldData> };
+  /**
+   * Announces a data set, which the node then keeps for the caller. Refused if there is no room for it.
+   */
+  hold_data: { takes: { body: DataOrder }; gives: void };
+  /**
+   * One sealed block of a data set.
+   */
+  get_block: { takes: { digest: string; number: bigint }; gives: Uint8Array };
+  /**
+   * Stores a sealed chunk of an announced set. It is on disk when the answer comes.
+   */
+  put_chunk: { takes: { digest: string; number: bigint; body: Uint8Array }; gives: void };
+  /**
+   * Whether a chunk is here. The node reads it, and removes it if it is damaged.
+   */
+  check_chunk: { takes: { digest: string; number: bigint }; gives: ChunkCheck };
+  /**
+   * Removes the set that the caller has added under this label. Its chunks stay while a job needs them.
+   */
+  release_data: { takes: { label: string }; gives: void };
+  /**
+   * Who was drawn for private jobs, with the evidence.
+   */
+  draws: { takes: { body: JobIds }; gives: Draws };
+  /**
+   * The newest state of each job that changes, without end. It can be resumed for 7 days, also after a restart.
+   */
+  changes: { takes: { after?: string }; gives: AsyncIterable<JobView> };
+  /**
+   * The genesis, whose digest is the network id.
+   */
+  genesis: { takes: {  }; gives: Genesis };
+  /**
+   * The invitations, in the order in which they expire. Each stays for at least 30 days after that.
+   */
+  invitations: { takes: {  }; gives: ReadonlyArray<InvitationView> };
+  /**
+   * Makes an invitation. Only this answer has its secret.
+   */
+  invite: { takes: { body: InvitationOrder }; gives: NewInvitation };
+  /**
+   * Lets nobody else join with an invitation. Those who have joined stay.
+   */
+  revoke_invitation: { takes: { invitation: string }; gives: InvitationView };
+  /**
+   * Jobs, newest first. A page of a long search may be short: go on while it has a `next`.
+   */
+  listing: { takes: { limit?: number; state?: string; text?: string; since_ms?: bigint; cursor?: string }; gives: JobList };
+  /**
+   * Submits sealed and signed jobs: all or none. The same submission again gets the same jobs.
+   */
+  submit: { takes: { body: Submission }; gives: Accepted };
+  /**
+   * The state of one job.
+   */
+  status: { takes: { job: string }; gives: JobView };
+  /**
+   * Cancels a job. The answer comes when its program no longer runs anywhere.
+   */
+  cancel: { takes: { job: string }; gives: JobView };
+  /**
+   * The state of a job at each change, until the job is settled.
+   */
+  events: { takes: { job: string; after?: string }; gives: AsyncIterable<JobView> };
+  /**
+   * Why a job is in its present state: which rule left which node out, who was asked, and which clock runs.
+   */
+  explain: { takes: { job: string }; gives: Explanation };
+  /**
+   * What each member is doing, and the live log. For a private job, progress and log are sealed.
+   */
+  live: { takes: { job: string; stdout?: bigint; stderr?: bigint }; gives: LiveView };
+  /**
+   * The receipt, which verifies offline.
+   */
+  receipt: { takes: { job: string }; gives: Receipt };
+  /**
+   * How the job ended, and the sealed copies of its result by digest.
+   */
+  result: { takes: { job: string }; gives: Outcome };
+  /**
+   * The sealed keys of a job. The node cannot open them.
+   */
+  job_secrets: { takes: { job: string }; gives: JobSecrets };
+  /**
+   * The steps of a job with their times, who ran it, how they voted, and what they were paid.
+   */
+  timeline: { takes: { job: string }; gives: Timeline };
+  /**
+   * Who orders the ledger, and whether it goes on.
+   */
+  ledger_state: { takes: {  }; gives: LedgerView };
+  /**
+   * The members that this node knows, with those that were removed.
+   */
+  members: { takes: {  }; gives: ReadonlyArray<MemberView> };
+  /**
+   * Sends credits, adds stake or takes stake. The answer comes when the ledger has done it. The same order again moves
+   * nothing.
+   */
+  move: { takes: { body: MoneyOrder }; gives: AccountView };
+  /**
+   * What this node knows of its network.
+   */
+  network: { takes: {  }; gives: NetworkView };
+  /**
+   * Who this node is, and whether it does its work.
+   */
+  node_state: { takes: {  }; gives: NodeView };
+  /**
+   * Withdraws the node's offers and refuses new jobs, also after a restart. Jobs under way go on.
+   */
+  drain: { takes: {  }; gives: ServiceView };
+  /**
+   * Drains a node without jobs, and puts its stake on its way back. Ends its membership if it has no money.
+   */
+  leave: { takes: {  }; gives: DepartureView };
+  /**
+   * Lets a node take jobs again that was drained, or has left and is still a member.
+   */
+  resume: { takes: {  }; gives: ServiceView };
+  /**
+   * Every error with its HTTP status and exit code.
+   */
+  problems: { takes: {  }; gives: ReadonlyArray<ListedError> };
+  /**
+   * The providers, with their states and prices.
+   */
+  providers: { takes: {  }; gives: ProviderList };
+  /**
+   * The price, who sees what, and the odds, before anything is spent.
+   */
+  quote: { takes: { body: QuoteRequest }; gives: Quote };
+  /**
+   * Removes a member for ever. Every node cuts it off, and it gets no further certificate.
+   */
+  remove_member: { takes: { body: RemovalOrder }; gives: RemovalView };
+  /**
+   * Waits until all these jobs have ended, or are settled if asked, or the time is up.
+   */
+  wait: { takes: { body: Await }; gives: JobList };
+  /**
+   * Gives the node the input keys, wrapped for the members that were drawn.
+   */
+  wrap: { takes: { body: Wraps }; gives: void };
 }
