@@ -50,6 +50,7 @@
     │   ├── NotAllowed            the caller lacks the scope
     │   ├── UnknownAccess         no such tenant, person or token here
     │   ├── QuotaReached  TooFast the tenant or the caller has used too much; `retry_after_s` says how long to wait
+    │   ├── TooSlow               the head or the body of a request did not arrive in time
     │   └── PolicyRefused         a policy forbids it (suite, ledger trust, simulated part)
     ├── PeerError             another party broke a rule; `evidence` holds the bytes that show it
     │   ├── MalformedBytes        not the one canonical form, over size, wrong version, unknown field
@@ -318,6 +319,10 @@ class UnknownAccess(UserError):
 
 
 class QuotaReached(UserError):
+    pass
+
+
+class TooSlow(UserError):
     pass
 
 

@@ -224,14 +224,14 @@ class Downloads(Protocol):
 
     `received` is the offset of the next piece. `append` adds a piece that starts at this offset and ignores others; it
     returns the new offset. `finish` stores the blob if its digest is right. If not, it discards the blob and returns
-    False.
+    False. It needs `name` if the pieces were appended under another name than the digest.
     """
 
     def received(self, digest: Digest) -> int: ...
 
     async def append(self, digest: Digest, offset: int, data: bytes) -> int: ...
 
-    async def finish(self, digest: Digest) -> bool: ...
+    async def finish(self, digest: Digest, name: Digest | None = None) -> bool: ...
 
     async def discard(self, digest: Digest) -> None: ...
 

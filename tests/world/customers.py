@@ -13,6 +13,7 @@ from random import Random
 from types import SimpleNamespace
 from unittest.mock import patch
 
+from starlette.types import ASGIApp, Message
 from tests.world.clock import VirtualTime
 from tests.world.computers import Computer
 
@@ -36,14 +37,14 @@ class InnerDoor(Courier):
         super().__init__(Path("door.sock"))
         self._computer = computer
         self._caller = caller
-        self._app: tuple[object, routes.ASGIApp] = (None, routes.app)  # type: ignore[assignment]
+        self._app: tuple[object, ASGIApp] = (None, None)  # type: ignore[assignment]
 
     async def _answer(self, method: str, path: str, body: bytes | None, patience_s: float) -> HttpAnswer:
         life = self._computer.life
         if life.over:
             raise Broken("nobody is there")
         if self._app[0] is not self._computer.desks:
-            self._app = (self._computer.desks, routes.app(self._computer.desks, self._caller))
+            self._app = (self._computer.desks, routes.Door(self._computer.desks).at_socket)
         asked = life.begin(_ask(self._app[1], method, path, body or b""))
         done, _ = await asyncio.wait([asked], timeout=patience_s)
         if not done:
@@ -54,7 +55,7 @@ class InnerDoor(Courier):
         return asked.result()
 
 
-async def _ask(app: routes.ASGIApp, method: str, target: str, body: bytes) -> HttpAnswer:
+async def _ask(app: ASGIApp, method: str, target: str, body: bytes) -> HttpAnswer:
     path, _, query = target.partition("?")
     scope = {
         "type": "http",
@@ -75,7 +76,7 @@ async def _ask(app: routes.ASGIApp, method: str, target: str, body: bytes) -> Ht
         """After the body, the connection stays open and silent."""
         return unread.pop() if unread else await asyncio.Future()
 
-    async def send(message: routes.Message) -> None:
+    async def send(message: Message) -> None:
         nonlocal status
         status = message.get("status", status)
         pieces.append(message.get("body", b""))

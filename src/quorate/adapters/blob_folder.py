@@ -2,7 +2,7 @@
 
 ab/cdef...     a blob, under the first two hex characters of its digest
 staging/       blobs being written; emptied when the folder is opened
-partial/       downloads, named by the digest they should have when they are whole
+partial/       downloads, named by the digest they should have when they are whole; uploads, by random names
 lock           held by the process that has the folder open
 """
 
@@ -144,8 +144,8 @@ class BlobFolder:
             os.close(descriptor)
         return offset + len(data)
 
-    def finish(self, digest: Digest) -> bool:
-        whole = self._partial / digest.hex()
+    def finish(self, digest: Digest, name: Digest) -> bool:
+        whole = self._partial / name.hex()
         if not _matches(whole, digest):
             whole.unlink(missing_ok=True)
             return False

@@ -125,10 +125,10 @@ class MemoryBlobs:
             self._partial.setdefault(digest, bytearray()).extend(data)
         return self.received(digest)
 
-    async def finish(self, digest: Digest) -> bool:
+    async def finish(self, digest: Digest, name: Digest | None = None) -> bool:
         check_digest(digest)
         self._refuse_closed()
-        data = bytes(self._partial.pop(digest, b""))
+        data = bytes(self._partial.pop(name or digest, b""))
         if blob_digest(data) != digest:
             return False
         self._blobs[digest] = data
@@ -252,11 +252,11 @@ class FileBlobs:
         check_size(offset + len(data), self._bytes_max)
         return int(await self._writer.submit(lambda: self._files.append(digest, offset, data), len(data)))
 
-    async def finish(self, digest: Digest) -> bool:
+    async def finish(self, digest: Digest, name: Digest | None = None) -> bool:
         """Turns a complete download into a stored blob and returns True. If its digest is wrong, discards it and
         returns False."""
         check_digest(digest)
-        return bool(await self._writer.submit(lambda: self._files.finish(digest), 0))
+        return bool(await self._writer.submit(lambda: self._files.finish(digest, name or digest), 0))
 
     async def discard(self, digest: Digest) -> None:
         check_digest(digest)

@@ -12,6 +12,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
+from quorate.cli.door_options import DoorOptions, door_json, say_door
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.doors.problems import exit_code
@@ -41,7 +42,7 @@ REPUTATION_MAX = 10_000
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class KeptOptions:
+class KeptOptions(DoorOptions):
     """The options of `up` that later starts remember."""
 
     keep: int | None = None
@@ -108,14 +109,14 @@ def up(
         founding = founding._replace(operators=_operators(kept.operators, nodes or localnet.NODES))
     if kept.containers:
         require_containers()
-    home, switches = home_folder(), Switches(keep_days=kept.keep, containers=kept.containers)
+    home, switches = home_folder(), Switches(keep_days=kept.keep, containers=kept.containers, door=kept.tcp_door())
     foreground.on_interruption("interrupted; the processes that were started are stopped again")
     began = time.monotonic()
     net = localnet.up(home, nodes, progress=render.note, founding=founding, switches=switches)
     took_ms = 1000 * (time.monotonic() - began)
     if output.json:
         processes = [plain_process(item) for item in control.status(home)]
-        where = {"network": net.network.hex(), "home": str(home), "door": str(net.door)}
+        where = {"network": net.network.hex(), "home": str(home), "door": str(net.door), **door_json(home)}
         render.say_json({**where, "processes": processes})
         return 0
     _say_up(net, home, took_ms, nodes, founding)
@@ -150,6 +151,7 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
         f"{since}: {render.plural(providers, 'provider')}, a sequencer and your node, "
         f"{render.plural(len(net.processes), 'process')}"
     )
+    say_door(home)
     if kept := _kept_rules(load_genesis(home), founding):
         render.note(f"the network exists already and keeps its {kept}")
     if set(founding.operators) - {account.operator for account in load_genesis(home).accounts}:
@@ -235,6 +237,7 @@ def status(*, output: OutputOptions = PLAIN) -> int:
     else:
         for line in (*_lines(home, seen), *map(_warm_line, warm)):
             render.say(line)
+        say_door(home)
         rows = [(*process_row(item), ids.get(item.name, "")[:8]) for item in processes]
         render.say_table(("process", "role", "state", "pid", "port", "memory", "node"), rows)
         for line in endings(processes):
@@ -345,7 +348,7 @@ def process_row(process: ProcessStatus) -> tuple[object, ...]:
 
 
 def _overview(home: Path, seen: dict[str, Any]) -> dict[str, Any]:
-    return {"home": str(home), "door": str(home / DOOR), "answers": bool(seen), **seen}
+    return {"home": str(home), "door": str(home / DOOR), "answers": bool(seen), **seen, **door_json(home)}
 
 
 def _lines(home: Path, seen: dict[str, Any]) -> list[str]:

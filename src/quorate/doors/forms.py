@@ -30,6 +30,8 @@ BYTES = "application/octet-stream"
 TEXT = "text/plain"
 EVENTS = "text/event-stream"
 BODY = "body"
+PRIVATE = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff"}
+"""The headers of every answer. A browser must not take the output of a guest for a page."""
 
 JobChanges: TypeAlias = AsyncGenerator[JobChange, None]
 
@@ -37,6 +39,16 @@ JobChanges: TypeAlias = AsyncGenerator[JobChange, None]
 class Parameters(msgspec.Struct, frozen=True):
     """Base of a question that is no document. A field is a part of the path if the path names it, and else a part of
     the query, where it needs a default. A field named `body` has the bytes of the body."""
+
+
+class Upload(msgspec.Struct, frozen=True):
+    """A large body that is still arriving. `pieces` can be read once, and yields `size` bytes or raises."""
+
+    size: int
+    pieces: AsyncIterator[bytes]
+
+    def __len__(self) -> int:
+        return self.size
 
 
 class BodyForm(NamedTuple):

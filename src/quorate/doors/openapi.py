@@ -7,7 +7,7 @@ from http import HTTPStatus
 from typing import Any
 
 from quorate.access.caller import Scope
-from quorate.doors import problems
+from quorate.doors import problems, repeats
 from quorate.doors.description import door_description
 from quorate.doors.forms import BYTES, CBOR, EVENTS, JSON, TEXT
 from quorate.model.json_form import is_wide
@@ -26,6 +26,14 @@ LAST_EVENT = {
     "in": "header",
     "description": "The id of the last event that you have read. The stream goes on after it.",
     "schema": {"type": "string"},
+}
+CHANGING = ("POST", "DELETE")
+"""The methods that a second request could apply a second time. What PUT stores is named by its digest."""
+IDEMPOTENCY_KEY = {
+    "name": repeats.HEADER,
+    "in": "header",
+    "description": f"The same request with this key gets the first answer, for {repeats.KEPT_S} s or until a restart.",
+    "schema": {"type": "string", "pattern": repeats.KEY.pattern},
 }
 BINARY = {"type": "string", "format": "binary"}
 DECIMAL = {"type": "string", "format": "int64", "pattern": "^(0|[1-9][0-9]{0,18})$"}
@@ -62,6 +70,8 @@ def _operation(name: str, verb: dict[str, Any], refusals: list[str]) -> dict[str
     parameters = [_parameter(*item) for item in verb["parameters"].items()]
     if gives and gives["as"] == "events":
         parameters.append(LAST_EVENT)
+    if verb["method"] in CHANGING and verb["scope"] != Scope.PUBLIC:
+        parameters.append(IDEMPOTENCY_KEY)
     responses: dict[str, Any] = {str(verb["status"]): {"description": "Done."}}
     if gives and gives["as"] == "status":
         responses |= {status: {"description": "No." if status == "404" else "Refused."} for status in refusals}

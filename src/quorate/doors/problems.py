@@ -95,6 +95,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.UnknownAccess: ErrorCodes(104, 404),
     errors.JobsUnderWay: ErrorCodes(110, 409),
     errors.BadBackup: ErrorCodes(111, 422),
+    errors.TooSlow: ErrorCodes(112, 408),
     errors.BadPlan: ErrorCodes(106, 422),
     errors.CouldOverflow: ErrorCodes(107, 422),
     errors.SecretInPython: ErrorCodes(108, 422),

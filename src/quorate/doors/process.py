@@ -37,7 +37,7 @@ async def serve(config: NodeConfig) -> int:
     gc.set_threshold(50_000, 20, 20)
     await start(config, node)
     desks = {**desks_of(node), **({BACKUPS: BackupShelf(config)} if config.name == "node" else {})}
-    door = asyncio.ensure_future(rest.serve(desks, config.folder / "door.sock"))
+    door = asyncio.ensure_future(rest.serve(desks, config.folder / "door.sock", config.door))
     waits = [asyncio.ensure_future(stop.wait()), asyncio.ensure_future(node.failed()), door]
     done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
     asked = waits[0] in done

@@ -1,4 +1,4 @@
-"""Serves the HTTP door on a Unix socket that only its owner can open. `routes` has the answers.
+"""Serves the HTTP door on a Unix socket that only its owner can open, and on TCP if asked. `routes` has the answers.
 
 The socket has mode 0600 from its first moment. A socket of a dead process is replaced; a socket that answers is not.
 The node handles signals itself. Cancel `serve` to stop the server: open questions then have one second to finish.
@@ -10,32 +10,61 @@ import asyncio
 import importlib
 import os
 import socket
+from contextlib import ExitStack
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from quorate.doors.verbs.table import Desks
+from quorate.adapters.files import replace_file
+from quorate.doors.verbs.table import ACCESS, Desks
 from quorate.errors import NetworkRunning, WorldError
-from quorate.node.config import check_socket_path
+from quorate.model.access import DoorAddress
+from quorate.node.config import DOOR_URL, TcpDoor, check_socket_path, door_url
+
+if TYPE_CHECKING:
+    from quorate.node.tcp_door import OpenDoor
 
 OTHERS = 0o177
 
 
-async def serve(desks: Desks, socket_path: Path) -> None:
-    """Serves on `socket_path` until it is cancelled. Removes the socket at the end.
+async def serve(desks: Desks, socket_path: Path, tcp: TcpDoor | None = None) -> None:
+    """Serves until it is cancelled. Removes the socket at the end.
 
-    Raises PathTooLong, NetworkRunning if another process answers there, or WorldError.
+    Raises PathTooLong, NetworkRunning if another process answers there, WorldError, or the errors of `open_tcp_door`.
     """
-    listener = _listen(socket_path)
-    try:
-        if "requester" not in desks:
+    with ExitStack() as held:
+        listener = held.enter_context(_listen(socket_path))
+        held.callback(socket_path.unlink, missing_ok=True)
+        opened = _open_tcp(desks, socket_path.parent, tcp, held)
+        if "requester" not in desks and not opened:
             # Most other doors are never opened, and the HTTP stack costs time and memory. The node works on meanwhile.
             await _first_caller(listener)
-            await asyncio.to_thread(importlib.import_module, "quorate.doors.uvicorn_server")
+            for name in ("routes", "uvicorn_server"):
+                await asyncio.to_thread(importlib.import_module, f"quorate.doors.{name}")
+        from quorate.doors.routes import Door
+        from quorate.doors.sites import LOOPBACK, SameSite
         from quorate.doors.uvicorn_server import answer_on
 
-        await answer_on(listener, desks)
-    finally:
-        listener.close()
-        socket_path.unlink(missing_ok=True)
+        door = Door(desks)
+        async with asyncio.TaskGroup() as doors:
+            doors.create_task(answer_on(listener, door.at_socket))
+            if tcp and opened:
+                hosts = None if opened.tls else (opened.endpoint.host, *LOOPBACK)
+                doors.create_task(answer_on(opened.listener, SameSite(door.over_tcp, hosts, tcp.origins), opened.tls))
+
+
+def _open_tcp(desks: Desks, folder: Path, tcp: TcpDoor | None, held: ExitStack) -> OpenDoor | None:
+    """Also tells invitations and commands where that door is."""
+    if not (tcp and tcp.address):
+        (folder / DOOR_URL).unlink(missing_ok=True)
+        return None
+    from quorate.node.tcp_door import open_tcp_door
+
+    opened = open_tcp_door(tcp, before := door_url(folder))
+    held.enter_context(opened.listener)
+    if opened.url != before:  # a node must start on a full disk too
+        replace_file(folder / DOOR_URL, f"{opened.url}\n".encode())
+    desks[ACCESS].address = DoorAddress(opened.url, authority=opened.authority)
+    return opened
 
 
 async def _first_caller(listener: socket.socket) -> None:

@@ -1,150 +1,226 @@
-"""The routes of the HTTP door: one for each verb of `verbs`. A route reads the question, calls the verb and writes its
-answer, in the forms of `forms`.
+"""The routes of the HTTP door: one for each verb of `verbs`, and /openapi.json, /docs and /graphql.
 
-Errors are sent as problem details. The size of a body is limited before it is read. The description is at /openapi.json
-and /docs.
+A route finds out who calls and whether they may. Only then does it read the question, call the verb and write its
+answer, in the forms of `forms`. Errors are sent as problem details.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import asyncio
+import importlib
+import logging
+import re
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack, nullcontext
 from functools import cache, partial
-from typing import Any, get_type_hints
+from http import HTTPStatus
+from typing import Any, TypeAlias
+from urllib.parse import unquote_to_bytes
 
 import msgspec
-from fastapi import FastAPI, Request, Response
-from fastapi.responses import StreamingResponse
-from starlette.exceptions import HTTPException
-from starlette.routing import Route
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+from starlette.routing import compile_path
+from starlette.types import Receive, Scope, Send
 
-from quorate.doors import openapi, problems
-from quorate.doors.events import written_events
-from quorate.doors.forms import BODY, EVENTS, JobChanges, Parameters, form_of
-from quorate.doors.verbs import VERBS, Caller, Verb
-from quorate.doors.verbs.table import EVERY_NODE, Desks
-from quorate.errors import InvalidField, QuorateError, TooLarge, UserError, WorldError
+from quorate.access import caller as access
+from quorate.crypto.digests import digest
+from quorate.doors import bodies, manual, openapi, repeats
+from quorate.doors.description import parameters_of
+from quorate.doors.events import EventStream, written_events
+from quorate.doors.forms import BODY, CBOR, JSON, PRIVATE, JobChanges, Parameters, Upload, form_of, is_value
+from quorate.doors.parameters import read_parameters
+from quorate.doors.refusals import refusal
+from quorate.doors.verbs import VERBS, Caller, Verb, put_blob
+from quorate.doors.verbs.table import ACCESS, EVERY_NODE, Desks
+from quorate.errors import InvalidField, MissingExtra, NotSignedIn, QuorateError, UserError
 from quorate.model.codec import Value
 from quorate.model.dataset import SEALED_CHUNK_BYTES
-from quorate.model.units import AMOUNT_MAX, MIB
+from quorate.model.units import MIB
+
+log = logging.getLogger("quorate.node")
 
 SMALL_BODY_MAX = MIB
-BODY_MAX: dict[str, int] = {
-    verb.path: verb.takes.size_max
-    for verb in VERBS
-    if issubclass(verb.takes, Value) and verb.takes.size_max > Value.size_max
-}
-"""The paths that take more than a small body, because their values ask for more than the usual room."""
 BODIES_BYTES_MAX = 256 * MIB
-_fields: Callable[[type], dict[str, Any]] = cache(get_type_hints)
+UPLOADS_BYTES_MAX = 4_096 * MIB
+BLOBS_READ_AT_ONCE = 4
+_CREDENTIAL = re.compile(rb"q[ts]1_")
+
+Handler: TypeAlias = Callable[[Request, Caller, ExitStack], Awaitable[Response]]
+"""What a handler puts on the stack is held until its answer is sent."""
 
 
-class _Door(FastAPI):
-    def openapi(self) -> dict[str, Any]:
-        return openapi.document()
+class Door:
+    """The ASGI applications of a node: `at_socket`, where a caller without a token is the owner, and `over_tcp`."""
 
+    def __init__(self, desks: Desks) -> None:
+        self._desks = desks
+        self._blob_bytes_max: int = desks[EVERY_NODE].genesis.caps.blob_bytes
+        self._questions = bodies.Room(BODIES_BYTES_MAX, "body")
+        self._answers = bodies.Room(max(BODIES_BYTES_MAX, 2 * self._blob_bytes_max), "answers")
+        self._uploads = bodies.Room(UPLOADS_BYTES_MAX, "uploads")
+        self._reading = asyncio.Semaphore(BLOBS_READ_AT_ONCE)
+        self._repeats = repeats.Repeats()
+        self._queries: Any = None
+        paths: dict[str, dict[str, Handler]] = {
+            "/openapi.json": {"GET": partial(self._page, _api_document)},
+            "/docs": {"GET": partial(self._page, manual.page)},
+            "/graphql": {"POST": self._graphql},
+        }
+        for verb in VERBS:
+            paths.setdefault(verb.path, {})[verb.method] = partial(self._verb, verb)
+        self._fixed = {path: methods for path, methods in paths.items() if "{" not in path}
+        self._patterns = [(compile_path(path)[0], methods) for path, methods in paths.items() if "{" in path]
 
-def app(desks: Desks, caller: Caller) -> FastAPI:
-    """The door of a node, as an ASGI application. Everybody who reaches it is `caller`."""
-    # FastAPI would write refused bodies to a telemetry log where one is set up.
-    door = _Door(title="Quorate", telemetry={"logs": False})
-    for verb in VERBS:
-        route = Route(verb.path, partial(_answer, verb, desks, caller), name=verb.name)
-        route.methods = {verb.method}  # Starlette would add HEAD to GET, but HEAD may be another verb
-        door.router.routes.append(route)
-    door.add_exception_handler(HTTPException, _unknown_path)
-    door.add_exception_handler(QuorateError, _refused)
-    door.add_exception_handler(Exception, _refused)
-    door.add_middleware(BodyLimit, blob_bytes_max=desks[EVERY_NODE].genesis.caps.blob_bytes)
-    return door
+    async def at_socket(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await self._serve(Request(scope, receive), None, send)
 
+    async def over_tcp(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await self._serve(Request(scope, receive), scope["client"][0] if scope["client"] else "unknown", send)
 
-async def _answer(verb: Verb[Any, Any], desks: Desks, caller: Caller, request: Request) -> Response:
-    answer = await verb.call(desks, caller, await _question(verb.takes, request))
-    if verb.gives is bool:
-        return Response(status_code=verb.status if answer else 404)
-    if verb.gives == JobChanges:
-        events = written_events(answer)
-        return StreamingResponse(events, media_type=EVENTS, headers={"Cache-Control": "no-store"})
-    form = form_of(verb.gives)
-    return Response(form.write(answer), status_code=verb.status, media_type=form.media)
+    async def _serve(self, request: Request, address: str | None, send: Send) -> None:
+        with ExitStack() as held:
+            try:
+                answer = await self._answer(request, address, held)
+            except ClientDisconnect:
+                return
+            except Exception as error:
+                if not isinstance(error, QuorateError):
+                    log.exception("the door failed")
+                answer = refusal(error)
+            if len(answer.body) > bodies.SENT_BYTES:
+                await bodies.send_paced(answer, send)
+            else:
+                await answer(request.scope, request.receive, send)
 
+    async def _answer(self, request: Request, address: str | None, held: ExitStack) -> Response:
+        path, gate = request.scope["path"], self._desks[ACCESS]
+        if _CREDENTIAL.search(path.encode() + unquote_to_bytes(request.scope["query_string"])):
+            fix = "revoke it, because addresses get into logs; send the next one as `Authorization: Bearer TOKEN`"
+            error = NotSignedIn("holds a token", field="URL", limit="tokens only in a header", fix=fix)
+            raise gate.turn_away(access.stranger(address or "socket"), "", error)
+        methods, request.scope["path_params"] = self._place(path)
+        if request.method not in methods:
+            return _no_route(request.method, path, ", ".join(methods))
+        caller = gate.identify(request.headers.get("authorization", ""), address)
+        if caller.credential and request.method != "GET":
+            self._answers.require_share(caller.space, 0)
+        answer = await methods[request.method](request, caller, held)
+        if len(answer.body) > bodies.SENT_BYTES and caller.credential:
+            # Another method may have changed something by now. Its answer is sent, and the next question has to wait.
+            (self._answers.take if request.method == "GET" else self._answers.note)(
+                caller.space, len(answer.body), held
+            )
+        return answer
 
-async def _question(kind: Any, request: Request) -> Any:
-    if not issubclass(kind, Parameters):
-        form = form_of(kind)
-        return form.read(await request.body()) if form.media else None
-    given: dict[str, Any] = {}
-    for name, hint in _fields(kind).items():
-        if name == BODY:
-            given[BODY] = await request.body()
-        elif (text := request.path_params.get(name) or request.query_params.get(name)) is not None:
-            given[name] = _number(text, name) if hint is int else text
-    return kind(**given)
+    def _place(self, path: str) -> tuple[dict[str, Handler], dict[str, str]]:
+        if path in self._fixed:
+            return self._fixed[path], {}
+        for pattern, methods in self._patterns:
+            if found := pattern.fullmatch(path):
+                return methods, found.groupdict()
+        return {}, {}
 
+    async def _verb(self, verb: Verb[Any, Any], request: Request, caller: Caller, held: ExitStack) -> Response:
+        verb.permit(self._desks, caller)
+        given = _parameters(verb, request)
+        sends_json = request.headers.get("content-type", "").lower().startswith(JSON)
+        accepted = request.headers.get("accept", "").lower()
+        wants_json = CBOR not in accepted and (sends_json or JSON in accepted)
+        body: Any = b""
+        if not issubclass(verb.takes, Parameters):
+            if (form := form_of(verb.takes, sends_json)).media:
+                body = await self._body(request, _body_max(verb, sends_json), caller, held)
+            ask = self._read(verb, caller, form.read, body)
+        elif BODY in verb.takes.__struct_fields__:
+            ask = verb.takes(**given, body=await self._bytes(verb, request, caller, held))
+        else:
+            ask = verb.takes(**given)
+        run = partial(self._run, verb, caller, ask, wants_json)
+        if verb.method not in openapi.CHANGING or (key := request.headers.get(repeats.HEADER)) is None:
+            return await run()
+        if verb.scope is access.Scope.PUBLIC:
+            raise InvalidField(f"{verb.name} takes none", field=repeats.HEADER, fix="leave it out")
+        self._desks[ACCESS].charge(caller, verb.name, 1)
+        asked = digest("request", msgspec.json.encode([verb.name, given, wants_json], order="sorted"), body)
+        return await self._repeats.once(caller, key, asked, run)
 
-class BodyLimit:
-    """Refuses a body above the limit of its path: at once if its length is declared, else as soon as it is too long.
-    All bodies in progress together share one bound, so that slow senders cannot fill the memory."""
-
-    def __init__(self, app: ASGIApp, blob_bytes_max: int) -> None:
-        self._app = app
-        self._blob_bytes_max = blob_bytes_max
-        self._all_max = max(BODIES_BYTES_MAX, 2 * blob_bytes_max)
-        self._all = 0
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] != "http":
-            await self._app(scope, receive, send)
-            return
-        limit, size = self._limit(scope), 0
-        headers = dict(scope["headers"])
-        declared = headers.get(b"content-length", b"0")
-
-        async def limited() -> Message:
-            nonlocal size
-            _refuse_above(limit, int(declared) if declared.isdigit() else 0)
-            message = await receive()
-            part = len(message.get("body", b""))
-            size, self._all = size + part, self._all + part
-            _refuse_above(limit, size)
-            if self._all > self._all_max:
-                raise WorldError(
-                    "too many bodies at once", field="body", limit=f"{self._all_max} bytes", fix="try again"
-                )
-            return message
-
+    def _read(self, verb: Verb[Any, Any], caller: Caller, read: Callable[[bytes], Any], body: bytes) -> Any:
         try:
-            await self._app(scope, limited, send)
-        finally:
-            self._all -= size
+            return read(body)
+        except QuorateError as error:
+            raise self._desks[ACCESS].turn_away(caller, verb.name, error) from None
 
-    def _limit(self, scope: Scope) -> int:
-        if scope["method"] == "PUT":
-            return SEALED_CHUNK_BYTES if scope["path"].startswith("/v1/data/") else self._blob_bytes_max
-        return BODY_MAX.get(scope["path"], SMALL_BODY_MAX)
+    async def _run(self, verb: Verb[Any, Any], caller: Caller, ask: Any, as_json: bool) -> Response:
+        # A blob is in memory before its size is known and counted.
+        async with self._reading if verb.gives is bytes else nullcontext():
+            answer = await verb.call(self._desks, caller, ask)
+        if verb.gives is bool:
+            return Response(status_code=verb.status if answer else HTTPStatus.NOT_FOUND, headers=PRIVATE)
+        if verb.gives == JobChanges:
+            return EventStream(written_events(answer))
+        form = form_of(verb.gives, as_json)
+        return Response(form.write(answer), verb.status, PRIVATE, form.media)
+
+    async def _body(self, request: Request, limit: int, caller: Caller, held: ExitStack) -> bytes:
+        return await bodies.whole_body(request, limit, self._questions, caller.space, held)
+
+    async def _bytes(self, verb: Verb[Any, Any], request: Request, caller: Caller, held: ExitStack) -> bytes | Upload:
+        """A large blob must declare its size, so that the quota is checked before the first byte is stored."""
+        size = bodies.declared_size(request) or 0
+        if verb is not put_blob or size <= SMALL_BODY_MAX:
+            limit = min(SMALL_BODY_MAX, self._blob_bytes_max) if verb is put_blob else SEALED_CHUNK_BYTES
+            return await self._body(request, limit, caller, held)
+        bodies.refuse_above(self._blob_bytes_max, size)
+        self._uploads.take(caller.space, size, held)
+        self._questions.take(caller.space, 2 * bodies.STORED_BYTES, held)
+        return Upload(size, bodies.pieces_of(request))
+
+    async def _page(self, made: Callable[[], Response], request: Request, caller: Caller, held: ExitStack) -> Response:
+        self._desks[ACCESS].charge(caller, "docs", 10)
+        return made()
+
+    async def _graphql(self, request: Request, caller: Caller, held: ExitStack) -> Response:
+        self._desks[ACCESS].charge(caller, "graphql", 5)
+        caller.require(access.Scope.SIGNED_IN, "use GraphQL")
+        if repeats.HEADER in request.headers:
+            raise InvalidField("GraphQL takes none", field=repeats.HEADER, fix="use the verb's own path")
+        if self._queries is None:
+            try:
+                module = await asyncio.to_thread(importlib.import_module, "quorate.doors.graphql.queries")
+            except ImportError:
+                raise MissingExtra("graphql-core", "graphql") from None
+            self._queries = self._queries or module.Queries(self._desks)
+        answer: Response = await self._queries.answer(caller, await self._body(request, SMALL_BODY_MAX, caller, held))
+        return answer
 
 
-def _refuse_above(limit: int, size: int) -> None:
-    if size > limit:
-        raise TooLarge(f"{size} bytes or more", field="body", limit=f"{limit} bytes", fix="send it in parts")
+def _parameters(verb: Verb[Any, Any], request: Request) -> dict[str, Any]:
+    query = request.query_params.multi_items() if request.scope["query_string"] else []
+    if verb.gives == JobChanges and "after" in parameters_of(verb) and (seen := request.headers.get("last-event-id")):
+        # A browser comes back with its first address, so the header is newer.
+        query = [*(pair for pair in query if pair[0] != "after"), ("after", seen)]
+    return read_parameters(verb, [*request.path_params.items(), *query])
 
 
-def _number(text: str, field: str) -> int:
-    if not text.isascii() or not text.isdigit() or len(text) > len(str(AMOUNT_MAX)):
-        raise InvalidField(repr(text[:20]), field=field, limit="a whole number")
-    return int(text)
+def _body_max(verb: Verb[Any, Any], as_json: bool) -> int:
+    """A value that asks for more than the usual room gets it. In JSON, its bytes take twice as much."""
+    if verb.scope is access.Scope.PUBLIC:
+        return bodies.FREE_BYTES
+    if is_value(verb.takes) and verb.takes.size_max > Value.size_max:
+        return int(verb.takes.size_max) * (2 if as_json else 1)
+    return SMALL_BODY_MAX
 
 
-def _problem(problem: problems.Problem) -> Response:
-    return Response(msgspec.json.encode(problem), status_code=problem.status, media_type=problems.MEDIA_TYPE)
+def _no_route(method: str, path: str, allowed: str) -> Response:
+    status = HTTPStatus.METHOD_NOT_ALLOWED if allowed else HTTPStatus.NOT_FOUND
+    said = f"{status.phrase}: {method[:16]} {path[:80]!a}"
+    answer = refusal(UserError(said, field="path", limit=allowed, fix="/docs lists every path"), status.value)
+    if allowed:
+        answer.headers["Allow"] = allowed
+    return answer
 
 
-async def _refused(request: Request, error: Exception) -> Response:
-    return _problem(problems.problem_of(error))
-
-
-async def _unknown_path(request: Request, error: Exception) -> Response:
-    assert isinstance(error, HTTPException)
-    refused = problems.problem_of(UserError(f"{error.detail}: {request.method} {request.url.path[:80]}"))
-    return _problem(msgspec.structs.replace(refused, status=error.status_code))
+@cache
+def _api_document() -> Response:
+    return Response(msgspec.json.encode(openapi.document()), media_type=JSON)

@@ -28,7 +28,7 @@ def in_a_row(first: str, count: int) -> list[Endpoint]:
 def require_free(address: str, fix: str) -> None:
     """Raises PortTaken, or InvalidField if nothing on this machine can listen there."""
     try:
-        _bound(parse_endpoint(address, "listen")).close()
+        bound(parse_endpoint(address, "listen")).close()
     except OSError as fault:
         if fault.errno == errno.EADDRINUSE:
             raise PortTaken(f"{address} is in use", field="listen", fix=f"stop what listens there, or {fix}") from None
@@ -43,11 +43,11 @@ def kept_or_free(host: str, before: Sequence[str]) -> list[str]:
         for place, address in enumerate(before):
             with contextlib.suppress(OSError, InvalidField):
                 port = parse_endpoint(address, "listen").port
-                held.enter_context(_bound(Endpoint(host, port)))
+                held.enter_context(bound(Endpoint(host, port)))
                 ports[place] = port
         try:
             for place in set(range(len(before))) - ports.keys():
-                ports[place] = held.enter_context(_bound(Endpoint(host, 0))).getsockname()[1]
+                ports[place] = held.enter_context(bound(Endpoint(host, 0))).getsockname()[1]
         except OSError as fault:
             raise PortTaken(
                 f"no free port on {host}: {fault.strerror}", field="port", fix="close some programs"
@@ -77,7 +77,7 @@ def _resolved(endpoint: Endpoint) -> tuple[socket.AddressFamily, Any]:
     return family, place
 
 
-def _bound(endpoint: Endpoint) -> socket.socket:
+def bound(endpoint: Endpoint) -> socket.socket:
     """Binds as a server does, so the closing connections of the last start do not count as users of the port."""
     family, place = _resolved(endpoint)
     return socket.create_server(place, family=family)

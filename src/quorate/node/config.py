@@ -28,6 +28,24 @@ SOCKET_PATH_BYTES_MAX = 107
 """`sun_path` holds 108 bytes on Linux, the last one zero."""
 BUCKET_KEY = "bucket.key"
 BUCKET_REGION = "us-east-1"
+DOOR_URL = "door.url"
+
+
+class TcpDoor(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A door at HOST:PORT, or none if `address` is empty. `certificate` and `key` are paths. Pages of `origins` may use
+    it from a browser."""
+
+    address: str = ""
+    certificate: str = ""
+    key: str = ""
+    origins: tuple[str, ...] = ()
+
+    def check(self) -> None:
+        """Raises what the node would raise when it opens this door."""
+        if self.address:
+            from quorate.node.tcp_door import open_tcp_door
+
+            open_tcp_door(self).listener.close()
 
 
 class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -81,6 +99,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     bucket_region: str = BUCKET_REGION
     ray: str = ""
     """HOST:PORT of the Ray cluster on which a provider runs its guests."""
+    door: TcpDoor = TcpDoor()
     wire_log: bool = False
 
     @property
@@ -100,6 +119,14 @@ def load_config(path: Path) -> NodeConfig:
         local = "correct it, or remove it: quorate localnet up then writes a new one"
         fix = "correct it" if spans_machines(str(path.parent.parent)) else local
         raise InvalidField(f"{path}: {fault}", field="config", fix=fix) from None
+
+
+def door_url(folder: Path) -> str:
+    """Where the process of this folder has answered on TCP since its last start. Empty if nowhere."""
+    try:
+        return (folder / DOOR_URL).read_text(errors="replace").strip()
+    except OSError:
+        return ""
 
 
 def load_genesis(home: Path) -> Genesis:

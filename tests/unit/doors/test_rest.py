@@ -21,8 +21,8 @@ from quorate.client.client import Client
 from quorate.client.draft import Draft
 from quorate.crypto.digests import blob_digest
 from quorate.doors.rest import serve
-from quorate.doors.routes import SMALL_BODY_MAX, app
-from quorate.doors.verbs import OWNER, VERBS
+from quorate.doors.routes import SMALL_BODY_MAX, Door
+from quorate.doors.verbs import VERBS
 from quorate.errors import NetworkRunning, PathTooLong, WorldError
 from quorate.model.codec import decode, encode
 from quorate.model.network import Genesis
@@ -37,7 +37,7 @@ UNKNOWN = "00" * 32
 
 @pytest.fixture
 async def http(desk: BoxedDesk) -> AsyncIterator[httpx2.AsyncClient]:
-    transport = httpx2.ASGITransport(app=app(desk.desks, OWNER), raise_app_exceptions=False)
+    transport = httpx2.ASGITransport(app=Door(desk.desks).at_socket, raise_app_exceptions=False)
     async with httpx2.AsyncClient(transport=transport, base_url="http://door") as client:
         yield client
 

@@ -16,6 +16,8 @@ from tests.support.repository import ROOT
 from tests.support.value_types import value_types
 
 from quorate.doors.description import whole_description
+from quorate.doors.graphql.schema import schema_text
+from quorate.doors.openapi import document
 from quorate.model.codec import Value
 
 PUBLISHED = ROOT / "docs" / "spec" / "values.json"
@@ -33,6 +35,8 @@ def file_text(item: Any, depth: int = 0) -> str:
 def published() -> dict[Path, str]:
     return {
         PUBLISHED: file_text(whole_description(value_types())),
+        PUBLISHED.with_name("openapi.json"): file_text(document()),
+        PUBLISHED.with_name("schema.graphql"): schema_text(),
     }
 
 

@@ -66,8 +66,8 @@ class CopiedBlobs(FileBlobs):
         await self._arrived(digests)
         return digests
 
-    async def finish(self, digest: Digest) -> bool:
-        if is_whole := await super().finish(digest):
+    async def finish(self, digest: Digest, name: Digest | None = None) -> bool:
+        if is_whole := await super().finish(digest, name):
             await self._arrived([digest])
         return is_whole
 

@@ -10,6 +10,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
+from quorate.cli.door_options import DoorOptions, door_json, say_door
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.cli.localnet import (
@@ -56,7 +57,17 @@ class RuleOptions:
     """A key file for the votes of this validator. All others need the same kind (default: Ed25519, made here)."""
 
 
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class ExtraOptions(DoorOptions):
+    """The options of the founder's own node."""
+
+    bucket: str = ""
+    """Copy blobs to s3://BUCKET or https://HOST/BUCKET, with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."""
+
+
 USUAL_RULES = RuleOptions()
+NO_EXTRAS = ExtraOptions()
 
 
 def no_main_network() -> errors.PolicyRefused:
@@ -73,7 +84,7 @@ def create(
     *,
     listen: str = "",
     public_host: str = "",
-    bucket: str = "",
+    extras: ExtraOptions = NO_EXTRAS,
     mainnet: bool = False,
     rules: RuleOptions = USUAL_RULES,
     output: OutputOptions = PLAIN,
@@ -88,8 +99,6 @@ def create(
         HOST:PORT of this machine: IPv4, [IPv6] or a name. The next two ports are used too. Required.
     public_host
         The address or name that others dial, if it is not that of --listen, as behind forwarded ports.
-    bucket
-        Copy blobs to s3://BUCKET or https://HOST/BUCKET, with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
     mainnet
         Always refused: there is no public main network.
     """
@@ -113,7 +122,7 @@ def create(
         validators=_has_validators(rules),
         consensus_key=rules.consensus_key,
         hubs=rules.hubs,
-        extras=extras_of(bucket),
+        extras=extras_of(extras.bucket, door=extras.tcp_door()),
         puzzle_bits=up_to(PUZZLE_BITS_MAX, rules.puzzle_bits, "puzzle-bits"),
     )
     home = home_folder()
@@ -125,16 +134,17 @@ def create(
     made = foreground.ask(verbs.invite, InvitationOrder())
     if output.json:
         where = {"home": str(home), "addresses": [str(address) for address in addresses]}
-        render.say_json({"network": view.network, **where, "invitation": made.line})
+        render.say_json({"network": view.network, **where, **door_json(home), "invitation": made.line})
         return 0
     render.say(f"network {view.network}")
     render.say(f"others must reach TCP ports {addresses[0].port} to {addresses[-1].port} of {addresses[0].host}")
+    say_door(home)
     say_invitation(made)
     render.note("for each further operator: quorate network invite; a vote needs three")
     if founding.validators:
         render.note("for each further validator: quorate ledger invite; with four, one may fail")
-    if bucket:
-        render.note(f"blobs are copied to {bucket}; {BUCKET_SEES}")
+    if extras.bucket:
+        render.note(f"blobs are copied to {extras.bucket}; {BUCKET_SEES}")
     if is_loopback(listen):
         render.note(f"note: {listen} is a loopback address here, which no other machine reaches")
     return 0

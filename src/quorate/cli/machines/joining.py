@@ -11,6 +11,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
+from quorate.cli.door_options import DoorOptions
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.cli.machines.founding import no_main_network
@@ -48,7 +49,7 @@ join_app = App(
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class JoinOptions:
+class JoinOptions(DoorOptions):
     """The options that describe the newcomer."""
 
     role: Literal["provider", "requester"] = "provider"
@@ -95,7 +96,7 @@ def join(
 
     home, invited = home_folder(), read_invitation(invitation)
     wishes = joining.Wishes(options.role, options.name, "" if options.listen == "none" else options.listen, options.hub)
-    wishes = wishes._replace(extras=extras.extras_of(options.bucket, options.ray))
+    wishes = wishes._replace(extras=extras.extras_of(options.bucket, options.ray, options.tcp_door()))
     welcome = become_member(home, invited, wishes)
     if no_start:
         if output.json:

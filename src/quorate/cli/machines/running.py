@@ -11,6 +11,7 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.cli import render
+from quorate.cli.door_options import door_json
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import on_interruption
 from quorate.cli.help_pages import epilogue
@@ -83,7 +84,7 @@ def start(*, foreground: bool = False, kept: KeptOptions = NONE_GIVEN, output: O
     os.environ.pop(INVITATION_VARIABLE, None)
     if kept.containers:
         require_containers()
-    home, switches = home_folder(), Switches(keep_days=kept.keep, containers=kept.containers)
+    home, switches = home_folder(), Switches(keep_days=kept.keep, containers=kept.containers, door=kept.tcp_door())
     if foreground:
         control.serve_here(home, switches)
     on_interruption("interrupted; the processes that were started are stopped again")
@@ -164,13 +165,15 @@ def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:
     if output.json:
         processes = [plain_process(process) for process in control.status(home)]
         site = {"home": str(home), "listen": listen, "supervised": control.is_supervised(home), "processes": processes}
-        render.say_json({**(structs.asdict(view) if view else {}), **site})
+        render.say_json({**(structs.asdict(view) if view else {}), **site, **door_json(home)})
     elif view:
         operator = f" of operator {view.operator}" if view.operator else ""
         _say("node", f"{view.name} ({view.node[:8]}), {' and '.join(view.roles)}{operator}")
         _say("network", view.network)
         _say("peers", f"{view.peers}; " + (f"listens at {listen}" if listen else "only dials out"))
         _say("state", f"{_state(view)}; {render.plural(view.jobs_open, 'job')} under way")
+        for url in door_json(home).values():
+            _say("door", url)
         if view.copies:
             _say("copies", view.copies)
             render.note_field("bucket", f"{config.bucket}: {BUCKET_SEES}")

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import os
 from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta
 
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
-from quorate.doors.forms import Parameters
+from quorate.doors.forms import Parameters, Upload
 from quorate.doors.verbs.table import Caller, Scope, digest_named, verb
 from quorate.errors import InvalidField, TooLarge, UnknownBlob
+from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.model.views import (
     Ids,
 )
@@ -25,7 +27,7 @@ class BlobName(Parameters, frozen=True):
 
 
 class NamedBlob(BlobName, frozen=True):
-    body: bytes
+    body: bytes | Upload
 
 
 @verb("POST", "/v1/blobs/missing", Scope.JOBS_SUBMIT, weight=5)
@@ -58,10 +60,27 @@ async def has_blob(desk: JobDesk, caller: Caller, ask: BlobName) -> bool:
 
 @verb("PUT", "/v1/blobs/{digest}", Scope.JOBS_SUBMIT, status=204, weight=10)
 async def put_blob(desk: JobDesk, caller: Caller, ask: NamedBlob) -> None:
-    """Stores bytes under their digest. They are on disk when the answer comes."""
-    if digest_named(ask.digest) != blob_digest(ask.body):
+    """Stores bytes under their digest. They are on disk when the answer comes. More than 1 MiB need
+    `Content-Length`."""
+    digest = digest_named(ask.digest)
+    desk.require_room()
+    if isinstance(ask.body, Upload):
+        is_right = await _store_pieces(desk, digest, ask.body)
+    elif is_right := digest == blob_digest(ask.body):
+        await desk.blobs.put(ask.body)
+    if not is_right:
         raise InvalidField(
             "the bytes have another digest", field="digest", fix="name the BLAKE3-256 digest of the body"
         )
-    desk.require_room()
-    await desk.blobs.put(ask.body)
+
+
+async def _store_pieces(desk: JobDesk, digest: Digest, upload: Upload) -> bool:
+    """Each upload has a name of its own. So nobody can spoil another's upload of the same blob, or finish it."""
+    name, offset = Digest(os.urandom(DIGEST_BYTES)), 0
+    try:
+        async for piece in upload.pieces:
+            desk.require_room()
+            offset = await desk.blobs.append(name, offset, piece)
+        return await desk.blobs.finish(digest, name)
+    finally:
+        await desk.blobs.discard(name)

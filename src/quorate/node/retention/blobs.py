@@ -68,8 +68,10 @@ class DatedBlobs:
         await self._arriving([digest])
         return await self._shelf.append(digest, offset, data)
 
-    async def finish(self, digest: Digest) -> bool:
-        return await self._shelf.finish(digest)
+    async def finish(self, digest: Digest, name: Digest | None = None) -> bool:
+        if name:
+            await self._arriving([digest])
+        return await self._shelf.finish(digest, name)
 
     async def discard(self, digest: Digest) -> None:
         await self._shelf.discard(digest)

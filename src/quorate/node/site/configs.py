@@ -15,7 +15,7 @@ from quorate.errors import (
     NetworkRunning,
 )
 from quorate.node.addresses import LOOPBACK, host_towards, kept_or_free, require_free
-from quorate.node.config import NodeConfig, load_config
+from quorate.node.config import NodeConfig, TcpDoor, load_config
 from quorate.node.home import is_local, start_command, stop_command
 from quorate.node.roles.provider.memory import slots_for_each
 
@@ -31,6 +31,8 @@ class Switches(NamedTuple):
     wire_log: bool = False
     keep_days: int | None = None
     containers: bool | None = None
+    door: TcpDoor | None = None
+    """Only for the process `node`."""
 
 
 AS_BEFORE = Switches()
@@ -44,6 +46,11 @@ def checked_switches(home: Path, asked: Switches, *, was_up: bool) -> Switches:
             state, option = ("without", "--containers") if asked.containers else ("with", "--no-containers")
             fix = f"{stop_command(home)}, then {start_command(home)} {option}"
             raise NetworkRunning(f"the network under {home} is up {state} them", field="containers", fix=fix)
+    if asked.door and not was_up:
+        asked.door.check()
+    elif asked.door and asked.door != load_config(home / "node" / "config.json").door:
+        fix = f"{stop_command(home)}, then the same command again"
+        raise NetworkRunning(f"the network under {home} is up without this setting", field="door", fix=fix)
     return asked._replace(keep_days=_keep_days(home, asked.keep_days, was_up=was_up))
 
 
@@ -75,11 +82,15 @@ def configure(home: Path, switches: Switches) -> list[NodeConfig]:
     """Prepares a start. Roles, prices and other settings stay as the operator left them. Raises PortTaken for a port
     that the operator has named."""
     changed = {name: value for name, value in switches._asdict().items() if value is not None}
+    door = changed.pop("door", None)
     if is_local(str(home)):
         placed = _on_loopback(home)
     else:
         placed = [_placed(home / name / "config.json") for name in process_names(home)]
     configs = [replace(config, home=str(home), **changed) for config in placed]
+    configs = [replace(config, door=door) if door and config.name == "node" else config for config in configs]
+    for config in configs:
+        config.door.check()
     for config in configs:
         save_config(config)
     return configs

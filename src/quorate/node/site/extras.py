@@ -1,4 +1,4 @@
-"""What a new site may use beside its own machine: a bucket and a Ray cluster (ADR 0077)."""
+"""What a new site may use beside its own machine: a bucket and a Ray cluster (ADR 0077), and a door on TCP."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from quorate.adapters.keys import write_secret
 from quorate.errors import ContradictoryOptions, InvalidField, WorldError
 from quorate.model.endpoints import parse_endpoint
 from quorate.model.units import DIGEST_BYTES, Digest
-from quorate.node.config import BUCKET_KEY, BUCKET_REGION, NodeConfig
+from quorate.node.config import BUCKET_KEY, BUCKET_REGION, NodeConfig, TcpDoor
 
 KEY_VARIABLES = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
 
@@ -24,9 +24,12 @@ class Extras:
     bucket: str = ""
     region: str = BUCKET_REGION
     credentials: bytes = field(default=b"", repr=False)
+    door: TcpDoor | None = None
 
     def check(self, role: str) -> None:
-        """Tries both, before anything is made or an invitation is spent."""
+        """Tries each, before anything is made or an invitation is spent."""
+        if self.door:
+            self.door.check()
         if self.ray:
             from quorate.execute.cluster.engine import require_cluster
 
@@ -43,21 +46,23 @@ class Extras:
         if self.bucket:
             (config.folder / BUCKET_KEY).unlink(missing_ok=True)  # of a join that was interrupted
             write_secret(config.folder / BUCKET_KEY, self.credentials)
-        return replace(config, ray=self.ray, bucket=self.bucket, bucket_region=self.region)
+        return replace(
+            config, ray=self.ray, bucket=self.bucket, bucket_region=self.region, door=self.door or config.door
+        )
 
 
 NO_EXTRAS = Extras()
 
 
-def extras_of(bucket: str, ray: str = "") -> Extras:
+def extras_of(bucket: str, ray: str = "", door: TcpDoor | None = None) -> Extras:
     """Takes the bucket's key out of the environment, so that the processes of the node do not inherit it."""
     if not bucket:
-        return Extras(ray)
+        return Extras(ray, door=door)
     key = [os.environ.pop(name, "") for name in KEY_VARIABLES]
     if not all(key) or os.environ.get("AWS_SESSION_TOKEN"):
         fix = f"set {' and '.join(KEY_VARIABLES)}, without AWS_SESSION_TOKEN"
         raise InvalidField("it needs a key that does not expire", field="bucket", fix=fix)
-    return Extras(ray, bucket, os.environ.get("AWS_REGION") or BUCKET_REGION, os.fsencode("\n".join(key)))
+    return Extras(ray, bucket, os.environ.get("AWS_REGION") or BUCKET_REGION, os.fsencode("\n".join(key)), door)
 
 
 async def _try(extras: Extras) -> None:

@@ -1,0 +1,90 @@
+"""Reads and sends bodies within bounds, so that slow callers fill neither memory nor disk."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import ExitStack
+
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.types import Send
+
+from quorate.errors import TooFast, TooLarge
+from quorate.model.units import KIB, MIB
+
+FREE_BYTES = 32 * KIB
+"""A body of this size is not counted, so that large ones never lock out small ones. Connections are limited too."""
+SENT_BYTES = 256 * KIB
+STORED_BYTES = MIB
+
+
+class Room:
+    """Bytes that requests in progress share. One tenant gets at most half of them."""
+
+    def __init__(self, bytes_max: int, field: str) -> None:
+        self._bytes_max = bytes_max
+        self._field = field
+        self._taken = Counter[bytes]()
+
+    def take(self, space: bytes, size: int, held: ExitStack) -> None:
+        """Takes `size` bytes until `held` is closed. Raises TooFast."""
+        self.require_share(space, size)
+        self._require(self._taken.total() + size, self._bytes_max)
+        self.note(space, size, held)
+
+    def require_share(self, space: bytes, size: int) -> None:
+        self._require(self._taken[space] + size, self._bytes_max // 2 if space else self._bytes_max)
+
+    def _require(self, size: int, limit: int) -> None:
+        if size > limit:
+            fix = "try again when others have ended"
+            raise TooFast("too many at once", field=self._field, limit=f"{limit} bytes together", fix=fix).after(1)
+
+    def note(self, space: bytes, size: int, held: ExitStack) -> None:
+        """Counts bytes that cannot be refused any more."""
+        self._taken[space] += size
+        held.callback(self._taken.subtract, {space: size})
+
+
+def declared_size(request: Request) -> int | None:
+    """None if the body comes in chunks, because then `Content-Length` does not count."""
+    return None if "transfer-encoding" in request.headers else int(request.headers.get("content-length", 0))
+
+
+async def whole_body(request: Request, limit: int, room: Room, space: bytes, held: ExitStack) -> bytes:
+    """Refuses a body above `limit`: at once if its length is declared, else as soon as it is too long."""
+    refuse_above(limit, declared_size(request) or 0)
+    body, granted = bytearray(), FREE_BYTES
+    async for part in request.stream():
+        body += part
+        refuse_above(limit, len(body), "send less, or declare the size of a blob in Content-Length")
+        if len(body) > granted:
+            more = len(body) - granted + FREE_BYTES
+            room.take(space, more, held)
+            granted += more
+    return bytes(body)
+
+
+async def pieces_of(request: Request) -> AsyncIterator[bytes]:
+    """The body in pieces that are worth a write."""
+    piece = bytearray()
+    async for part in request.stream():
+        piece += part
+        if len(piece) >= STORED_BYTES:
+            yield bytes(piece)
+            piece.clear()
+    yield bytes(piece)
+
+
+def refuse_above(limit: int, size: int, fix: str = "send it in parts") -> None:
+    if size > limit:
+        raise TooLarge(f"{size} bytes or more", field="body", limit=f"{limit} bytes", fix=fix)
+
+
+async def send_paced(answer: Response, send: Send) -> None:
+    """Returns only when the reader has taken nearly all, or is gone."""
+    await send({"type": "http.response.start", "status": answer.status_code, "headers": answer.raw_headers})
+    for start in range(0, len(answer.body), SENT_BYTES):
+        await send({"type": "http.response.body", "body": answer.body[start : start + SENT_BYTES], "more_body": True})
+    await send({"type": "http.response.body"})

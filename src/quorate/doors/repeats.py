@@ -1,0 +1,68 @@
+"""The header `Idempotency-Key`: a request that is sent again gets its first answer, and nothing is done twice.
+
+Answers stay in memory only, because some hold a secret. Jobs and moves of money are safe over a restart without this:
+they are signed values, which the node knows again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
+
+from starlette.responses import Response
+
+from quorate.access.caller import Caller
+from quorate.errors import IdempotencyConflict, InvalidField, TooFast
+from quorate.model.units import KIB, MIB
+
+HEADER = "Idempotency-Key"
+KEY = re.compile(r"^[!-~]{1,128}$")
+KEPT_S = 3_600
+TENANT_BYTES_MAX = 16 * MIB
+ENTRY_BYTES = 2 * KIB
+
+
+class _First(NamedTuple):
+    request: bytes
+    answer: asyncio.Future[Response]
+
+
+class Repeats:
+    """Keys belong to one person or token. A refusal is not remembered, so its key can be used again."""
+
+    def __init__(self) -> None:
+        self._firsts: dict[tuple[bytes, str, str], _First] = {}
+        self._bytes = Counter[bytes]()
+
+    async def once(self, caller: Caller, key: str, request: bytes, run: Callable[[], Awaitable[Response]]) -> Response:
+        """`request` is a digest of all that was asked. A repeat waits for a first request that is still running."""
+        if not KEY.fullmatch(key):
+            raise InvalidField("not a key", field=HEADER, limit="1 to 128 visible ASCII characters", fix="use a UUID")
+        name = (caller.space, caller.holder, key)
+        if (first := self._firsts.get(name)) is None:
+            if self._bytes[caller.space] >= TENANT_BYTES_MAX:
+                limit = f"{TENANT_BYTES_MAX} bytes of answers in {KEPT_S} s"
+                raise TooFast("too many", field=HEADER, limit=limit, fix="wait, or leave it out").after(60)
+            first = self._firsts[name] = _First(request, asyncio.ensure_future(self._remembered(name, run)))
+        if first.request != request:
+            limit = f"one request for each key within {KEPT_S} s"
+            raise IdempotencyConflict("used for another request", field=HEADER, limit=limit, fix="use a new key")
+        return await first.answer
+
+    async def _remembered(self, name: tuple[bytes, str, str], run: Callable[[], Awaitable[Response]]) -> Response:
+        try:
+            answer = await run()
+        except BaseException:
+            self._forget(name, 0)
+            raise
+        size = ENTRY_BYTES + len(answer.body)
+        self._bytes[name[0]] += size
+        asyncio.get_running_loop().call_later(KEPT_S, self._forget, name, size)
+        return answer
+
+    def _forget(self, name: tuple[bytes, str, str], size: int) -> None:
+        del self._firsts[name]
+        self._bytes[name[0]] -= size
