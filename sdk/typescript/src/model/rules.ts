@@ -1,0 +1,89 @@
+/** What the fields of a type demand of each other, for the types in receipts and jobs. values.json says it in words. */
+import type * as v from "../generated/values.js";
+import { AMOUNT_MAX, max, sum } from "./amounts.js";
+import { MIB, among, isSortedSet, same, utf8 } from "./bytes.js";
+
+type Rule = [field: string, holds: boolean, limit: string];
+
+export const SHORT_ID_BYTES = 16;
+export const ARRAY_OUTPUT_BYTES_MAX = BigInt(64 * MIB);
+const MEDIA = /^([a-z0-9][a-z0-9!#$&^_.+-]{0,62}\/[a-z0-9][a-z0-9!#$&^_.+-]{0,62})?$/;
+const PUBLIC_BYTES: Record<v.KeyBundle["suite"], [number, number]> = {
+  ed25519: [32, 0],
+  "ml-dsa-44": [0, 1312],
+  "ml-dsa-65": [0, 1952],
+  "ml-dsa-87": [0, 2592],
+  "ed25519+ml-dsa-65": [32, 1952],
+};
+
+/** The most fuel that the whole job can be billed for. */
+export const fuelMost = ({ elements, limits }: v.JobCore): bigint =>
+  elements > 1 ? BigInt(elements) * max(limits.fuel, 100_000n) : limits.fuel;
+
+const positive = (amounts: Record<string, bigint>): Rule[] =>
+  Object.entries(amounts).map(([name, amount]) => [name, amount >= 1n, "at least 1"]);
+
+const onlyIfPrivate = (core: v.JobCore, field: string, data: Uint8Array): Rule =>
+  [field, data.length > 0 === (core.privacy_level === "private"), "in a private job and in no other"];
+
+function ofCore(core: v.JobCore): Rule[] {
+  const single = core.elements === 1;
+  const plain = core.privacy_level === "public" && !core.privacy.length && single && !core.arguments.length;
+  return [
+    ["input_media", MEDIA.test(core.input_media), "type/subtype in lower case"],
+    ["output_media", MEDIA.test(core.output_media), "type/subtype in lower case"],
+    ["privacy", isSortedSet(core.privacy), "a sorted set"],
+    onlyIfPrivate(core, "result_key", core.result_key),
+    onlyIfPrivate(core, "ownership_key", core.ownership_key),
+    ["call", !!core.call === (core.program.profile === "contract"), "for a contract and nothing else"],
+    ["call", !core.call || plain, "public, with one element and no arguments"],
+    ["fuel", single || fuelMost(core) <= 1n << 62n, "2^62 for all elements"],
+    ["output_bytes", single || BigInt(core.elements) * core.limits.output_bytes <= ARRAY_OUTPUT_BYTES_MAX, "64 MiB in all"],
+  ];
+}
+
+function ofCall({ balances, contract, deposit_micro }: v.ContractCall): Rule[] {
+  const own = balances.find(({ account }) => same(account, contract.subarray(0, SHORT_ID_BYTES)));
+  return [
+    ["balances", isSortedSet(balances.map(({ account }) => account)), "sorted, each account once"],
+    ["balances", !!own && own.amount_micro >= deposit_micro, "with the contract's own, which includes the deposit"],
+    ["balances", sum(balances.map((each) => each.amount_micro)) <= AMOUNT_MAX, "below 2^63 in all"],
+  ];
+}
+
+function ofWorkspace({ name, environment, files }: v.Workspace): Rule[] {
+  const paths = files.map(({ path }) => path);
+  const folders = paths.map((path) => `${path}/`).sort();
+  const isName = (part: string) => !/^\.{0,2}$|\0/.test(part) && utf8(part).length <= 255;
+  const isPath = (path: string) => utf8(path).length <= 1024 && path.split("/").every((part, at) => at < 32 && isName(part));
+  return [
+    ["files", paths.every(isPath), "relative paths without `..`: 1024 bytes, 32 names of 255 bytes"],
+    ["files", !folders.some((path) => /^(dev|resume|tmp|usr)\//.test(path)), "nothing under dev, resume, tmp or usr"],
+    ["files", isSortedSet(paths), "sorted, each path once"],
+    ["files", !folders.some((path, at) => at && path.startsWith(folders[at - 1])), "no file that is also a folder"],
+    ["name", !name.includes("\0"), "no NUL byte"],
+    ["environment", environment.every((entry) => /^[^=\0]+=[^\0]*$/.test(entry)), "NAME=value, without NUL bytes"],
+  ];
+}
+
+export const RULES: Record<string, ((item: never) => Rule[]) | undefined> = {
+  JobLimits: positive,
+  Timeouts: positive,
+  JobCore: ofCore,
+  ContractCall: ofCall,
+  Workspace: ofWorkspace,
+  Job: (job: v.Job) =>
+    (["pedersen", "salted", "key_commitment", "out_key_commitment", "ownership_proof"] as const).map((field) => onlyIfPrivate(job.core, field, job[field])),
+  KeyBundle: ({ suite, ed25519, ml_dsa }: v.KeyBundle) => [["suite", same([ed25519.length, ml_dsa.length], PUBLIC_BYTES[suite]), "keys of its sizes"]],
+  Genesis: ({ threshold: [part, whole] }: v.Genesis) => [["threshold", whole < 2n * part && part <= whole, "more than half, at most all"]],
+  Proof: ({ threshold, replicas }: v.Proof) => [["threshold", !threshold || (replicas < 2 * threshold && threshold <= replicas), "more than half, at most all"]],
+  Program: ({ entry, digest, dependencies, given, profile }: v.Program) => [
+    ["entry", entry !== "", "not empty"],
+    ["dependencies", isSortedSet(dependencies) && !among(dependencies, digest), "a sorted set without the program"],
+    ["dependencies", profile !== "contract" || !dependencies.length, "none for a contract"],
+    ["given", isSortedSet(given), "a sorted set"],
+  ],
+  ClaimBody: ({ evidence }: v.ClaimBody) => [["evidence", [0, 32].includes(evidence.length), "0 or 32 bytes"]],
+  CallOutcome: (call: v.CallOutcome) =>
+    (["results", "logs", "emitted", "changes", "transfers"] as const).map((field) => [field, call.status === "ok" || !call[field].length, "only if ok"]),
+};

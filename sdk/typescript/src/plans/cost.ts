@@ -1,0 +1,112 @@
+/** What a circuit costs one party. It follows from the plan alone, so a receipt can be checked against it. */
+import { WORDS } from "../generated/words.js";
+import { bitLength } from "../model/amounts.js";
+import { type Circuit, isMasked } from "./checker.js";
+import { type Gate, sizeOf } from "./shapes.js";
+
+export interface PlanCost {
+  readonly rounds: number;
+  readonly sentBytes: number;
+  readonly fuel: bigint;
+}
+
+const RATES = WORDS.plan_cost;
+/** A level counts the masked openings before a gate in these units, and the products since the last of them in ones. */
+const OPENING = 2 ** 20;
+const total = (gates: readonly Gate[], count: (gate: Gate) => number = sizeOf) => gates.reduce((all, gate) => all + count(gate), 0);
+
+/** The gates that need messages, in groups that share their rounds. Every gate runs as early as it can. */
+function turnsOf(gates: readonly Gate[]): Gate[][] {
+  const [levels, turns] = [new Map<Gate, number>(), new Map<number, Gate[]>()];
+  for (const gate of gates) {
+    const before = Math.max(0, ...gate.operands.map((x) => levels.get(x)!));
+    const multiplies = ["multiply", "matmul", "dot"].includes(gate.kind) && gate.operands.every((x) => x.secret);
+    const level = isMasked(gate) ? before - (before % OPENING) + OPENING : before + Number(multiplies);
+    levels.set(gate, level);
+    if (level > before) turns.set(level, [...(turns.get(level) ?? []), gate]);
+  }
+  return [...turns].sort(([one], [other]) => one - other).map(([, turn]) => turn);
+}
+
+export function costOf({ gates, outputs, primes: lanes }: Circuit): PlanCost {
+  const [tally, turns] = [new Tally(lanes), turnsOf(gates)];
+  for (const gate of gates) tally.gate(gate);
+  for (const turn of turns) tally[isMasked(turn[0]) ? "masked" : "products"](turn);
+  const keys = turns.length ? Math.min(total(outputs), RATES.block) : 1;
+  const tags = Math.ceil(total(outputs) / keys);
+  if (turns.length) {
+    tally.send(3, 2 * RATES.coin_elements + 2 * lanes + lanes * tags);
+    tally.unchecked += keys;
+    tally.check(lanes);
+  } else {
+    tally.fuel *= 2n; // without messages, the circuit runs again for the tags
+  }
+  tally.burn(RATES.fuel_of_element, lanes * (total(outputs) + tags));
+  return { rounds: tally.rounds, sentBytes: RATES.element_bytes * tally.words, fuel: tally.fuel };
+}
+
+class Tally {
+  rounds = 0;
+  words = 0;
+  unchecked = 0;
+  fuel = 0n;
+
+  constructor(private readonly lanes: number) {}
+
+  burn(rate: number, count: number): void {
+    this.fuel += BigInt(rate) * BigInt(count);
+  }
+
+  send(rounds: number, words: number): void {
+    this.rounds += rounds;
+    this.words += words;
+    this.burn(RATES.fuel_of_round, rounds);
+    this.burn(RATES.fuel_of_sent_or_checked, words);
+  }
+
+  gate(gate: Gate): void {
+    this.burn(RATES.fuel_of_gate, 1);
+    this.burn(RATES.fuel_of_element, this.lanes * Math.max(...[gate, ...gate.operands].map(sizeOf)));
+    if (gate.kind === "matmul") this.burn(gate.operands[0].shape[1], this.lanes * sizeOf(gate));
+  }
+
+  products(gates: Gate[]): void {
+    this.unchecked += total(gates, (gate) => gate.kind === "matmul" ? gate.operands[0].shape[1] : sizeOf(gate.kind === "dot" ? gate.operands[0] : gate));
+    this.send(1, this.lanes * total(gates));
+  }
+
+  check(lanes: number): void {
+    let terms = this.unchecked;
+    if (!terms) return;
+    this.burn(RATES.fuel_of_sent_or_checked, lanes * terms);
+    this.coin();
+    while (terms > RATES.unfolded_max) {
+      terms = Math.ceil(terms / RATES.fold);
+      this.send(1, lanes * (RATES.fold ** 2 - 1));
+      this.coin();
+    }
+    this.coin();
+    this.send(3, lanes * (2 * terms + 3));
+    this.unchecked = 0;
+  }
+
+  masked(gates: Gate[]): void {
+    this.check(this.lanes);
+    this.burn(RATES.fuel_of_masked, total(gates));
+    this.send(1, 2 * this.lanes * total(gates));
+    const signs = gates.filter(({ kind }) => kind === "negative");
+    if (!signs.length) return;
+    const bits = (gate: Gate) => Math.max(gate.attributes[0], RATES.compared_bits_min);
+    const products = total(signs, (gate) => sizeOf(gate) * (5 * bits(gate) - 6));
+    this.send(4 + bitLength(BigInt(Math.max(...signs.map(bits)) - 3)), products);
+    this.burn(RATES.fuel_of_round, signs.length);
+    this.unchecked += products;
+    if (this.lanes === 1) return;
+    this.check(1);
+    this.send(1, 2 * total(signs));
+  }
+
+  private coin(): void {
+    this.send(2, 2 * RATES.coin_elements);
+  }
+}

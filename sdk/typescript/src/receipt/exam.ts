@@ -1,0 +1,66 @@
+/** A receipt while it is being checked. Each part is decoded at its first use, so a fault shows in the step that needs it. */
+import { Verifier, bodyOf } from "../crypto/batch.js";
+import { checkProven, erasOf } from "../crypto/checkpoints.js";
+import { digest, valueDigest } from "../crypto/digests.js";
+import type * as v from "../generated/values.js";
+import { type Bytes, hex, same } from "../model/bytes.js";
+import { decode } from "../model/codec.js";
+import { circuitOf } from "../plans/checker.js";
+import { costOf } from "../plans/cost.js";
+import { type Terms, gathered } from "../rules/ballots.js";
+import { need } from "../rules/need.js";
+import { pricesFor } from "../rules/pricing.js";
+import { drawnMembers } from "../rules/selection.js";
+
+function once<T>(make: () => T): () => T {
+  let made: T | undefined;
+  return () => (made ??= make());
+}
+
+const statements = ({ assignments, commits, close, abort }: v.RoundRecord) => [...assignments, ...commits, close, abort].filter((signed) => signed !== null);
+
+/** Wherever they stand, so that a statement in a new field is verified too. */
+function signedIn(item: unknown): v.Signed[] {
+  if (typeof item !== "object" || !item || item instanceof Uint8Array) return [];
+  return "type" in item && item.type === "signed" ? [item as v.Signed] : Object.values(item).flatMap(signedIn);
+}
+
+export class Exam {
+  constructor(readonly receipt: v.Receipt, readonly pinnedNetwork?: Bytes, private readonly pinned?: v.Checkpoint) {}
+
+  readonly network = once(() => valueDigest(this.receipt.genesis));
+  readonly signed = once(() => signedIn(this.receipt));
+  readonly verifier = once(() => new Verifier(this.network(), this.receipt.bundles, this.receipt.stamps));
+  readonly eras = once(() => erasOf(this.receipt.genesis, this.receipt.handovers));
+  readonly job = once(() => bodyOf(this.receipt.job, "job"));
+  readonly jobId = once(() => digest("job", this.receipt.job.body));
+  readonly planCost = once(() => costOf(circuitOf(decode("plan", this.receipt.program))));
+  readonly agreement = once(() => bodyOf(this.receipt.agreement, "agreement"));
+  readonly agreementId = once(() => digest("agreement", this.receipt.agreement.body));
+  readonly offers = once(() => this.receipt.offers.map((signed) => bodyOf(signed, "offer")));
+  readonly opened = once(() => decode("escrow_opened", this.receipt.escrow.event));
+  readonly drawn = once(() => drawnMembers(this.receipt.roster, this.agreement(), this.opened().beacon));
+  readonly asked = once(() => this.ballots().flatMap(({ assigned }) => assigned));
+  readonly openings = once(() => this.receipt.rounds.flatMap(({ openings }) => openings));
+  readonly settlement = once(() => this.receipt.settlement && decode("settlement", this.receipt.settlement.event));
+  readonly terms = once((): Terms => ({
+    agreement: this.agreement(),
+    id: this.agreementId(),
+    members: this.drawn().map(({ provider }) => provider),
+    prices: new Map(this.offers().map((offer) => [hex(offer.provider), pricesFor(this.job().core, offer)])),
+  }));
+  readonly ballots = once(() => gathered(this.terms(), [...this.receipt.rounds.flatMap(statements), ...this.receipt.deliveries], this.openings()));
+
+  isOurs(item: { network: Bytes; agreement: Bytes }): boolean {
+    return same([item.network, item.agreement], [this.network(), this.agreementId()]);
+  }
+
+  /** The checkpoint that proves that an event is in the ledger's log. */
+  checkpointOf(proven: v.Proven): v.Checkpoint {
+    const found = checkProven(proven, this.eras(), this.verifier());
+    need(this.pinned?.size !== found.size || same(this.pinned.root, found.root), `the ledger has shown another log of ${found.size} events`);
+    return found;
+  }
+}
+
+export const notAfter = (one: Pick<v.Checkpoint, "height" | "time_ms">, other: typeof one): boolean => one.height <= other.height && one.time_ms <= other.time_ms;

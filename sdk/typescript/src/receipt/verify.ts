@@ -1,0 +1,104 @@
+/** Checks a receipt offline, with the keys in it and a network id. The steps are those of `quorate verify`. */
+import { QuorateError } from "../error.js";
+import { OtherVersion } from "../generated/errors.js";
+import type { Checkpoint, Receipt } from "../generated/values.js";
+import { WORDS } from "../generated/words.js";
+import { type Bytes, hex, idOf } from "../model/bytes.js";
+import { Exam } from "./exam.js";
+import { readReceipt, requireSpoken } from "./file.js";
+import * as rounds from "./rounds.js";
+import { checkSettlement } from "./settlement.js";
+import * as terms from "./terms.js";
+import { checkSimulated, checkTrust } from "./trust.js";
+
+/** What the reader knows from elsewhere. */
+export interface Pins {
+  /** The id of the network. Without it, a receipt is at best `unauthenticated`. */
+  readonly network?: string | null;
+  /** A checkpoint that the reader trusts. It can show that a ledger has two histories. */
+  readonly checkpoint?: Checkpoint;
+}
+
+export interface StepResult {
+  readonly number: number;
+  readonly name: string;
+  readonly holds: boolean;
+  readonly sentence: string;
+}
+
+export interface ReceiptCheck {
+  readonly outcome: "valid" | "valid_simulated" | "unauthenticated" | "invalid";
+  /** The step that failed, or -1. */
+  readonly step: number;
+  /** Show this first. */
+  readonly line: string;
+  readonly steps: readonly StepResult[];
+  /** The id of the job. This and the following fields are empty for an invalid receipt. */
+  readonly job: string;
+  /** Whether the job has a result. A valid receipt can also prove that it has none. */
+  readonly accepted: boolean;
+  readonly settled: boolean;
+  readonly simulated: readonly string[];
+  readonly trust: readonly string[];
+}
+
+const STEPS = Object.entries({
+  form: terms.checkForm,
+  network: terms.checkNetwork,
+  keys: terms.checkKeys,
+  signatures: terms.checkSignatures,
+  job: terms.checkJob,
+  agreement: terms.checkAgreement,
+  roster: terms.checkRoster,
+  escrow: terms.checkEscrow,
+  members: rounds.checkMembers,
+  ballots: rounds.checkBallots,
+  verdict: rounds.checkVerdict,
+  delivery: rounds.checkDelivery,
+  settlement: checkSettlement,
+  trust: checkTrust,
+  simulated: checkSimulated,
+});
+
+/**
+ * The report on a receipt, or on the content of a receipt file. A bad receipt gives a report too. Throws OtherVersion
+ * for one that this package cannot judge.
+ */
+export function verify(given: Receipt | string | Bytes, { network, checkpoint }: Pins = {}): ReceiptCheck {
+  const pinned = network === undefined || network === null ? undefined : idOf(network, "network");
+  const steps: StepResult[] = [];
+  try {
+    const receipt = typeof given === "string" || given instanceof Uint8Array ? readReceipt(given) : given;
+    if (typeof receipt?.genesis?.version === "bigint") requireSpoken(receipt.genesis.version);
+    const exam = new Exam(receipt, pinned, checkpoint);
+    for (const [name, step] of STEPS) steps.push({ number: steps.length, name, holds: true, sentence: step(exam) });
+    return consistent(exam, steps);
+  } catch (fault) {
+    if (!(fault instanceof QuorateError) || fault instanceof OtherVersion) throw fault;
+    const [step, [name]] = [steps.length, STEPS[steps.length]];
+    steps.push({ number: step, name, holds: false, sentence: fault.message });
+    const line = `INVALID: step ${step}, ${name}: ${fault.message}`;
+    return { outcome: "invalid", step, line, steps, job: "", accepted: false, settled: false, simulated: [], trust: [] };
+  }
+}
+
+function consistent(exam: Exam, steps: StepResult[]): ReceiptCheck {
+  const [{ simulated, trust, verdict }, ruled] = [exam.receipt, exam.settlement()];
+  let result = steps.find(({ name }) => name === "verdict")!.sentence;
+  if (ruled && ruled.accepted !== verdict.accepted) {
+    result = ruled.accepted ? "the ledger accepted a result that this receipt does not show" : `${result}; the ledger accepted none (${ruled.cause})`;
+  }
+  const doubt = !exam.pinnedNetwork ? WORDS.sentences.unpinned : ruled ? "" : WORDS.sentences.pending;
+  const warning = simulated.length ? `SIMULATED PARTS: ${simulated.join(", ")}. ` : "";
+  return {
+    outcome: doubt ? "unauthenticated" : warning ? "valid_simulated" : "valid",
+    step: -1,
+    line: warning + (doubt ? `consistent, unauthenticated: ${doubt}; it says: ${result}` : `valid: ${result}`),
+    steps,
+    job: hex(exam.jobId()),
+    accepted: verdict.accepted || !!ruled?.accepted,
+    settled: !!ruled,
+    simulated,
+    trust,
+  };
+}

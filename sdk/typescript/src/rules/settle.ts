@@ -1,0 +1,93 @@
+/** From ballots to verdict and payments, by the rules of the ledger (protocol message 9, R5 to R7). */
+import type * as v from "../generated/values.js";
+import { WORDS } from "../generated/words.js";
+import { min } from "../model/amounts.js";
+import { type Bytes, among, distinct, hex, same } from "../model/bytes.js";
+import type { Ballot, Seat, Terms } from "./ballots.js";
+import { type Method, methodOf } from "./dials.js";
+import { billedFuel, price, spendAtMost } from "./pricing.js";
+
+const COHORT_MAX = 64;
+type Due = Omit<v.Payment, "source">;
+
+/** `paid` says that an accepted result was delivered. */
+export interface Judgement {
+  readonly verdict: v.Verdict;
+  readonly paid: boolean;
+  readonly dues: readonly Due[];
+  readonly reputation: readonly v.ReputationEvent[];
+}
+
+/** A failure depends on the member's machine, so it agrees with nothing. */
+export const hasFailed = ({ claim }: Seat): boolean => !!claim && !WORDS.votable.includes(claim.vote.status);
+const membersOf = (seats: readonly Seat[]) => seats.map(({ member }) => member);
+
+/** In a receipt, no opening stands without its closing. */
+function tallied(method: Method, { round, close, seats, assigned }: Ballot): v.Tally {
+  if (!close) return { round, outcome: "short", agreed: [], dissented: [], failed: [], silent: assigned.slice(0, COHORT_MAX) };
+  const width = method.width(round, close);
+  const counted = seats.filter(({ member }) => among(close.members, member));
+  const opened = counted.filter(({ claim }) => claim);
+  const groups: Seat[][] = [];
+  for (const seat of opened.filter((each) => !hasFailed(each))) {
+    const group = groups.find(([first]) => same(first.claim!.vote, seat.claim!.vote));
+    if (group) group.push(seat);
+    else groups.push([seat]);
+  }
+  const best = groups.reduce((most, group) => (group.length > most.length ? group : most), []);
+  const winners = best.length >= method.needed(width) ? best : [];
+  const couldWin = best.length + width - opened.length >= method.needed(width);
+  return {
+    round,
+    outcome: winners.length ? "accepted" : couldWin ? "short" : "split",
+    agreed: membersOf(winners),
+    dissented: membersOf(groups.filter((group) => group !== winners).flat()),
+    failed: membersOf(opened.filter(hasFailed)),
+    silent: membersOf(counted.filter(({ claim }) => !claim)),
+  };
+}
+
+/** Counts rounds up to the first accepted one. After a cancellation, a commitment earns the attempt fee unopened. */
+export function judged({ agreement, id, prices }: Terms, ballots: readonly Ballot[], cancelled = false): Judgement {
+  const method = methodOf(agreement.proof);
+  const [rounds, dues, reputation]: [v.Tally[], Due[], v.ReputationEvent[]] = [[], [], []];
+  const note = (accounts: readonly Bytes[], kind: v.ReputationEvent["kind"]) => reputation.push(...accounts.map((account) => ({ account, kind })));
+  const owe = (accounts: readonly Bytes[], reason: Due["reason"], amount: (offered: v.Prices) => bigint) =>
+    dues.push(...accounts.map((account) => ({ account, reason, amount_micro: amount(prices.get(hex(account))!) })));
+  let [vote, paid, reexecuted]: [v.Vote | null, boolean, boolean] = [null, false, false];
+  for (const ballot of ballots) {
+    const ended = tallied(method, ballot);
+    rounds.push(ended);
+    const agreed = ballot.seats.filter(({ member }) => among(ended.agreed, member)).map(({ claim }) => claim!);
+    const arrived = agreed.map((claim) => claim.result_digest).filter((result) => among(ballot.received, result));
+    paid = distinct(arrived.map(hex)).length >= agreement.results;
+    if (paid) {
+      owe(ended.agreed, "price", (offered) => min(price(offered, billedFuel(agreed)), agreement.price_max_micro));
+      note(ended.agreed, "agreed");
+      note(ended.dissented, "dissented");
+    } else {
+      const tried = membersOf(ballot.seats.filter(({ claim, signed }) => claim || (cancelled && signed)));
+      owe(tried, "attempt", (offered) => min(offered.attempt_micro, agreement.attempt_max_micro));
+      note(tried, "attempted");
+    }
+    if (agreed.length) {
+      [vote, reexecuted] = [agreed[0].vote, method.width(ballot.round, ballot.close) > method.width(1n)];
+      break;
+    }
+  }
+  const found = { accepted: !!vote, vote, reason: vote ? "" : "no outcome reached the threshold", reexecuted, rounds };
+  return { verdict: { type: "verdict", network: agreement.network, agreement: id, rule: method.rule, ...found }, paid, dues, reputation };
+}
+
+/** The dues in their order while there is money, and then the refund, which includes `backMicro`. */
+export function payments(agreement: v.Agreement, dues: readonly Due[], backMicro: bigint): v.Payment[] {
+  const source = agreement.requester;
+  let left = spendAtMost(agreement);
+  const paid = dues.map((due): v.Payment => {
+    const amount_micro = min(due.amount_micro, left);
+    left -= amount_micro;
+    return { ...due, source, amount_micro };
+  });
+  paid.push({ source, account: source, amount_micro: left + backMicro, reason: "refund" });
+  return paid.filter(({ amount_micro }) => amount_micro);
+}
