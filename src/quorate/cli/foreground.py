@@ -58,12 +58,11 @@ def run(work: Callable[[], Awaitable[T]]) -> T:
 
 def ask(verb: Verb[Q, T], question: Q, wait_ms: int = 0) -> T:
     """Asks the node under QUORATE_HOME one verb. This needs no key of a user, which a provider's machine lacks."""
-    from quorate.client.courier import Courier
+    from quorate.client.address import courier_for
     from quorate.node.config import home_folder
-    from quorate.node.home import DOOR
 
     async def inside() -> T:
-        courier = Courier(home_folder() / DOOR)
+        courier = courier_for(home_folder())
         try:
             return await courier.ask(verb, question, wait_ms)
         finally:

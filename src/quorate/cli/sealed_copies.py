@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from quorate.client.courier import Courier
+from quorate.client.address import courier_for
 from quorate.doors import verbs
 from quorate.node.config import home_folder
-from quorate.node.home import DOOR
 
 
 async def sealed_copies(job: str) -> list[dict[str, Any]]:
     """The member, digest and size of each copy. Raises NotFinished, or the JobError that ended the job."""
-    courier = Courier(home_folder() / DOOR)
+    courier = courier_for(home_folder())
     try:
         view = await courier.ask(verbs.result, verbs.JobName(job))
         return [

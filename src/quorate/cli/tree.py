@@ -112,6 +112,12 @@ app.command(
 app.command("quorate.cli.machines.groups:ledger", name="ledger", help="Let several organisations order the ledger.")
 app.command("quorate.cli.machines.money:account", name="account", help="Show your credits, and send some.")
 app.command("quorate.cli.machines.money:stake", name="stake", help="Add to your stake, or take some back.")
+app.command(
+    "quorate.cli.access.tenant:app",
+    name="tenant",
+    help="Share your node with groups of people who do not see each other's jobs.",
+)
+app.command("quorate.cli.access.token:app", name="token", help="Let a program without a key use the node.")
 app.command("quorate.cli.compute:app", name="compute", help="The verbs of jobs once more: compute run is run.")
 app.command("quorate.cli.runtime:app", name="runtime", help="Install Python for the providers of this machine.")
 app.command(

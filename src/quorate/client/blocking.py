@@ -9,6 +9,7 @@ from threading import Thread
 from types import TracebackType
 from typing import Any, TypeVar
 
+from quorate.client.access import BlockingAccess
 from quorate.client.client import COLLUDERS_PER_MILLE, Home, aconnect
 from quorate.client.datasets import AddedData, DataProgress, DataView
 from quorate.client.draft import Draft
@@ -89,6 +90,10 @@ class Quorate:
     @property
     def parties(self) -> Parties:
         return self._client.parties
+
+    @property
+    def access(self) -> BlockingAccess:
+        return BlockingAccess(self._client.access, self._run)
 
     @property
     def genesis(self) -> Genesis:

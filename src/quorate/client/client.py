@@ -18,6 +18,8 @@ from functools import partial
 from os import PathLike
 from types import TracebackType
 
+from quorate.client.access import Access
+from quorate.client.address import courier_for
 from quorate.client.courier import Courier
 from quorate.client.datasets import AddedData, DataProgress, DataSets, DataView
 from quorate.client.deploying import call_before_deployment, deployment_of, usual_proof
@@ -79,7 +81,7 @@ from quorate.model.views import (
 )
 from quorate.mpc.blame import Blame
 from quorate.node.config import home_folder, load_genesis
-from quorate.node.home import DOOR, spans_machines
+from quorate.node.home import spans_machines
 from quorate.privacy.tier import JobKeys
 from quorate.verify.methods import method_of
 
@@ -98,7 +100,7 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
         raise MissingKey(f"the node under {folder} has not joined as a requester", field="QUORATE_HOME", fix=fix)
     keyring = keyring_of(folder, user)
     notary = Notary(keyring.identity(), genesis, secrets.token_bytes)
-    courier = Courier(folder / DOOR)
+    courier = courier_for(folder, user)
     try:
         node = await _node_behind(courier, genesis)
     except BaseException:
@@ -132,6 +134,7 @@ class Client(Watching):
         self._draw = secrets.token_bytes
         self._data = DataSets(notary.identity, keyring, courier, secrets.token_bytes)
         self._submitter = Submitter(parties, notary, keyring, courier, self._draw)
+        self.access = Access(courier, parties.requester, self.send)
         self.shares = OwnSessions(parties.network, keyring, courier, self._submitter.keys)
 
     async def __aenter__(self) -> Client:
@@ -460,7 +463,7 @@ class Client(Watching):
     async def fit(self, draft: Draft) -> Fitted:
         """Fits what the draft leaves open to this network: see `client/drafting/defaults.py`. Raises CohortTooLarge."""
         if draft.left_open or draft.choices:
-            draft = within_caps(draft, self.genesis.caps.limits)
+            draft = within_caps(await self._submitter.within_quota(draft), self.genesis.caps.limits)
             quotes = [(each, await self.quote(least_demanding(each))) for each in draft.variants]
             best, offers = best_offered([(each, quote.offers) for each, quote in quotes])
             draft = within_offers(best, offers, quotes[0][1].removed)

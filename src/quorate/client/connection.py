@@ -1,14 +1,20 @@
-"""One HTTP/1.1 connection to the node over a Unix socket, kept open between questions. Only this file uses h11, which
-reads and writes the protocol."""
+"""One HTTP/1.1 connection to the node over a Unix socket, TCP or TLS, kept open between questions. Only this file uses
+h11, which reads and writes the protocol."""
 
 from __future__ import annotations
 
 import asyncio
+import ipaddress
+import ssl
 from collections.abc import AsyncGenerator
 from pathlib import Path
 from typing import NamedTuple
+from urllib.parse import urlsplit
 
 import h11
+
+from quorate.errors import InvalidField
+from quorate.model.access import DoorAddress
 
 CONNECT_S = 5.0
 READ_BYTES = 1 << 18
@@ -25,20 +31,58 @@ class HttpAnswer(NamedTuple):
     body: bytes
 
 
+class TcpDoor(NamedTuple):
+    """`name` is what the header Host says."""
+
+    host: str
+    port: int
+    name: str
+    tls: ssl.SSLContext | None
+    server_name: str | None
+
+    def __str__(self) -> str:
+        return f"{'https' if self.tls else 'http'}://{self.name}"
+
+
+def place_of(address: DoorAddress) -> Path | TcpDoor:
+    """Raises InvalidField, also for a door to which a session would travel unencrypted."""
+    if address.url.startswith("unix:"):
+        return Path(address.url.removeprefix("unix:"))
+    try:
+        url = urlsplit(address.url)
+        host = (url.hostname or "").encode("idna").decode()
+        if url.scheme == "https" and host and url.netloc.isascii():
+            tls = ssl.create_default_context(cadata=address.authority or None)
+            tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the door's own certificate may be all that is given
+            return TcpDoor(host, url.port or 443, url.netloc, tls, address.server_name or host)
+        if url.scheme == "http" and (host == "localhost" or ipaddress.ip_address(host).is_loopback):
+            return TcpDoor(host, url.port or 80, url.netloc, None, None)
+    except (ValueError, TypeError, ssl.SSLError):
+        pass
+    limit = "https with a sound authority, http on this machine, or unix:PATH"
+    raise InvalidField(ascii(address.url[:100]), field="door", limit=limit, fix="ask the node's owner for its address")
+
+
 class Connection:
     """Asks one question at a time. Close it after an exception, or when `goes_on` is false."""
 
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, host: str = "door") -> None:
+        self.authorization = ""
+        self._host = host
         self._reader = reader
         self._writer = writer
         self._http = h11.Connection(h11.CLIENT)
         self.goes_on = True
 
     @classmethod
-    async def open(cls, path: Path) -> Connection:
-        """Connects to the socket at `path`. Raises OSError, which includes TimeoutError."""
+    async def open(cls, place: Path | TcpDoor) -> Connection:
+        """Raises OSError, which includes TimeoutError."""
         async with asyncio.timeout(CONNECT_S):
-            return cls(*await asyncio.open_unix_connection(path, limit=READ_BYTES))
+            if isinstance(place, Path):
+                return cls(*await asyncio.open_unix_connection(place, limit=READ_BYTES))
+            host, port, name, tls, server_name = place
+            ends = await asyncio.open_connection(host, port, ssl=tls, server_hostname=server_name, limit=READ_BYTES)
+            return cls(*ends, name)
 
     def close(self) -> None:
         self._writer.close()
@@ -57,7 +101,7 @@ class Connection:
                         waiting.reschedule(asyncio.get_running_loop().time() + patience_s)
                 self._end_of_cycle()
                 return HttpAnswer(status, b"".join(pieces))
-        except (h11.ProtocolError, ConnectionError) as fault:
+        except (h11.ProtocolError, ConnectionError, ssl.SSLError) as fault:
             raise Broken(str(fault)) from None
 
     def _end_of_cycle(self) -> None:
@@ -80,11 +124,13 @@ class Connection:
                     yield event.status_code
                 elif isinstance(event, h11.Data):
                     yield bytes(event.data)
-        except (h11.ProtocolError, ConnectionError) as fault:
+        except (h11.ProtocolError, ConnectionError, ssl.SSLError) as fault:
             raise Broken(str(fault)) from None
 
     async def _say(self, method: str, path: str, body: bytes | None) -> None:
-        headers = [("host", "door")]
+        headers = [("host", self._host)]
+        if self.authorization:
+            headers.append(("authorization", self.authorization))
         if body is not None:
             headers.append(("content-length", str(len(body))))
         head = self._http.send(h11.Request(method=method, target=path, headers=headers)) or b""

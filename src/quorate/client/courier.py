@@ -1,26 +1,31 @@
-"""Sends questions to the node over its Unix socket, and turns its problem answers back into exceptions.
+"""Sends questions to the node, and turns its problem answers back into exceptions.
 
-Every question is idempotent, so it is asked once more if the connection breaks.
+Every question is idempotent, so it is asked once more if the connection breaks. At the door of a tenant, the courier
+signs in whenever it has no session, and slows down when the node says so.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import ssl
 import time
 from collections.abc import AsyncGenerator, AsyncIterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 from urllib.parse import quote
 
 import msgspec
 
-from quorate.client.connection import Broken, Connection, HttpAnswer
+from quorate.access.credentials import signed_in
+from quorate.client.connection import Broken, Connection, HttpAnswer, place_of
+from quorate.crypto.signing import Identity
 from quorate.doors import verbs
 from quorate.doors.forms import BODY, JobChanges, Parameters, form_of
 from quorate.doors.problems import error_of
 from quorate.doors.verbs import BlobName, Verb
-from quorate.errors import MalformedBytes, NoNetwork, QuorateError, WorldError
+from quorate.errors import MalformedBytes, NoNetwork, NotSignedIn, QuorateError, TooFast, WorldError, WrongNetwork
+from quorate.model.access import DoorAddress, SignIn, SignInOrder
 from quorate.model.units import Digest
 from quorate.model.views import JobView
 from quorate.model.watch_views import JobChange
@@ -30,6 +35,8 @@ from quorate.node.home import start_command
 ANSWER_S = 60.0
 """How long the node may take to answer, beyond the time that it was asked to wait."""
 CONNECTIONS_MAX = 16
+TRIES = 8
+"""How often a question is asked that the node refuses for its rate, or because the session has ended."""
 RETURN_S, RETURN_STEP_S = 30.0, 0.2
 """How long to wait for a node that went away, and how often to ask. A supervisor starts it again within seconds."""
 
@@ -37,12 +44,31 @@ Q = TypeVar("Q")
 A = TypeVar("A")
 
 
+class DoorKey(NamedTuple):
+    """The keys that sign in, and where. `node` is hexadecimal, or empty for any node of the network."""
+
+    identity: Identity
+    network: Digest
+    node: str
+
+    def answer(self, challenge: SignIn) -> SignInOrder:
+        """A door must not get a signature with which it could sign in at another one."""
+        if challenge.network != self.network or self.node not in ("", challenge.node.hex()):
+            raise WrongNetwork("another node answers than the one that invited you", field="door", fix="ask its owner")
+        return signed_in(self.identity, challenge)
+
+
 class Courier:
     """The connections of one client to one node."""
 
-    def __init__(self, socket_path: Path) -> None:
-        check_socket_path(socket_path)
-        self._path = socket_path
+    def __init__(self, door: Path | DoorAddress, key: DoorKey | None = None) -> None:
+        self._door = door if isinstance(door, Path) else place_of(door)
+        if isinstance(self._door, Path):
+            check_socket_path(self._door)
+        self.signs_in = key is not None
+        self._key = key
+        self._authorization = ""
+        self._signing = asyncio.Lock()
         self._idle: list[Connection] = []
         self._places = asyncio.Semaphore(CONNECTIONS_MAX)
 
@@ -72,26 +98,60 @@ class Courier:
         return await self.ask(verbs.get_blob, BlobName(digest.hex()))
 
     async def send(self, method: str, path: str, body: bytes | None = None, wait_ms: int = 0) -> bytes:
-        patience_s = ANSWER_S + wait_ms / 1000
+        tries = 0
+        while True:
+            used = await self._session()
+            try:
+                return await self._send(method, path, body, used, ANSWER_S + wait_ms / 1000)
+            except (NotSignedIn, TooFast) as refusal:
+                await self._mend(refusal, used, tries := tries + 1)
+
+    async def _session(self) -> str:
+        """The header with which the next question goes."""
+        async with self._signing:
+            if self._key and not self._authorization:
+                order = self._key.answer(await self._ask_unknown(verbs.access.challenge, None))
+                self._authorization = f"Bearer {(await self._ask_unknown(verbs.access.sign_in, order)).token}"
+            return self._authorization
+
+    async def _ask_unknown(self, verb: Verb[Q, A], question: Q) -> A:
+        answer: A = _read(verb.gives, await self._send(verb.method, *request_of(verb, question), "", ANSWER_S))
+        return answer
+
+    async def _mend(self, refusal: NotSignedIn | TooFast, used: str, tries: int) -> None:
+        """The node has done nothing, so the question can be asked again."""
+        if self._key is None or tries == TRIES:
+            raise refusal
+        if isinstance(refusal, TooFast):
+            await asyncio.sleep(min(refusal.retry_after_s, ANSWER_S))
+        elif self._authorization == used:
+            self._authorization = ""
+
+    async def _send(self, method: str, path: str, body: bytes | None, session: str, patience_s: float) -> bytes:
         async with self._places:
             try:
-                answer = await self._answer(method, path, body, patience_s)
+                answer = await self._answer(method, path, body, patience_s, session)
             except Broken:
                 # The cause that ended this connection has most likely ended the idle ones too.
                 self._drop_idle()
-                answer = await self._again(method, path, body, patience_s)
+                answer = await self._again(method, path, body, patience_s, session)
         if answer.status >= 400:
             raise error_of(answer.body, answer.status)
         return answer.body
 
-    async def _again(self, method: str, path: str, body: bytes | None, patience_s: float) -> HttpAnswer:
+    async def _again(
+        self, method: str, path: str, body: bytes | None, patience_s: float, session: str = ""
+    ) -> HttpAnswer:
         try:
-            return await self._answer(method, path, body, patience_s)
+            return await self._answer(method, path, body, patience_s, session)
         except Broken:
             raise self._nobody() from None
 
-    async def _answer(self, method: str, path: str, body: bytes | None, patience_s: float) -> HttpAnswer:
+    async def _answer(
+        self, method: str, path: str, body: bytes | None, patience_s: float, session: str = ""
+    ) -> HttpAnswer:
         connection = self._idle.pop() if self._idle else await self._connect()
+        connection.authorization = session
         try:
             answer = await connection.ask(method, path, body, patience_s)
         except TimeoutError:
@@ -108,8 +168,21 @@ class Courier:
 
     async def events(self, path: str) -> AsyncGenerator[bytes, None]:
         """Yields the lines of server-sent events until the node ends the stream."""
+        tries = 0
+        while True:
+            used = await self._session()
+            try:
+                async with contextlib.aclosing(self._events(path, used)) as events:
+                    async for event in events:
+                        yield event
+                return
+            except (NotSignedIn, TooFast) as refusal:
+                await self._mend(refusal, used, tries := tries + 1)
+
+    async def _events(self, path: str, session: str) -> AsyncGenerator[bytes, None]:
         async with self._places:
             connection = await self._connect()
+            connection.authorization = session
             try:
                 async for line in _lines(connection, path):
                     yield line
@@ -134,7 +207,10 @@ class Courier:
 
     async def _connect(self) -> Connection:
         try:
-            return await Connection.open(self._path)
+            return await Connection.open(self._door)
+        except ssl.SSLCertVerificationError as fault:
+            said = f"the certificate of {self._door} is refused: {fault.verify_message}"
+            raise WrongNetwork(said, field="door", fix="ask the node's owner, and correct door.json") from None
         except OSError:
             raise self._nobody() from None
 
@@ -143,8 +219,10 @@ class Courier:
             self._idle.pop().close()
 
     def _nobody(self) -> NoNetwork:
+        if not isinstance(self._door, Path):
+            return NoNetwork(f"no node answers on {self._door}", field="door", fix="try again, or ask its owner")
         return NoNetwork(
-            f"no node answers on {self._path}", field="QUORATE_HOME", fix=start_command(self._path.parent.parent)
+            f"no node answers on {self._door}", field="QUORATE_HOME", fix=start_command(self._door.parent.parent)
         )
 
 

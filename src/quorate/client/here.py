@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from quorate.client.courier import Courier
+from quorate.client.address import courier_for
 from quorate.client.datasets import blocks_at_node
 from quorate.client.draft import Draft
 from quorate.client.elements import Element
@@ -32,7 +32,6 @@ from quorate.model.network import LIMITS_MAX
 from quorate.model.trap import RunStatus, is_votable
 from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
 from quorate.node.config import home_folder
-from quorate.node.home import DOOR
 
 _ZEROS = Digest(bytes(DIGEST_BYTES))
 _NOBODY = Parties(_ZEROS, NodeId(_ZEROS), NodeId(_ZEROS))
@@ -70,7 +69,7 @@ async def arun_here(draft: Draft, home: str | None = None) -> RanHere:
     slots = min(draft.elements, slots_default())
     async with AsyncExitStack() as stack:
         if guest.workspace.data:
-            courier = Courier(home_folder(home or "") / DOOR)
+            courier = courier_for(home_folder(home or ""))
             stack.push_async_callback(courier.close)
             guest = guest._replace(blocks=blocks_at_node(courier, guest.workspace.data))
         task = kind.task(b"here", core, guest)

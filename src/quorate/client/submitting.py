@@ -17,6 +17,7 @@ import msgspec
 
 from quorate.client.courier import Courier
 from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
 from quorate.client.draws import Drawn, Notary
 from quorate.client.job_keys import KeyFinder
 from quorate.client.keyring import KeptPlaces, KeptPlan, Keyring
@@ -28,7 +29,7 @@ from quorate.errors import IdempotencyConflict, InvalidField, PeerError, Quorate
 from quorate.model.demands import OPERATORS_MAX
 from quorate.model.job import Job
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobWraps, Order, QuoteRequest, Submission, Wraps
-from quorate.model.units import KIB, MIB, Digest, JobId, Millis
+from quorate.model.units import KIB, MIB, Digest, JobId, MicroCredits, Millis
 from quorate.model.views import Ids, JobView, Quote
 from quorate.privacy.tier import JobKeys, SealedJob
 
@@ -147,6 +148,15 @@ class Submitter:
         draft.tier.public.require_options(core)
         shown = draft.module if draft.tier.is_joint else b""
         return await self._courier.ask(verbs.quote, QuoteRequest(core, shown, colluders_per_mille))
+
+    async def within_quota(self, draft: Draft) -> Draft:
+        """The usual budget may be more than a tenant can spend in a day. It then becomes a quarter of that."""
+        if not self._courier.signs_in or draft.budget_micro != BUDGET_DEFAULT_MICRO:
+            return draft
+        quotas = (await self._courier.ask(verbs.access.who_calls, None)).quotas
+        if quotas is None or not quotas.spend_day_micro:
+            return draft
+        return replace(draft, budget_micro=MicroCredits(min(draft.budget_micro, -(-quotas.spend_day_micro // 4))))
 
     def _wary(self, draft: Draft) -> Draft:
         """Who has given a wrong share gets no more shares, unless the user names the operators."""

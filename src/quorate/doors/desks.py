@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from quorate.doors.verbs.table import ACCESS, EVERY_NODE, LEAVING, PURSE, Desks
+from quorate.doors.verbs.table import ACCESS, EVERY_NODE, LEAVING, PURSE, REGISTRY, TENANTS, Desks
+from quorate.node.access.desk import TenantDesk
 from quorate.node.access.gate import Gate
+from quorate.node.access.registry import Registry
 from quorate.node.leaving import LeavingDesk
 from quorate.node.purse import Purse
 from quorate.node.roles.requester.desk import JobDesk
@@ -13,8 +15,20 @@ from quorate.node.shell import Shell
 
 def desks_of(node: Shell) -> Desks:
     """A role is its own desk, except the requester's."""
-    desks = {role.name: JobDesk(role) if isinstance(role, Requester) else role for role in node.roles}
-    purse = Purse(node)
-    gate = Gate(node)
+    desks: dict[str, object] = {
+        role.name: JobDesk(role) if isinstance(role, Requester) else role for role in node.roles
+    }
+    purse, gate = Purse(node), Gate(node)
+    registry = Registry(node, gate)
+    for role in node.roles:
+        if isinstance(role, Requester):
+            desks[TENANTS] = TenantDesk(role, registry, purse)
     node.telemetry.read["quorate_door_refusals_total"] = lambda: gate.refusals
-    return {EVERY_NODE: node, ACCESS: gate, PURSE: purse, LEAVING: LeavingDesk(node, purse), **desks}
+    return {
+        EVERY_NODE: node,
+        ACCESS: gate,
+        REGISTRY: registry,
+        PURSE: purse,
+        LEAVING: LeavingDesk(node, purse),
+        **desks,
+    }

@@ -10,13 +10,14 @@ import re
 from typing import TypeVar
 
 from quorate import errors
+from quorate.crypto.signing import node_id
 from quorate.ledger.call import read_transaction
 from quorate.ledger.status import Status
 from quorate.mail.postbox import Letter, Outgoing
 from quorate.model.codec import Value, decode
 from quorate.model.members import ID_DIGITS_MIN
 from quorate.model.money import AccountNews, AskAccount, Holdings, MoneyOrder, Move
-from quorate.model.transaction import NOT_NOW, Answer, DepositStake
+from quorate.model.transaction import NOT_NOW, Answer, DepositStake, Register
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
 from quorate.node.membership import KnownMember
 from quorate.node.shell import Shell
@@ -71,9 +72,7 @@ class Purse:
         node, tx = self._node, read_transaction(order.transaction)
         if not isinstance(tx.value, Move):
             raise errors.InvalidField(tx.signed.noun, field="transaction", limit="transfer, deposit or take_stake")
-        node.postbox.directory.add(order.bundle)
-        node.stamps.bring((order.stamp,), node.node_id)
-        node.postbox.verify(tx.signed)
+        self._verify(order)
         before = await self.holdings(tx.signer)  # so that nothing is left in doubt if the ledger is away
         letter = Outgoing(node.ports.chain.address, tx.value, signed=tx.signed)
         answer = await self._ask(letter, tx.signer + tx.id, Answer)
@@ -88,6 +87,24 @@ class Purse:
             for role in node.roles:
                 node.put(role.staked)
         return await self.holdings(tx.signer, tx.id)
+
+    async def register(self, order: MoneyOrder) -> None:
+        """Returns once the ledger has an account for the signer of a `register`. It may have had one before."""
+        tx = read_transaction(order.transaction)
+        if not isinstance(tx.value, Register) or node_id(tx.value.bundle) != tx.signer:
+            raise errors.InvalidField(tx.signed.noun, field="transaction", limit="a register of the key that signs")
+        self._verify(order)
+        letter = Outgoing(self._node.ports.chain.address, tx.value, signed=tx.signed)
+        answer = await self._ask(letter, tx.signer + tx.id, Answer)
+        if answer is None:
+            raise errors.NoNetwork("the ledger does not answer", field="ledger", fix="try again")
+        if answer.status not in (Status.OK, Status.ALREADY_REGISTERED):
+            raise errors.PolicyRefused(f"the ledger refused: {answer.status} {answer.detail}".rstrip(), field="account")
+
+    def _verify(self, order: MoneyOrder) -> None:
+        self._node.postbox.directory.add(order.bundle)
+        self._node.stamps.bring((order.stamp,), self._node.node_id)
+        self._node.postbox.verify(order.transaction)
 
     async def _ask(self, letter: Outgoing, key: bytes, kind: type[Said]) -> Said | None:
         fix = "copy the folder with your identity.key to a member that you trust; there: quorate account --of ./FOLDER"

@@ -1,13 +1,14 @@
 """THE VERBS: everything that a user can ask a node to do, each once.
 
 A verb is a function of the desk, the caller and a question. Its annotations say what it takes and gives. The line above
-it says its place in HTTP, who may call it, and the role whose desk it needs.
+it says its place in HTTP, its scope, and the role whose desk it needs.
 Routes, the API document and the client's requests are made from that.
 
-A verb checks the question and whether the job is the caller's. Then the desk does the work. The client imports this
+`Verb.call` checks the caller, and the verb its question. Then the desk does the work. The client imports this
 package, so it imports the node for annotations only. Each subject has a file, which must be imported here.
 """
 
+from quorate.doors.verbs import access, owning
 from quorate.doors.verbs.admission import (
     invitation_named,
     invitations,
@@ -84,6 +85,7 @@ __all__ = [
     "Newest",
     "Scope",
     "Verb",
+    "access",
     "account",
     "back_up",
     "backups",
@@ -120,6 +122,7 @@ __all__ = [
     "move",
     "network",
     "node_state",
+    "owning",
     "problems",
     "providers",
     "put_blob",

@@ -30,12 +30,16 @@ class NamedBlob(BlobName, frozen=True):
     body: bytes | Upload
 
 
+def digests_named(ask: Ids) -> list[Digest]:
+    if len(ask.digests) > DIGESTS_MAX:
+        raise TooLarge(f"{len(ask.digests)} digests", field="digests", limit=str(DIGESTS_MAX), fix="ask in parts")
+    return list(dict.fromkeys(digest_named(text, "digests") for text in ask.digests))
+
+
 @verb("POST", "/v1/blobs/missing", Scope.JOBS_SUBMIT, weight=5)
 async def missing_blobs(desk: JobDesk, caller: Caller, ask: Ids) -> Ids:
     """Which of these blobs the caller has to send. A tenant also has to send those that only others have sent."""
-    if len(ask.digests) > DIGESTS_MAX:
-        raise TooLarge(f"{len(ask.digests)} digests", field="digests", limit=str(DIGESTS_MAX), fix="ask in parts")
-    digests = dict.fromkeys(digest_named(text, "digests") for text in ask.digests)
+    digests = digests_named(ask)
     # Read each blob, so that a damaged one counts as missing.
     return Ids(tuple([item.hex() for item in digests if await desk.blobs.get(item) is None]))
 

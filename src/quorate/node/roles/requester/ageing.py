@@ -24,12 +24,17 @@ def job_ageing(trade: Trade) -> Ageing[JobState]:
     return Ageing(days=RESULT_DAYS, needs=_needs, remains=_remains, remains_need=partial(_receipt_needs, trade))
 
 
-def _needs(state: JobState) -> Needs:
+def outputs_of(state: JobState) -> tuple[Digest, ...]:
+    """The results and logs that members have handed over."""
     copies = (digest for arrival in state.arrivals for digest in (arrival.result_digest, arrival.log_digest))
-    given = (digest for _, digest in blobs_of(state.value))
     slots = state.current.slots if state.rounds and state.terms.is_joint else ()
     logs = (slot.opening.body.log_digest for slot in slots if slot.opening)
-    return Needs((*given, *copies, *logs), state.cancel_acks)
+    return (*copies, *logs)
+
+
+def _needs(state: JobState) -> Needs:
+    given = (digest for _, digest in blobs_of(state.value))
+    return Needs((*given, *outputs_of(state)), state.cancel_acks)
 
 
 def _receipt_needs(trade: Trade, state: JobState) -> Needs:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 
+from quorate.crypto.data_sealing import use_of
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, UnknownData
 from quorate.model.dataset import CHUNK_BLOCKS, SEALED_BLOCK_BYTES, DataOrder, DataUse, sealed_chunk_bytes
@@ -26,6 +27,9 @@ class DataDesk:
 
     async def hold(self, space: bytes, order: DataOrder) -> None:
         await self._shelf.hold(order.label + space, order.chunks)
+
+    def holds(self, space: bytes, order: DataOrder) -> bool:
+        return use_of(order.chunks).digest in self._sets_of(space)
 
     async def release(self, space: bytes, label: Digest) -> None:
         await self._shelf.release(label + space)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 
 from quorate.cohort.selection import wrapped_members
@@ -26,7 +26,7 @@ from quorate.model.views import Explanation, JobList, JobView, LiveView, Network
 from quorate.node.fetching import Shelf
 from quorate.node.retention.calendar import YEAR_DAYS
 from quorate.node.roles.requester import views
-from quorate.node.roles.requester.ageing import RESULT_DAYS
+from quorate.node.roles.requester.ageing import RESULT_DAYS, outputs_of
 from quorate.node.roles.requester.data import DataDesk
 from quorate.node.roles.requester.history import Accounts
 from quorate.node.roles.requester.role import Requester
@@ -122,9 +122,16 @@ class JobDesk:
         for job in jobs:
             for field, digest in blobs_of(job):
                 if digest not in fresh and not await self.blobs.has(digest):
-                    raise InvalidField("its bytes are not here", field=field, fix="send the blob first")
+                    raise _not_sent(field)
             if (tier := tier_of(job.core)).is_joint:
                 await asyncio.to_thread(tier.public.session, job.core, await self._plan(job.core))
+
+    def require_named(self, job: Job, space: bytes, has: Callable[[Digest], bool]) -> None:
+        """Refuses the data sets and blobs that a tenant lacks, like those that the node lacks."""
+        self.data.require_whole(job.core.data, space)
+        for field, digest in blobs_of(job):
+            if not has(digest):
+                raise _not_sent(field)
 
     def _begin_all(self, orders: Sequence[Order], turn: Turn) -> list[JobId]:
         self._node.service.require_serving()  # it may have been drained while the orders were checked
@@ -246,6 +253,9 @@ class JobDesk:
             raise views.gone(job, remains.since_ms, max(RESULT_DAYS, self._node.sweeper.keep_days))
         return outcome
 
+    def outputs(self, job: JobId) -> tuple[Digest, ...]:
+        return outputs_of(self.state(job))
+
     def quote(self, request: QuoteRequest) -> Quote:
         call = request.core.call
         panel = self._requester.contracts.panel_prices(call.contract) if call else None
@@ -264,6 +274,10 @@ class JobDesk:
     async def deploy(self, order: DeployOrder) -> ContractHead:
         """See `ContractDesk.deploy`."""
         return await self._requester.contracts.deploy(order)
+
+
+def _not_sent(field: str) -> InvalidField:
+    return InvalidField("its bytes are not here", field=field, fix="send the blob first")
 
 
 def _client_key(order: Order) -> bytes:

@@ -15,6 +15,7 @@ from quorate.jobs.quote import quoted
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
 from quorate.market.book import Book, Listing
 from quorate.market.matching import Match, MatchRequest, Scores, match
+from quorate.model.agreement import Agreement
 from quorate.model.codec import decode
 from quorate.model.evidence import Signed
 from quorate.model.identity import POST_QUANTUM, KeyBundle, Suite
@@ -143,6 +144,16 @@ class Trade:
         found = match(asked, listings, self._weights(jobs, now_ms))
         offers = {listing.offer.provider: listing.offer for listing in listings}
         return quoted(asked, found, offers, request.colluders_per_mille, request.program)
+
+    def terms_for(
+        self, job: Job, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...]
+    ) -> Agreement | None:
+        """The agreement that a job would get now. Raises like `quote`."""
+        check_caps(job, self._genesis)
+        require_honoured(job.core)
+        asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
+        found = match(asked, self._live(now_ms), self._weights(jobs, now_ms))
+        return found.agreement if isinstance(found, Match) else None
 
     def _request(self, job: Job, job_id: JobId, seed: Digest, now_ms: Millis) -> MatchRequest:
         return MatchRequest(

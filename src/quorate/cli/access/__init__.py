@@ -1,0 +1,1 @@
+"""The commands for tenants, tokens and the access log."""

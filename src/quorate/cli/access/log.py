@@ -1,0 +1,72 @@
+"""`quorate tenant log`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import UTC, datetime
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.model.access_views import AccessLine
+
+SHOWN = 10
+EXAMPLE = "quorate tenant log --refused\nquorate tenant log --export > access.jsonl"
+
+app = App(name="log", help_epilogue=epilogue(EXAMPLE, errors.InvalidField, errors.NotAllowed, *WORLD))
+
+
+@app.default
+def log(*, limit: int | None = None, refused: bool = False, export: bool = False, output: OutputOptions = PLAIN) -> int:
+    """Show who has asked the node what in the last 30 days, newest first. A manager sees only their own tenant.
+
+    Parameters
+    ----------
+    limit
+        The most lines (default: 10; with --export: all).
+    refused
+        Only calls that ended with an error.
+    export
+        Print each line as a JSON document of its own.
+    """
+    if limit is not None and limit < 1:
+        raise errors.InvalidField(str(limit), field="limit", limit="at least 1", fix="such as 100")
+    if export:
+        foreground.run(lambda: _read(render.say_json_line, limit, refused=refused))
+        return 0
+    lines: list[AccessLine] = []
+    foreground.run(lambda: _read(lines.append, limit or SHOWN, refused=refused))
+    if output.json:
+        render.say_json({"lines": lines})
+    elif lines:
+        render.say_table(("UTC", "tenant", "caller", "via", "verb", "about", "outcome"), map(_row, lines))
+    else:
+        render.say("no such lines")
+    return 0
+
+
+async def _read(take: Callable[[AccessLine], None], limit: int | None, *, refused: bool) -> None:
+    from quorate.client.address import courier_for
+    from quorate.doors.verbs import access
+    from quorate.node.config import home_folder
+
+    courier, before, taken = courier_for(home_folder()), 0, 0
+    try:
+        while True:
+            page = await courier.ask(access.access_log, access.AccessPlace(access.LINES_MAX, before))
+            wanted = [line for line in page.lines if not refused or line.outcome != "ok"]
+            for line in wanted[: limit - taken if limit else None]:
+                take(line)
+                taken += 1
+            if not (before := page.before) or taken == limit:
+                return
+    finally:
+        await courier.close()
+
+
+def _row(line: AccessLine) -> tuple[str, ...]:
+    when = datetime.fromtimestamp(line.time_ms // 1000, UTC).strftime("%m-%d %H:%M:%S")
+    return when, line.tenant or "-", line.caller, line.via, line.verb or "-", line.about[:12] or "-", line.outcome

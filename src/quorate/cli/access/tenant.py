@@ -1,0 +1,210 @@
+"""`quorate tenant add | set | invite | join | list | remove`."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Annotated, TypeVar
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.options import whole_number
+from quorate.model.access_views import INVITATION_DAYS, NEWCOMER_MICRO, Quotas, RoleName, TenantInvitation, TenantView
+
+if TYPE_CHECKING:
+    from quorate.client.access import Access
+    from quorate.client.client import Client
+
+T = TypeVar("T")
+Number = Annotated[int | None, Parameter(converter=whole_number)]
+Name = Annotated[str, Parameter(help="The name of the tenant.")]
+REFUSALS = (errors.InvalidField, errors.NotSignedIn, errors.NotAllowed, errors.UnknownAccess, *WORLD)
+ADD = "quorate tenant add research --jobs-open 200 --spend-day 5000000"
+INVITE = "quorate tenant invite research --role submitter"
+
+app = App(
+    name="tenant",
+    help="Share your node with groups of people who do not see each other's jobs.",
+    help_epilogue=epilogue(f"{ADD}\n{INVITE}", *REFUSALS),
+)
+app.command("quorate.cli.access.log:app", name="log", help="Show or export the access log.")
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class TenantOptions:
+    jobs_open: Number = None
+    """The most jobs at once (at first: 1,000)."""
+    spend_day: Number = None
+    """The most micro-credits for jobs in a day of UTC (at first: no limit)."""
+    upload_day: Number = None
+    """The most bytes of programs, inputs and data sets in a day (at first: 4 GiB)."""
+    streams: Number = None
+    """The most open streams of events (at first: 100)."""
+    rate: Number = None
+    """Points a second for each person and token; reading a status takes one (at first: 1,000)."""
+    credits: Number = None
+    """Micro-credits for each newcomer who may submit. Whoever invites pays them (at first: 500,000,000)."""
+
+    @property
+    def quotas(self) -> dict[str, int]:
+        named = {"jobs_open": self.jobs_open, "streams": self.streams, "rate": self.rate}
+        named |= {"spend_day_micro": self.spend_day, "upload_day_bytes": self.upload_day}
+        return {field: amount for field, amount in named.items() if amount is not None}
+
+
+UNCHANGED = TenantOptions()
+
+
+@app.command(help_epilogue=epilogue(ADD, errors.NameTaken, *REFUSALS))
+def add(name: Name, /, *, terms: TenantOptions = UNCHANGED, output: OutputOptions = PLAIN) -> int:
+    """Add a tenant: people who share their jobs and quotas."""
+    each = NEWCOMER_MICRO if terms.credits is None else terms.credits
+    return _done(output, lambda access: access.add_tenant(name, Quotas(**terms.quotas), each), _say_tenant)
+
+
+@app.command(name="set", help_epilogue=epilogue("quorate tenant set research --jobs-open 500", *REFUSALS))
+def change(name: Name, /, *, terms: TenantOptions = UNCHANGED, output: OutputOptions = PLAIN) -> int:
+    """Change quotas of a tenant. Those that you do not name stay."""
+    return _done(output, lambda access: access.set_tenant(name, terms.credits, **terms.quotas), _say_tenant)
+
+
+@app.command(help_epilogue=epilogue(INVITE, errors.TooFewCredits, *REFUSALS))
+def invite(
+    name: Name, /, *, role: RoleName = "submitter", days: int = INVITATION_DAYS, output: OutputOptions = PLAIN
+) -> int:
+    """Print a secret line with which one person joins a tenant.
+
+    If the tenant's pool cannot pay the newcomer's credits, this sends it the difference from your account.
+
+    Parameters
+    ----------
+    role
+        A viewer reads. A submitter also runs and cancels jobs. A manager also invites and makes tokens. An operator
+        also runs the node, and at the founder's node invites and removes machines.
+    days
+        How long the line is good.
+    """
+
+    def say(made: TenantInvitation) -> None:
+        render.say(f"join with: quorate tenant join {made.invitation}")
+        render.say(f"one use, {render.plural(days, 'day')}; {made.role} of {made.tenant} at {made.url}")
+        if made.credits_micro:
+            render.say(f"the newcomer gets {render.money(made.credits_micro)} from the pool; you paid what it lacked")
+        if made.url.startswith("unix:"):
+            render.note("only you can open this socket; for other people, start the node with --door ADDRESS")
+
+    return _done(output, lambda access: access.invite(name, role, days), say)
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate tenant join INVITATION",
+        errors.InvitationRefused,
+        errors.AlreadyJoined,
+        errors.WrongNetwork,
+        errors.InvalidField,
+        *WORLD,
+    )
+)
+def join(invitation: str, /, *, output: OutputOptions = PLAIN) -> int:
+    """Join a tenant. From then on, your commands go to its node, and its people see your jobs there.
+
+    Parameters
+    ----------
+    invitation
+        The word that `quorate tenant invite` has printed.
+    """
+    from quorate.client.joining import join_tenant
+
+    foreground.on_interruption("interrupted; run the same command again within ten minutes")
+    session = foreground.run(lambda: join_tenant(invitation))
+
+    async def say(client: Client) -> int:
+        has = await client.account()
+        if output.json:
+            about = {"tenant": session.tenant, "role": session.role}
+            render.say_json(about | {"account": has.account, "balance_micro": has.balance_micro})
+        else:
+            render.say(f"joined {render.printable(session.tenant)} as {session.role}")
+            render.say(f"your account {render.short(has.account)} has {render.money(has.balance_micro)}")
+        return 0
+
+    return foreground.with_client(say)
+
+
+@app.command(name="list", help_epilogue=epilogue("quorate tenant list\nquorate tenant list research", *REFUSALS))
+def listing(name: Name = "", /, *, output: OutputOptions = PLAIN) -> int:
+    """Show the tenants and what they use, or one tenant with its people."""
+    if name:
+        return _done(output, lambda access: access.tenant(name), _say_tenant)
+
+    async def ask(access: Access) -> dict[str, list[TenantView]]:
+        return {"tenants": await access.tenants()}
+
+    return _done(output, ask, lambda found: _say_tenants(found["tenants"]))
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate tenant remove research --person 3fa9c1d2\nquorate tenant remove research", *REFUSALS
+    )
+)
+def remove(name: Name, /, *, person: str | None = None, output: OutputOptions = PLAIN) -> int:
+    """Remove one person, or a whole tenant. Their sessions, streams, tokens and invitations end at once.
+
+    Parameters
+    ----------
+    person
+        An account from `quorate tenant list NAME`.
+    """
+    if person is not None:
+        return _done(output, lambda access: access.remove_person(name, person), _say_tenant)
+
+    async def ask(access: Access) -> dict[str, str]:
+        await access.remove_tenant(name)
+        return {"removed": name}
+
+    return _done(
+        output, ask, lambda _: render.say(f"removed {name}; its jobs go on, and the rest of its pool is yours")
+    )
+
+
+def _done(output: OutputOptions, ask: Callable[[Access], Awaitable[T]], say: Callable[[T], None]) -> int:
+    async def work(client: Client) -> int:
+        (render.say_json if output.json else say)(await ask(client.access))
+        return 0
+
+    foreground.on_interruption("interrupted; quorate tenant list shows what has happened")
+    return foreground.with_client(work)
+
+
+def _use(view: TenantView) -> tuple[str, str, str]:
+    used, most = view.used, view.quotas
+    spent = f"{used.spend_day_micro:,}" + ("" if most.spend_day_micro is None else f" of {most.spend_day_micro:,}")
+    sent = f"{render.size(used.upload_day_bytes)} of {render.size(most.upload_day_bytes)}"
+    return f"{used.jobs_open:,} of {most.jobs_open:,}", spent, sent
+
+
+def _say_tenants(views: list[TenantView]) -> None:
+    if views:
+        titles = ("tenant", "people", "open jobs", "spent today", "sent today")
+        render.say_table(titles, ((view.name, len(view.people), *_use(view)) for view in views))
+    else:
+        render.say("no tenants; quorate tenant add NAME makes one")
+
+
+def _say_tenant(view: TenantView) -> None:
+    jobs, spent, sent = _use(view)
+    render.say_field("tenant", view.name)
+    render.say_field("open", f"{jobs} jobs, {view.used.streams} of {view.quotas.streams:,} streams")
+    render.say_field("today", f"{spent} micro-credits, {sent}")
+    render.say_field("each", f"{view.quotas.rate:,} points a second; {render.money(view.credits_micro)} at joining")
+    for person in view.people:
+        render.say_field(person.role, person.account)
+    if not view.people:
+        render.say_field("people", f"none; quorate tenant invite {view.name} --role submitter")

@@ -1,0 +1,92 @@
+"""`quorate token new | list | revoke`. They need no key of a user, so they also work on a provider's machine."""
+
+from __future__ import annotations
+
+import time
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.model.access_views import TOKEN_DAYS, TokenOrder, TokenView
+
+REFUSALS = (errors.InvalidField, errors.NotSignedIn, errors.NotAllowed, errors.UnknownAccess, *WORLD)
+NEW = "quorate token new grafana --scope metrics:read --days 90"
+
+app = App(name="token", help="Let a program without a key use the node.", help_epilogue=epilogue(NEW, *REFUSALS))
+
+
+@app.command(help_epilogue=epilogue(NEW, errors.NameTaken, *REFUSALS))
+def new(
+    name: str, /, *, scope: list[str], days: int = TOKEN_DAYS, tenant: str = "", output: OutputOptions = PLAIN
+) -> int:
+    """Print a new token. The node keeps only its hash, so nobody can show it again.
+
+    Parameters
+    ----------
+    name
+        What the access log calls it.
+    scope
+        What it may do; one or more of jobs:read, jobs:submit, jobs:cancel, results:read, grants:write, tenant:manage,
+        node:operate and metrics:read.
+    days
+        How long it is good, at most 90.
+    tenant
+        Whose jobs it sees (default: those that you see).
+    """
+    from quorate.client.access import in_range
+    from quorate.doors.verbs import access
+
+    scopes = tuple(word for given in scope for word in given.split(","))
+    foreground.on_interruption("interrupted; nobody has seen this token, so nobody can use it")
+    made = foreground.ask(access.new_token, in_range(TokenOrder(name, scopes, days, tenant)))
+    if output.json:
+        render.say_json(made)
+    else:
+        render.say(made.token)
+        render.note(f"{' '.join(made.scopes)} for {made.tenant or 'the whole node'}, {render.plural(days, 'day')}")
+        render.note(f"it is shown only now; take it back: quorate token revoke {made.id}")
+    return 0
+
+
+@app.command(name="list", help_epilogue=epilogue("quorate token list", *REFUSALS))
+def listing(*, output: OutputOptions = PLAIN) -> int:
+    """Show the valid tokens, without their secrets."""
+    from quorate.doors.verbs import access
+
+    views = foreground.ask(access.tokens, None)
+    if output.json:
+        render.say_json({"tokens": views})
+    elif views:
+        render.say_table(("id", "name", "tenant", "scopes", "ends in"), map(_row, views))
+    else:
+        render.say("no tokens; quorate token new makes one")
+    return 0
+
+
+def _row(view: TokenView) -> tuple[str, ...]:
+    left = render.age(view.expires_ms - time.time_ns() // 1_000_000)
+    return view.id, view.name, view.tenant or "(all)", " ".join(view.scopes), left
+
+
+@app.command(help_epilogue=epilogue("quorate token revoke grafana", *REFUSALS))
+def revoke(token: str, /, *, output: OutputOptions = PLAIN) -> int:
+    """End a token and its open streams.
+
+    Parameters
+    ----------
+    token
+        Its id or name from `quorate token list`, or the token itself.
+    """
+    from quorate.client.access import token_named
+    from quorate.doors.verbs import access
+
+    foreground.on_interruption("interrupted; quorate token list shows whether it is revoked")
+    view = foreground.ask(access.revoke_token, token_named(token))
+    if output.json:
+        render.say_json(view)
+    else:
+        render.say(f"revoked {view.name} ({view.id})")
+    return 0

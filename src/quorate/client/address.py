@@ -1,0 +1,34 @@
+"""Finds the door of a user: the one in `door.json` beside the keys, or else the socket of the user's own node."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+
+from quorate.client.courier import Courier, DoorKey
+from quorate.client.keyring import USER, keyring_of
+from quorate.crypto.digests import value_digest
+from quorate.errors import InvalidField
+from quorate.model.access import DoorAddress
+from quorate.node.config import load_genesis
+from quorate.node.home import DOOR
+
+ADDRESS_FILE = "door.json"
+
+
+def address_in(folder: Path) -> DoorAddress | None:
+    path = folder / ADDRESS_FILE
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=DoorAddress)
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    except (OSError, UnicodeDecodeError, msgspec.MsgspecError) as fault:
+        raise InvalidField(f"{path}: {fault}", field="door", fix="correct the file") from None
+
+
+def courier_for(home: Path, user: str = USER) -> Courier:
+    keyring = keyring_of(home, user)
+    if (address := address_in(keyring.folder)) is None:
+        return Courier(home / DOOR)
+    return Courier(address, DoorKey(keyring.identity(), value_digest(load_genesis(home)), address.node))

@@ -1,0 +1,68 @@
+"""Joins a tenant of a node. The person needs no node of their own."""
+
+from __future__ import annotations
+
+import secrets
+from pathlib import Path
+
+import msgspec
+
+from quorate.access.invitations import InvitationLine, read_line
+from quorate.adapters.files import replace_file
+from quorate.client.address import ADDRESS_FILE, address_in
+from quorate.client.courier import Courier, DoorKey
+from quorate.client.keyring import USER, keyring_of
+from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import RandomBytes
+from quorate.doors import verbs
+from quorate.doors.verbs import access
+from quorate.errors import AlreadyJoined, WrongNetwork
+from quorate.mail.orders import own_registration
+from quorate.model.access import JoinTenant
+from quorate.model.access_views import SessionView
+from quorate.model.codec import encode
+from quorate.node.config import home_folder, load_genesis
+from quorate.node.site.member_keys import user_in
+
+ELSEWHERE = "join under an empty QUORATE_HOME"
+OTHER_KEY = f"{ELSEWHERE}; or quorate key new NAME, then join with --as NAME"
+
+
+async def join_tenant(invitation: str, home: str | Path = "", user: str = USER) -> SessionView:
+    """Joins with the keys under `home`, which are made if there are none. `connect` then goes to the tenant's node.
+    After an interruption, call it again within ten minutes."""
+    line, site = read_line(invitation), home_folder(str(home))
+    folder = keyring_of(site, user).folder
+    _require_free(site, folder, line)
+    courier = Courier(line.address)
+    try:
+        genesis = await courier.ask(verbs.genesis, None)
+        if value_digest(genesis) != line.network:
+            raise WrongNetwork(f"{line.url} serves another network", field="invitation", fix="ask for a new one")
+        key = DoorKey(user_in(folder), line.network, line.node.hex())
+        session = await ask_to_join(courier, key, line.secret, secrets.token_bytes)
+    finally:
+        await courier.close()
+    if not (site / "network.cbor").exists():
+        replace_file(site / "network.cbor", encode(genesis))
+    replace_file(folder / ADDRESS_FILE, msgspec.json.format(msgspec.json.encode(line.address)) + b"\n")
+    return session
+
+
+async def ask_to_join(courier: Courier, key: DoorKey, secret: bytes, draw: RandomBytes) -> SessionView:
+    registration = own_registration(key.identity, key.network, draw)
+    proof = key.answer(await courier.ask(access.challenge, None))
+    return await courier.ask(
+        access.join_tenant, JoinTenant(secret, proof, registration.transaction, registration.stamp)
+    )
+
+
+def _require_free(site: Path, folder: Path, line: InvitationLine) -> None:
+    if (site / "network.cbor").exists() and value_digest(load_genesis(site)) != line.network:
+        raise WrongNetwork(f"{site} belongs to another network", field="QUORATE_HOME", fix=ELSEWHERE)
+    if folder == site / USER and (site / "node").exists():
+        raise AlreadyJoined("has a node of its own, and a tenant would see all its jobs", field="key", fix=OTHER_KEY)
+    # A door at another address could pass the signature on to the real node, and keep the session.
+    if (known := address_in(folder)) and known != line.address:
+        fix = f"{OTHER_KEY}; if that node has moved, delete {folder / ADDRESS_FILE}"
+        raise AlreadyJoined(f"has joined at {known.url}", field="key", fix=fix)
