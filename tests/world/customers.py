@@ -20,32 +20,39 @@ from tests.world.computers import Computer
 from quorate.client import client, submitting
 from quorate.client.client import Client
 from quorate.client.connection import Broken, HttpAnswer
-from quorate.client.courier import Courier
+from quorate.client.courier import Courier, DoorKey
 from quorate.client.draws import Notary
 from quorate.client.keyring import Keyring
 from quorate.client.sealing import Parties
 from quorate.crypto.signing import Identity
 from quorate.doors import routes
-from quorate.doors.verbs import OWNER, Caller
 from quorate.model.network import Genesis
 
 
 class InnerDoor(Courier):
-    """Asks the door's application itself."""
+    """Asks the door's application itself. With a key it signs in. It hangs up after `listens_s`."""
 
-    def __init__(self, computer: Computer, caller: Caller = OWNER) -> None:
-        super().__init__(Path("door.sock"))
+    listens_s = 10.0**6
+
+    def __init__(self, computer: Computer, key: DoorKey | None = None, token: str = "", tcp: bool = False) -> None:
+        super().__init__(Path("door.sock"), key)
         self._computer = computer
-        self._caller = caller
+        self._authorization = token and f"Bearer {token}"
+        self._tcp = tcp
         self._app: tuple[object, ASGIApp] = (None, None)  # type: ignore[assignment]
 
-    async def _answer(self, method: str, path: str, body: bytes | None, patience_s: float) -> HttpAnswer:
+    async def _answer(
+        self, method: str, path: str, body: bytes | None, patience_s: float, session: str = ""
+    ) -> HttpAnswer:
         life = self._computer.life
         if life.over:
             raise Broken("nobody is there")
         if self._app[0] is not self._computer.desks:
-            self._app = (self._computer.desks, routes.Door(self._computer.desks).at_socket)
-        asked = life.begin(_ask(self._app[1], method, path, body or b""))
+            door = routes.Door(self._computer.desks)
+            self._app = (self._computer.desks, door.over_tcp if self._tcp else door.at_socket)
+        asked = life.begin(
+            _ask(self._app[1], method, path, body or b"", session or self._authorization, self.listens_s)
+        )
         done, _ = await asyncio.wait([asked], timeout=patience_s)
         if not done:
             asked.cancel()
@@ -55,7 +62,7 @@ class InnerDoor(Courier):
         return asked.result()
 
 
-async def _ask(app: ASGIApp, method: str, target: str, body: bytes) -> HttpAnswer:
+async def _ask(app: ASGIApp, method: str, target: str, body: bytes, session: str, listens_s: float) -> HttpAnswer:
     path, _, query = target.partition("?")
     scope = {
         "type": "http",
@@ -67,14 +74,15 @@ async def _ask(app: ASGIApp, method: str, target: str, body: bytes) -> HttpAnswe
         "raw_path": path.encode(),
         "query_string": query.encode(),
         "root_path": "",
-        "headers": [(b"host", b"door"), (b"content-length", b"%d" % len(body))],
+        "headers": [(b"host", b"door"), (b"content-length", b"%d" % len(body)), (b"authorization", session.encode())],
+        "client": ("192.0.2.1", 1),
     }
     status, pieces = 0, []
     unread = [{"type": "http.request", "body": body, "more_body": False}]
 
     async def receive() -> dict[str, object]:
         """After the body, the connection stays open and silent."""
-        return unread.pop() if unread else await asyncio.Future()
+        return unread.pop() if unread else await asyncio.sleep(listens_s, {"type": "http.disconnect"})
 
     async def send(message: Message) -> None:
         nonlocal status
@@ -86,13 +94,13 @@ async def _ask(app: ASGIApp, method: str, target: str, body: bytes) -> HttpAnswe
 
 
 def customer(
-    computer: Computer, identity: Identity, genesis: Genesis, folder: Path, dice: Random, caller: Caller = OWNER
+    computer: Computer, identity: Identity, genesis: Genesis, folder: Path, dice: Random, door: InnerDoor | None = None
 ) -> Client:
     """The client of one user at the door of the requester's node on `computer`."""
     notary = Notary(identity, genesis, dice.randbytes)
     parties = Parties(notary.network, identity.node_id, computer.node_id)
     with patch.object(client, "secrets", SimpleNamespace(token_bytes=dice.randbytes)):
-        return Client(parties, notary, Keyring(folder), InnerDoor(computer, caller))
+        return Client(parties, notary, Keyring(folder), door or InnerDoor(computer))
 
 
 @contextmanager

@@ -4,6 +4,7 @@ cleanly."""
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import gc
 import os
 import signal
@@ -16,12 +17,16 @@ from quorate.crypto import ristretto
 from quorate.doors import rest
 from quorate.doors.desks import desks_of
 from quorate.doors.verbs.operating import BACKUPS
+from quorate.doors.verbs.table import REGISTRY
 from quorate.errors import QuorateError
 from quorate.node.config import NodeConfig, load_config
 from quorate.node.site.backup_shelf import BackupShelf
 from quorate.node.site.processes import LastError, leave_error
 from quorate.node.starting import start
 from quorate.node.wiring import build
+
+LAST_LINES_S = 1
+"""How long a node that stops waits until its access log is saved."""
 
 
 async def serve(config: NodeConfig) -> int:
@@ -47,6 +52,9 @@ async def serve(config: NodeConfig) -> int:
     await asyncio.gather(door, return_exceptions=True)
     for wait in waits:
         wait.cancel()
+    if asked:
+        with contextlib.suppress(TimeoutError, QuorateError):  # a full disk must not keep the node from stopping
+            await asyncio.wait_for(desks[REGISTRY].saved(), LAST_LINES_S)
     await node.close()
     return 0 if asked else 1
 

@@ -34,6 +34,7 @@ async def serve(desks: Desks, socket_path: Path, tcp: TcpDoor | None = None) -> 
     with ExitStack() as held:
         listener = held.enter_context(_listen(socket_path))
         held.callback(socket_path.unlink, missing_ok=True)
+        desks[ACCESS].address = DoorAddress(f"unix:{socket_path}")
         opened = _open_tcp(desks, socket_path.parent, tcp, held)
         if "requester" not in desks and not opened:
             # Most other doors are never opened, and the HTTP stack costs time and memory. The node works on meanwhile.

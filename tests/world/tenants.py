@@ -1,0 +1,55 @@
+"""People who join the tenants of a world's first node, with keys that the ledger has never seen."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from tests.world.customers import InnerDoor, customer
+from tests.world.world import World
+
+from quorate.access.invitations import read_line
+from quorate.client.client import Client
+from quorate.client.connection import HttpAnswer
+from quorate.client.courier import DoorKey, request_of
+from quorate.client.joining import ask_to_join
+from quorate.crypto.signing import Identity
+from quorate.doors.verbs import Verb
+from quorate.model.access_views import Quotas, RoleName, SessionView
+
+CREDITS_MICRO = 1_000_000
+
+
+class Person(NamedTuple):
+    client: Client
+    door: InnerDoor
+    key: DoorKey
+
+    @property
+    def account(self) -> str:
+        return self.key.identity.node_id.hex()
+
+
+def key_of(world: World, name: str) -> DoorKey:
+    identity = Identity.generate(world.nodes[0].identity.bundle.suite, world.town.dice(f"key of {name}").randbytes)
+    return DoorKey(identity, world.town.network, world.nodes[0].node_id.hex())
+
+
+async def join(world: World, key: DoorKey, invitation: str) -> SessionView:
+    node = world.nodes[0]
+    return await ask_to_join(InnerDoor(node, tcp=True), key, read_line(invitation).secret, node.entropy.draw)
+
+
+async def person(world: World, name: str, tenant: str, role: RoleName = "submitter", **quotas: int) -> Person:
+    """The tenant is added if it is new."""
+    access, town, key = world.customers[0].access, world.town, key_of(world, name)
+    if tenant not in [view.name for view in await access.tenants()]:
+        await access.add_tenant(tenant, Quotas(**quotas), CREDITS_MICRO)
+    session = await join(world, key, (await access.invite(tenant, role)).invitation)
+    door = InnerDoor(world.nodes[0], key, session.token, tcp=True)
+    client = customer(world.nodes[0], key.identity, town.genesis, world._folder / name, town.dice(name), door)
+    return Person(client, door, key)
+
+
+async def raw(door: InnerDoor, verb: Verb[Any, Any], question: Any) -> HttpAnswer:
+    """One question, without a second try."""
+    return await door._answer(verb.method, *request_of(verb, question), 3_600)
