@@ -2043,6 +2043,23 @@ type SecretSeed struct {
 
 func (SecretSeed) ValueNoun() string { return "secret_seal_key" }
 
+// One call of a verb. `about` names what it asked for. `outcome` is ok, or the name of the error.
+type AccessLine struct {
+	TimeMs  int64  `json:"time_ms"`
+	Tenant  string `json:"tenant"`
+	Caller  string `json:"caller"`
+	Via     string `json:"via"`
+	Verb    string `json:"verb"`
+	About   string `json:"about"`
+	Outcome string `json:"outcome"`
+}
+
+// Lines of the access log, newest first. Unless `before` is 0, ask with it for older ones, also after an empty page.
+type AccessPage struct {
+	Lines  []AccessLine `json:"lines"`
+	Before int64        `json:"before"`
+}
+
 // The money of an account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving` comes
 // in addition to `stake_micro`. `reputation` is of 10,000.
 type AccountView struct {
@@ -2065,6 +2082,17 @@ type BackupView struct {
 	MadeMs    int64    `json:"made_ms"`
 	SizeBytes int64    `json:"size_bytes"`
 	KeptApart []string `json:"kept_apart"`
+}
+
+// Whom the node takes the caller for. Only a person has a `role`, and only a tenant has `quotas`.
+type CallerView struct {
+	Tenant string    `json:"tenant"`
+	Name   string    `json:"name"`
+	Via    string    `json:"via"`
+	Role   *string   `json:"role"`
+	Scopes []string  `json:"scopes"`
+	Quotas *Quotas   `json:"quotas"`
+	Used   *QuotaUse `json:"used"`
 }
 
 // Whether the node has a chunk with the right digest.
@@ -2299,6 +2327,16 @@ type NewInvitation struct {
 	Line          string   `json:"line"`
 }
 
+// A token with its secret, which the node does not keep.
+type NewToken struct {
+	ID        string   `json:"id"`
+	Name      string   `json:"name"`
+	Tenant    string   `json:"tenant"`
+	Scopes    []string `json:"scopes"`
+	ExpiresMs int64    `json:"expires_ms"`
+	Token     string   `json:"token"`
+}
+
 // What a node says about itself. `waits_for` is empty if nothing keeps it from its work. `capabilities` are those of
 // its own standing offer. A requester's node has `offers` of providers, and still lacks `offers_missing` that the
 // ledger lists. `removed_founders` are the names from the genesis that are no members any more. `copies` says how far
@@ -2360,6 +2398,12 @@ type PeriodCount struct {
 	PaidMicro int64 `json:"paid_micro"`
 }
 
+// A key with its role. The node knows nothing else of a person.
+type PersonView struct {
+	Account string `json:"account"`
+	Role    string `json:"role"`
+}
+
 // A provider in one round, or in reserve if `round` is 0. The times say when the node asked it and heard from it.
 // Equal votes have equal `vote_digest`. `gone` says why it lost its place. `has_key`: it was sent the input key.
 type PlaceView struct {
@@ -2418,6 +2462,24 @@ type ProviderView struct {
 	Privacy          []string `json:"privacy"`
 	Capabilities     []string `json:"capabilities"`
 	Simulated        []string `json:"simulated"`
+}
+
+// What a tenant uses. Until a job is settled, it counts with its highest price.
+type QuotaUse struct {
+	JobsOpen       int64 `json:"jobs_open"`
+	SpendDayMicro  int64 `json:"spend_day_micro"`
+	UploadDayBytes int64 `json:"upload_day_bytes"`
+	Streams        int64 `json:"streams"`
+}
+
+// What a tenant may use. Days are those of UTC. Without `spend_day_micro`, only the credits of its people limit it.
+// `rate` is in points a second, for each person and token; reading a status takes one.
+type Quotas struct {
+	JobsOpen       int64  `json:"jobs_open"`
+	SpendDayMicro  *int64 `json:"spend_day_micro"`
+	UploadDayBytes int64  `json:"upload_day_bytes"`
+	Streams        int64  `json:"streams"`
+	Rate           int64  `json:"rate"`
 }
 
 // `error` is empty if the job could be matched now. Otherwise amounts and odds are missing, and `needed_micro` may say
@@ -2503,6 +2565,14 @@ type SessionQuote struct {
 	Sentence    string `json:"sentence"`
 }
 
+// A session. Send `token` as a bearer until `expires_ms`, or until the node restarts.
+type SessionView struct {
+	Token     string `json:"token"`
+	ExpiresMs int64  `json:"expires_ms"`
+	Tenant    string `json:"tenant"`
+	Role      string `json:"role"`
+}
+
 // One privacy tier or proof method. `state` is `chosen`, `available` or `not built`.
 type Setting struct {
 	Name    string `json:"name"`
@@ -2519,6 +2589,42 @@ type StepView struct {
 	Detail  string `json:"detail"`
 }
 
+// `invitation` is the secret line for `quorate tenant join`. It leads to the door at `url`.
+type TenantInvitation struct {
+	Invitation   string `json:"invitation"`
+	Tenant       string `json:"tenant"`
+	Role         string `json:"role"`
+	URL          string `json:"url"`
+	CreditsMicro int64  `json:"credits_micro"`
+	ExpiresMs    int64  `json:"expires_ms"`
+}
+
+// Asks for an invitation with which one key gets a role in a tenant.
+type TenantInvitationOrder struct {
+	Tenant string `json:"tenant"`
+	Role   string `json:"role"`
+	Days   int64  `json:"days"`
+}
+
+// A tenant with its terms. Each newcomer who may submit gets `credits_micro` from the tenant's pool.
+type TenantOrder struct {
+	Name         string `json:"name"`
+	Quotas       Quotas `json:"quotas"`
+	CreditsMicro int64  `json:"credits_micro"`
+}
+
+// A tenant. `pool` is its account on the ledger, from which the open invitations will take `promised_micro`.
+type TenantView struct {
+	Name            string       `json:"name"`
+	Quotas          Quotas       `json:"quotas"`
+	Used            QuotaUse     `json:"used"`
+	People          []PersonView `json:"people"`
+	InvitationsOpen int64        `json:"invitations_open"`
+	CreditsMicro    int64        `json:"credits_micro"`
+	Pool            string       `json:"pool"`
+	PromisedMicro   int64        `json:"promised_micro"`
+}
+
 // All about one job. Its history is in `job.notes`. `needed` votes must be equal. `deadline_ms` is when the running
 // clock ends. `trace` is the id of its trace on every node.
 type Timeline struct {
@@ -2531,6 +2637,23 @@ type Timeline struct {
 	Places        []PlaceView `json:"places"`
 	EscrowMicro   int64       `json:"escrow_micro"`
 	RefundedMicro int64       `json:"refunded_micro"`
+}
+
+// Without a `tenant`, a token belongs to that of the caller. The owner has none: that token sees all tenants.
+type TokenOrder struct {
+	Name   string   `json:"name"`
+	Scopes []string `json:"scopes"`
+	Days   int64    `json:"days"`
+	Tenant string   `json:"tenant"`
+}
+
+// A token without its secret.
+type TokenView struct {
+	ID        string   `json:"id"`
+	Name      string   `json:"name"`
+	Tenant    string   `json:"tenant"`
+	Scopes    []string `json:"scopes"`
+	ExpiresMs int64    `json:"expires_ms"`
 }
 
 // A validator. Without a seat its `power` is 0. `reached` says whether this node has a connection to it.

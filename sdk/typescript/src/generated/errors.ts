@@ -67,6 +67,7 @@ export class StateUnresolved extends WorldError { override name = "StateUnresolv
 export class TooFast extends UserError { override name = "TooFast"; }
 export class TooFewCredits extends UserError { override name = "TooFewCredits"; }
 export class TooLarge extends UserError { override name = "TooLarge"; }
+export class TooSlow extends UserError { override name = "TooSlow"; }
 export class TransferRefused extends JobError { override name = "TransferRefused"; }
 export class TransferTimeout extends JobError { override name = "TransferTimeout"; }
 export class UnaffordableJob extends UserError { override name = "UnaffordableJob"; }

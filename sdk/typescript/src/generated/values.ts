@@ -2275,6 +2275,27 @@ export interface SecretSeed {
 }
 
 /**
+ * One call of a verb. `about` names what it asked for. `outcome` is ok, or the name of the error.
+ */
+export interface AccessLine {
+  readonly time_ms: bigint;
+  readonly tenant: string;
+  readonly caller: string;
+  readonly via: "session" | "socket" | "stranger" | "token";
+  readonly verb: string;
+  readonly about: string;
+  readonly outcome: string;
+}
+
+/**
+ * Lines of the access log, newest first. Unless `before` is 0, ask with it for older ones, also after an empty page.
+ */
+export interface AccessPage {
+  readonly lines: ReadonlyArray<AccessLine>;
+  readonly before: bigint;
+}
+
+/**
  * The money of an account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving` comes
  * in addition to `stake_micro`. `reputation` is of 10,000.
  */
@@ -2300,6 +2321,19 @@ export interface BackupView {
   readonly made_ms: bigint;
   readonly size_bytes: bigint;
   readonly kept_apart: ReadonlyArray<string>;
+}
+
+/**
+ * Whom the node takes the caller for. Only a person has a `role`, and only a tenant has `quotas`.
+ */
+export interface CallerView {
+  readonly tenant: string;
+  readonly name: string;
+  readonly via: "session" | "socket" | "stranger" | "token";
+  readonly role: "manager" | "operator" | "submitter" | "viewer" | null;
+  readonly scopes: ReadonlyArray<string>;
+  readonly quotas: Quotas | null;
+  readonly used: QuotaUse | null;
 }
 
 /**
@@ -2577,6 +2611,18 @@ export interface NewInvitation {
 }
 
 /**
+ * A token with its secret, which the node does not keep.
+ */
+export interface NewToken {
+  readonly id: string;
+  readonly name: string;
+  readonly tenant: string;
+  readonly scopes: ReadonlyArray<string>;
+  readonly expires_ms: bigint;
+  readonly token: string;
+}
+
+/**
  * What a node says about itself. `waits_for` is empty if nothing keeps it from its work. `capabilities` are those of
  * its own standing offer. A requester's node has `offers` of providers, and still lacks `offers_missing` that the
  * ledger lists. `removed_founders` are the names from the genesis that are no members any more. `copies` says how far
@@ -2646,6 +2692,14 @@ export interface PeriodCount {
 }
 
 /**
+ * A key with its role. The node knows nothing else of a person.
+ */
+export interface PersonView {
+  readonly account: string;
+  readonly role: "manager" | "operator" | "submitter" | "viewer";
+}
+
+/**
  * A provider in one round, or in reserve if `round` is 0. The times say when the node asked it and heard from it.
  * Equal votes have equal `vote_digest`. `gone` says why it lost its place. `has_key`: it was sent the input key.
  */
@@ -2711,6 +2765,28 @@ export interface ProviderView {
   readonly privacy: ReadonlyArray<string>;
   readonly capabilities: ReadonlyArray<string>;
   readonly simulated: ReadonlyArray<string>;
+}
+
+/**
+ * What a tenant uses. Until a job is settled, it counts with its highest price.
+ */
+export interface QuotaUse {
+  readonly jobs_open: number;
+  readonly spend_day_micro: bigint;
+  readonly upload_day_bytes: bigint;
+  readonly streams: number;
+}
+
+/**
+ * What a tenant may use. Days are those of UTC. Without `spend_day_micro`, only the credits of its people limit it.
+ * `rate` is in points a second, for each person and token; reading a status takes one.
+ */
+export interface Quotas {
+  readonly jobs_open: number;
+  readonly spend_day_micro: bigint | null;
+  readonly upload_day_bytes: bigint;
+  readonly streams: number;
+  readonly rate: number;
 }
 
 /**
@@ -2813,6 +2889,16 @@ export interface SessionQuote {
 }
 
 /**
+ * A session. Send `token` as a bearer until `expires_ms`, or until the node restarts.
+ */
+export interface SessionView {
+  readonly token: string;
+  readonly expires_ms: bigint;
+  readonly tenant: string;
+  readonly role: "manager" | "operator" | "submitter" | "viewer";
+}
+
+/**
  * One privacy tier or proof method. `state` is `chosen`, `available` or `not built`.
  */
 export interface Setting {
@@ -2833,6 +2919,50 @@ export interface StepView {
 }
 
 /**
+ * `invitation` is the secret line for `quorate tenant join`. It leads to the door at `url`.
+ */
+export interface TenantInvitation {
+  readonly invitation: string;
+  readonly tenant: string;
+  readonly role: "manager" | "operator" | "submitter" | "viewer";
+  readonly url: string;
+  readonly credits_micro: bigint;
+  readonly expires_ms: bigint;
+}
+
+/**
+ * Asks for an invitation with which one key gets a role in a tenant.
+ */
+export interface TenantInvitationOrder {
+  readonly tenant: string;
+  readonly role: "manager" | "operator" | "submitter" | "viewer";
+  readonly days: number;
+}
+
+/**
+ * A tenant with its terms. Each newcomer who may submit gets `credits_micro` from the tenant's pool.
+ */
+export interface TenantOrder {
+  readonly name: string;
+  readonly quotas: Quotas;
+  readonly credits_micro: bigint;
+}
+
+/**
+ * A tenant. `pool` is its account on the ledger, from which the open invitations will take `promised_micro`.
+ */
+export interface TenantView {
+  readonly name: string;
+  readonly quotas: Quotas;
+  readonly used: QuotaUse;
+  readonly people: ReadonlyArray<PersonView>;
+  readonly invitations_open: number;
+  readonly credits_micro: bigint;
+  readonly pool: string;
+  readonly promised_micro: bigint;
+}
+
+/**
  * All about one job. Its history is in `job.notes`. `needed` votes must be equal. `deadline_ms` is when the running
  * clock ends. `trace` is the id of its trace on every node.
  */
@@ -2846,6 +2976,27 @@ export interface Timeline {
   readonly places: ReadonlyArray<PlaceView>;
   readonly escrow_micro: bigint;
   readonly refunded_micro: bigint;
+}
+
+/**
+ * Without a `tenant`, a token belongs to that of the caller. The owner has none: that token sees all tenants.
+ */
+export interface TokenOrder {
+  readonly name: string;
+  readonly scopes: ReadonlyArray<string>;
+  readonly days: number;
+  readonly tenant: string;
+}
+
+/**
+ * A token without its secret.
+ */
+export interface TokenView {
+  readonly id: string;
+  readonly name: string;
+  readonly tenant: string;
+  readonly scopes: ReadonlyArray<string>;
+  readonly expires_ms: bigint;
 }
 
 /**
@@ -3011,6 +3162,10 @@ export interface Verbs {
    */
   readiness: { takes: {  }; gives: Health };
   /**
+   * Who has asked what, and who was refused. A manager sees only the lines of their own tenant.
+   */
+  access_log: { takes: { limit?: number; before?: bigint }; gives: AccessPage };
+  /**
    * The credits and the stake of an account. The ledger shows them to every member.
    */
   account: { takes: { account: string }; gives: AccountView };
@@ -3039,9 +3194,13 @@ export interface Verbs {
    */
   has_blob: { takes: { digest: string }; gives: boolean };
   /**
-   * Stores bytes under their digest. They are on disk when the answer comes.
+   * Stores bytes under their digest. They are on disk when the answer comes. More than 1 MiB need `Content-Length`.
    */
   put_blob: { takes: { digest: string; body: Uint8Array }; gives: void };
+  /**
+   * Whom the node takes the caller for, and what the caller's tenant has used.
+   */
+  who_calls: { takes: {  }; gives: CallerView };
   /**
    * Deploys a signed contract. The answer comes when the ledger has it.
    */
@@ -3195,6 +3354,54 @@ export interface Verbs {
    * Removes a member for ever. Every node cuts it off, and it gets no further certificate.
    */
   remove_member: { takes: { body: RemovalOrder }; gives: RemovalView };
+  /**
+   * Begins a session of 15 minutes for a key that has joined a tenant.
+   */
+  sign_in: { takes: { body: SignInOrder }; gives: SessionView };
+  /**
+   * What a key signs to sign in. Check its network and node first.
+   */
+  challenge: { takes: {  }; gives: SignIn };
+  /**
+   * Makes an invitation for one key. The tenant's pool must have the credits that this key will get.
+   */
+  invite_person: { takes: { body: TenantInvitationOrder }; gives: TenantInvitation };
+  /**
+   * Gives a key its role, its account and its credits. The key may repeat this for ten minutes, and is paid once.
+   */
+  join_tenant: { takes: { body: JoinTenant }; gives: SessionView };
+  /**
+   * Replaces all quotas of a tenant, and what its newcomers get. Callers who belong to a tenant may not.
+   */
+  set_tenant: { takes: { body: TenantOrder }; gives: TenantView };
+  /**
+   * The tenants with their people, quotas and use. A manager sees only their own.
+   */
+  tenants: { takes: {  }; gives: ReadonlyArray<TenantView> };
+  /**
+   * Adds a tenant, and opens its pool on the ledger. Callers who belong to a tenant may not.
+   */
+  add_tenant: { takes: { body: TenantOrder }; gives: TenantView };
+  /**
+   * Ends all roles, tokens and invitations of a tenant. Its jobs go on. Callers who belong to a tenant may not.
+   */
+  remove_tenant: { takes: { tenant: string; refund?: string }; gives: void };
+  /**
+   * Takes a role away. The person's sessions, streams, tokens and invitations end with it.
+   */
+  remove_person: { takes: { tenant: string; account: string }; gives: TenantView };
+  /**
+   * The valid tokens, without their secrets.
+   */
+  tokens: { takes: {  }; gives: ReadonlyArray<TokenView> };
+  /**
+   * Makes a token with some of the caller's scopes. Only this answer has its secret. A token may not ask this.
+   */
+  new_token: { takes: { body: TokenOrder }; gives: NewToken };
+  /**
+   * Ends a token and its streams.
+   */
+  revoke_token: { takes: { name: string }; gives: TokenView };
   /**
    * Waits until all these jobs have ended, or are settled if asked, or the time is up.
    */
