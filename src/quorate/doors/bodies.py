@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import ExitStack
 
 from starlette.requests import Request
@@ -66,7 +66,7 @@ async def whole_body(request: Request, limit: int, room: Room, space: bytes, hel
     return bytes(body)
 
 
-async def pieces_of(request: Request) -> AsyncIterator[bytes]:
+async def pieces_of(request: Request) -> AsyncGenerator[bytes, None]:
     """The body in pieces that are worth a write."""
     piece = bytearray()
     async for part in request.stream():

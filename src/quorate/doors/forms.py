@@ -45,7 +45,7 @@ class Upload(msgspec.Struct, frozen=True):
     """A large body that is still arriving. `pieces` can be read once, and yields `size` bytes or raises."""
 
     size: int
-    pieces: AsyncIterator[bytes]
+    pieces: AsyncGenerator[bytes, None]
 
     def __len__(self) -> int:
         return self.size
