@@ -16,6 +16,8 @@ from quorate.doors.problems import TABLE
 from quorate.errors import QuorateError
 from quorate.execute.kinds import KINDS
 from quorate.execute.kinds.contract import LEDGER_SAYS
+from quorate.execute.runtimes.published import published
+from quorate.execute.wasm.wasi.abi import CALL_NEEDS
 from quorate.model.network import PROTOCOL_VERSION
 from quorate.model.offer import RAY_WEAKENS
 from quorate.model.trap import VOTABLE
@@ -77,7 +79,7 @@ def in_rows(description: Form) -> str:
 
 
 def _maps(description: Form) -> Iterator[tuple[str, Form]]:
-    for name, entry in (description["types"] | description.get("views", {})).items():
+    for name, entry in (description["types"] | description["views"]).items():
         yield name.lstrip("_"), entry
 
 
@@ -116,7 +118,7 @@ def typescript_values(description: Form) -> Iterator[str]:
     yield "/** The values that stand alone, by their nouns. */\nexport interface Nouns {"
     yield from (f"  {entry['noun']}: {name};" for name, entry in _maps(description) if "noun" in entry)
     yield "}\n\n/** What each verb of a door takes and gives. */\nexport interface Verbs {"
-    for name, verb in description.get("verbs", {}).items():
+    for name, verb in description["verbs"].items():
         asked = [
             f"{field}{'?' * ('default' in form)}: {typescript_type(form)}" for field, form in verb["parameters"].items()
         ]
@@ -140,6 +142,14 @@ def typescript_errors() -> Iterator[str]:
     for kind in sorted(TABLE.keys() - {QuorateError}, key=lambda kind: (len(kind.__mro__), kind.__name__)):
         parent = next(above for above in kind.__mro__[1:] if above in TABLE)
         yield f'export class {kind.__name__} extends {parent.__name__} {{ override name = "{kind.__name__}"; }}'
+
+
+def typescript_programs() -> Iterator[str]:
+    yield "/** What each call of WASI needs to be given. */"
+    yield f"export const CALL_NEEDS: Record<string, string | null> = {json.dumps(CALL_NEEDS, indent=1)};\n"
+    runtimes = {each.name: each.description.hex() for each in published()}
+    yield "/** The bytes of the value `runtime` of each published runtime. */"
+    yield f"export const RUNTIMES = {json.dumps(runtimes, indent=1)};"
 
 
 # Go
@@ -190,6 +200,7 @@ def texts() -> dict[Path, str]:
     forms, fixed = in_rows(without_prose(description)), json.dumps(words(), indent=1)
     sources = {
         TYPESCRIPT / "values.ts": typescript_values(description),
+        TYPESCRIPT / "programs.ts": typescript_programs(),
         TYPESCRIPT / "errors.ts": typescript_errors(),
         TYPESCRIPT / "description.ts": [f"export const DESCRIBED: unknown = {forms};"],
         TYPESCRIPT / "words.ts": [f"export const WORDS = {fixed};"],

@@ -61,6 +61,8 @@ def _how(exam: Exam, settlement: Settlement, effect: CallEffect) -> str:
         settlement.cause in ("cancel", "settle") and not settlement.accepted and not exam.receipt.verdict.accepted
     )
     require(open_to_others, "the settlement is not what the evidence says")
+    of_call = [item for item in settlement.payments if item.reason in ("deposit", "transfer")]
+    require(len(of_call) == len(effect.payments), "a deposit or a transfer that no call has made")
     _check_bounds(exam, settlement)
     _check_one_result(exam, settlement)
     return "within the agreement, on evidence that others posted"
@@ -149,9 +151,9 @@ def _check_payment(exam: Exam, item: Payment) -> None:
         fair = item.source in exam.offers and item.account == requester and item.amount_micro <= terms.bond_micro
         require(fair, "a bond is lost that is not at stake")
         return
-    offer = exam.offers.get(item.account)
-    require(offer is not None and item.source == requester, f"{short(item.account)} is paid and was not drawn")
-    assert offer is not None
+    prices = exam.terms.prices.get(item.account)
+    require(prices is not None and item.source == requester, f"{short(item.account)} is paid and was not drawn")
+    assert prices is not None
     attempt = item.reason == "attempt"
-    most = attempt_pay(offer.prices, terms.attempt_max_micro) if attempt else terms.price_max_micro
+    most = attempt_pay(prices, terms.attempt_max_micro) if attempt else terms.price_max_micro
     require(item.amount_micro <= most, f"{short(item.account)} is paid more than was agreed")

@@ -1,41 +1,37 @@
-"""The published set of bad receipts: our own verifier finds each fault at the step that the set names."""
+"""The published receipts and plans: our own verifier finds what the set says. The SDKs are held to the same set."""
 
 from __future__ import annotations
 
 import json
-from typing import Any
 
 import pytest
-from tests.support.bad_receipts import FOLDER, edited, texts
+from tests.support import plan_vectors
+from tests.support.published_receipts import Case, cases, file_of, finding, unpublished
 
-from quorate.model.units import Digest
-from quorate.receipt.verify import STEPS, check_json
+from quorate.model.codec import decode
+from quorate.model.plan import OPERATIONS, Plan
+from quorate.receipt.verify import STEPS
 
-TABLE = json.loads((FOLDER / "bad.json").read_text())
-NETWORK = Digest(bytes.fromhex(TABLE["network"]))
-BASES = sorted({bad["base"] for bad in TABLE["bad"]})
-
-
-def file_of(name: str) -> Any:
-    return json.loads((FOLDER / f"{name}.json").read_text())
+CASES = cases()
 
 
-@pytest.mark.parametrize("name", BASES)
-def test_what_they_are_made_of_is_valid(name: str) -> None:
-    assert check_json((FOLDER / f"{name}.json").read_bytes(), network=NETWORK).outcome == "valid"
+@pytest.mark.parametrize("case", [case for case in CASES if case["step"] < 0], ids=lambda case: case["name"])
+def test_each_good_one_has_its_outcome_and_line(case: Case) -> None:
+    assert finding(file_of(case), case["network"]) == {"outcome": case["outcome"], "step": -1, "line": case["line"]}
 
 
-@pytest.mark.parametrize("bad", TABLE["bad"], ids=lambda bad: bad["name"])
-def test_each_fails_at_its_step(bad: dict[str, Any]) -> None:
-    text = json.dumps(edited(file_of(bad["base"]), bad["edits"]), ensure_ascii=False)
-    report = check_json(text.encode(), network=NETWORK)
-    assert (report.outcome, report.step, STEPS[report.step][0]) == ("invalid", bad["step"], bad["called"]), report.line
+@pytest.mark.parametrize("step", range(len(STEPS)))
+def test_each_fails_at_its_step(step: int) -> None:
+    found = {case["name"]: finding(file_of(case), case["network"])["step"] for case in CASES if case["step"] == step}
+    assert set(found.values()) == {step}, found
 
 
-def test_every_step_has_one() -> None:
-    assert {bad["step"] for bad in TABLE["bad"]} == set(range(len(STEPS)))
+def test_every_forgery_of_the_table_is_published() -> None:
+    assert not unpublished(), "write them anew: make vectors"
 
 
-def test_the_set_is_what_the_table_of_forgeries_gives() -> None:
-    stale = [name for name, text in texts().items() if (FOLDER / name).read_text() != text]
-    assert stale == [], "write them anew: make vectors"
+def test_the_published_plans_have_their_costs_and_every_operation() -> None:
+    rows = json.loads(plan_vectors.PATH.read_text())
+    costs = {decode(bytes.fromhex(row["plan"]), Plan): row["cost"] for row in rows}
+    assert costs == {plan: plan_vectors.cost(plan) for plan in costs}, "write them anew: make vectors"
+    assert {step.operation for plan, cost in costs.items() if cost for step in plan.steps} == set(OPERATIONS)

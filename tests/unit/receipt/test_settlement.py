@@ -229,6 +229,11 @@ def refunds_somebody_else(forge: Forge, receipt: Receipt, ruled: Settlement) -> 
     return {"payments": (*rest, replace(refund, account=forge.town.node.node_id))}
 
 
+def calls_a_theft_a_deposit(forge: Forge, receipt: Receipt, ruled: Settlement) -> dict[str, Any]:
+    *rest, refund = ruled.payments
+    return {"payments": (*rest, replace(refund, account=forge.town.stranger.node_id, reason="deposit"))}
+
+
 def slashes_a_stranger(forge: Forge, receipt: Receipt, ruled: Settlement) -> dict[str, Any]:
     slash = Payment(
         source=forge.town.stranger.node_id, account=forge.town.requester.node_id, amount_micro=1, reason="slash"
@@ -257,6 +262,7 @@ BEYOND = [
     (pays_above_the_price, "more than was agreed"),
     (keeps_a_part, "does not empty the escrow"),
     (refunds_somebody_else, "refund to somebody else"),
+    (calls_a_theft_a_deposit, "no call has made"),
     (slashes_a_stranger, "not at stake"),
     (slashes_more_than_the_bond, "not at stake"),
     (moves_a_strangers_reputation, "not drawn"),

@@ -7,6 +7,7 @@ type Rule = [field: string, holds: boolean, limit: string];
 
 export const SHORT_ID_BYTES = 16;
 export const ARRAY_OUTPUT_BYTES_MAX = BigInt(64 * MIB);
+export const PLAIN: v.Resources = { cpu_cores: 1, storage_bytes: 0n, bandwidth_bytes_per_s: 0n, gpu_units: 0 };
 const MEDIA = /^([a-z0-9][a-z0-9!#$&^_.+-]{0,62}\/[a-z0-9][a-z0-9!#$&^_.+-]{0,62})?$/;
 const PUBLIC_BYTES: Record<v.KeyBundle["suite"], [number, number]> = {
   ed25519: [32, 0],

@@ -30,6 +30,7 @@ export function checkSettlement(exam: Exam): string {
   need(notAfter(exam.opened(), settlement), "the settlement is dated before the escrow");
   need(notAfter(settlement, last), "the settlement is dated after its checkpoint");
   const effect = effectOf(core, outcome, settlement);
+  need(paidFor(settlement, "deposit", "transfer").length === effect.payments.length, "a deposit or a transfer that no call has made");
   const exact = postings(exam.ballots(), settlement).some((ballots) => followsFrom(exam, ballots, settlement, effect));
   if (!exact) checkBounds(exam, settlement);
   const how = exact ? "recomputed to the unit" : "within the agreement, on evidence that others posted";

@@ -1,10 +1,11 @@
 /** Steps 13 and 14: what a reader still has to trust, and what was simulated. Both follow from the signed parts. */
 import { type Seats, accountsOf, exceedThirds } from "../crypto/checkpoints.js";
 import { isPostQuantum } from "../crypto/signing.js";
-import type { JobCore, KeyBundle, Program, Resources } from "../generated/values.js";
+import type { JobCore, KeyBundle, Program } from "../generated/values.js";
 import { WORDS } from "../generated/words.js";
 import { ascending } from "../model/amounts.js";
 import { among, compare, distinct, same, short } from "../model/bytes.js";
+import { PLAIN } from "../model/rules.js";
 import { kindOf, methodOf, tierOf } from "../rules/dials.js";
 import { ON_RAY, OWN_SEQUENCER } from "../rules/fitting.js";
 import { need } from "../rules/need.js";
@@ -13,7 +14,6 @@ import { sessionLines } from "./session.js";
 import { ascii, beginning, filled } from "./wording.js";
 
 const SAID = WORDS.sentences;
-export const PLAIN: Resources = { cpu_cores: 1, storage_bytes: 0n, bandwidth_bytes_per_s: 0n, gpu_units: 0 };
 
 export function checkTrust(exam: Exam): string {
   need(same(exam.receipt.trust, trustList(exam)), "the trust list is not what the receipt rests on");

@@ -1,0 +1,262 @@
+/** One person at one node. Keys stay here: the client seals jobs, verifies draws and opens results itself. */
+import { signAlone } from "../crypto/batch.js";
+import { blobDigest, digest, random, valueDigest } from "../crypto/digests.js";
+import { InvalidField, MissingKey, NotFinished, PolicyRefused, TooLarge } from "../generated/errors.js";
+import type * as v from "../generated/values.js";
+import { type Bytes, hex, idOf, joined, same } from "../model/bytes.js";
+import { decode, decodeState } from "../model/codec.js";
+import { agreedProof } from "../rules/dials.js";
+import { need } from "../rules/need.js";
+import { type Door, pause } from "./door.js";
+import { type Draft, proofOf } from "./draft.js";
+import { checkDraw, wrapsFor } from "./draws.js";
+import { type Keyring, unlessBadSeal } from "./keyring.js";
+import { contractOf } from "./programs.js";
+import { type KnownJob, Result, firstGood, opened } from "./results.js";
+import { type SealedJob, seal } from "./sealing.js";
+import { errorNamed } from "./wire.js";
+
+/** A sealed job that has not been sent. It holds no secret in the clear. However often it is sent, it runs once. */
+export interface Prepared extends SealedJob {
+  readonly id: string;
+  readonly code: Bytes;
+  readonly name: string;
+}
+
+/** A part of the live log, as one member says. The `skipped` bytes before it are missing. */
+export interface LiveText {
+  readonly stream: "stdout" | "stderr";
+  readonly skipped: number;
+  readonly data: Bytes;
+}
+
+/** The signal ends the waiting, and not the job. */
+type Patience = { readonly signal?: AbortSignal };
+
+const INLINE_BYTES_MAX = 256 * 1024;
+const [DRAW_WAIT_MS, WAIT_MS] = [500n, 10_000n];
+const EMPTY_STATE: Bytes = Uint8Array.of(0xa0);
+const hasEnded = ({ state }: v.JobView) => ["completed", "failed", "timed_out", "cancelled", "rejected"].includes(state);
+const endOf = (view: v.JobView) => errorNamed(view.error || "JobFailed", view.detail || `the job is ${view.state}`);
+
+/** Name a job by its id in hexadecimal, or by the beginning of it. */
+export class Client {
+  /** The id of the network, for `verify`. Without an identity, it is only the node's word. */
+  readonly network: string;
+  readonly #node: Bytes;
+  readonly #keyring?: Keyring;
+
+  /** Use `connect`. `door.ask` reaches every verb of the node, with its types. */
+  constructor(readonly door: Door, readonly genesis: v.Genesis, node: Bytes, keyring?: Keyring) {
+    this.network = hex(valueDigest(genesis));
+    this.#node = node;
+    this.#keyring = keyring;
+  }
+
+  /** The price, who can read what, and the odds of a wrong result. The input is not sent. */
+  async quote(draft: Draft, colludersPerMille = 200): Promise<v.Quote> {
+    const { core: open } = this.#built(draft);
+    const blank = (size: number) => new Uint8Array(open.privacy_level === "private" ? size : 0);
+    const core = { ...open, nonce: new Uint8Array(32), result_key: blank(1216), ownership_key: blank(32) };
+    return this.door.ask("quote", { body: { type: "quote_request", core, program: blank(0), colluders_per_mille: colludersPerMille } });
+  }
+
+  /** Seals, signs and sends the job. Returns its id once the node no longer needs this client to run it. */
+  async submit(draft: Draft): Promise<string> {
+    return this.send(await this.prepare(draft));
+  }
+
+  /** The first half of `submit`, for programs that note the id before anything is paid. */
+  async prepare(draft: Draft): Promise<Prepared> {
+    const [{ core, input, code, name }, { caps }] = [this.#built(draft), this.genesis];
+    for (const [field, size, most] of [["input", input.length, caps.input_bytes], ["program", code.length, caps.program_bytes]] as const) {
+      if (size > most) throw new TooLarge(`${size} bytes`, { field, limit: `${most} bytes, the cap of this network`, fix: "split it" });
+    }
+    const sealed = await seal(core, input, this.#keys.vault);
+    return { ...sealed, id: hex(valueDigest(sealed.job)), code, name };
+  }
+
+  async send({ id, job, blob, kept, code, name }: Prepared): Promise<string> {
+    const named = new Map([[hex(job.input_digest), blob]]);
+    if (code.length) named.set(hex(job.core.program.digest), code);
+    const blobs = await this.#upload(named);
+    const { signed, ...evidence } = this.#signed(job);
+    const [orders, wait_ms] = [[{ job: signed, key: "", name, kept }], kept.length ? DRAW_WAIT_MS : 0n];
+    const accepted = await this.door.ask("submit", { body: { type: "submission", orders, ...evidence, blobs, wait_ms } });
+    need(same(accepted.jobs.map(hex), [id]), "the node answered with another job id");
+    if (kept.length) await this.#giveKeys({ job, keys: await this.#keys.keysOf(job, { kept, granted: [] }) }, accepted.draws);
+    return id;
+  }
+
+  /** Waits until the job is settled. Throws the JobError that ended a job without a result. */
+  async wait(job: string, { signal }: Patience = {}): Promise<Result> {
+    let view = await this.#view(job, signal);
+    const [id, known] = [view.job, await this.#known(view.job, signal)];
+    // The process that submitted it may have died before the draw.
+    if (known.keys?.inputSecret && !view.round && !hasEnded(view)) await this.#giveKeys(known, null, signal);
+    const body: v.Await = { type: "await", jobs: [idOf(id, "job")], wait_ms: WAIT_MS, final: true, results: false };
+    while (!view.settled) {
+      [view] = (await this.door.ask("wait", { body }, signal)).jobs;
+      need(view?.job === id, "the node answered about another job");
+    }
+    return new Result(known.job, ...(await this.#opened(view, known, "result", signal)));
+  }
+
+  /** The result without waiting. Throws NotFinished. */
+  async result(job: string): Promise<Result> {
+    const view = await this.#view(job);
+    const known = await this.#known(view.job);
+    return new Result(known.job, ...(await this.#opened(view, known, "result")));
+  }
+
+  /** What the program wrote to standard error, as the members agreed. It may hold control characters. */
+  async logs(job: string): Promise<string> {
+    const view = await this.#view(job);
+    const known = await this.#known(view.job);
+    const [, plain] = await this.#opened(view, known, "log");
+    return new TextDecoder().decode(known.job.core.elements > 1 ? joined(decode("array_log", plain).logs) : decode("log", plain).stderr);
+  }
+
+  /** The live log, until the job has ended. Nobody has voted on it, and the last second is only in the result. */
+  async *follow(job: string, { signal }: Patience = {}): AsyncGenerator<LiveText> {
+    const id = (await this.#view(job, signal)).job;
+    const [known, read] = [await this.#known(id, signal), { stdout: 0n, stderr: 0n }];
+    for (; ; await pause(500, signal)) {
+      const { agreement, parts, ended } = await this.door.ask("live", { job: id, ...read }, signal);
+      for (const { node, stream, end, data } of parts) {
+        const from = { agreement: idOf(agreement, "agreement"), sender: idOf(node, "node"), role: "live" } as const;
+        const [plain, fresh] = [await opened(known, from, data).catch(unlessBadSeal), Number(end - read[stream])];
+        if (!plain?.length || fresh <= 0) continue;
+        read[stream] = end;
+        yield { stream, skipped: Math.max(0, fresh - plain.length), data: plain.subarray(-fresh) };
+      }
+      if (ended) return;
+    }
+  }
+
+  /** The state at each change, until the job is settled. */
+  async *watch(job: string, { signal }: Patience = {}): AsyncGenerator<v.JobView> {
+    for await (const view of this.door.follow("events", { job }, signal)) {
+      yield view;
+      if (view.settled) return;
+    }
+  }
+
+  status(job: string): Promise<v.JobView> {
+    return this.#view(job);
+  }
+
+  /** Newest first. Give `next` of the answer as the `cursor` of the following page. */
+  list(filter: v.Verbs["listing"]["takes"] = {}): Promise<v.JobList> {
+    return this.door.ask("listing", filter);
+  }
+
+  /** Returns once the program no longer runs anywhere. */
+  cancel(job: string): Promise<v.JobView> {
+    return this.door.ask("cancel", { job });
+  }
+
+  /** The receipt of this job, for `verify`. */
+  async receipt(job: string): Promise<v.Receipt> {
+    const receipt = await this.door.ask("receipt", { job });
+    need(hex(digest("job", receipt.job.body)).startsWith(job), "the node sent the receipt of another job");
+    return receipt;
+  }
+
+  /** Puts what `quorate contract build` has made on the ledger, and returns its id. A quorum runs each call. */
+  async deploy(program: Bytes, { state = EMPTY_STATE, replicas = 4, threshold = 0 } = {}): Promise<string> {
+    const [contract, proof] = [contractOf(program), agreedProof(proofOf(replicas, threshold), this.genesis)];
+    if (!same(blobDigest(state), contract.state)) throw new InvalidField("not the first state that the contract declares", { field: "state", fix: "give that one" });
+    const { network, requester: deployer } = this.#parties;
+    const { signed, ...evidence } = this.#signed({ type: "deployment", network, deployer, contract, proof, nonce: random(32) });
+    await this.door.ask("deploy", { body: { type: "deploy_order", deployment: signed, ...evidence, program, state } });
+    return hex(digest("deployment", signed.body));
+  }
+
+  /** The head of a contract, for `call`. `accounts` are ids of 16 bytes whose balances the call may read. */
+  async contract(id: string, ...accounts: Bytes[]): Promise<v.ContractHead> {
+    const [network, contract] = [idOf(this.network, "network"), idOf(id, "contract")];
+    const told = await this.door.ask("contract", { body: { type: "ask_contract", network, contract, accounts } });
+    need(told.head && same([told.contract, valueDigest(told.head.deployment)], [contract, contract]), "the node sent the head of another contract");
+    return told;
+  }
+
+  async contractState(id: string): Promise<[key: Bytes, value: Bytes][]> {
+    return decodeState(await this.#blob((await this.contract(id)).head!.state));
+  }
+
+  get #keys(): Keyring {
+    if (this.#keyring) return this.#keyring;
+    throw new MissingKey("a token can neither sign nor open", { field: "identity", fix: "connect with an identity" });
+  }
+
+  get #parties() {
+    return { network: idOf(this.network, "network"), requester: this.#keys.identity.id, node: this.#node };
+  }
+
+  #built(draft: Draft) {
+    return draft.build(this.#parties, BigInt(Date.now()));
+  }
+
+  #signed(value: v.Job | v.Deployment) {
+    const { signed, stamp } = signAlone(this.#keys.identity, this.#parties.network, value);
+    return { signed, stamps: [stamp], bundles: [this.#keys.identity.bundle] };
+  }
+
+  /** Sends the large blobs that the node lacks, and returns the small ones for the submission itself. */
+  async #upload(blobs: Map<string, Bytes>): Promise<Bytes[]> {
+    const small = [];
+    for (const [digest, body] of blobs) {
+      if (body.length <= INLINE_BYTES_MAX) small.push(body);
+      else if ((await this.door.ask("missing_blobs", { body: { digests: [digest] } })).digests.length) await this.door.ask("put_blob", { digest, body });
+    }
+    return small;
+  }
+
+  /** Returns when the members have their keys. If the draw does not verify, nobody gets one. */
+  async #giveKeys({ job, keys }: KnownJob, answer: v.Draws | null, signal?: AbortSignal): Promise<void> {
+    const id = valueDigest(job);
+    while (!answer?.draws.length) {
+      const view = await this.#view(hex(id), signal);
+      if (view.round) return;
+      if (hasEnded(view)) throw endOf(view);
+      answer = await this.door.ask("draws", { body: { type: "job_ids", jobs: [id], wait_ms: DRAW_WAIT_MS } }, signal);
+    }
+    let wraps;
+    try {
+      wraps = await wrapsFor(checkDraw(answer, job, this.genesis), job, keys!.inputSecret!);
+    } catch (fault) {
+      await Promise.allSettled([this.cancel(hex(id))]);
+      throw fault;
+    }
+    await this.door.ask("wrap", { body: { type: "wraps", jobs: [{ job: id, wraps }] } }, signal);
+  }
+
+  async #view(job: string, signal?: AbortSignal): Promise<v.JobView> {
+    const view = await this.door.ask("status", { job }, signal);
+    need(view.job.startsWith(job), "the node answered about another job");
+    return view;
+  }
+
+  /** The job itself says whether it is private. Otherwise a node could pass off any bytes as a public result. */
+  async #known(id: string, signal?: AbortSignal): Promise<KnownJob> {
+    const secrets = await this.door.ask("job_secrets", { job: id }, signal);
+    need(hex(digest("job", secrets.body)) === id, "the node sent another job");
+    const job = decode("job", secrets.body);
+    if (job.core.privacy.length) throw new PolicyRefused(`this package opens no job on ${job.core.privacy}`, { field: "privacy", fix: "use Python" });
+    return { job, keys: job.core.privacy_level === "public" ? null : await this.#keys.keysOf(job, secrets) };
+  }
+
+  async #opened(view: v.JobView, known: KnownJob, role: "result" | "log", signal?: AbortSignal): Promise<[v.Outcome, Bytes]> {
+    if (!hasEnded(view)) throw new NotFinished(`the job is ${view.doing}`, { field: "job", fix: "wait for it" });
+    if (!view.agreed || ["StateConflict", "TransferRefused"].includes(view.error)) throw endOf(view);
+    const outcome = await this.door.ask("result", { job: view.job }, signal);
+    return [outcome, await firstGood(known, outcome, role, (address) => this.#blob(address, signal))];
+  }
+
+  async #blob(address: Bytes, signal?: AbortSignal): Promise<Bytes> {
+    const data = await this.door.ask("get_blob", { digest: hex(address) }, signal);
+    need(same(blobDigest(data), address), "the bytes do not match their digest");
+    return data;
+  }
+}

@@ -1,0 +1,243 @@
+/** A draft is a job before it is sealed. It never changes: each method returns a new one. */
+import { hexToBytes } from "@noble/hashes/utils.js";
+import { ContradictoryOptions, InvalidField, UnknownFunction, WrongArguments } from "../generated/errors.js";
+import { RUNTIMES } from "../generated/programs.js";
+import type * as v from "../generated/values.js";
+import { max, min } from "../model/amounts.js";
+import { type Bytes, MIB, NONE, compare, same, utf8 } from "../model/bytes.js";
+import { decode, encode } from "../model/codec.js";
+import { ARRAY_OUTPUT_BYTES_MAX, PLAIN, SHORT_ID_BYTES } from "../model/rules.js";
+import { GIVEN, programOf, wasmProgram } from "./programs.js";
+import type { OpenCore } from "./sealing.js";
+
+export type Amount = number | bigint;
+export type Data = Bytes | string;
+type Amounts<T> = { readonly [name in keyof T]?: Amount };
+
+interface Work {
+  readonly program: v.Program;
+  /** Empty if the node has it. */
+  readonly code: Bytes;
+  readonly limits?: Partial<v.JobLimits>;
+  readonly script?: Bytes;
+  readonly called?: { call: v.ContractCall; input: Bytes; proof: v.Proof };
+}
+
+interface Choices {
+  input?: { level: "public" | "private"; items: Bytes[] };
+  files?: Record<string, Data>;
+  environment?: Record<string, string>;
+  arguments?: string[];
+  proof?: v.Proof;
+  limits?: Partial<v.JobLimits>;
+  timeouts?: Partial<v.Timeouts>;
+  demands?: Partial<v.Demands>;
+  regions?: string[];
+  budget?: bigint;
+  name?: string;
+}
+
+const SCRIPT = "main.py";
+const RERUN: v.Proof = { method: "rerun", replicas: 1, threshold: 0, one_in: 10 };
+// prettier-ignore
+const NO_DEMANDS: v.Demands = {
+  require_post_quantum: false, jail_layers_min: [], allow: [], reputation_min: 0, operators: [], shunned: [],
+  no_ray: false,
+};
+
+function whole(amount: Amount, field: string): bigint {
+  if (typeof amount === "bigint" || Number.isSafeInteger(amount)) return BigInt(amount);
+  throw new InvalidField(`${amount} is no exact whole number`, { field, limit: "2^53 - 1 as a number", fix: "give a bigint" });
+}
+
+const wholes = (amounts: object) => Object.fromEntries(Object.entries(amounts).map(([name, amount]) => [name, whole(amount, name)]));
+
+function bytesOf(data: Data, field: string): Bytes {
+  if (typeof data === "string") return utf8(data);
+  if (data instanceof Uint8Array) return data;
+  throw new InvalidField("neither bytes nor text", { field, fix: "give a Uint8Array or a string" });
+}
+
+export function proofOf(replicas: number, threshold: number): v.Proof {
+  if (replicas > 1) return { method: "quorum", replicas, threshold, one_in: 1 };
+  throw new InvalidField(`${replicas}`, { field: "replicas", limit: "2 to 64", fix: "a single provider is no quorum" });
+}
+
+/** A job that runs a WebAssembly module: a WASI command, or the function `entry` of a module without imports. */
+export function job(module: Bytes, entry = ""): Draft {
+  return new Draft({ program: wasmProgram(module, entry), code: module });
+}
+
+/** A job that runs a Python script on a runtime that the providers have. The script is as private as the input. */
+export function python(source: Data, runtime: keyof typeof RUNTIMES = "python"): Draft {
+  if (!Object.hasOwn(RUNTIMES, runtime)) throw new InvalidField(`none is called ${runtime}`, { field: "runtime", limit: Object.keys(RUNTIMES).join(", ") });
+  const code = hexToBytes(RUNTIMES[runtime]);
+  const { name, version, memory_bytes_min } = decode("runtime", code);
+  const program = programOf(code, { kind: "runtime", profile: "command", entry: `${name} ${version}`, given: GIVEN });
+  const limits = { memory_bytes: max(memory_bytes_min, BigInt(256 * MIB)), fuel: 10n ** 11n, run_ms: 300_000n };
+  return new Draft({ program, code, limits, script: bytesOf(source, "source") });
+}
+
+/** A call of a contract, on the head that `Client.contract` has returned. A call is public. */
+export function call(told: v.ContractHead, entry: string, given: readonly (Amount | Data)[] = [], depositMicro: Amount = 0): Draft {
+  const { deployment, state, version, balance_micro, panel } = told.head!;
+  const { kind, program: digest, size_bytes, wasm_tier, functions, max_memory_bytes, max_cycles } = deployment.contract;
+  const [account, deposit_micro] = [told.contract.subarray(0, SHORT_ID_BYTES), whole(depositMicro, "deposit")];
+  const balances = [...told.balances.filter((each) => !same(each.account, account)), { account, amount_micro: balance_micro + deposit_micro }];
+  balances.sort((one, other) => compare(one.account, other.account));
+  return new Draft({
+    program: { type: "program", kind, digest, size_bytes, profile: "contract", entry, wasm_tier, dependencies: [], given: [] },
+    code: NONE,
+    limits: { memory_bytes: max(65_536n, max_memory_bytes), fuel: min(max_cycles, 10n ** 9n), run_ms: wasm_tier === "light" ? 5_000n : 30_000n, output_bytes: 262_144n },
+    called: {
+      call: { contract: told.contract, state, version, epoch: told.epoch, engine: panel.engine, deposit_micro, balances },
+      input: encode({ type: "call_arguments", values: argumentsFor(functions, entry, given) }),
+      proof: deployment.proof,
+    },
+  });
+}
+
+function argumentsFor(functions: readonly v.FunctionSignature[], entry: string, given: readonly (Amount | Data)[]): v.CallArgument[] {
+  const { parameters } = functions.find(({ name }) => name === entry) ?? {};
+  if (!parameters) throw new UnknownFunction(`the contract has no function ${entry}`, { field: "function", limit: functions.map(({ name }) => name).join(", ") });
+  const values = given.map((each) => typeof each === "number" || typeof each === "bigint" ? { number: whole(each, "arguments"), data: null } : { number: null, data: bytesOf(each, "arguments") });
+  if (values.length === parameters.length && parameters.every(({ kind }, at) => (kind === "int") === !values[at].data)) return values;
+  const limit = `${entry}(${parameters.map(({ name, kind }) => `${name}: ${kind}`).join(", ")})`;
+  throw new WrongArguments("they do not fit the function", { field: "arguments", limit });
+}
+
+export class Draft {
+  readonly #work: Work;
+  readonly #chosen: Choices;
+
+  /** Begin with `job`, `python` or `call`. */
+  constructor(work: Work, chosen: Choices = {}) {
+    this.#work = work;
+    this.#chosen = chosen;
+  }
+
+  /** Sealed, with commitment and ownership proof. The drawn providers can read it. Several inputs make an array. */
+  privateInput(first: Data, ...more: Data[]): Draft {
+    return this.#with("input", { level: "private", items: [first, ...more].map((data) => bytesOf(data, "input")) });
+  }
+
+  /** Everyone may read it, and the result. Several inputs make an array: one run for each, and one vote for all. */
+  publicInput(first: Data, ...more: Data[]): Draft {
+    return this.#with("input", { level: "public", items: [first, ...more].map((data) => bytesOf(data, "input")) });
+  }
+
+  /** Files in the working folder, by their paths. Like environment and arguments, they are as private as the input. */
+  files(files: Record<string, Data>): Draft {
+    return this.#with("files", files);
+  }
+
+  environment(variables: Record<string, string>): Draft {
+    return this.#with("environment", variables);
+  }
+
+  arguments(...words: string[]): Draft {
+    return this.#with("arguments", words);
+  }
+
+  /** So many providers run the job, and `threshold` must agree. 0 means the network's share. */
+  replicas(count: number, threshold = 0): Draft {
+    return this.#with("proof", proofOf(count, threshold));
+  }
+
+  /** One provider runs the job, and another one repeats one job in `oneIn`. The default is one in ten. */
+  rerun(oneIn: number): Draft {
+    return this.#with("proof", { ...RERUN, one_in: oneIn });
+  }
+
+  /** One provider runs the job, and nobody checks it. */
+  trust(): Draft {
+    return this.#with("proof", { ...RERUN, method: "trust" });
+  }
+
+  /** Hard limits of each run. */
+  limits(limits: Amounts<v.JobLimits>): Draft {
+    return this.#with("limits", wholes(limits));
+  }
+
+  timeouts(clocks: Amounts<v.Timeouts>): Draft {
+    return this.#with("timeouts", wholes(clocks));
+  }
+
+  demands(demands: Partial<v.Demands>): Draft {
+    return this.#with("demands", demands);
+  }
+
+  regions(...names: string[]): Draft {
+    return this.#with("regions", names);
+  }
+
+  /** The most that may be held for the job, in micro-credits. */
+  budget(micro: Amount): Draft {
+    return this.#with("budget", whole(micro, "budget"));
+  }
+
+  /** A name for lists of jobs. The node can read it. */
+  name(name: string): Draft {
+    return this.#with("name", name);
+  }
+
+  /** For the client: the job at one node, and the bytes that go with it. */
+  build(parties: Pick<v.JobCore, "network" | "requester" | "node">, nowMs: bigint) {
+    const [{ program, code, called }, chosen] = [this.#work, this.#chosen];
+    const [elements, { input, input_media }] = [chosen.input?.items.length ?? 1, this.#packed()];
+    const { limits, timeouts } = this.#bounds(BigInt(elements));
+    const lifeMs = timeouts.match_ms + 3n * (timeouts.transfer_ms + timeouts.run_ms + timeouts.verify_ms) + 600_000n;
+    // prettier-ignore
+    const core: OpenCore = {
+      type: "job_core", ...parties, program, elements, input_media, limits, timeouts,
+      call: called?.call ?? null,
+      privacy_level: chosen.input?.level ?? (called ? "public" : "private"),
+      proof: called?.proof ?? chosen.proof ?? RERUN,
+      budget_micro: chosen.budget ?? 100_000_000n,
+      regions: chosen.regions ?? [],
+      demands: { ...NO_DEMANDS, ...chosen.demands },
+      started_ms: nowMs, expires_ms: nowMs + lifeMs,
+      arguments: [], output_media: "", data: [], resources: PLAIN, privacy: [], priority: 0,
+      wrap_authority: "client", dispute_disclosure: "none",
+    };
+    return { core, input, code, name: chosen.name ?? "" };
+  }
+
+  #with<K extends keyof Choices>(field: K, choice: Choices[K]): Draft {
+    if (field in this.#chosen) throw new ContradictoryOptions("given twice", { field, fix: "give it once" });
+    if (this.#work.called && !["timeouts", "budget", "name"].includes(field)) throw new ContradictoryOptions("given to a call of a contract", { field, fix: "leave it out" });
+    if (this.#work.program.profile === "pure" && ["files", "environment", "arguments"].includes(field)) {
+      throw new ContradictoryOptions("a program without imports has none", { field, fix: "build it as a WASI command" });
+    }
+    return new Draft(this.#work, { ...this.#chosen, [field]: choice });
+  }
+
+  #packed(): { input: Bytes; input_media: string } {
+    const [{ script, called }, chosen] = [this.#work, this.#chosen];
+    const items = chosen.input?.items ?? [called?.input ?? NONE];
+    if (!script && !chosen.files && !chosen.environment && !chosen.arguments) return { input: items.length > 1 ? encode({ type: "array_input", items }) : items[0], input_media: "" };
+    const files = Object.entries(chosen.files ?? {})
+      .concat(script ? [[SCRIPT, script]] : [])
+      .map(([path, data]) => ({ path, content: bytesOf(data, "files") }))
+      .sort((one, other) => compare(one.path, other.path));
+    const environment = Object.entries(chosen.environment ?? {}).map((entry) => entry.join("="));
+    const workspace = { name: script ? SCRIPT : "program", environment, files, data: [] };
+    const input = encode({ type: "run_input", workspace, arguments: chosen.arguments ?? [], inputs: items });
+    return { input, input_media: "application/vnd.quorate.run-input+cbor" };
+  }
+
+  /** The defaults are those of `Job.builder()` in Python. The transfer clock also covers compiling. */
+  #bounds(elements: bigint): Pick<v.JobCore, "limits" | "timeouts"> {
+    const limits = {
+      memory_bytes: BigInt(64 * MIB),
+      fuel: elements > 1n ? 10n ** 9n : 10n ** 10n,
+      run_ms: 30_000n,
+      output_bytes: min(BigInt(MIB), ARRAY_OUTPUT_BYTES_MAX / elements),
+      ...this.#work.limits,
+      ...this.#chosen.limits,
+    };
+    const transfer_ms = 300_000n + 5_000n * BigInt(Math.floor(this.#work.code.length / MIB));
+    const run_ms = max(limits.run_ms, min(elements * limits.run_ms, 600_000n));
+    return { limits, timeouts: { match_ms: 30_000n, transfer_ms, run_ms, verify_ms: 60_000n, ...this.#chosen.timeouts } };
+  }
+}

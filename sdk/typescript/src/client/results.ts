@@ -1,0 +1,110 @@
+/** Opens a result, and compares it with the tag that the members voted on (protocol message 10, R1). */
+import { equalBytes } from "@noble/curves/utils.js";
+import { blobDigest, keyed, valueDigest } from "../crypto/digests.js";
+import { openFrom } from "../crypto/sealing.js";
+import { InvalidField, JobFailed, NotFinished, PeerError, UnknownBlob } from "../generated/errors.js";
+import type { CallOutcome, ElementOutcome, Job, Outcome, Receipt } from "../generated/values.js";
+import { type Bytes, NONE, hex, same, short } from "../model/bytes.js";
+import { decode, encode } from "../model/codec.js";
+import { verify } from "../receipt/verify.js";
+import { need } from "../rules/need.js";
+import { type KeysOfJob, wrapInfo } from "./keyring.js";
+
+/** A job whose bytes match its id, with its keys unless it is public. */
+export interface KnownJob {
+  readonly job: Job;
+  readonly keys: KeysOfJob | null;
+}
+
+export async function opened({ job, keys }: KnownJob, from: { agreement: Bytes; sender: Bytes; role: "result" | "log" | "live" }, data: Bytes): Promise<Bytes> {
+  if (!keys) return data;
+  // An empty log is never sealed. Its tag shows whether it was really empty.
+  if (from.role === "log" && !data.length) return encode({ type: "log", stderr: NONE });
+  return openFrom(keys.resultSeed, data, wrapInfo(job, job.core.result_key, { ...from, recipient: job.core.requester }));
+}
+
+/** Each agreeing member delivers its own copy. This returns the plain bytes of the first one that is good. */
+export async function firstGood(known: KnownJob, outcome: Outcome, role: "result" | "log", fetch: (digest: Bytes) => Promise<Bytes>): Promise<Bytes> {
+  const { vote, agreement } = outcome;
+  let last: Error = new NotFinished(`no ${role} was delivered`, { field: "job", fix: "read its receipt" });
+  if (!vote) throw last;
+  for (const copy of outcome.delivered) {
+    try {
+      const address = copy[`${role}_digest`];
+      const blob = same(address, blobDigest(NONE)) ? NONE : await fetch(address);
+      const plain = await opened(known, { agreement, sender: copy.member, role }, blob);
+      const tag = known.keys ? keyed(known.keys.tagKey, role, valueDigest(known.job), agreement, plain) : blobDigest(plain);
+      need(equalBytes(tag, role === "result" ? vote.tag : vote.log_tag), `the copy of member ${short(copy.member)} is not what was agreed on`);
+      return plain;
+    } catch (fault) {
+      if (!(fault instanceof PeerError || fault instanceof UnknownBlob)) throw fault;
+      last = fault;
+    }
+  }
+  throw last;
+}
+
+/** What the program gave. A program that failed has a result too, whose `ok` is false. */
+export class Result {
+  readonly job: string;
+  /** `success`, or how the first run that failed has ended: `nonzero_exit`, `out_of_fuel` ... */
+  readonly status: string;
+  readonly ok: boolean;
+  readonly paidMicro: bigint;
+  readonly #runs: readonly ElementOutcome[];
+  readonly #network: string;
+  readonly #tag: Bytes;
+
+  constructor(job: Job, outcome: Outcome, plain: Bytes) {
+    const { elements, network } = job.core;
+    if (elements > 1) {
+      this.#runs = decode("array_outcome", plain).outcomes;
+    } else {
+      const { status, exit_code, stdout, files } = decode("output", plain);
+      this.#runs = [{ status, exit_code, output: stdout, files }];
+    }
+    need(this.#runs.length === elements, `the members agreed on ${this.#runs.length} of ${elements} elements`);
+    this.job = hex(valueDigest(job));
+    this.status = this.#runs.find(({ status }) => status !== "success")?.status ?? "success";
+    this.ok = this.status === "success";
+    this.paidMicro = outcome.paid_micro;
+    this.#network = hex(network);
+    this.#tag = outcome.vote!.tag;
+  }
+
+  /** Status, exit code, output and files of each run, also of one that failed. An ordinary job has one run. */
+  elements(): readonly ElementOutcome[] {
+    return this.#runs;
+  }
+
+  /** What the program wrote to standard output, or returned. Throws JobFailed unless it succeeded. */
+  bytes(): Bytes {
+    return this.#succeeded().output;
+  }
+
+  text(): string {
+    return new TextDecoder().decode(this.bytes());
+  }
+
+  /** The files that the program made or changed. The program chose their paths, so check one before you write to it. */
+  files(): Map<string, Bytes> {
+    return new Map(this.#succeeded().files.map(({ path, content }) => [path, content]));
+  }
+
+  /** The outcome of a contract call, also of one that trapped. */
+  call(): CallOutcome {
+    return decode("call_outcome", this.#runs[0].output);
+  }
+
+  /** Whether the receipt is valid and proves this very result. Until then, the vote is the node's word. */
+  isProvedBy(receipt: Receipt): boolean {
+    const { outcome, job } = verify(receipt, { network: this.#network });
+    return outcome === "valid" && job === this.job && same(receipt.verdict.vote?.tag, this.#tag);
+  }
+
+  #succeeded(): ElementOutcome {
+    if (this.#runs.length > 1) throw new InvalidField(`an array of ${this.#runs.length} elements`, { field: "result", fix: "use elements()" });
+    if (!this.ok) throw new JobFailed(`the program ended with ${this.status}`, { field: "job", fix: "see elements() and logs()" });
+    return this.#runs[0];
+  }
+}

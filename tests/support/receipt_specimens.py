@@ -1,0 +1,246 @@
+"""What the published set of receipts is made of: every way in which a job ends, and every forgery that we know."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any
+
+from msgspec.structs import replace
+from tests.support.forced import forced, posted
+from tests.support.job_town import Stream, Town
+from tests.support.published_receipts import Specimen
+from tests.support.receipt_forge import Forge, usual_receipts
+from tests.support.values import NO_DEMANDS, TRUST, quorum
+from tests.unit.receipt.test_forgeries import TABLE, payments_of, with_escrow, with_settlement
+from tests.unit.receipt.test_settlement import BEYOND, member_settles
+from tests.world.share_jobs import product
+from tests.world.test_share_terms import FORGERIES
+from tests.world.test_validators import private_job, seated
+from tests.world.world import World, play
+
+from quorate import Job
+from quorate.crypto import edwards25519 as curve
+from quorate.crypto.batch import _size_and_root
+from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import _statement
+from quorate.language.assembler import assemble
+from quorate.model.dataset import DataUse
+from quorate.model.identity import Suite
+from quorate.model.offer import ON_RAY
+from quorate.model.outcome import Receipt
+from quorate.model.resources import asked
+from quorate.model.transaction import Expire
+from quorate.receipt.exam import Exam
+from quorate.receipt.verify import STEPS, to_json
+
+STEP = {name: number for number, (name, _) in enumerate(STEPS)}
+CASHIER = """
+.memory 64
+.cycles 10000
+.state 64
+.func change() -> 1
+    PUSH 0
+    SENDER
+    PUSH 0
+    PUSH 30
+    TRANSFER
+    RET
+"""
+
+
+class Remembering(dict[str, Receipt]):
+    """Good receipts by name. It remembers the one that a forgery took first."""
+
+    taken = ""
+
+    def __getitem__(self, name: str) -> Receipt:
+        self.taken = self.taken or name
+        return super().__getitem__(name)
+
+
+class Signers(Town):
+    """The keys of a world, for a forge."""
+
+    def __init__(self, world: World, receipt: Receipt) -> None:
+        everybody = [one.identity for one in world.computers.values()] + [world.customers[0]._notary.identity]
+        self.identities = {who.node_id: who for who in everybody}
+        self.sequencer = self.identities[receipt.escrow.checkpoints[0].signer]
+        self.stamps = {value_digest(stamp): stamp for stamp in receipt.stamps}
+        self.network, self.draw = world.town.network, Stream("signers")
+
+
+def specimens() -> Iterator[Specimen]:
+    for some in (of_the_table, of_other_settlers, of_other_jobs, of_validators, of_calls, of_shares):
+        yield from some()
+
+
+def of_the_table() -> Iterator[Specimen]:
+    forge = Forge(Town())
+    good = Remembering(usual_receipts(forge.town))
+    yield from (Specimen(name.replace(" ", "_"), receipt) for name, receipt in good.items() if name != "other")
+    for step, cheat in TABLE:
+        good.taken = ""
+        yield Specimen(cheat.__name__, cheat(forge, good), step, good.taken.replace("other", "plain"))
+    plain, late = good["plain"], good["cancelled late"]
+    for change, _ in BEYOND:
+        bad = with_settlement(forge, late, **change(forge, late, Exam(late).settlement))
+        yield Specimen(f"the_ledger_{change.__name__}", bad, STEP["settlement"], "cancelled_late")
+    yield Specimen("no_network_id_is_given", plain, "unauthenticated", "plain", pinned=False)
+    yield Specimen("not_settled_yet", forge.put(plain, settlement=None), "unauthenticated", "plain")
+    for name, nonce, extra, expected in (
+        ("a_signature_has_another_nonce", 5, curve.IDENTITY, "valid"),
+        ("a_signature_holds_only_with_the_cofactor", 5, (0, curve.P - 1, 1, 0), STEP["signatures"]),
+        ("a_signature_has_the_nonce_zero", 0, curve.IDENTITY, STEP["signatures"]),
+    ):
+        yield Specimen(name, _signed_by_hand(forge, plain, nonce, extra), expected, "plain")
+    for name, old, new, expected in (
+        ("other_white_space", b'"hubs": ', b'"hubs"\t:\r\n', "valid"),
+        ("a_field_is_there_twice", b'"hubs": ', b'"hubs": true, "hubs": ', 0),
+        ("a_field_is_unknown", b'"hubs": ', b'"more": 1, "hubs": ', 0),
+        ("a_number_is_a_text", b'"round": 1', b'"round": "1"', 0),
+        ("a_number_has_a_point", b'"round": 1', b'"round": 1.0', 0),
+        ("a_letter_is_escaped", b'"town"', b'"\\u0074own"', 0),
+        ("base64_lacks_its_padding", b'="', b'"', 0),
+        ("the_head_names_another_network", b'"network": "', b'"network": "0', 0),
+        ("the_file_is_cut", b"\n}\n", b"", 0),
+    ):
+        yield Specimen(name, to_json(plain).replace(old, new, 1), expected, "plain")
+
+
+def _signed_by_hand(forge: Forge, receipt: Receipt, nonce: int, extra: curve.Point) -> Receipt:
+    """Libraries differ in the Ed25519 signatures that they take."""
+    who, stamp = forge.town.requester, forge.town.stamps[receipt.job.stamp]
+    secret = int.from_bytes(hashlib.sha512(who._seeds[0]).digest()[:32], "little") & (1 << 254) - 8 | 1 << 254
+    point = curve.encode(curve.add(curve.multiply(nonce, curve.BASE), extra))
+    message = _statement("stamp", stamp.network, stamp.suite, stamp.signer, _size_and_root(stamp.size, stamp.root))
+    challenge = int.from_bytes(hashlib.sha512(point + who.bundle.ed25519 + message).digest(), "little")
+    return _restamped(forge, receipt, point + ((nonce + challenge * secret) % curve.L).to_bytes(32, "little"))
+
+
+def _restamped(forge: Forge, receipt: Receipt, signature: bytes) -> Receipt:
+    stamp = replace(forge.town.stamps[receipt.job.stamp], signature=signature)
+    forge.town.stamps[value_digest(stamp)] = stamp
+    return forge.put(receipt, job=replace(receipt.job, stamp=value_digest(stamp)))
+
+
+def of_other_settlers() -> Iterator[Specimen]:
+    town = Town(providers=5)
+    stalled = town.stalled(town.job(quorum(5)), {4: "wrong"})
+    yield Specimen("settled_by_a_member", town.receipt(stalled.settle(member_settles(stalled, 4)[-1])))
+    stalled = town.stalled(town.job(quorum(3)))
+    openings = [slot.opening for slot in stalled.state.current.slots][:2]
+    yield Specimen("forced", town.receipt(stalled.settle(forced(stalled, openings))))
+    stalled = town.stalled(town.job(TRUST))
+    town.now = stalled.state.terms.settle_by_ms + 1
+    events = posted(stalled, town.sequencer.node_id, Expire(town.network, stalled.state.agreement_id))
+    yield Specimen("expired", town.receipt(stalled.settle(events[-1])))
+
+
+def of_other_jobs() -> Iterator[Specimen]:
+    usual = Town(providers=1).core(TRUST).program
+    script, image = replace(usual, kind="runtime", entry="it's π\n😀"), replace(usual, kind="container", entry="amd64")
+    town = Town(providers=1, offer={"capabilities": (*script.capabilities, *image.capabilities, ON_RAY)})
+    more = {"data": (DataUse(bytes(32), 1_000_000),), "resources": asked({"cpu_cores": 2})}
+    for name, job in {
+        "array": town.job(TRUST, private=True, program=script, elements=5, **more),
+        "container": town.job(TRUST, program=image, budget_micro=2**63 - 1),
+    }.items():
+        yield Specimen(name, town.receipt(town.run(job)))
+    town = Town(providers=1, offer={"simulated": ("sim-enclave",)})
+    receipt = town.receipt(town.run(town.job(TRUST, demands=replace(NO_DEMANDS, allow=("sim-enclave",)))))
+    yield Specimen("simulated", receipt, "valid_simulated")
+    yield Specimen("a_simulated_part_is_hidden", replace(receipt, simulated=()), STEP["simulated"], "simulated")
+    town = Town(providers=1, suite=Suite.ED25519_ML_DSA_65)
+    receipt = town.receipt(town.run(town.job(TRUST)))
+    yield Specimen("hybrid", receipt)
+    own, other = (town.stamps[signed.stamp].signature for signed in (receipt.job, receipt.agreement))
+    for name, signature in (("ed25519", own[:64] + other[64:]), ("ml_dsa", other[:64] + own[64:])):
+        yield Specimen(f"only_{name}_holds", _restamped(Forge(town), receipt, signature), STEP["signatures"], "hybrid")
+
+
+def _played(story: Callable[[World], Awaitable[Receipt]], **cast: Any) -> tuple[Receipt, Forge]:
+    found = []
+
+    async def told(world: World) -> None:
+        receipt = await story(world)
+        found.append((receipt, Forge(Signers(world, receipt))))
+
+    play(told, **cast)
+    return found[0]
+
+
+def of_validators() -> Iterator[Specimen]:
+    async def story(world: World) -> Receipt:
+        for name in ("v1", "v2", "v3"):
+            await world.join(name)
+        await seated(world, "v0", "v1", "v2", "v3")
+        return await private_job(world)
+
+    receipt, forge = _played(story, validators=1, providers=3)
+    yield Specimen("validators", receipt)
+    (*earlier, last), one = receipt.handovers, receipt.escrow.checkpoints[:1]
+    for name, changes in {
+        "a_handover_is_left_out": {"handovers": tuple(earlier)},
+        "a_handover_is_there_twice": {"handovers": (*earlier, last, last)},
+        "nobody_endorses_a_handover": {"handovers": (*earlier, replace(last, endorsements=()))},
+        "a_handover_lacks_the_new_keys": {"handovers": (*earlier, replace(last, bundles=()))},
+        "a_handover_is_altered": {
+            "handovers": (*earlier, replace(last, validators=replace(last.validators, time_ms=1)))
+        },
+        "one_of_four_validators_signs": {"escrow": replace(receipt.escrow, checkpoints=one)},
+        "one_validator_signs_twice": {"escrow": replace(receipt.escrow, checkpoints=one * 2)},
+    }.items():
+        yield Specimen(name, forge.put(receipt, **changes), STEP["escrow"], "validators")
+
+
+def of_calls() -> Iterator[Specimen]:
+    async def story(world: World) -> Receipt:
+        client = world.customers[0]
+        head = await client.contract(await client.deploy(assemble(CASHIER)))
+        result = await client.run(Job.builder().call(head, "change", deposit_micro=100).build())
+        return await client.receipt(result.job)
+
+    receipt, forge = _played(story, providers=4)
+    yield Specimen("call", receipt)
+    panel, call = Exam(receipt).opened.panel, Exam(receipt).settlement.call
+    *others, deposit, transfer = payments_of(receipt)
+    for name, changes in {
+        "the_ledger_named_other_members": {"roster": replace(panel.roster, entries=panel.roster.entries[1:])},
+        "a_member_of_the_panel_was_passed_over": {"passed_over": (panel.roster.entries[0].provider,)},
+        "the_beacon_orders_the_panel_otherwise": {"passed_over": tuple(bytes([at]) * 32 for at in range(64))},
+        "the_panel_is_younger_than_the_call": {"drawn_ms": 2**60},
+    }.items():
+        yield Specimen(name, with_escrow(forge, receipt, panel=replace(panel, **changes)), STEP["roster"], "call")
+    for name, changes in {
+        "the_call_is_not_settled": {"call": None},
+        "the_call_is_settled_as_failed": {"call": replace(call, result="failed")},
+        "the_head_is_another": {"call": replace(call, state=bytes(32))},
+        "the_deposit_is_less": {"payments": (*others, replace(deposit, amount_micro=1), transfer)},
+        "the_transfer_goes_elsewhere": {"payments": (*others, deposit, replace(transfer, account=bytes(32)))},
+    }.items():
+        yield Specimen(name, with_settlement(forge, receipt, **changes), STEP["settlement"], "call")
+    other = replace(receipt, outcome=receipt.outcome.replace(b"exit_code\0", b"exit_code\1"))
+    yield Specimen("the_outcome_is_another", other, STEP["settlement"], "call")
+
+
+def of_shares() -> Iterator[Specimen]:
+    async def story(world: World) -> Receipt:
+        client = world.customers[0]
+        return await client.receipt((await client.run(product())).job)
+
+    receipt, forge = _played(story, providers=5, shares=True)
+    yield Specimen("shares", receipt)
+    for name, (step, changes) in FORGERIES.items():
+        yield Specimen(
+            f"shares_with_{name.replace(' ', '_')}", replace(receipt, **changes(receipt)), STEP[step], "shares"
+        )
+    first, *rest, refund = payments_of(receipt)
+    for name, more, expected in (
+        ("the_fee_of_the_tier", 0, "valid"),
+        ("above_the_fee_of_the_tier", 1, STEP["settlement"]),
+    ):
+        fee = Exam(receipt).terms.prices[first.account].attempt_micro + more
+        back = replace(refund, amount_micro=refund.amount_micro + first.amount_micro - fee)
+        paid = (replace(first, reason="attempt", amount_micro=fee), *rest, back)
+        yield Specimen(name, with_settlement(forge, receipt, cause="force", payments=paid), expected, "shares")
