@@ -19,10 +19,10 @@ from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_add
 
 from quorate import Job, connect
 from quorate.client.draft import Draft
-from quorate.errors import JobsUnderWay, NetworkRunning
+from quorate.errors import BadBackup, InvalidField, JobsUnderWay, NetworkRunning, PolicyRefused
 from quorate.node.config import load_genesis
 from quorate.node.site import control
-from quorate.node.site.backup import restore_backup, write_backup
+from quorate.node.site.backup import restore_backup
 
 
 @pytest.fixture(scope="module")
@@ -66,9 +66,26 @@ def test_a_provider_that_has_just_joined_sends_and_stakes(sites: Path) -> None:
         assert provider.take_stake(50_000).leaving[0].amount_micro == 50_000
 
 
+def test_a_node_writes_lists_and_checks_a_bounded_number_of_backups(sites: Path) -> None:
+    with connect(sites / "r") as client:
+        made = client.back_up()
+        file = Path(made.path)
+        assert client.backups() == (made,) == (client.check_backup(made.name),)
+        assert (file.stat().st_mode & 0o777, list(file.parent.iterdir())) == (0o600, [file])
+        for number in range(9):
+            file.with_stem(str(number)).write_bytes(file.read_bytes()[:-100])
+        with pytest.raises(BadBackup):
+            client.check_backup("0")
+        with pytest.raises(InvalidField, match="no backup"):
+            client.check_backup("*")
+        with pytest.raises(PolicyRefused, match="too many"):
+            client.back_up()
+    shutil.rmtree(file.parent)
+
+
 def test_a_founder_is_restored_beside_its_ledger_but_not_beside_itself(sites: Path) -> None:
-    home, file = sites / "a", sites / "a.zip"
-    write_backup(home, file)
+    with connect(home := sites / "a") as client:
+        file = Path(client.back_up().path)
     with pytest.raises(NetworkRunning, match="still runs under"):
         restore_backup(sites / "twin", file)
     assert not (sites / "twin").exists()

@@ -39,7 +39,8 @@ app = App(
     name="doctor",
     help="What is real, simulated or absent on this machine.",
     help_epilogue=epilogue(
-        "quorate doctor\nquorate doctor --all   # with every promised feature",
+        "quorate doctor\nquorate doctor --all   # with every promised feature\nquorate doctor --bundle report.json",
+        errors.InvalidField,
         errors.UnsupportedMachine,
         done="this machine can run jobs",
     ),
@@ -47,14 +48,24 @@ app = App(
 
 
 @app.default
-def doctor(*, every: Annotated[bool, Parameter(name="--all")] = False, output: OutputOptions = PLAIN) -> int:
+def doctor(
+    *,
+    every: Annotated[bool, Parameter(name="--all")] = False,
+    bundle: Path | None = None,
+    output: OutputOptions = PLAIN,
+) -> int:
     """Show what works, is simulated or is missing on this machine, and whether jobs can run here.
 
     Parameters
     ----------
     every
         List every promised feature with its state.
+    bundle
+        Write the findings, settings, metrics and ends of the logs into this new file, for a maintainer. It has no
+        key, token, input or result.
     """
+    if bundle is not None:
+        return _write_bundle(bundle, output)
     found = examine()
     if output.json:
         render.say_json(found)
@@ -68,6 +79,24 @@ def doctor(*, every: Annotated[bool, Parameter(name="--all")] = False, output: O
     if output.json:
         return exit_code(error)
     raise error
+
+
+def _write_bundle(file: Path, output: OutputOptions) -> int:
+    from quorate.cli.bundle import bundle_of
+    from quorate.cli.files_out import write_whole
+    from quorate.node.config import home_folder
+
+    if os.path.lexists(file) or not os.path.isdir(file.parent):
+        why = "exists" if os.path.lexists(file) else "has no folder"
+        raise errors.InvalidField(f"{file} {why}", field="bundle", fix="name a new file in a folder that exists")
+    data = bundle_of(home_folder(), examine())
+    write_whole(file, data, secret=True, field="bundle")
+    if output.json:
+        render.say_json({"file": str(file), "size_bytes": len(data)})
+    else:
+        render.say(f"wrote {file}: {len(data):,} bytes of JSON, without keys, tokens, inputs and results")
+        render.note("its logs name members and their addresses: read it before you send it")
+    return 0
 
 
 def examine() -> dict[str, Any]:
