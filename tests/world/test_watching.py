@@ -109,7 +109,7 @@ def test_a_stream_goes_on_from_each_cursor_and_after_a_crash(monkeypatch: pytest
             await named(world, name)
         seen = await until_quiet(stream)
         assert names(seen) == [(name, "completed") for name in "abc"], "a slow reader gets only the newest views"
-        await named(world, "d", b"long 9")
+        await named(world, "d", b"long 3")
         await restart(world.nodes[0])
         for place, cursor in enumerate((start, *(change.cursor for change in seen[:3]))):
             again = await until_quiet((await resumed(world, cursor))[0])
@@ -170,7 +170,7 @@ def test_a_caller_sees_and_counts_only_its_own_accounts(tmp_path: Any) -> None:
 def test_counts_equal_the_list_survive_a_crash_and_go_in_their_time() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]
-        for given in (b"a", b"long 3", b"long 8", b"trap"):
+        for given in (b"a", b"long 2", b"long 3", b"trap"):
             await client.wait_settled(await named(world, "", given))
         await restart(world.nodes[0])
         await later(0.01)

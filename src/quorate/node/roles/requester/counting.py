@@ -9,6 +9,7 @@ from itertools import accumulate
 import msgspec
 
 from quorate.jobs.requester.state import JobState
+from quorate.jobs.steps import vote_state
 from quorate.model.units import HOUR_MS, MicroCredits
 from quorate.model.watch_views import PERIODS_KEPT, Period, PeriodCount
 from quorate.node.retention.calendar import Calendar
@@ -40,7 +41,8 @@ class Sums(msgspec.Struct, array_like=True):
 
 
 def sums_of(state: JobState) -> Sums:
-    votes = {slot.opening.body.vote for past in state.rounds for slot in past.slots if slot.opening}
+    slots = (slot for past in state.rounds for slot in past.slots if vote_state(state, past, slot) != "failed")
+    votes = {slot.opening.body.vote for slot in slots if slot.opening}
     took_ms, settled = max(0, state.ended_ms - state.submitted_ms), state.settled
     counted = {"jobs": 1, state.state: 1, "voted": int(bool(votes)), "unanimous": int(len(votes) == 1)}
     counted["paid_micro"] = settled.paid_micro if settled else 0
