@@ -224,6 +224,9 @@ class BoxedDesk:
         self.journal = Journal()
         self.offers = [(provider, self.box.offer(provider)) for provider in self.box.providers]
 
+    def granted(self, caller: object, job: bytes) -> tuple[bytes, ...]:
+        return ()
+
     def require_room(self) -> None:
         """There is always enough."""
 

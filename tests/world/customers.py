@@ -17,7 +17,7 @@ from starlette.types import ASGIApp, Message
 from tests.world.clock import VirtualTime
 from tests.world.computers import Computer
 
-from quorate.client import client, submitting
+from quorate.client import client, grants, submitting
 from quorate.client.client import Client
 from quorate.client.connection import Broken, HttpAnswer
 from quorate.client.courier import Courier, DoorKey
@@ -107,6 +107,6 @@ def customer(
 def virtual_time() -> Iterator[None]:
     """Clients read the time of the loop."""
     with ExitStack() as patches:
-        for module in (client, submitting):
+        for module in (client, grants, submitting):
             patches.enter_context(patch.object(module, "time", VirtualTime))
         yield

@@ -56,8 +56,8 @@ def _run(given: list[str]) -> int:
     from quorate.cli.usage import WrongUsage, usage_line
     from quorate.errors import QuorateError
 
-    # `app.meta` only takes --home out, and doubles the time of reading the command line.
-    reader = app.meta if any(word.startswith("--home") for word in _own(given)) else app
+    # `app.meta` only takes --home and --as out, and doubles the time of reading the command line.
+    reader = app.meta if any(word.partition("=")[0] in ("--home", "--as") for word in _own(given)) else app
     try:
         answer = reader(given or ["--help"], exit_on_error=False, print_error=False, result_action="return_value")
         return answer if isinstance(answer, int) else 0

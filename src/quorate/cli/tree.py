@@ -125,6 +125,10 @@ app.command(
     name="shares",
     help="Compute on a table that none of three operators can read alone. Any two of them together could.",
 )
+app.command("quorate.cli.keys:app", name="key", help="Show your keys, make a pseudonym, or begin a new vault.")
+app.command(
+    "quorate.cli.grants:app", name="grant", help="Let another person open a result, or use a job, a blob or a function."
+)
 app.command("quorate.cli.data:app", name="data", help="Send large files once, for many jobs.")
 app.command("quorate.cli.contract:app", name="contract", help="Build, run, deploy and call contracts.")
 app.command("quorate.cli.verify:app", name="verify", help="Verify a receipt offline.")
@@ -159,13 +163,21 @@ def completion(shell: Literal["bash", "zsh", "fish"], *, output: OutputOptions =
 def everywhere(
     *tokens: Annotated[str, Parameter(show=False, allow_leading_hyphen=True)],
     home: Annotated[Path | None, Parameter(group=EVERYWHERE, show_default=False)] = None,
+    purpose: Annotated[str | None, Parameter(name="--as", group=EVERYWHERE, show_default=False)] = None,
 ) -> Any:
     """
     Parameters
     ----------
     home
         Where keys, stores and the network live (default: QUORATE_HOME, else the XDG data folder).
+    purpose
+        Act as this pseudonym of `quorate key new` (default: QUORATE_AS).
     """
+    if purpose is not None:
+        from quorate.client.keyring import AS_VARIABLE, pseudonym_folder
+
+        pseudonym_folder(purpose)  # an empty word must not fall back to the first identity
+        os.environ[AS_VARIABLE] = purpose
     if home is not None:
         os.environ["QUORATE_HOME"] = str(home.absolute())
     return app(tokens)

@@ -114,13 +114,21 @@ class Access:
         return await self._ask(access.access_log, in_range(access.AccessPlace(limit, before)))
 
 
+class Blocking:
+    """Makes plain functions of coroutines, with their signatures."""
+
+    def __init__(self, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
+        self._run = run
+
+    def __call__(self, method: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, T]:
+        return wraps(method)(lambda *given, **named: self._run(method(*given, **named)))
+
+
 class BlockingAccess:
     """`Access` without asyncio."""
 
     def __init__(self, inner: Access, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
-        def blocking(method: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, T]:
-            return wraps(method)(lambda *given, **named: run(method(*given, **named)))
-
+        blocking = Blocking(run)
         self.caller = blocking(inner.caller)
         self.tenants = blocking(inner.tenants)
         self.tenant = blocking(inner.tenant)

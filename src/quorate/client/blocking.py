@@ -15,6 +15,7 @@ from quorate.client.datasets import AddedData, DataProgress, DataView
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.drafting.files import Named
+from quorate.client.grants import BlockingGranting
 from quorate.client.keyring import USER
 from quorate.client.live import Live
 from quorate.client.results import Result
@@ -94,6 +95,10 @@ class Quorate:
     @property
     def access(self) -> BlockingAccess:
         return BlockingAccess(self._client.access, self._run)
+
+    @property
+    def grants(self) -> BlockingGranting:
+        return BlockingGranting(self._client.grants, self._run)
 
     @property
     def genesis(self) -> Genesis:

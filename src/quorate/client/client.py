@@ -29,6 +29,7 @@ from quorate.client.drafting.defaults import TRUST, Fitted, best_offered, least_
 from quorate.client.drafting.files import Named
 from quorate.client.drafting.programs import outline_of
 from quorate.client.draws import Notary
+from quorate.client.grants import Granting
 from quorate.client.keyring import USER, Keyring, keyring_of
 from quorate.client.live import Live, LiveReader
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
@@ -135,6 +136,7 @@ class Client(Watching):
         self._data = DataSets(notary.identity, keyring, courier, secrets.token_bytes)
         self._submitter = Submitter(parties, notary, keyring, courier, self._draw)
         self.access = Access(courier, parties.requester, self.send)
+        self.grants = Granting(parties, notary.identity, courier, self._submitter.keys, self._draw)
         self.shares = OwnSessions(parties.network, keyring, courier, self._submitter.keys)
 
     async def __aenter__(self) -> Client:

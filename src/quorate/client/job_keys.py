@@ -14,8 +14,9 @@ from quorate.crypto.signing import Identity
 from quorate.crypto.vault import grant_key
 from quorate.crypto.wrapping import SealKey, WrapInfo, seal_key_digest, unwrap, wrap, wrap_info
 from quorate.doors import verbs
-from quorate.errors import BadCommitment, BadSeal, MissingKey
+from quorate.errors import BadCommitment, BadSeal, MissingKey, UnknownJob
 from quorate.model.codec import decode
+from quorate.model.grant import GRANTEE_DOMAIN, Grantee
 from quorate.model.job import Job
 from quorate.model.submission import JobSecrets
 from quorate.model.units import Digest, JobId, NodeId
@@ -45,7 +46,7 @@ class KeyFinder:
         secrets = await self._courier.ask(verbs.job_secrets, verbs.JobName(job.hex()))
         if body_digest("job", secrets.body) != job:
             raise BadCommitment("the node answered with another job", field="job", fix="check your node")
-        found = self._granted(secrets) or self._own(job, secrets)
+        found = self._own(job, secrets) or self._granted(secrets)
         if found is None:
             fix = "copy the vault that sealed it, name its pseudonym with --as, or ask its owner for a grant"
             raise MissingKey(f"no key for job {job.hex()[:16]} under {self._keyring.folder}", field="key", fix=fix)
@@ -57,7 +58,7 @@ class KeyFinder:
             keys = await self.of(job)
             if keys.job.parts:
                 self._keyring.plan(job)
-        except MissingKey:
+        except (MissingKey, UnknownJob):  # the second for somebody who may only watch it
             return False
         return bool(keys.input_secret)
 
@@ -80,6 +81,11 @@ class KeyFinder:
                 if len(out_key) == KEY_BYTES and SealKey(seed).public == job.core.result_key:
                     return JobKeys(secrets.body, b"", seed, out_key)
         return None
+
+
+def grantee_of(identity: Identity, network: Digest) -> Grantee:
+    public = grant_key(identity).public
+    return Grantee(identity.bundle, public, identity.sign(GRANTEE_DOMAIN, network, seal_key_digest(public)))
 
 
 def wrapped_for(keys: JobKeys, recipient: NodeId, public: bytes) -> bytes:

@@ -11,11 +11,13 @@ from quorate.access.invitations import InvitationLine, read_line
 from quorate.adapters.files import replace_file
 from quorate.client.address import ADDRESS_FILE, address_in
 from quorate.client.courier import Courier, DoorKey
+from quorate.client.job_keys import grantee_of
 from quorate.client.keyring import USER, keyring_of
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import RandomBytes
 from quorate.doors import verbs
 from quorate.doors.verbs import access
+from quorate.doors.verbs.grants import add_grantee
 from quorate.errors import AlreadyJoined, WrongNetwork
 from quorate.mail.orders import own_registration
 from quorate.model.access import JoinTenant
@@ -25,7 +27,7 @@ from quorate.node.config import home_folder, load_genesis
 from quorate.node.site.member_keys import user_in
 
 ELSEWHERE = "join under an empty QUORATE_HOME"
-OTHER_KEY = f"{ELSEWHERE}; or quorate key new NAME, then join with --as NAME"
+OTHER_KEY = f"{ELSEWHERE}; or quorate key new NAME --for-tenant, then join with --as NAME"
 
 
 async def join_tenant(invitation: str, home: str | Path = "", user: str = USER) -> SessionView:
@@ -46,6 +48,11 @@ async def join_tenant(invitation: str, home: str | Path = "", user: str = USER) 
     if not (site / "network.cbor").exists():
         replace_file(site / "network.cbor", encode(genesis))
     replace_file(folder / ADDRESS_FILE, msgspec.json.format(msgspec.json.encode(line.address)) + b"\n")
+    signed_in = Courier(line.address, key)
+    try:
+        await signed_in.ask(add_grantee, grantee_of(key.identity, line.network))
+    finally:
+        await signed_in.close()
     return session
 
 

@@ -85,8 +85,12 @@ def keyring_of(home: Path, user: str = USER) -> Keyring:
     """The keys in the folder `user`. The usual user stands for the pseudonym that QUORATE_AS names, if any."""
     if user != USER or not (purpose := os.environ.get(AS_VARIABLE)):
         return Keyring(home / user)
+    return pseudonym_keyring(home, purpose)
+
+
+def pseudonym_keyring(home: Path, purpose: str) -> Keyring:
     folder = home / pseudonym_folder(purpose)
-    if not folder.is_dir():
+    if not (folder / "identity.key").exists():
         raise MissingKey(f"you have no pseudonym {purpose}", field="as", fix=f"quorate key new {purpose}")
     return Keyring(folder)
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from quorate.doors.verbs.table import ACCESS, EVERY_NODE, LEAVING, PURSE, REGISTRY, TENANTS, Desks
+from quorate.doors.verbs.table import ACCESS, EVERY_NODE, GRANTS, LEAVING, PURSE, REGISTRY, TENANTS, Desks
 from quorate.node.access.desk import TenantDesk
 from quorate.node.access.gate import Gate
+from quorate.node.access.grants import GrantBook
 from quorate.node.access.registry import Registry
 from quorate.node.leaving import LeavingDesk
 from quorate.node.purse import Purse
@@ -15,13 +16,13 @@ from quorate.node.shell import Shell
 
 def desks_of(node: Shell) -> Desks:
     """A role is its own desk, except the requester's."""
-    desks: dict[str, object] = {
-        role.name: JobDesk(role) if isinstance(role, Requester) else role for role in node.roles
-    }
+    desks: dict[str, object] = {role.name: role for role in node.roles}
     purse, gate = Purse(node), Gate(node)
     registry = Registry(node, gate)
     for role in node.roles:
         if isinstance(role, Requester):
+            desks[GRANTS] = grants = GrantBook(node, registry)
+            desks[role.name] = JobDesk(role, grants.sealed)
             desks[TENANTS] = TenantDesk(role, registry, purse)
     node.telemetry.read["quorate_door_refusals_total"] = lambda: gate.refusals
     return {

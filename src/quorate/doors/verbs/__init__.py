@@ -8,7 +8,7 @@ Routes, the API document and the client's requests are made from that.
 package, so it imports the node for annotations only. Each subject has a file, which must be imported here.
 """
 
-from quorate.doors.verbs import access, owning
+from quorate.doors.verbs import access, grants, owning
 from quorate.doors.verbs.admission import (
     invitation_named,
     invitations,
@@ -48,7 +48,7 @@ from quorate.doors.verbs.jobs import (
     wrap,
 )
 from quorate.doors.verbs.leaving import drain, leave, resume
-from quorate.doors.verbs.money import AccountName, account, move
+from quorate.doors.verbs.money import AccountName, account, move, open_account
 from quorate.doors.verbs.operating import BackupName, back_up, backups, check_backup, health, metrics, readiness
 from quorate.doors.verbs.overview import genesis, ledger_state, network, node_state, problems
 from quorate.doors.verbs.table import EVERY_NODE, OWNER, VERBS, Caller, Scope, Verb, digest_named
@@ -104,6 +104,7 @@ __all__ = [
     "genesis",
     "get_blob",
     "get_block",
+    "grants",
     "has_blob",
     "health",
     "held_data",
@@ -122,6 +123,7 @@ __all__ = [
     "move",
     "network",
     "node_state",
+    "open_account",
     "owning",
     "problems",
     "providers",

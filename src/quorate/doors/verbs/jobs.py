@@ -126,7 +126,7 @@ async def result(desk: JobDesk, caller: Caller, ask: JobName) -> Outcome:
 async def job_secrets(desk: JobDesk, caller: Caller, ask: JobName) -> JobSecrets:
     """The sealed keys of a job. The node cannot open them."""
     state = find_job(desk, caller, ask)
-    return JobSecrets(body=state.job.body, kept=state.kept, granted=())
+    return JobSecrets(body=state.job.body, kept=state.kept, granted=desk.granted(caller, state.job_id))
 
 
 @verb("GET", "/v1/jobs/{job}/receipt", Scope.RESULTS_READ, weight=10)

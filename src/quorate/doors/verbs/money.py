@@ -33,6 +33,12 @@ async def move(desk: Purse, caller: Caller, ask: MoneyOrder) -> AccountView:
     return _view(await desk.move(ask))
 
 
+@verb("POST", "/v1/accounts", Scope.OWNER, status=204, role=PURSE)
+async def open_account(desk: Purse, caller: Caller, ask: MoneyOrder) -> None:
+    """Opens an empty account for a key that has signed its own `register`. The same order again changes nothing."""
+    await desk.register(ask)
+
+
 def _view(holdings: Holdings) -> AccountView:
     fields = msgspec.structs.asdict(holdings)
     fields["account"] = holdings.account.hex()

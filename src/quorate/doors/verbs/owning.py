@@ -7,19 +7,23 @@ to another tenant is refused by the same line as what does not exist.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+import contextlib
+from collections.abc import AsyncGenerator, Callable, Iterable
+from types import AsyncGeneratorType
 from typing import TYPE_CHECKING, Any, Literal
 
 from msgspec.structs import replace
 
 from quorate.crypto.digests import blob_digest, body_digest
+from quorate.crypto.signing import node_id
 from quorate.doors.verbs.blobs import BlobName, NamedBlob, digests_named
 from quorate.doors.verbs.jobs import JobName, receipt, require_job_id, result
-from quorate.doors.verbs.table import GUARDS, REGISTRY, TENANTS, Guard, Visit, digest_named
+from quorate.doors.verbs.table import GRANTS, GUARDS, REGISTRY, TENANTS, Guard, Visit, digest_named
 from quorate.errors import InvalidField, NotAllowed, UnknownBlob, UnknownContract, UnknownJob
 from quorate.model.codec import decode
 from quorate.model.contract import Deployment
 from quorate.model.dataset import DataOrder
+from quorate.model.grant import Grantee, GrantOrder
 from quorate.model.job import Job, JobCore
 from quorate.model.money import MoneyOrder
 from quorate.model.submission import Await, DeployOrder, JobIds, QuoteRequest, Submission, Wraps
@@ -29,14 +33,15 @@ from quorate.model.views import Ids
 
 if TYPE_CHECKING:
     from quorate.node.access.belongings import Belongings
+    from quorate.node.access.grants import GrantBook
     from quorate.node.roles.requester.desk import JobDesk
 
 ThingKind = Literal["job", "blob", "contract"]
 
 
-def reaches(visit: Visit, kind: ThingKind, thing: bytes) -> bool:
+def reaches(visit: Visit, kind: ThingKind, thing: bytes, function: str = "") -> bool:
     """Whether the caller may use this thing for this verb. Only this function decides it."""
-    return is_own(visit, kind, thing)
+    return is_own(visit, kind, thing) or _grants(visit).lets(visit.caller, visit.verb.scope, kind, thing, function)
 
 
 def is_own(visit: Visit, kind: ThingKind, thing: bytes) -> bool:
@@ -57,6 +62,11 @@ def guards(*kinds: type) -> Callable[[Guard], Guard]:
 def _kept(visit: Visit) -> Belongings:
     kept: Belongings = visit.desks[TENANTS].belongings
     return kept
+
+
+def _grants(visit: Visit) -> GrantBook:
+    book: GrantBook = visit.desks[GRANTS]
+    return book
 
 
 def _jobs(visit: Visit) -> JobDesk:
@@ -88,6 +98,16 @@ def _open_results(visit: Visit, jobs: Iterable[bytes]) -> None:
     for job in jobs:
         if is_own(visit, "job", job):
             _kept(visit).add_blobs(visit.caller.space, _jobs(visit).outputs(JobId(job)))
+        else:
+            _grants(visit).open_outputs(visit.caller, job, _jobs(visit).outputs(JobId(job)))
+
+
+async def _while_granted(visit: Visit, job: bytes, items: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
+    async with contextlib.aclosing(items):
+        async for item in items:
+            if not reaches(visit, "job", job):
+                return
+            yield item
 
 
 @guards(JobName)
@@ -103,11 +123,15 @@ async def _named_job(visit: Visit, ask: JobName) -> Any:
     answer = await visit.run(ask if is_whole else replace(ask, job=found[0].hex()))
     if visit.verb in (result, receipt):
         _open_results(visit, found)
+    if isinstance(answer, AsyncGeneratorType) and not is_own(visit, "job", found[0]):
+        return _while_granted(visit, found[0], answer)
     return answer
 
 
 @guards(JobIds, Await)
 async def _listed_jobs(visit: Visit, ask: JobIds | Await) -> Any:
+    if isinstance(ask, Await) and ask.results:
+        visit = visit._replace(verb=result)  # a grant of the job alone must not show its result
     _require_jobs(visit, ask.jobs)
     answer = await visit.run(ask)
     _require_jobs(visit, ask.jobs)  # a grant may have ended during the wait
@@ -149,7 +173,11 @@ async def _blob(visit: Visit, ask: BlobName) -> Any:
         return await visit.run(ask)
     if visit.verb.gives is bool:
         return False
-    raise UnknownBlob("no such bytes here", field="digest", limit="the blobs of your tenant", fix="send them first")
+    raise _no_blob()
+
+
+def _no_blob() -> UnknownBlob:
+    return UnknownBlob("no such bytes here", field="digest", limit="the blobs of your tenant", fix="send them first")
 
 
 @guards(Ids)
@@ -181,15 +209,15 @@ async def _data_set(visit: Visit, ask: DataOrder) -> Any:
 # Contracts and money
 
 
-def _require_contract(visit: Visit, contract: bytes) -> None:
-    if not reaches(visit, "contract", contract):
+def _require_contract(visit: Visit, contract: bytes, function: str = "") -> None:
+    if not reaches(visit, "contract", contract, function):
         limit = "the contracts of your tenant"
         raise UnknownContract("no such contract here", field="contract", limit=limit, fix="deploy it first")
 
 
 def _require_callee(visit: Visit, core: JobCore) -> None:
     if core.call:
-        _require_contract(visit, core.call.contract)
+        _require_contract(visit, core.call.contract, core.program.entry)
 
 
 def _opened(visit: Visit, answer: ContractHead) -> ContractHead:
@@ -223,4 +251,27 @@ async def _deployment(visit: Visit, ask: DeployOrder) -> ContractHead:
 @guards(MoneyOrder)
 async def _money(visit: Visit, ask: MoneyOrder) -> Any:
     _require_signers(visit, "transaction", ask.transaction.signer)
+    return await visit.run(ask)
+
+
+# Grants
+
+
+@guards(Grantee)
+async def _grantee(visit: Visit, ask: Grantee) -> Any:
+    _require_signers(visit, "bundle", node_id(ask.bundle))
+    return await visit.run(ask)
+
+
+@guards(GrantOrder)
+async def _grant(visit: Visit, ask: GrantOrder) -> Any:
+    """No grant opens this verb, so nobody passes on what they were granted."""
+    grant = ask.grant
+    _require_signers(visit, "owner", grant.owner)
+    if grant.kind == "function":
+        _require_contract(visit, grant.object)
+    elif grant.kind != "blob":
+        _require_jobs(visit, [grant.object])
+    elif not reaches(visit, "blob", grant.object):
+        raise _no_blob()
     return await visit.run(ask)

@@ -26,11 +26,11 @@ LEAVING = "leaving"
 """The same for verbs that take a node out of service."""
 ACCESS, REGISTRY = "access", "registry"
 """Every process also has a `Gate`, which knows who calls, and a `Registry` with its tokens."""
-TENANTS = "tenants"
-"""Only a requester's node has tenants."""
+TENANTS, GRANTS = "tenants", "grants"
+"""Only a requester's node has tenants and grants."""
 HEX = re.compile(r"[0-9a-f]+")
 _READING = (Scope.JOBS_READ, Scope.RESULTS_READ)
-_NAMING = ("job", "jobs", "digest", "contract", "account", "name", "tenant")
+_NAMING = ("job", "jobs", "digest", "contract", "account", "name", "tenant", "grant", "object")
 _LOGGED = re.compile(r"[A-Za-z0-9._-]{1,64}")
 
 Q = TypeVar("Q")

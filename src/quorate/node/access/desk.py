@@ -154,7 +154,10 @@ class TenantDesk:
         if tenant is None:
             raise rules.no_invitation()
         if (self._registry.tenant_of(account) or tenant) is not tenant:
-            limit, fix = "one tenant for each key, for ever", "quorate key new NAME, then join with --as NAME"
+            limit, fix = (
+                "one tenant for each key, for ever",
+                "quorate key new NAME --for-tenant, then join with --as NAME",
+            )
             raise AlreadyJoined("has joined another tenant", field="key", limit=limit, fix=fix)
         return rules.joined(tenant, check, account, self._now_ms())
 

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 
+from quorate.access.caller import Caller
 from quorate.cohort.selection import wrapped_members
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.errors import ClockSkew, IdempotencyConflict, InvalidField, UnknownJob
@@ -45,7 +46,8 @@ may have thousands."""
 class JobDesk:
     """The desk of one requester's role. When it acknowledges something, that is already on disk."""
 
-    def __init__(self, requester: Requester) -> None:
+    def __init__(self, requester: Requester, granted: Callable[[Caller, bytes], tuple[bytes, ...]]) -> None:
+        self.granted = granted
         self._node = requester.node
         self._requester = requester
         self._jobs = requester.jobs

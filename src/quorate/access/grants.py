@@ -1,0 +1,50 @@
+"""What a grant must be, and what it opens."""
+
+from __future__ import annotations
+
+from quorate.access.caller import Scope
+from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import node_id, verify
+from quorate.crypto.wrapping import check_seal_public, seal_key_digest
+from quorate.errors import InvalidField
+from quorate.model.contract import NAME
+from quorate.model.grant import GRANT_DAYS_MAX, GRANT_DOMAIN, GRANTEE_DOMAIN, Grantee, GrantKind, GrantOrder
+from quorate.model.units import CLOCK_SKEW_MS_MAX, DAY_MS, Digest, NodeId
+
+OPENS: dict[GrantKind, tuple[str, tuple[Scope, ...]]] = {
+    "job": ("job", (Scope.JOBS_READ,)),
+    "result": ("job", (Scope.JOBS_READ, Scope.RESULTS_READ)),
+    "blob": ("blob", (Scope.RESULTS_READ, Scope.JOBS_SUBMIT)),
+    "function": ("contract", (Scope.JOBS_READ, Scope.JOBS_SUBMIT)),
+}
+"""The kind of thing that a grant names, and the scopes of the verbs that reach it. The recipient needs these scopes
+too. No grant lets anybody cancel, wrap or grant."""
+
+
+def opens(kind: GrantKind, thing_kind: str, scope: Scope) -> bool:
+    return OPENS[kind][0] == thing_kind and scope in OPENS[kind][1]
+
+
+def check_grantee(grantee: Grantee, network: Digest) -> NodeId:
+    """The account that has signed this key. Raises a PeerError."""
+    account = node_id(grantee.bundle)
+    verify(account, grantee.bundle, GRANTEE_DOMAIN, network, seal_key_digest(grantee.seal_key), grantee.signature)
+    check_seal_public(grantee.seal_key)
+    return account
+
+
+def check_order(order: GrantOrder, network: Digest, node: NodeId, now_ms: int) -> None:
+    grant = order.grant
+    left_ms, is_call = grant.expires_ms - now_ms, grant.kind == "function"
+    rules = (
+        ((grant.network, grant.node) == (network, node), "node", "this node"),
+        (grant.owner == node_id(order.bundle), "owner", "the account that signs"),
+        (grant.to != grant.owner, "to", "somebody else"),
+        (0 < left_ms <= GRANT_DAYS_MAX * DAY_MS + CLOCK_SKEW_MS_MAX, "expires_ms", f"the next {GRANT_DAYS_MAX} days"),
+        (NAME.fullmatch(grant.function) if is_call else not grant.function, "function", "a name, for that kind only"),
+        (grant.kind == "result" or not grant.sealed, "sealed", "empty, except for a result"),
+    )
+    for holds, field, limit in rules:
+        if not holds:
+            raise InvalidField("is wrong in this grant", field=field, limit=limit, fix="correct it")
+    verify(grant.owner, order.bundle, GRANT_DOMAIN, network, value_digest(grant), order.signature)

@@ -1,0 +1,121 @@
+"""`quorate grant`: lets another person of your node use a job, a result, a blob or a function."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.model.grant import DID, GRANT_DAYS, GrantKind, GrantView, did_of
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+
+EXAMPLE = "quorate grant add JOB --to did:quorate:ID --days 7"
+STAYS = "What was read stays read."
+MAY = {
+    "job": "watch job {}, but not its result",
+    "result": "open result and log of job {}, but not its input",
+    "blob": "read and use blob {}",
+    "function": "call {}",
+}
+
+app = App(
+    name="grant",
+    help="Let another person open a result, or use a job, a blob or a function.",
+    help_epilogue=epilogue(f"{EXAMPLE}\nquorate grant list", errors.UnknownAccess, *WORLD),
+)
+
+
+@app.command(
+    help_epilogue=epilogue(
+        f"{EXAMPLE}\nquorate grant add CONTRACT.register --kind function --to did:quorate:ID",
+        *(errors.InvalidField, errors.UnknownJob, errors.MissingKey, errors.NotAllowed, errors.UnknownAccess, *WORLD),
+    )
+)
+def add(
+    what: str, /, *, to: str, days: int = GRANT_DAYS, kind: GrantKind = "result", output: OutputOptions = PLAIN
+) -> int:
+    """Grant one thing to one person of the same node.
+
+    Parameters
+    ----------
+    what
+        A job, the digest of a blob, or CONTRACT.FUNCTION.
+    to
+        What `quorate key show` prints for that person.
+    days
+        How long the grant holds, at most 365.
+    kind
+        What is granted. The kind job shows how the job goes, without result and log.
+    """
+
+    async def work(client: Client) -> int:
+        view = await client.grants.add(what, to, days=days, kind=kind)
+        if output.json:
+            render.say_json(view)
+        else:
+            render.say(f"{_short(view.to)} can {MAY[view.kind].format(_thing(view))}, until {_until(view)}")
+            render.say(f"{STAYS} To end it sooner: quorate grant remove {view.id[:12]}")
+        return 0
+
+    return foreground.with_client(work)
+
+
+@app.command(name="list", help_epilogue=epilogue("quorate grant list", *WORLD))
+def listing(*, output: OutputOptions = PLAIN) -> int:
+    """Show what your tenant has granted, and what you were granted."""
+
+    async def work(client: Client) -> int:
+        views, own = await client.grants.list(), did_of(client.parties.requester)
+        rows = [
+            (one.id[:12], one.kind, _thing(one), _short(one.owner, own), _short(one.to, own), _until(one))
+            for one in views
+        ]
+        if output.json:
+            render.say_json({"grants": views})
+        elif rows:
+            render.say_table(("grant", "kind", "of", "from", "to", "until"), rows)
+        else:
+            render.say("no grants; quorate grant add makes one")
+        return 0
+
+    return foreground.with_client(work)
+
+
+@app.command(help_epilogue=epilogue("quorate grant remove GRANT", errors.UnknownAccess, *WORLD))
+def remove(grant: str, /, *, output: OutputOptions = PLAIN) -> int:
+    """End a grant. What was read stays read.
+
+    Parameters
+    ----------
+    grant
+        Its id from `quorate grant list`.
+    """
+
+    async def work(client: Client) -> int:
+        view = await client.grants.remove(grant)
+        if output.json:
+            render.say_json(view)
+        else:
+            render.say(f"grant {view.id[:12]} has ended. {STAYS}")
+        return 0
+
+    return foreground.with_client(work)
+
+
+def _short(did: str, own: str = "") -> str:
+    return "you" if did == own else did.removeprefix(DID)[:12]
+
+
+def _thing(view: GrantView) -> str:
+    return f"{view.object[:12]}.{view.function}".rstrip(".")
+
+
+def _until(view: GrantView) -> str:
+    return f"{datetime.fromtimestamp(view.expires_ms / 1000, UTC).astimezone():%Y-%m-%d %H:%M}"

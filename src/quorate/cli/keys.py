@@ -1,0 +1,127 @@
+"""`quorate key`: the vault, and identities for single purposes."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+
+EXAMPLE = "quorate key new clinic\nquorate run sales.py --file sales.csv --as clinic"
+LINKS = (
+    "No key or name links it to your other identities. But every job names its node, so it hides you only among that "
+    "node's users. The node sees where you call from, and providers see what you run."
+)
+Purpose = Annotated[str, Parameter(help="What the pseudonym is for. This name never leaves your machine.")]
+
+app = App(
+    name="key",
+    help="Show your keys, make a pseudonym, or begin a new vault.",
+    help_epilogue=epilogue(f"{EXAMPLE}\nquorate key list", errors.MissingKey, *WORLD),
+)
+
+
+@app.command(help_epilogue=epilogue(EXAMPLE, errors.InvalidField, errors.NameTaken, errors.MissingKey, *WORLD))
+def new(name: Purpose, /, *, for_tenant: bool = False, output: OutputOptions = PLAIN) -> int:
+    """Make a second identity, for --as. If you have a node of your own, it pays the first credits.
+
+    Parameters
+    ----------
+    for_tenant
+        Send and pay nothing. Use it if the pseudonym will join a tenant: a payment would link it to your node.
+    """
+    from quorate.client.pseudonyms import ALLOWANCE_MICRO, fund_pseudonym, new_pseudonym
+    from quorate.node.config import home_folder
+
+    view, paid_micro = new_pseudonym(name), 0
+    money = f"none yet: quorate tenant join INVITATION --as {name}"
+    if not for_tenant and (home_folder() / "node").is_dir():
+        try:
+            foreground.run(lambda: fund_pseudonym(name))
+            paid_micro, money = ALLOWANCE_MICRO, f"{render.money(ALLOWANCE_MICRO)}, from the account of your node"
+        except errors.TooFewCredits as lack:
+            money = f"none yet, because your node has too few: {lack.fix}"
+        except errors.QuorateError as fault:
+            fault.fix = f"{fault.fix}; the keys are made, so then: quorate key fund {name}".lstrip("; ")
+            raise
+    if output.json:
+        render.say_json({"name": name, "did": view.did, "user": view.user, "credits_micro": paid_micro, "note": LINKS})
+        return 0
+    render.say(f"{name} is {view.did}")
+    render.say(f"credits: {money}")
+    render.say_filled(LINKS)
+    return 0
+
+
+@app.command(help_epilogue=epilogue("quorate key fund clinic", errors.TooFewCredits, errors.MissingKey, *WORLD))
+def fund(name: Purpose, /, *, output: OutputOptions = PLAIN) -> int:
+    """Let your node pay a pseudonym once more. A payment from your own account would link the two."""
+    from quorate.client.pseudonyms import ALLOWANCE_MICRO, fund_pseudonym
+
+    foreground.run(lambda: fund_pseudonym(name))
+    if output.json:
+        render.say_json({"name": name, "credits_micro": ALLOWANCE_MICRO})
+    else:
+        render.say(f"your node sent {render.money(ALLOWANCE_MICRO)} to {name}")
+    return 0
+
+
+@app.command(name="list", help_epilogue=epilogue("quorate key list", errors.MissingKey))
+def listing(*, output: OutputOptions = PLAIN) -> int:
+    """Show your identities and their vaults. It sends nothing."""
+    from quorate.client.pseudonyms import identities
+
+    views = identities()
+    if output.json:
+        render.say_json({"keys": views})
+        return 0
+    rows = (
+        (one.name or "(first)", one.did, ", ".join(Path(file).name for file in one.vaults), one.door or "own node")
+        for one in views
+    )
+    render.say_table(("as", "id", "vaults", "door"), rows)
+    return 0
+
+
+@app.command(help_epilogue=epilogue("quorate key show\nquorate key show --as clinic", errors.MissingKey, *WORLD))
+def show(*, output: OutputOptions = PLAIN) -> int:
+    """Print the name to which others can grant. It leaves your public key for grants at the node."""
+
+    async def work(client: Client) -> int:
+        did = await client.grants.address()
+        if output.json:
+            render.say_json({"did": did})
+        else:
+            render.say(did)
+        return 0
+
+    return foreground.with_client(work)
+
+
+@app.command(help_epilogue=epilogue("quorate key rotate\nquorate key rotate --as clinic", errors.MissingKey))
+def rotate(*, output: OutputOptions = PLAIN) -> int:
+    """Begin a new vault for your next jobs. Your identity, your credits and your pseudonyms stay."""
+    from quorate.client.keyring import keyring_of
+    from quorate.node.config import home_folder
+
+    keyring = keyring_of(home_folder())
+    keyring.identity()
+    older, path = list(map(str, keyring.vault_files().values())), keyring.rotate(os.urandom)
+    if output.json:
+        render.say_json({"vault": str(path), "older": older})
+        return 0
+    render.say(f"new jobs are sealed with {path}")
+    render.say_filled(
+        "Copy it to your other machines and your backup. The older vaults beside it still open their jobs. If you "
+        "delete every copy of one, you can never open its results again."
+    )
+    return 0

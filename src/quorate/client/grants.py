@@ -1,0 +1,122 @@
+"""Lets another person of the same node use a job, a result, a blob or a function: `client.grants`."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Coroutine
+from typing import Any, get_args
+
+from quorate.access.grants import check_grantee
+from quorate.client.access import Blocking
+from quorate.client.courier import Courier
+from quorate.client.drafting.calls import function_named
+from quorate.client.job_keys import KeyFinder, grantee_of, wrapped_for
+from quorate.client.sealing import Parties
+from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import Identity, RandomBytes
+from quorate.doors import verbs
+from quorate.doors.verbs import grants
+from quorate.doors.verbs.table import HEX
+from quorate.errors import BadSignature, InvalidField, NotAllowed, PolicyRefused, UnknownBlob
+from quorate.model.grant import (
+    GRANT_DAYS,
+    GRANT_DAYS_MAX,
+    GRANT_DOMAIN,
+    AccessGrant,
+    GrantKind,
+    GrantOrder,
+    GrantView,
+    account_of,
+    did_of,
+)
+from quorate.model.transaction import AskContract
+from quorate.model.units import DAY_MS, DIGEST_BYTES, Digest, JobId, Millis, NodeId
+
+
+class Granting:
+    def __init__(
+        self, parties: Parties, identity: Identity, courier: Courier, keys: KeyFinder, draw: RandomBytes
+    ) -> None:
+        self._parties = parties
+        self._identity = identity
+        self._ask = courier.ask
+        self._keys = keys
+        self._draw = draw
+
+    async def address(self) -> str:
+        """The name under which others can grant to you. It leaves your public key for grants at the node."""
+        await self._ask(grants.add_grantee, grantee_of(self._identity, self._parties.network))
+        return did_of(self._parties.requester)
+
+    async def add(self, what: str, to: str, *, days: int = GRANT_DAYS, kind: GrantKind = "result") -> GrantView:
+        """`what` is a job, the digest of a blob, or CONTRACT.FUNCTION. The kind `job` shows only how the job goes."""
+        if type(days) is not int or not 1 <= days <= GRANT_DAYS_MAX:
+            raise InvalidField(
+                str(days), field="days", limit=f"1 to {GRANT_DAYS_MAX}", fix="choose a number in between"
+            )
+        if kind not in (kinds := get_args(GrantKind)):
+            raise InvalidField(f"{kind!r} cannot be granted", field="kind", limit=", ".join(kinds), fix="choose one")
+        recipient, function, sealed = account_of(to), "", b""
+        public = await self._key_of(recipient)  # for all kinds, so that a mistyped name is noticed
+        if kind == "function":
+            thing, function = await self._function(what)
+        elif kind == "blob":
+            thing = verbs.digest_named(what)
+            if not await self._ask(verbs.has_blob, verbs.BlobName(what)):
+                raise UnknownBlob("no such bytes here", field="digest", fix="send them first")
+        else:
+            verbs.require_job_id(what)
+            view = await self._ask(verbs.status, verbs.JobName(what))
+            thing = verbs.digest_named(view.job)
+            if kind == "result" and not view.is_public:
+                sealed = await self._wrapped(JobId(thing), recipient, public)
+        (network, owner, node), until = self._parties, Millis(time.time_ns() // 1_000_000 + days * DAY_MS)
+        grant = AccessGrant(
+            network, node, owner, recipient, kind, thing, function, sealed, until, self._draw(DIGEST_BYTES)
+        )
+        signature = self._identity.sign(GRANT_DOMAIN, network, value_digest(grant))
+        return await self._ask(grants.add_grant, GrantOrder(grant, self._identity.bundle, signature))
+
+    async def _key_of(self, recipient: NodeId) -> bytes:
+        found = await self._ask(grants.grantee, grants.GranteeName(recipient.hex()))
+        if check_grantee(found, self._parties.network) != recipient:
+            raise BadSignature("the node answered with the key of somebody else", field="to", fix="check your node")
+        return found.seal_key
+
+    async def _function(self, what: str) -> tuple[Digest, str]:
+        text, _, function = what.partition(".")
+        contract = verbs.digest_named(text, "contract")
+        head = (await self._ask(verbs.contract, AskContract(self._parties.network, contract, ()))).head
+        assert head is not None
+        return contract, function_named(head.deployment.contract.functions, function).name
+
+    async def _wrapped(self, job: JobId, recipient: NodeId, public: bytes) -> bytes:
+        keys = await self._keys.of(job)
+        if not keys.input_secret:
+            raise NotAllowed("a grant cannot be passed on", field="job", fix="ask its owner")
+        if keys.job.parts:
+            said = "a result on shares needs the key of the input, so it cannot be granted"
+            raise PolicyRefused(said, field="job", fix="send the result yourself, or grant the kind job")
+        return wrapped_for(keys, recipient, public)
+
+    async def list(self) -> tuple[GrantView, ...]:
+        """What your tenant has granted, and what you were granted."""
+        views = await self._ask(grants.list_grants, None)
+        return tuple(views)
+
+    async def remove(self, grant: str) -> GrantView:
+        """Ends the grant whose id begins so. What was read stays read."""
+        if not HEX.fullmatch(grant):
+            raise InvalidField(f"{grant[:80]!r} is no id", field="grant", limit="0-9a-f", fix="quorate grant list")
+        return await self._ask(grants.remove_grant, grants.GrantName(grant))
+
+
+class BlockingGranting:
+    """`Granting` without asyncio."""
+
+    def __init__(self, inner: Granting, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
+        blocking = Blocking(run)
+        self.address = blocking(inner.address)
+        self.add = blocking(inner.add)
+        self.list = blocking(inner.list)
+        self.remove = blocking(inner.remove)

@@ -1,0 +1,84 @@
+"""Identities for single purposes. Each follows from the vault, and has a folder and an account of its own."""
+
+from __future__ import annotations
+
+import secrets
+from pathlib import Path
+
+import msgspec
+
+from quorate.adapters.keys import write_secrets
+from quorate.client.address import address_in
+from quorate.client.client import aconnect
+from quorate.client.courier import Courier
+from quorate.client.keyring import PSEUDONYMS, USER, Keyring, pseudonym_folder, pseudonym_keyring
+from quorate.crypto.digests import value_digest
+from quorate.doors import verbs
+from quorate.errors import NameTaken, PolicyRefused, TooFewCredits
+from quorate.mail.orders import own_registration
+from quorate.model.grant import did_of
+from quorate.node.config import home_folder, load_genesis
+from quorate.node.home import DOOR
+
+ALLOWANCE_MICRO = 200_000_000
+"""Every payment to a pseudonym has this amount, so that the amount links nothing."""
+
+
+class IdentityView(msgspec.Struct, frozen=True):
+    """`name` is empty for the first identity. `user` is for `quorate.connect`. The first of `vaults` seals new jobs.
+    `door` is empty unless the key has joined a tenant."""
+
+    name: str
+    user: str
+    did: str
+    vaults: tuple[str, ...]
+    door: str
+
+
+def identities(home: str | Path = "") -> list[IdentityView]:
+    site = home_folder(str(home))
+    purposes = sorted(path.parent.name for path in (site / USER / PSEUDONYMS).glob("*/identity.key"))
+    return [_view(site, name) for name in ("", *purposes)]
+
+
+def _view(site: Path, name: str) -> IdentityView:
+    user = pseudonym_folder(name) if name else USER
+    keyring, door = Keyring(site / user), address_in(site / user)
+    vaults = tuple(map(str, keyring.vault_files().values()))
+    return IdentityView(name, user, did_of(keyring.identity().node_id), vaults, door.url if door else "")
+
+
+def new_pseudonym(purpose: str, home: str | Path = "") -> IdentityView:
+    """Makes the keys, and sends nothing. The same vault, network and purpose always give the same keys."""
+    site = home_folder(str(home))
+    folder, first, network = site / pseudonym_folder(purpose), Keyring(site / USER), value_digest(load_genesis(site))
+    first.identity()  # a provider's machine has no user, and must not get one here
+    if (folder / "identity.key").exists():
+        raise NameTaken(f"you have a pseudonym {purpose}", field="name", fix=f"use it with --as {purpose}")
+    identity, vault = first.vault(secrets.token_bytes).pseudonym(network, purpose)
+    files = {"vault.key": vault.to_bytes(), "identity.key": identity.to_bytes()}
+    write_secrets(folder, {name: data for name, data in files.items() if not (folder / name).exists()})
+    return _view(site, purpose)
+
+
+async def fund_pseudonym(purpose: str, home: str | Path = "") -> None:
+    """Opens its account, and pays one allowance from the account of the user's own node. Each job names that node
+    anyway, so the payment shows nothing more. Raises TooFewCredits."""
+    site = home_folder(str(home))
+    keyring = pseudonym_keyring(site, purpose)
+    if address_in(keyring.folder) or not (site / "node").is_dir():
+        said, fix = "only for a pseudonym at your own node", f"quorate tenant join INVITATION --as {purpose}"
+        raise PolicyRefused(said, field="name", fix=fix)
+    identity, courier = keyring.identity(), Courier(site / DOOR)
+    async with await aconnect(site, "node") as node, await aconnect(site, pseudonym_folder(purpose)) as pseudonym:
+        try:
+            await courier.ask(verbs.open_account, own_registration(identity, node.parties.network, secrets.token_bytes))
+        finally:
+            await courier.close()
+        await pseudonym.grants.address()
+        try:
+            await node.send(ALLOWANCE_MICRO, identity.node_id.hex())
+        except TooFewCredits:
+            fix = f"quorate account send AMOUNT --to {node.parties.requester.hex()}; later: quorate key fund {purpose}"
+            limit = f"{ALLOWANCE_MICRO:,} micro-credits"
+            raise TooFewCredits("cannot pay the allowance", field="node", limit=limit, fix=fix) from None

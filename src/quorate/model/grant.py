@@ -1,0 +1,78 @@
+"""Grants: one person lets another use a job, a result, a blob or a function at their node (docs/adr/0093)."""
+
+from __future__ import annotations
+
+import re
+from typing import Literal
+
+import msgspec
+
+from quorate.errors import InvalidField
+from quorate.model.codec import Value
+from quorate.model.identity import KeyBundle
+from quorate.model.signature import SignatureBytes
+from quorate.model.units import KIB, Bytes32, Hash, KeyBytes, Ms, Node, NodeId, Word
+
+GrantKind = Literal["job", "result", "blob", "function"]
+GRANT_DAYS, GRANT_DAYS_MAX = 7, 365
+DID = "did:quorate:"
+GRANT_DOMAIN, GRANTEE_DOMAIN = "grant", "grantee"
+
+
+class Grantee(Value, frozen=True, tag="grantee"):
+    """The key for which others wrap what they grant. `signature` is over the digest of `seal_key`, so the node cannot
+    put a key of its own in its place."""
+
+    size_max = 16 * KIB
+    bundle: KeyBundle
+    seal_key: KeyBytes
+    signature: SignatureBytes
+
+
+class AccessGrant(Value, frozen=True, tag="grant"):
+    """`owner` lets `to` use `object` at `node`: the id of a job, the digest of a blob, or a contract with the name of
+    its `function`. For a private result, `sealed` has its keys, wrapped for `to`. The id of a grant is its digest."""
+
+    size_max = 8 * KIB
+    network: Hash
+    node: Node
+    owner: Node
+    to: Node
+    kind: GrantKind
+    object: Hash
+    function: Word
+    sealed: KeyBytes
+    expires_ms: Ms
+    nonce: Bytes32
+
+
+class GrantOrder(Value, frozen=True, tag="grant_order"):
+    """A grant with the keys of its owner, and their signature over its digest."""
+
+    size_max = 24 * KIB
+    grant: AccessGrant
+    bundle: KeyBundle
+    signature: SignatureBytes
+
+
+class GrantView(msgspec.Struct, frozen=True):
+    """A grant that holds now. `owner` and `to` begin with `did:quorate:`."""
+
+    id: str
+    owner: str
+    to: str
+    kind: GrantKind
+    object: str
+    function: str
+    expires_ms: int
+
+
+def did_of(account: bytes) -> str:
+    return DID + account.hex()
+
+
+def account_of(did: str) -> NodeId:
+    if not re.fullmatch("[0-9a-f]{64}", text := did.removeprefix(DID)):
+        limit, fix = f"{DID} and 64 of 0-9a-f", "that person gets it from quorate key show"
+        raise InvalidField(f"{did[:90]!r} names no key", field="to", limit=limit, fix=fix)
+    return NodeId(bytes.fromhex(text))

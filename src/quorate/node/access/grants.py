@@ -1,0 +1,140 @@
+"""Saves the grants of a node, and the keys for which they are wrapped. A change is on disk before it is answered."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+
+import msgspec
+from msgspec.structs import replace
+
+from quorate.access.caller import ROLES, Caller, Scope
+from quorate.access.grants import check_grantee, check_order, opens
+from quorate.crypto.digests import value_digest
+from quorate.errors import AboveCap, InvalidField, UnknownAccess
+from quorate.model.grant import AccessGrant, Grantee, GrantOrder, GrantView, did_of
+from quorate.model.members import ID_DIGITS_MIN
+from quorate.model.units import DAY_MS
+from quorate.node.access.registry import Registry
+from quorate.node.rows import pack, unpack
+from quorate.node.shell import Shell
+
+GRANTS_MAX = 1_000
+"""For each tenant, with those that were removed and have not expired."""
+_GRANT, _GRANTEE = "grant", "grantee"
+
+
+class _SavedGrant(msgspec.Struct):
+    """A removed grant stays until it expires, so that nobody can bring it again. `outputs` has the blobs that the
+    granted result has named; it is not saved."""
+
+    id: bytes
+    grant: AccessGrant
+    space: bytes
+    removed: bool = False
+    outputs: frozenset[bytes] = frozenset()
+
+
+class GrantBook:
+    def __init__(self, node: Shell, registry: Registry) -> None:
+        self._node = node
+        self._registry = registry
+        self._rows = node.calendar.rows
+        self._index(unpack(row, _SavedGrant) for _, row in node.ports.store.scan(_GRANT))
+
+    def _index(self, saved: Iterable[_SavedGrant]) -> None:
+        now_ms = self._registry.now_ms()
+        self._all = {one.id: one for one in saved if one.grant.expires_ms > now_ms}
+        self._to = defaultdict[bytes, list[_SavedGrant]](list)
+        for one in self._all.values():
+            self._to[one.grant.to].append(one)
+
+    def _holds(self, one: _SavedGrant) -> bool:
+        """A grant holds only while its owner could give it."""
+        role = self._registry.gate.tenants[one.space].people.get(one.grant.owner) if one.space else "operator"
+        may_grant = role is not None and Scope.GRANTS_WRITE in ROLES[role]
+        return may_grant and not one.removed and one.grant.expires_ms > self._registry.now_ms()
+
+    def _received(self, caller: Caller) -> list[_SavedGrant]:
+        """A grant is for one key, not for its tenant or their tokens."""
+        return [one for one in self._to.get(caller.account or b"", ()) if self._holds(one)]
+
+    # What a caller reaches
+
+    def lets(self, caller: Caller, scope: Scope, kind: str, thing: bytes, function: str = "") -> bool:
+        for one in self._received(caller):
+            grant = one.grant
+            if grant.object == thing and opens(grant.kind, kind, scope) and function in ("", grant.function):
+                return True
+            if kind == "blob" and scope is Scope.RESULTS_READ and thing in one.outputs:
+                return True
+        return False
+
+    def open_outputs(self, caller: Caller, job: bytes, outputs: tuple[bytes, ...]) -> None:
+        for one in self._received(caller):
+            if (one.grant.kind, one.grant.object) == ("result", job):
+                one.outputs = frozenset(outputs)
+
+    def sealed(self, caller: Caller, job: bytes) -> tuple[bytes, ...]:
+        """The socket does not show which key asks, so its owner gets the wraps of all recipients."""
+        among = self._all.values() if caller.identities is None else self._received(caller)
+        return tuple(
+            one.grant.sealed for one in among if one.grant.object == job and one.grant.sealed and self._holds(one)
+        )
+
+    # Grants
+
+    def views(self, caller: Caller) -> list[GrantView]:
+        seen = (one for one in self._all.values() if caller.sees(one.grant.owner) or caller.account == one.grant.to)
+        return sorted(map(_view, filter(self._holds, seen)), key=lambda view: (view.expires_ms, view.id))
+
+    async def add(self, caller: Caller, order: GrantOrder) -> GrantView:
+        now_ms, key = self._registry.now_ms(), value_digest(order.grant)
+        check_order(order, self._node.network, self._node.node_id, now_ms)
+        one = self._all.get(key) or _SavedGrant(key, order.grant, caller.space)
+        if not self._holds(one):
+            raise InvalidField("it was removed, or its owner may not grant", field="grant", fix="make a new one")
+        if key not in self._all:
+            if (
+                sum(old.space == one.space and old.grant.expires_ms > now_ms for old in self._all.values())
+                >= GRANTS_MAX
+            ):
+                limit = f"{GRANTS_MAX} that have not expired"
+                raise AboveCap("too many", field="grants", limit=limit, fix="wait until some expire")
+            self._index((*self._all.values(), one))
+            self._node.calendar.use([(_GRANT, key)], (one.grant.expires_ms - now_ms) // DAY_MS + 1)
+        return await self._save(one)
+
+    async def remove(self, caller: Caller, beginning: str) -> GrantView:
+        found = [
+            one for one in self._all.values() if caller.sees(one.grant.owner) and one.id.hex().startswith(beginning)
+        ]
+        if len(found) != 1 or len(beginning) < ID_DIGITS_MIN:
+            limit = f"at least {ID_DIGITS_MIN} digits of a grant that your tenant gave"
+            raise UnknownAccess("no such grant here", field="grant", limit=limit, fix="quorate grant list")
+        (one,) = found
+        one.removed, one.grant = True, replace(one.grant, sealed=b"")
+        return await self._save(one)
+
+    async def _save(self, one: _SavedGrant) -> GrantView:
+        self._rows.put(_GRANT, one.id, pack(replace(one, outputs=frozenset())))
+        await self._registry.saved()
+        return _view(one)
+
+    # Keys
+
+    async def add_grantee(self, grantee: Grantee) -> None:
+        self._rows.put(_GRANTEE, check_grantee(grantee, self._node.network), pack(grantee))
+        await self._registry.saved()
+
+    def grantee(self, account: bytes) -> Grantee:
+        if (row := self._rows.load(_GRANTEE, account)) is None:
+            fix = "that person joins a tenant of this node, or types here: quorate key show"
+            raise UnknownAccess("this node has no key of that person", field="to", fix=fix)
+        return unpack(row, Grantee)
+
+
+def _view(one: _SavedGrant) -> GrantView:
+    grant = one.grant
+    owner, to = did_of(grant.owner), did_of(grant.to)
+    return GrantView(one.id.hex(), owner, to, grant.kind, grant.object.hex(), grant.function, grant.expires_ms)
