@@ -56,7 +56,7 @@ def order(world: World, owner: Person, recipient: Person, thing: str, **changes:
 
 
 async def restart(world: World) -> None:
-    world.nodes[0].kill()
+    await world.nodes[0].kill()
     await world.nodes[0].start()
 
 
