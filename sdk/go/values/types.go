@@ -17,6 +17,23 @@ type Accepted struct {
 
 func (Accepted) ValueNoun() string { return "accepted" }
 
+// `owner` lets `to` use `object` at `node`: the id of a job, the digest of a blob, or a contract with the name of its
+// `function`. For a private result, `sealed` has its keys, wrapped for `to`. The id of a grant is its digest.
+type AccessGrant struct {
+	Network   Digest `json:"network"`
+	Node      Digest `json:"node"`
+	Owner     Digest `json:"owner"`
+	To        Digest `json:"to"`
+	Kind      string `json:"kind"`
+	Object    Digest `json:"object"`
+	Function  string `json:"function"`
+	Sealed    []byte `json:"sealed"`
+	ExpiresMs int64  `json:"expires_ms"`
+	Nonce     Digest `json:"nonce"`
+}
+
+func (AccessGrant) ValueNoun() string { return "grant" }
+
 // The ledger's answer. `holdings` is missing if there is no such account.
 type AccountNews struct {
 	Network  Digest    `json:"network"`
@@ -842,6 +859,25 @@ type Goodbye struct {
 }
 
 func (Goodbye) ValueNoun() string { return "goodbye" }
+
+// A grant with the keys of its owner, and their signature over its digest.
+type GrantOrder struct {
+	Grant     AccessGrant `json:"grant"`
+	Bundle    KeyBundle   `json:"bundle"`
+	Signature []byte      `json:"signature"`
+}
+
+func (GrantOrder) ValueNoun() string { return "grant_order" }
+
+// The key for which others wrap what they grant. `signature` is over the digest of `seal_key`, so the node cannot put
+// a key of its own in its place.
+type Grantee struct {
+	Bundle    KeyBundle `json:"bundle"`
+	SealKey   []byte    `json:"seal_key"`
+	Signature []byte    `json:"signature"`
+}
+
+func (Grantee) ValueNoun() string { return "grantee" }
 
 // A party sends this to both peers at each change and each second, under their pair seed. It is `queued` until it has
 // a slot. `frames` is how many it has sent to this peer in this attempt, so that a loss shows.
@@ -2136,6 +2172,17 @@ type Explanation struct {
 	Notes       []NoteView    `json:"notes"`
 }
 
+// A grant that holds now. `owner` and `to` begin with `did:quorate:`.
+type GrantView struct {
+	ID        string `json:"id"`
+	Owner     string `json:"owner"`
+	To        string `json:"to"`
+	Kind      string `json:"kind"`
+	Object    string `json:"object"`
+	Function  string `json:"function"`
+	ExpiresMs int64  `json:"expires_ms"`
+}
+
 // The answer to a probe that holds.
 type Health struct {
 	Status string `json:"status"`
@@ -2668,6 +2715,7 @@ type ValidatorView struct {
 // Nouns makes an empty value of each noun.
 var Nouns = map[string]func() Value{
 	"accepted":          func() Value { return new(Accepted) },
+	"grant":             func() Value { return new(AccessGrant) },
 	"account_news":      func() Value { return new(AccountNews) },
 	"ack":               func() Value { return new(Ack) },
 	"agreement":         func() Value { return new(Agreement) },
@@ -2729,6 +2777,8 @@ var Nouns = map[string]func() Value{
 	"force_round":       func() Value { return new(ForceRound) },
 	"genesis":           func() Value { return new(Genesis) },
 	"goodbye":           func() Value { return new(Goodbye) },
+	"grant_order":       func() Value { return new(GrantOrder) },
+	"grantee":           func() Value { return new(Grantee) },
 	"greeting":          func() Value { return new(Greeting) },
 	"handover":          func() Value { return new(Handover) },
 	"hello":             func() Value { return new(Hello) },

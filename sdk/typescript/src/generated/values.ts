@@ -11,6 +11,24 @@ export interface Accepted {
 }
 
 /**
+ * `owner` lets `to` use `object` at `node`: the id of a job, the digest of a blob, or a contract with the name of its
+ * `function`. For a private result, `sealed` has its keys, wrapped for `to`. The id of a grant is its digest.
+ */
+export interface AccessGrant {
+  readonly type: "grant";
+  readonly network: Uint8Array;
+  readonly node: Uint8Array;
+  readonly owner: Uint8Array;
+  readonly to: Uint8Array;
+  readonly kind: "blob" | "function" | "job" | "result";
+  readonly object: Uint8Array;
+  readonly function: string;
+  readonly sealed: Uint8Array;
+  readonly expires_ms: bigint;
+  readonly nonce: Uint8Array;
+}
+
+/**
  * The ledger's answer. `holdings` is missing if there is no such account.
  */
 export interface AccountNews {
@@ -927,6 +945,27 @@ export interface GenesisAccount {
 export interface Goodbye {
   readonly type: "goodbye";
   readonly now_ms: bigint;
+}
+
+/**
+ * A grant with the keys of its owner, and their signature over its digest.
+ */
+export interface GrantOrder {
+  readonly type: "grant_order";
+  readonly grant: AccessGrant;
+  readonly bundle: KeyBundle;
+  readonly signature: Uint8Array;
+}
+
+/**
+ * The key for which others wrap what they grant. `signature` is over the digest of `seal_key`, so the node cannot put
+ * a key of its own in its place.
+ */
+export interface Grantee {
+  readonly type: "grantee";
+  readonly bundle: KeyBundle;
+  readonly seal_key: Uint8Array;
+  readonly signature: Uint8Array;
 }
 
 /**
@@ -2386,6 +2425,19 @@ export interface Explanation {
 }
 
 /**
+ * A grant that holds now. `owner` and `to` begin with `did:quorate:`.
+ */
+export interface GrantView {
+  readonly id: string;
+  readonly owner: string;
+  readonly to: string;
+  readonly kind: "blob" | "function" | "job" | "result";
+  readonly object: string;
+  readonly function: string;
+  readonly expires_ms: bigint;
+}
+
+/**
  * The answer to a probe that holds.
  */
 export interface Health {
@@ -3013,6 +3065,7 @@ export interface ValidatorView {
 /** The values that stand alone, by their nouns. */
 export interface Nouns {
   accepted: Accepted;
+  grant: AccessGrant;
   account_news: AccountNews;
   ack: Ack;
   agreement: Agreement;
@@ -3074,6 +3127,8 @@ export interface Nouns {
   force_round: ForceRound;
   genesis: Genesis;
   goodbye: Goodbye;
+  grant_order: GrantOrder;
+  grantee: Grantee;
   greeting: Greeting;
   handover: Handover;
   hello: Hello;
@@ -3166,6 +3221,10 @@ export interface Verbs {
    */
   access_log: { takes: { limit?: number; before?: bigint }; gives: AccessPage };
   /**
+   * Opens an empty account for a key that has signed its own `register`. The same order again changes nothing.
+   */
+  open_account: { takes: { body: MoneyOrder }; gives: void };
+  /**
    * The credits and the stake of an account. The ledger shows them to every member.
    */
   account: { takes: { account: string }; gives: AccountView };
@@ -3249,6 +3308,26 @@ export interface Verbs {
    * The genesis, whose digest is the network id.
    */
   genesis: { takes: {  }; gives: Genesis };
+  /**
+   * Leaves the key for which others wrap what they grant.
+   */
+  add_grantee: { takes: { body: Grantee }; gives: void };
+  /**
+   * The key that a person of any tenant has left.
+   */
+  grantee: { takes: { account: string }; gives: Grantee };
+  /**
+   * What the caller's tenant has granted, and what the caller's key was granted.
+   */
+  list_grants: { takes: {  }; gives: ReadonlyArray<GrantView> };
+  /**
+   * Lets one key use a job, a result, a blob or a function. The same order again changes nothing.
+   */
+  add_grant: { takes: { body: GrantOrder }; gives: GrantView };
+  /**
+   * Ends a grant of the caller's tenant. What was read stays read.
+   */
+  remove_grant: { takes: { name: string }; gives: GrantView };
   /**
    * The invitations, in the order in which they expire. Each stays for at least 30 days after that.
    */
