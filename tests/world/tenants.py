@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import AbstractContextManager
 from typing import Any, NamedTuple
+from unittest.mock import patch
 
 from tests.world.customers import InnerDoor, customer
 from tests.world.world import World
@@ -53,3 +56,15 @@ async def person(world: World, name: str, tenant: str, role: RoleName = "submitt
 async def raw(door: InnerDoor, verb: Verb[Any, Any], question: Any) -> HttpAnswer:
     """One question, without a second try."""
     return await door._answer(verb.method, *request_of(verb, question), 3_600)
+
+
+async def restart(world: World) -> None:
+    await world.nodes[0].kill()
+    await world.nodes[0].start()
+    await asyncio.sleep(2)
+
+
+def later(world: World, by_ms: int) -> AbstractContextManager[object]:
+    """Sets the wall clock of the node ahead for a moment."""
+    clock = world.nodes[0].clock
+    return patch.object(clock, "now_ms", return_value=clock.now_ms() + by_ms)

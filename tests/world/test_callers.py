@@ -1,163 +1,173 @@
-"""Ann and Ben use one node, each limited to one account. Ben asks every verb about what is Ann's."""
+"""The table of verbs x doors x callers. Each cell is one question to a real node; `verb_rows.py` has the rows."""
 
 from __future__ import annotations
 
+import inspect
+import json
+import re
+from functools import cache
+from importlib.util import find_spec
 from itertools import product
-from pathlib import Path
-from typing import Any
-from unittest.mock import patch
+from types import NoneType
+from typing import Any, NamedTuple
 
 import msgspec
 import pytest
-from tests.support.values import made
-from tests.world.authority import WITH_AUTHORITY, join, newcomer
-from tests.world.customers import InnerDoor, customer
+from tests.support.repository import ROOT
+from tests.world.authority import WITH_AUTHORITY
+from tests.world.customers import InnerDoor
+from tests.world.tenants import person
+from tests.world.verb_rows import ROWS, Row, Scene
 from tests.world.world import World, play
 
-from quorate.client.client import Client
+from quorate.access.caller import GIVEN
 from quorate.client.connection import HttpAnswer
-from quorate.client.courier import Courier, request_of
-from quorate.doors import verbs
-from quorate.doors.openapi import document
-from quorate.doors.problems import error_of
-from quorate.doors.verbs import OWNER, VERBS, BlobName, Caller, JobName, NamedBlob, Verb, Who
-from quorate.errors import PolicyRefused, UnknownBlob, UnknownData, UnknownJob
-from quorate.language.assembler import assemble
-from quorate.model.admission_views import InvitationOrder, RemovalOrder
-from quorate.model.dataset import ChunkList
-from quorate.model.submission import JobIds
-from quorate.model.units import JobId
-from quorate.model.views import Ids
+from quorate.client.courier import request_of
+from quorate.doors.description import door_description
+from quorate.doors.forms import Parameters
+from quorate.doors.graphql.schema import root_of, schema_text
+from quorate.doors.verbs import VERBS, Verb
+from quorate.model.json_form import to_plain
 
-CONTRACT = assemble(".memory 64\n.cycles 100\n.state 64\n.func one() -> 1\n PUSH 1\n RET\n")
-BY_NAME = (verbs.status, verbs.events, verbs.live, verbs.explain, verbs.cancel, verbs.result, verbs.receipt)
-SERVICE = (verbs.drain, verbs.resume, verbs.leave)
-"""These go to a provider, because the founder cannot leave."""
-REFUSALS = {
-    **dict.fromkeys(SERVICE, PolicyRefused),
-    **dict.fromkeys((*BY_NAME, verbs.draws, verbs.wrap, verbs.wait), UnknownJob),
-    **dict.fromkeys((verbs.submit, verbs.deploy, verbs.has_blob), PolicyRefused),
-    **dict.fromkeys((verbs.check_chunk, verbs.put_chunk, verbs.get_block), UnknownData),
-    **dict.fromkeys((verbs.invite, verbs.invitations, verbs.revoke_invitation, verbs.remove_member), PolicyRefused),
-    verbs.get_blob: UnknownBlob,
-    verbs.move: PolicyRefused,
-}
-FILTERED = (verbs.held_data, verbs.listing, verbs.missing_blobs)
-CHANGING = (verbs.hold_data, verbs.release_data)
-"""Ann asks these last, because they take her data set away."""
-Answers = dict[tuple[str, Verb[Any, Any]], HttpAnswer]
+READS = "jobs:read results:read"
+SUBMITS = f"{READS} jobs:submit jobs:cancel grants:write"
+ALL = f"{SUBMITS} tenant:manage node:operate metrics:read"
+ROLES = {"viewer": READS, "submitter": SUBMITS, "manager": f"{SUBMITS} tenant:manage", "operator": ALL}
+CALLERS = {"outsider": ALL, "no header": "", **ROLES, **{scope.value: scope.value for scope in GIVEN}}
+"""The scopes of each. The outsider is an operator of another tenant. The last ones are tokens with one scope."""
+DOORS = ["socket", "tcp", "graphql"]
+BY_NAME = {verb.name: verb for verb in VERBS}
+schema, described = cache(schema_text), cache(door_description)
 
 
-def users(world: World, folder: Path) -> list[Client]:
-    town = world.town
-    found = {name: town.identities[name] for name in town.customers}
-    return [
-        customer(world.nodes[0], keys, town.genesis, folder / name, town.dice(f"{name} alone"), Caller(keys.node_id))
-        for name, keys in found.items()
-    ]
+class Cell(NamedTuple):
+    """`absent` is the outsider's answer to the same question about things that do not exist."""
+
+    answer: HttpAnswer
+    absent: HttpAnswer | None
 
 
-async def questions_of(ann: Client, world: World) -> dict[Verb[Any, Any], Any]:
-    """Ann runs a private job and deploys a contract. Returns a question about them for each verb."""
-    with patch.object(Courier, "ask", autospec=True, side_effect=Courier.ask) as heard:
-        draft = world.draft(b"secret", private=True)
-        job = await ann.submit(draft)
-        assert (await ann.wait(job)).decrypt() == b"terces"
-        await ann.logs(job)
-        assert (await ann.result(job)).decrypt() == b"terces"
-        await ann.contract(await ann.deploy(CONTRACT))
-        await ann.add_data(__file__)
-        await ann.list()
-        await ann.add_stake(1)
-        await ann.account()
-    asked = {call.args[1]: call.args[2] for call in heard.call_args_list}
-    blob: BlobName = asked[verbs.get_blob]
-    invitation = await world.customers[0].invite()
-    await join(world, invitation.line, newcomer("late"))
-    return asked | {
-        **dict.fromkeys((verbs.invitations, verbs.members)),
-        verbs.invite: InvitationOrder(),
-        verbs.revoke_invitation: verbs.invitation_named(invitation.id),
-        verbs.remove_member: RemovalOrder("late"),
-        **dict.fromkeys(BY_NAME, JobName(job)),
-        **dict.fromkeys((verbs.network, verbs.node_state, verbs.ledger_state, verbs.genesis, verbs.problems)),
-        verbs.draws: JobIds(jobs=(JobId(bytes.fromhex(job)),), wait_ms=0),
-        verbs.held_data: None,
-        verbs.get_block: asked[verbs.check_chunk],
-        # Ann's label: Ben asks first, and neither replaces nor removes her set.
-        verbs.hold_data: msgspec.structs.replace(asked[verbs.hold_data], chunks=made(ChunkList)),
-        verbs.release_data: verbs.DataLabel(asked[verbs.hold_data].label.hex()),
-        verbs.has_blob: blob,
-        verbs.missing_blobs: Ids((blob.digest,)),
-        verbs.put_blob: NamedBlob(blob.digest, await InnerDoor(world.nodes[0]).ask(verbs.get_blob, blob)),
-    }
+Table = tuple[dict[tuple[str, str, str], Cell], Scene]
 
 
-@pytest.fixture(scope="module")
-def answers(tmp_path_factory: pytest.TempPathFactory) -> Answers:
-    found: Answers = {}
+def expected(row: Row, door: str, caller: str) -> str:
+    if caller == "no header":
+        return row.owner if door == "socket" or (door, row.scope) == ("tcp", "public") else "NotSignedIn"
+    if row.scope not in ("public", "signed-in", *CALLERS[caller].split()):
+        return "NotAllowed"
+    return row.foreign if caller == "outsider" else (row.by_token if ":" in caller else "") or row.own
 
-    async def story(world: World) -> None:
-        ann, ben = users(world, tmp_path_factory.mktemp("keys"))
-        asked = await questions_of(ann, world)
-        callers = {"ben": Caller(ben.parties.requester), "ann": Caller(ann.parties.requester), "owner": OWNER}
-        for name, caller in callers.items():
-            door = InnerDoor(world.nodes[0], caller)
-            for verb in (verb for verb in VERBS if verb not in SERVICE and (name == "ben" or verb not in CHANGING)):
-                found[name, verb] = await door._answer(verb.method, *request_of(verb, asked[verb]), 30)
-        for name, verb in product(("ann", "owner"), CHANGING):
-            door = InnerDoor(world.nodes[0], callers[name])
-            found[name, verb] = await door._answer(verb.method, *request_of(verb, asked[verb]), 30)
-        for name, verb in product(callers, SERVICE):
-            door = InnerDoor(world.computers["p00"], callers[name])
-            found[name, verb] = await door._answer(verb.method, *request_of(verb, None), 30)
 
-    play(story, providers=4, nodes=2, roles=WITH_AUTHORITY)
+def outcome(answer: HttpAnswer) -> str:
+    if answer.status >= 400 or b'"errors":[' in answer.body:
+        return found[1].decode() if (found := re.search(rb'"title":"(\w+)"', answer.body)) else "no"
+    return "no" if answer.body == b'{"data":{"has_blob":false}}' else "ok"
+
+
+def serves(door: str, name: str) -> bool:
+    return door != "graphql" or (name in BY_NAME and root_of(described()["verbs"][name]) is not None)
+
+
+def request(door: str, verb: Verb[Any, Any], question: Any) -> tuple[str, str, bytes]:
+    if door != "graphql":
+        path, body = request_of(verb, question)
+        return verb.method, path, body or b""
+    arguments, gives = re.findall(rf"\n  {verb.name}(?:\((.*)\))?: \[?(\w+)", schema())[0]
+    kinds = dict(re.findall(r"(\w+): ([\w!\[\]]+)", arguments))
+    given = msgspec.structs.asdict(question) if isinstance(question, Parameters) else {}
+    given |= {"input": to_plain(question, verb.takes)} if "input" in kinds else {}
+    heads = [" ".join(form.format(*pair) for pair in kinds.items()) for form in ("${0}: {1}", "{0}: ${0}")]
+    outer, inner = (head and f"({head})" for head in heads)
+    fields = {"Boolean": "", "String": "", "JobList": "{ jobs { job } }", "JobView": "{ job }"}
+    root = str(root_of(described()["verbs"][verb.name])).lower()
+    query = f"{root}{outer} {{ {verb.name}{inner} {fields.get(gives, '{ __typename }')} }}"
+    return "POST", "/graphql", json.dumps({"query": query, "variables": given}).encode()
+
+
+def about_nothing(data: bytes, scene: Scene) -> bytes:
+    for real in map(bytes.fromhex, scene.ids):
+        other = real[:-1] + bytes([real[-1] ^ 1])
+        data = data.replace(real, other).replace(real.hex().encode(), other.hex().encode())
+    return data.replace(b"research", b"reserved")
+
+
+async def question_of(name: str, scene: Scene) -> Any:
+    ask, takes = ROWS[name].ask, BY_NAME[name].takes
+    made = ask(scene) if ask else scene.asked[name]
+    made = await made if inspect.isawaitable(made) else made
+    return None if takes is NoneType else takes(**made) if isinstance(made, dict) else made
+
+
+async def headers(world: World, scene: Scene) -> dict[str, str]:
+    people = {role: await person(world, role, "research", role) for role in ROLES}
+    people["outsider"] = await person(world, "outsider", "clinic", "operator", rate=1_000_000)
+    found = {"no header": ""} | {name: one.door._authorization for name, one in people.items()}
+    for scope in GIVEN:
+        found[scope] = f"Bearer {(await scene.owner.new_token(scene.name(), [scope], tenant='research')).token}"
     return found
 
 
-@pytest.mark.parametrize("verb", VERBS, ids=lambda verb: verb.name)
-def test_who_may_ask_gets_the_status_of_the_document(answers: Answers, verb: Verb[Any, Any]) -> None:
-    allowed = {Who.ANYBODY: ("owner", "ann", "ben"), Who.OWN: ("owner", "ann"), Who.OWNER_ONLY: ("owner",)}
-    status, promised = next(iter(document()["paths"][verb.path][verb.method.lower()]["responses"].items()))
-    for name in allowed[verb.who]:
-        answer = answers[name, verb]
-        assert (answer.status, bool(answer.body)) == (int(status), "content" in promised), answer
+@pytest.fixture(scope="module")
+def table() -> Table:
+    cells, scene = {}, Scene()
 
-
-@pytest.mark.parametrize("verb", REFUSALS, ids=lambda verb: verb.name)
-def test_another_account_is_refused(answers: Answers, verb: Verb[Any, Any]) -> None:
-    status, body = answers["ben", verb]
-    assert type(error_of(body, status)) is REFUSALS[verb]
-
-
-def test_lists_say_nothing_about_another_account(answers: Answers) -> None:
-    def count(name: str, verb: Verb[Any, Any], field: str) -> int:
-        return len(msgspec.json.decode(answers[name, verb].body)[field])
-
-    assert [count(name, verbs.listing, "jobs") for name in ("owner", "ann", "ben")] == [1, 1, 0]
-    assert [count(name, verbs.missing_blobs, "digests") for name in ("owner", "ben")] == [0, 1]
-    (hers,) = msgspec.json.decode(answers["ann", verbs.held_data].body)
-    assert hers["size_bytes"]
-    assert hers not in msgspec.json.decode(answers["ben", verbs.held_data].body)
-
-
-def test_every_verb_that_is_not_for_anybody_has_its_refusal() -> None:
-    assert {verb for verb in VERBS if verb.who is not Who.ANYBODY} == {*REFUSALS, *FILTERED}
-
-
-def test_a_running_job_of_another_account_looks_like_no_job_and_goes_on(tmp_path: Path) -> None:
     async def story(world: World) -> None:
-        ann, ben = users(world, tmp_path)
-        draft = world.draft(b"abc")
-        job = await ann.submit(draft)
-        said = []
-        for name in (job, job[:16] + "0" * 48, job[:8]):
-            with pytest.raises(UnknownJob) as refusal:
-                await ben.cancel(name)
-            said.append(str(refusal.value))
-        assert said[0] == said[1]
-        assert not (await ann.status(job[:8])).ended
-        assert (await ann.wait(job)).decrypt() == b"cba"
+        await scene.set_up(world)
+        known = await headers(world, scene)
+        for name, way in product(ROWS, DOORS if find_spec("graphql") else DOORS[:2]):
+            door, asked = InnerDoor(world.nodes[0], tcp=way != "socket"), None
+            door.listens_s = 0.5
+            for caller in CALLERS if serves(way, name) else ():
+                method, path, body = asked or request(way, BY_NAME[name], await question_of(name, scene))
+                answer, absent = await door._answer(method, path, body, 60, known[caller]), None
+                if caller == "outsider" and ROWS[name].foreign.startswith(("Unknown", "no")):
+                    other = about_nothing(path.encode(), scene).decode(), about_nothing(body, scene)
+                    assert other != (path, body), name
+                    absent = await door._answer(method, *other, 60, known[caller])
+                cells[name, way, caller] = Cell(answer, absent)
+                asked = None if outcome(answer) == "ok" else (method, path, body)  # a refusal uses nothing up
 
-    play(story, providers=3, nodes=2)
+    play(story, providers=4, roles=WITH_AUTHORITY)
+    return cells, scene
+
+
+def test_every_verb_has_a_row() -> None:
+    assert {verb.name: verb.scope for verb in VERBS} == {name: row.scope for name, row in ROWS.items()}
+
+
+@pytest.mark.parametrize("door", DOORS)
+def test_every_caller_gets_what_its_row_says(table: Table, door: str) -> None:
+    if door == "graphql":
+        pytest.importorskip("graphql", reason="needs the extra graphql")
+    wrong = []
+    for name, caller in product((name for name in ROWS if serves(door, name)), CALLERS):
+        answer, wanted = table[0][name, door, caller].answer, expected(ROWS[name], door, caller)
+        status = 200 if door == "graphql" else BY_NAME[name].status
+        if outcome(answer) != wanted or (wanted == "ok" and answer.status != status):
+            wrong.append(f"{name} by {caller}: not {wanted}, but {answer.status} {answer.body[:200]!r}")
+    assert not wrong, "\n".join(wrong)
+
+
+def test_what_another_tenant_has_answers_with_the_bytes_of_what_nobody_has(table: Table) -> None:
+    compared = {place: cell for place, cell in table[0].items() if cell.absent}
+    assert {"status", "wait", "wrap", "events", "get_blob", "contract"} < {name for name, _, _ in compared}
+    assert [place for place, cell in compared.items() if cell.answer != cell.absent] == []
+
+
+def test_no_answer_to_another_tenant_names_anything_of_anns(table: Table) -> None:
+    cells, scene = table
+    hers = [word.encode() for word in (*scene.ids, scene.ann.account, "research")]
+
+    def telling(who: str) -> set[str]:
+        said = ((name, cell.answer.body) for (name, _, caller), cell in cells.items() if caller == who)
+        return {name for name, body in said if any(word in body for word in hers)}
+
+    assert telling("manager") > {"listing", "held_data", "tenants", "tokens", "access_log"}
+    assert telling("outsider") == set()
+
+
+def test_no_door_reaches_a_desk_past_the_call() -> None:
+    doors = ROOT / "src/quorate/doors"
+    for path in {*doors.rglob("*.py")} - {*doors.glob("verbs/*.py"), doors / "desks.py", doors / "process.py"}:
+        reached = set(re.findall(r"desks(?:\[ACCESS\]|\[.*?\]\.?\w*|\.get\b)|\._function\b", path.read_text()))
+        assert reached <= {"desks[ACCESS]", "desks[EVERY_NODE].genesis"}, path

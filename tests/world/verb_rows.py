@@ -1,0 +1,170 @@
+"""One row for each verb: who may ask it, a question about Ann's things, and what another tenant gets.
+
+`test_callers.py` asks every row, at every door, as every kind of caller. It fails for a verb without a row.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import count
+from typing import Any, NamedTuple
+from unittest.mock import patch
+
+from tests.world.authority import join, newcomer
+from tests.world.customers import InnerDoor
+from tests.world.tenants import person
+from tests.world.world import World
+
+from quorate.access.invitations import read_line
+from quorate.client.courier import Courier
+from quorate.crypto.digests import blob_digest
+from quorate.doors import verbs
+from quorate.doors.verbs import access
+from quorate.language.assembler import assemble
+from quorate.mail.orders import own_registration
+from quorate.model.access import JoinTenant, SignInOrder
+from quorate.model.access_views import TenantInvitationOrder, TenantOrder, TokenOrder
+from quorate.model.admission_views import InvitationOrder, RemovalOrder
+from quorate.model.submission import Await, JobIds
+from quorate.model.views import Ids
+
+CONTRACT = assemble(".memory 64\n.cycles 100\n.state 64\n.func one() -> 1\n PUSH 1\n RET\n")
+
+
+class Scene:
+    """Ann of the tenant research has a private job, a contract and a data set. `asked` has her questions."""
+
+    async def set_up(self, world: World) -> None:
+        self.world, self.owner, self._numbers = world, world.customers[0].access, count()
+        self.ann = await person(world, "ann", "research", rate=1_000_000)
+        ann = self.ann.client
+        with patch.object(Courier, "ask", autospec=True, side_effect=Courier.ask) as heard:
+            draft = world.draft(b"secret", private=True)
+            await ann.quote(draft)
+            self.job = await ann.submit(draft)
+            self.id = bytes.fromhex(self.job)
+            await self.ann.door.ask(verbs.wait, Await((self.id,), 60_000, final=True, results=False))
+            self.contract = await ann.deploy(CONTRACT)
+            await ann.contract(self.contract)
+            await ann.add_data(__file__)
+            await ann.add_stake(1)
+        self.asked = {call.args[1].name: call.args[2] for call in heard.call_args_list}
+        outcome = await self.ann.door.ask(verbs.result, verbs.JobName(self.job))
+        self.blob = outcome.delivered[0].result_digest.hex()
+        self.ids = [self.job, self.blob, self.contract, self.asked["put_chunk"].digest]
+        self.invitation = await world.customers[0].invite()
+        await join(world, self.invitation.line, newcomer("late"))
+        self._signer = await person(world, "signer", "third", "viewer")
+        self._line = read_line((await self.owner.invite("third", "viewer")).invitation)
+
+    def name(self) -> str:
+        return f"name-{next(self._numbers)}"
+
+    async def sign_in(self) -> SignInOrder:
+        return self._signer.key.answer(await InnerDoor(self.world.nodes[0]).ask(access.challenge, None))
+
+    async def joining(self) -> JoinTenant:
+        key = self._signer.key
+        registration = own_registration(key.identity, key.network, self.world.nodes[0].entropy.draw)
+        return JoinTenant(self._line.secret, await self.sign_in(), registration.transaction, registration.stamp)
+
+    async def spare_tenant(self) -> access.TenantEnd:
+        return access.TenantEnd((await self.owner.add_tenant(self.name())).name)
+
+    async def spare_person(self) -> access.PersonName:
+        return access.PersonName("research", (await person(self.world, "spare", "research", "viewer")).account)
+
+    async def spare_token(self) -> access.TokenName:
+        made = await self.owner.new_token(self.name(), ["jobs:read"], tenant="research")
+        self.ids.append(made.id)
+        return access.TokenName(made.id)
+
+
+class Row(NamedTuple):
+    """`ask` makes the question, or its fields, and may be async; by default it is the one that Ann has asked. With the
+    scope, Ann's tenant gets `own`, another tenant `foreign`, and a token of Ann's tenant `by_token`. The owner gets
+    `owner`. Each is ok, no, or the name of an error."""
+
+    scope: str
+    ask: Callable[[Scene], Any] | None = None
+    foreign: str = "ok"
+    own: str = "ok"
+    by_token: str = ""
+    owner: str = "ok"
+
+
+def plain(scope: str) -> Row:
+    return Row(scope, lambda scene: {})
+
+
+def of_job(scope: str) -> Row:
+    return Row(scope, lambda scene: {"job": scene.job}, "UnknownJob")
+
+
+def of_data(scope: str) -> Row:
+    return Row(scope, lambda scene: scene.asked["check_chunk"], "UnknownData")
+
+
+def above_tenants(ask: Callable[[Scene], Any]) -> Row:
+    return Row("tenant:manage", ask, "NotAllowed", "NotAllowed")
+
+
+def not_here(**fields: str) -> Row:
+    """The check of the caller passes. But a founder cannot leave, and a world has no folder for backups."""
+    return Row("node:operate", lambda scene: fields, "PolicyRefused", "PolicyRefused", owner="PolicyRefused")
+
+
+ROWS = {
+    **dict.fromkeys(("genesis", "problems", "health", "readiness", "challenge"), plain("public")),
+    "sign_in": Row("public", Scene.sign_in),
+    "join_tenant": Row("public", Scene.joining),
+    **dict.fromkeys(("network", "node_state", "ledger_state", "members", "who_calls"), plain("signed-in")),
+    "account": Row("signed-in", lambda scene: {"account": "p00"}),
+    "move": Row("jobs:submit", foreign="NotAllowed"),
+    "quote": Row("jobs:read"),
+    "submit": Row("jobs:submit", foreign="NotAllowed"),
+    "draws": Row("jobs:submit", lambda scene: JobIds((scene.id,), 0), "UnknownJob"),
+    "wrap": Row("jobs:submit", foreign="UnknownJob"),
+    "wait": Row("jobs:read", foreign="UnknownJob"),
+    **dict.fromkeys(("listing", "changes", "counts", "providers", "held_data"), plain("jobs:read")),
+    **dict.fromkeys(("status", "events", "explain", "timeline"), of_job("jobs:read")),
+    **dict.fromkeys(("live", "result", "receipt", "job_secrets"), of_job("results:read")),
+    "cancel": of_job("jobs:cancel"),
+    "get_blob": Row("results:read", lambda scene: {"digest": scene.blob}, "UnknownBlob"),
+    "has_blob": Row("results:read", lambda scene: {"digest": scene.blob}, "no"),
+    "missing_blobs": Row("jobs:submit", lambda scene: Ids(("00" * 32,))),
+    "put_blob": Row("jobs:submit", lambda scene: {"digest": blob_digest(b"new").hex(), "body": b"new"}),
+    "deploy": Row("jobs:submit", foreign="NotAllowed"),
+    "contract": Row("jobs:read", foreign="UnknownContract"),
+    "check_chunk": of_data("jobs:submit"),
+    "get_block": of_data("results:read"),
+    "put_chunk": Row("jobs:submit", foreign="UnknownData"),
+    "hold_data": Row("jobs:submit"),
+    "release_data": Row("jobs:submit", lambda scene: {"label": scene.asked["hold_data"].label.hex()}),
+    **dict.fromkeys(("tenants", "tokens"), plain("tenant:manage")),
+    "access_log": Row("tenant:manage", lambda scene: {"limit": 3}),
+    "add_tenant": above_tenants(lambda scene: TenantOrder(scene.name())),
+    "set_tenant": above_tenants(lambda scene: TenantOrder("third")),
+    "remove_tenant": above_tenants(Scene.spare_tenant),
+    "invite_person": Row(
+        "tenant:manage",
+        lambda scene: TenantInvitationOrder("research", "viewer"),
+        "UnknownAccess",
+        by_token="NotAllowed",
+    ),
+    "remove_person": Row("tenant:manage", Scene.spare_person, "UnknownAccess", by_token="NotAllowed"),
+    "new_token": Row(
+        "tenant:manage",
+        lambda scene: TokenOrder(scene.name(), ("jobs:read",), 1, "research"),
+        "UnknownAccess",
+        by_token="NotAllowed",
+    ),
+    "revoke_token": Row("tenant:manage", Scene.spare_token, "UnknownAccess"),
+    "metrics": plain("metrics:read"),
+    "invite": Row("node:operate", lambda scene: InvitationOrder()),
+    "revoke_invitation": Row("node:operate", lambda scene: {"invitation": scene.invitation.id}),
+    "remove_member": Row("node:operate", lambda scene: RemovalOrder("late")),
+    **dict.fromkeys(("back_up", "backups", "leave"), not_here()),
+    "check_backup": not_here(name="one"),
+    **dict.fromkeys(("invitations", "drain", "resume"), plain("node:operate")),
+}
