@@ -58,9 +58,10 @@ async def raw(door: InnerDoor, verb: Verb[Any, Any], question: Any) -> HttpAnswe
     return await door._answer(verb.method, *request_of(verb, question), 3_600)
 
 
-async def restart(world: World) -> None:
-    await world.nodes[0].kill()
-    await world.nodes[0].start()
+async def restart(world: World, name: str = "") -> None:
+    computer = world.computers[name] if name else world.nodes[0]
+    await computer.kill()
+    await computer.start()
     await asyncio.sleep(2)
 
 

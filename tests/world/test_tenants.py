@@ -12,7 +12,7 @@ from tests.world.tenants import CREDITS_MICRO, join, key_of, later, person, raw,
 from tests.world.verb_rows import CONTRACT
 from tests.world.world import World, play
 
-from quorate import errors
+from quorate import Job, errors
 from quorate.client.courier import Courier
 from quorate.crypto.digests import blob_digest
 from quorate.doors import verbs
@@ -29,6 +29,7 @@ def test_a_newcomer_pays_a_private_job_with_credits_from_the_pool() -> None:
         owner = world.customers[0]
         before = (await owner.account()).balance_micro
         ann, viewer = await person(world, "ann", "research"), await person(world, "vic", "research", "viewer")
+        await restart(world, "sequencer")
         job = await ann.client.submit(world.draft(b"abc", private=True))
         assert (await ann.client.wait(job)).decrypt() == b"cba"
         await asyncio.sleep(SETTLED_S)
@@ -125,11 +126,10 @@ def test_contracts_and_data_sets_serve_only_their_tenant() -> None:
     async def story(world: World) -> None:
         ann, ben = await person(world, "ann", "research"), await person(world, "ben", "clinic")
         contract = await ann.client.deploy(CONTRACT)
-        assert await ann.client.state(contract) == {}
-        call = await ann.client.call_draft(contract, "one")
-        for attempt in (ben.client.quote, ben.client.submit):
-            with pytest.raises(errors.UnknownContract):
-                await attempt(call)
+        assert await ann.client.contract_state(contract) == {}
+        call = Job.builder().call(await ann.client.contract(contract), "one").build()
+        with pytest.raises(errors.UnknownContract):
+            await ben.client.submit(call)
         await ann.client.submit(call)
         with patch.object(Courier, "ask", autospec=True, side_effect=Courier.ask) as heard:
             await ann.client.add_data(__file__)

@@ -23,6 +23,7 @@ from quorate.errors import BadSignature
 from quorate.ledger.journal import event_leaf
 from quorate.mail.nouns import PLAIN, TRANSACTIONS
 from quorate.mail.stamps import StampBook
+from quorate.model.assignment import Brief
 from quorate.model.codec import Value, decode, encode, noun
 from quorate.model.evidence import Envelope, Hello, Leaf, Plain, Proven, Signed, quoted
 from quorate.model.identity import KeyBundle
@@ -39,6 +40,7 @@ ENVELOPE_BYTES_AIM = 512 << 10
 the connection."""
 LEAF_OVERHEAD_BYTES = 700
 PLAIN_OVERHEAD_BYTES = 64
+_KEYS = noun(KeyBundle)
 
 
 class Letter(NamedTuple):
@@ -83,6 +85,8 @@ class Directory(Mapping[NodeId, KeyBundle]):
         self, pinned: Iterable[KeyBundle], fetch: Callable[[NodeId], KeyBundle | None] = lambda signer: None
     ) -> None:
         self._pinned = {node_id(bundle): bundle for bundle in pinned}
+        self.known_to_all = set(self._pinned)
+        """Members and their users. A node that orders the ledger also holds the keys of other accounts."""
         self._fetch = fetch
         self._met: OrderedDict[NodeId, KeyBundle] = OrderedDict()
 
@@ -191,22 +195,31 @@ class Postbox:
             Leaf(noun=item.noun, body=item.body, index=item.index, salt=item.salt, path=item.path) for item in signed
         )
         evidence = [item for one in said for item in quoted(one.value)]
+        plain = (*self._requesters_keys(said), *(item.plain for item in said if item.plain is not None))
         return encode(
             Envelope(
                 stamp=self.stamps.get(signed[0].stamp) if signed else None,
-                plain=tuple(item.plain for item in said if item.plain is not None),
+                plain=plain,
                 leaves=leaves,
                 stamps=self.stamps.known_of(evidence),
                 parcels=(),
             )
         )
 
+    def _requesters_keys(self, said: Sequence[_Said]) -> Iterator[Plain]:
+        """A provider knows the keys of members and their users. Those of other requesters travel with their briefs."""
+        for signer in dict.fromkeys(one.value.job.signer for one in said if isinstance(one.value, Brief)):
+            if signer not in self.directory.known_to_all and signer in self.directory:
+                yield Plain(noun=_KEYS, body=encode(self.directory[signer]))
+
     def open(self, sender: NodeId, message: bytes) -> Mail:
         """Opens an envelope. The connection has proved who `sender` is. If this raises MalformedBytes or BadSignature,
         use nothing of the envelope."""
         envelope = decode(message, Envelope)
         self.stamps.bring(envelope.stamps, sender)
-        letters = [self._said(sender, plain) for plain in envelope.plain]
+        letters = [self._said(sender, plain) for plain in envelope.plain if plain.noun != _KEYS]
+        for keys in [plain for plain in envelope.plain if plain.noun == _KEYS][: len(envelope.stamps)]:
+            self.directory.add(decode(keys.body, KeyBundle))
         if envelope.stamp is not None:
             letters.extend(self._signed(sender, envelope.stamp, envelope.leaves))
         elif envelope.leaves:

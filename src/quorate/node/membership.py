@@ -123,6 +123,7 @@ class Membership:
         else:
             for bundle in filter(None, (change.bundle, change.user)):
                 self._postbox.directory.hold(node_id(bundle), bundle)
+                self._postbox.directory.known_to_all.add(node_id(bundle))
             words = change.role, change.name, change.operator, change.neighbourhood
             member = KnownMember(key, *words, change.time_ms, user=node_id(change.user) if change.user else None)
         turn.put(self._members, key, member)

@@ -228,7 +228,9 @@ def _opened(visit: Visit, answer: ContractHead) -> ContractHead:
 
 @guards(QuoteRequest)
 async def _quote(visit: Visit, ask: QuoteRequest) -> Any:
-    _require_callee(visit, ask.core)
+    """A contract that is not the caller's is quoted like one that is not deployed yet."""
+    if (call := ask.core.call) and not reaches(visit, "contract", call.contract):
+        ask = replace(ask, core=replace(ask.core, call=replace(call, contract=bytes(DIGEST_BYTES))))
     return await visit.run(ask)
 
 
