@@ -22,6 +22,7 @@ import quorate
 from quorate import Job
 from quorate.client.draft import Draft
 from quorate.node.site import control, localnet
+from quorate.node.site.configs import AS_BEFORE, Switches
 from quorate.node.site.processes import Process
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -73,13 +74,13 @@ class Network:
 
 
 @contextlib.contextmanager
-def network(providers: int) -> Iterator[Network]:
+def network(providers: int, switches: Switches = AS_BEFORE) -> Iterator[Network]:
     """Starts one and, whatever happens, stops it and removes its keys and stores."""
     (ROOT / "build").mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=ROOT / "build", prefix="n", ignore_cleanup_errors=True) as folder:
         home = Path(folder) / "home"
         try:
-            yield Network(home, localnet.up(home, nodes=providers).processes)
+            yield Network(home, localnet.up(home, nodes=providers, switches=switches).processes)
         finally:
             control.down(home, purge=True)
 

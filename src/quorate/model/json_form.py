@@ -66,7 +66,9 @@ def from_plain(plain: Any, kind: Any) -> Any:
     try:
         item = msgspec.convert(_change_of(kind, True)(plain), kind, builtin_types=(bytes,))
     except (msgspec.ValidationError, InvalidField) as fault:
-        raise misfit(fault, kind.__name__, "body") from None
+        error = misfit(fault, kind.__name__, "body")
+        error.fix = "see /docs for its form"
+        raise error from None
     if isinstance(item, Value):
         encode(item)  # refuses a value that would be too large as CBOR
     return item
