@@ -29,6 +29,7 @@ from quorate.model.codec import decode
 from quorate.model.json_form import from_json
 from quorate.model.outcome import Receipt
 from quorate.model.units import MIB
+from quorate.model.watch_views import PeriodCount
 
 EMPTY = '(module (memory (export "memory") 1) (func (export "_start")))'
 FRIEND = "https://app.example.org"
@@ -219,7 +220,8 @@ def test_graphql_has_limits(site: Site) -> None:
         assert problem(site.query(text)) == (413, "TooLarge", limit)
     for text in ("", "{", "{ nothing }", "type A { a: Int }", "query($a: String!) { status(job: $a) { job } }"):
         assert problem(site.query(text)) == (422, "InvalidField", "query")
-    costly = many(10, "aN: counts(last: 1440) { ...all }") + " } fragment all on Counts { COUNTS"
+    fields = " ".join(PeriodCount.__struct_fields__)
+    costly = many(10, "aN: counts(last: 1440) { ...all }") + f" }} fragment all on Counts {{ periods {{ {fields} }}"
     assert problem(site.query(f"{{ {costly} }}"))[1:] == ("TooLarge", "cost")
 
 

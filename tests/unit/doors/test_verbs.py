@@ -51,9 +51,10 @@ def test_the_document_defines_every_type_and_parameter_that_it_names() -> None:
 
 def test_the_document_has_the_fields_and_bounds_of_questions() -> None:
     jobs = document()["paths"]["/v1/jobs"]
-    schema = jobs["post"]["requestBody"]["content"]["application/cbor"]["schema"]
-    assert schema["required"] == ["v", "type", *Submission.__struct_fields__]
+    assert set(jobs["post"]["requestBody"]["content"]) == {"application/json", "application/cbor"}
+    schema = document()["components"]["schemas"]["Submission"]
+    assert schema["required"] == list(Submission.__struct_fields__)
     assert schema["properties"]["orders"]["maxItems"] == 4096
-    assert list(jobs["post"]["responses"]) == ["202", "default"]
+    assert {"202", "401", "429"} <= set(jobs["post"]["responses"])
     (limit,) = jobs["get"]["parameters"]
     assert (limit["in"], limit["schema"]["default"], limit["schema"]["maximum"]) == ("query", 100, 1000)
