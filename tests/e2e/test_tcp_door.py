@@ -16,6 +16,7 @@ import httpx2
 import pytest
 from graphql import build_client_schema, get_introspection_query
 from tests.support.commands import quorate
+from tests.support.desks import ECHO
 from tests.support.long_mode import full_run_only, sample
 from tests.support.network import until
 from tests.support.sites import answer, homes, invitation, unused_address
@@ -31,7 +32,6 @@ from quorate.model.outcome import Receipt
 from quorate.model.units import MIB
 from quorate.model.watch_views import PeriodCount
 
-EMPTY = '(module (memory (export "memory") 1) (func (export "_start")))'
 FRIEND = "https://app.example.org"
 WAIT_S = 240
 
@@ -56,7 +56,7 @@ class Site:
 
     def run(self, tenant: str) -> str:
         with connect(self.folder / tenant) as person:
-            job = person.submit(Job.builder().wasm(EMPTY).public_input(b"").proof("trust").build())
+            job = person.submit(Job.builder().wasm(ECHO).public_input(b"hello").proof("trust").build())
             assert person.wait_all([job])[0].state == "completed"
             return job
 

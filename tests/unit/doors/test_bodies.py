@@ -45,6 +45,7 @@ class Sender:
 
     async def send(self, part: bytes | None, *, last: bool = False) -> int:
         """Returns when the door wants more, or has ended. None hangs up."""
+        assert not self._asked.done()
         self._ready.clear()
         self._parts.put_nowait(
             {"type": "http.request" if part else "http.disconnect", "body": part, "more_body": not last}
