@@ -23,12 +23,13 @@ from tests.support.sites import answer, homes, invitation, unused_address
 
 from quorate import Job, connect
 from quorate.access.caller import KNOWN, ROLES
+from quorate.client.address import courier_for
 from quorate.crypto.digests import blob_digest
 from quorate.doors.verbs import VERBS
 from quorate.model.access_views import Quotas
 from quorate.model.codec import decode
 from quorate.model.json_form import from_json
-from quorate.model.outcome import Receipt
+from quorate.model.outcome import Outcome
 from quorate.model.units import MIB
 from quorate.model.watch_views import PeriodCount
 
@@ -37,7 +38,7 @@ WAIT_S = 240
 
 
 class Site:
-    """A node with the tenants north and south, each with one settled job and a token for each role."""
+    """A node with the tenants north and south, each with one settled job, a manager, and tokens for lower roles."""
 
     def __init__(self, folder: Path) -> None:
         self.folder, self.home = folder, folder / "home"
@@ -48,9 +49,9 @@ class Site:
         with connect(self.home) as owner:
             for tenant in ("north", "south"):
                 owner.access.add_tenant(tenant, Quotas(rate=1_000_000))
-                answer(folder / tenant, "tenant", "join", owner.access.invite(tenant, "submitter").invitation)
+                answer(folder / tenant, "tenant", "join", owner.access.invite(tenant, "manager").invitation)
                 self.jobs[tenant] = self.run(tenant)
-                for role in ("viewer", "submitter", "manager"):
+                for role in ("viewer", "submitter"):
                     name, scopes = f"{tenant}-{role}", sorted(scope.value for scope in ROLES[role] - KNOWN)
                     self.tokens[name] = owner.access.new_token(name, scopes, tenant=tenant).token
 
@@ -80,6 +81,15 @@ def site() -> Iterator[Site]:
         with contextlib.closing(site.http):
             yield site
         assert "Traceback" not in (log := (site.home / "node" / "log.txt").read_text()), log
+
+
+@pytest.fixture(autouse=True)
+async def sessions(site: Site) -> None:
+    """New ones for each test, because they last only 15 minutes."""
+    for tenant in site.jobs:
+        courier = courier_for(site.folder / tenant)
+        site.tokens[f"{tenant}-manager"] = (await courier._session()).removeprefix("Bearer ")
+        await courier.close()
 
 
 def problem(said: httpx2.Response) -> tuple[int, str, str]:
@@ -127,9 +137,9 @@ def test_pages_of_other_sites_are_refused(site: Site) -> None:
 
 
 def test_values_travel_as_json_too(site: Site) -> None:
-    path = f"/v1/jobs/{site.jobs['north']}/receipt"
-    in_json = from_json(site.get(path, Accept="application/json").content, Receipt)
-    assert in_json == decode(site.get(path).content, Receipt)
+    path = f"/v1/jobs/{site.jobs['north']}/result"
+    in_json = from_json(site.get(path, Accept="application/json").content, Outcome)
+    assert in_json == decode(site.get(path).content, Outcome)
     ask = {"jobs": [site.jobs["north"]], "wait_ms": "0", "final": True, "results": False}
     headers = site.bearer() | {"Content-Type": "application/json"}
     assert site.http.post("/v1/wait", json=ask, headers=headers).json()["jobs"][0]["settled"]
