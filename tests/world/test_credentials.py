@@ -16,7 +16,7 @@ from quorate.doors import verbs
 from quorate.doors.verbs import access
 from quorate.model.submission import Await
 from quorate.model.units import DAY_MS
-from quorate.node.access.log import PAGE_LINES, SAVE_MS
+from quorate.node.access.log import PAGE_LINES, SAVE_MS, STRANGERS_LINES_MAX
 
 
 def test_a_sign_in_counts_once_at_one_node_for_a_key_with_a_role() -> None:
@@ -160,5 +160,11 @@ def test_the_access_log_has_each_call_once_and_a_manager_reads_only_her_tenant()
         while pages[-1].before:
             pages.append(await ann.client.access.log(before=pages[-1].before))
         assert [line.about for page in pages for line in page.lines] == names[::-1]
+        flooding = InnerDoor(world.nodes[0], token="guessed", tcp=True)
+        for _ in range(STRANGERS_LINES_MAX + 1):
+            await raw(flooding, verbs.network, None)
+        assert (
+            0 < sum(not line.verb for line in (await world.customers[0].access.log(999)).lines) <= STRANGERS_LINES_MAX
+        )
 
     play(story, providers=1)

@@ -20,6 +20,7 @@ from quorate.doors.problems import error_of
 from quorate.doors.verbs import BlobName, JobName, NamedBlob, access
 from quorate.model.access_views import TenantInvitationOrder
 from quorate.model.views import Ids
+from quorate.node.roles.requester import data
 
 SETTLED_S = 5
 
@@ -133,9 +134,11 @@ def test_contracts_and_data_sets_serve_only_their_tenant() -> None:
         await ann.client.submit(call)
         with patch.object(Courier, "ask", autospec=True, side_effect=Courier.ask) as heard:
             await ann.client.add_data(__file__)
-        label = next(one.args[2].label for one in heard.call_args_list if one.args[1] is verbs.hold_data)
-        await ben.door.ask(verbs.release_data, verbs.DataLabel(label.hex()))
+        order = next(one.args[2] for one in heard.call_args_list if one.args[1] is verbs.hold_data)
+        await ben.door.ask(verbs.release_data, verbs.DataLabel(order.label.hex()))
         assert len(await ann.door.ask(verbs.held_data, None)) == 1
+        with patch.object(data, "TENANT_SETS_MAX", 1), pytest.raises(errors.AboveCap):
+            await ann.door.ask(verbs.hold_data, replace(order, label=bytes(32)))
 
     play(story, providers=4)
 

@@ -83,8 +83,16 @@ class Access:
             except TooFewCredits:
                 pool = await self._ask(verbs.account, verbs.AccountName(view.pool))
             if (lacks_micro := view.promised_micro + view.credits_micro - pool.balance_micro) > 0:
-                await self._send(lacks_micro, view.pool)
+                await self._fill(view, lacks_micro)
         return await self._ask(access.invite_person, order)
+
+    async def _fill(self, tenant: TenantView, lacks_micro: int) -> None:
+        try:
+            await self._send(lacks_micro, tenant.pool)
+        except TooFewCredits as poor:
+            said = f"needs {lacks_micro:,} for the newcomer, which is more than you have"
+            fix = f"ask the owner for: quorate account send {lacks_micro} --to {tenant.pool}"
+            raise TooFewCredits(said, field="pool", limit=poor.limit, fix=fix) from None
 
     async def remove_person(self, tenant: str, account: str) -> TenantView:
         """Takes a role away. The person keeps their credits, and the tenant keeps their jobs."""

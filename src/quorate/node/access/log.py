@@ -22,6 +22,8 @@ SAVE_MS = 10_000
 PAGE_LINES = 256
 PAGES_MAX = 40_000
 """Beyond this, the oldest page goes before its time, so that no caller fills the disk."""
+STRANGERS_LINES_MAX = 200
+"""In a minute, for all strangers together. So they cannot push other lines out before their time."""
 READ_PAGES_MAX = 16
 _KIND = "access_log"
 _COUNT = ("access_pages", b"count")
@@ -36,10 +38,13 @@ class AccessLog:
         self._page = int.from_bytes(self._rows.load(*_COUNT) or b"")
         self._lines: list[_Line] = []
         self._put_lines = 0
+        self._strangers = (0, 0)
         self._alarm = node.alarm(_KIND, lambda key, turn: self.save(turn))
 
     def write(self, caller: Caller, verb: str, about: str, outcome: str) -> None:
         now_ms = self._node.ports.clock.now_ms()
+        if caller.via == "stranger" and self._count_stranger(now_ms // 60_000) > STRANGERS_LINES_MAX:
+            return
         if self._lines and self._lines[0][1] // HOUR_MS != now_ms // HOUR_MS:
             self._turn_page()  # a page is kept as long as its newest line
         self._lines.append((caller.space, now_ms, caller.tenant, caller.name, caller.via, verb, about, outcome))
@@ -47,6 +52,10 @@ class AccessLog:
             self._turn_page()
         if not self._alarm.is_set:
             self._alarm.set(Millis(self._node.now() + SAVE_MS))
+
+    def _count_stranger(self, minute: int) -> int:
+        self._strangers = (minute, self._strangers[1] + 1 if self._strangers[0] == minute else 1)
+        return self._strangers[1]
 
     def save(self, turn: Turn) -> None:
         self._put()

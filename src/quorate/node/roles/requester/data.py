@@ -10,12 +10,14 @@ from collections.abc import Iterable
 
 from quorate.crypto.data_sealing import use_of
 from quorate.crypto.digests import blob_digest
-from quorate.errors import InvalidField, UnknownData
+from quorate.errors import AboveCap, InvalidField, UnknownData
 from quorate.model.dataset import CHUNK_BLOCKS, SEALED_BLOCK_BYTES, DataOrder, DataUse, sealed_chunk_bytes
 from quorate.model.units import Digest
 from quorate.model.views import HeldData
-from quorate.node.data_shelf import DataShelf
+from quorate.node.data_shelf import SETS_MAX, DataShelf
 
+TENANT_SETS_MAX = SETS_MAX // 8
+"""So that one tenant does not take all places of the node."""
 ADD_AGAIN = "add it again with `quorate data add PATH`, which sends only what is missing"
 
 
@@ -26,6 +28,9 @@ class DataDesk:
         self._shelf = shelf
 
     async def hold(self, space: bytes, order: DataOrder) -> None:
+        others = sum(holder.endswith(space) and holder != order.label + space for holder in self._shelf.held)
+        if space and others >= TENANT_SETS_MAX:
+            raise AboveCap("the tenant has too many", field="data", limit=f"{TENANT_SETS_MAX} sets", fix="remove some")
         await self._shelf.hold(order.label + space, order.chunks)
 
     def holds(self, space: bytes, order: DataOrder) -> bool:
