@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import datetime
 import socket
 import ssl
 import threading
@@ -14,13 +13,11 @@ from pathlib import Path
 import httpx2
 import pytest
 import uvloop
-from cryptography import x509
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from msgspec.structs import replace
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
+from tests.support.door_certificates import door_certificate
 from tests.support.network import until
 
 from quorate.doors import uvicorn_server
@@ -95,17 +92,8 @@ def served(held: contextlib.ExitStack) -> Served:
 
 @pytest.fixture
 def secured(tmp_path: Path) -> TcpDoor:
-    key, name = Ed25519PrivateKey.generate(), x509.Name.from_rfc4514_string("CN=door")
-    times = datetime.datetime(2020, 1, 1), datetime.datetime(2120, 1, 1)
-    draft = x509.CertificateBuilder(name, name, key.public_key(), 1, *times)
-    made = draft.add_extension(x509.SubjectAlternativeName([x509.DNSName("localhost")]), False).sign(key, None)
-    pem = serialization.Encoding.PEM
-    (tmp_path / "pem").write_bytes(made.public_bytes(pem))
-    (tmp_path / "key").touch(0o600)
-    (tmp_path / "key").write_bytes(
-        key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    )
-    return replace(PLAIN, certificate=str(tmp_path / "pem"), key=str(tmp_path / "key"))
+    certificate, key = door_certificate(tmp_path)
+    return replace(PLAIN, certificate=certificate, key=key)
 
 
 def test_half_a_request_is_ended_and_a_long_wait_is_not(served: Served) -> None:

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import msgspec
+from tests.support.node_ports import node_ports
 from tests.support.values import founding_account, made
 
 from quorate.adapters.blobs import MemoryBlobs
@@ -51,10 +52,12 @@ from quorate.model.units import MIB, Digest, Fuel, JobId, MicroCredits, Millis, 
 from quorate.model.verdict import Tally
 from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, Quote
 from quorate.model.watch_views import JobChange
+from quorate.node.access.gate import Gate
 from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.views import view_of
 from quorate.node.roles.requester.watching import version_of
+from quorate.node.shell import Shell
 from quorate.privacy.tier import OpenedInput, Place
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
@@ -521,8 +524,9 @@ class BoxedDesk:
         return explain(state, NOW)
 
     @property
-    def desks(self) -> dict[str, BoxedDesk]:
-        return {"node": self, "requester": self}
+    def desks(self) -> dict[str, object]:
+        idle = Shell(self.genesis, self.network, self.box.node.identity, node_ports(self.genesis, self.node_id))
+        return {"node": self, "requester": self, "access": Gate(idle)}
 
     def overview(self) -> NetworkView:
         names = self.network.hex(), self.genesis.name, self.node_id.hex(), self.box.ledger.node_id.hex()

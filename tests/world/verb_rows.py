@@ -25,6 +25,7 @@ from quorate.mail.orders import own_registration
 from quorate.model.access import JoinTenant, SignInOrder
 from quorate.model.access_views import TenantInvitationOrder, TenantOrder, TokenOrder
 from quorate.model.admission_views import InvitationOrder, RemovalOrder
+from quorate.model.money import MoneyOrder
 from quorate.model.submission import Await, JobIds
 from quorate.model.views import Ids
 
@@ -37,7 +38,8 @@ class Scene:
     async def set_up(self, world: World) -> None:
         self.world, self.owner, self._numbers = world, world.customers[0].access, count()
         self.ann = await person(world, "ann", "research", rate=1_000_000)
-        ann = self.ann.client
+        self._signer = await person(world, "signer", "third", "viewer")
+        ann, self.friend = self.ann.client, await self._signer.client.grants.address()
         with patch.object(Courier, "ask", autospec=True, side_effect=Courier.ask) as heard:
             draft = world.draft(b"secret", private=True)
             await ann.quote(draft)
@@ -48,13 +50,14 @@ class Scene:
             await ann.contract(self.contract)
             await ann.add_data(__file__)
             await ann.add_stake(1)
+            await ann.grants.address()
+            self.grant = await ann.grants.add(self.job, self.friend)
         self.asked = {call.args[1].name: call.args[2] for call in heard.call_args_list}
         outcome = await self.ann.door.ask(verbs.result, verbs.JobName(self.job))
         self.blob = outcome.delivered[0].result_digest.hex()
-        self.ids = [self.job, self.blob, self.contract, self.asked["put_chunk"].digest]
+        self.ids = [self.job, self.blob, self.contract, self.asked["put_chunk"].digest, self.grant.id]
         self.invitation = await world.customers[0].invite()
         await join(world, self.invitation.line, newcomer("late"))
-        self._signer = await person(world, "signer", "third", "viewer")
         self._line = read_line((await self.owner.invite("third", "viewer")).invitation)
 
     def name(self) -> str:
@@ -67,6 +70,9 @@ class Scene:
         key = self._signer.key
         registration = own_registration(key.identity, key.network, self.world.nodes[0].entropy.draw)
         return JoinTenant(self._line.secret, await self.sign_in(), registration.transaction, registration.stamp)
+
+    async def account(self) -> MoneyOrder:
+        return own_registration(self.ann.key.identity, self.ann.key.network, self.world.nodes[0].entropy.draw)
 
     async def spare_tenant(self) -> access.TenantEnd:
         return access.TenantEnd((await self.owner.add_tenant(self.name())).name)
@@ -160,6 +166,12 @@ ROWS = {
         by_token="NotAllowed",
     ),
     "revoke_token": Row("tenant:manage", Scene.spare_token, "UnknownAccess"),
+    "open_account": Row("owner", Scene.account),
+    "add_grantee": Row("results:read", foreign="NotAllowed"),
+    "grantee": Row("grants:write"),
+    "add_grant": Row("grants:write", foreign="NotAllowed"),
+    "list_grants": plain("jobs:read"),
+    "remove_grant": Row("grants:write", lambda scene: {"name": scene.grant.id}, "UnknownAccess"),
     "metrics": plain("metrics:read"),
     "invite": Row("node:operate", lambda scene: InvitationOrder()),
     "revoke_invitation": Row("node:operate", lambda scene: {"invitation": scene.invitation.id}),
