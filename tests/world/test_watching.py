@@ -146,6 +146,15 @@ def test_readers_are_woken_by_a_change_and_leave_nothing_behind() -> None:
     play(story, providers=1)
 
 
+def test_a_job_that_only_waits_for_an_offer_makes_no_events() -> None:
+    async def story(world: World) -> None:
+        await world.submit(replace(world.draft(b"", "trust"), regions=("nowhere",)))
+        stream, _ = await resumed(world)
+        assert (await anext(stream)).job.state == "timed_out"
+
+    play(story, providers=1)
+
+
 def test_a_caller_sees_and_counts_only_its_own_accounts(tmp_path: Any) -> None:
     async def story(world: World) -> None:
         town = world.town

@@ -21,6 +21,7 @@ from quorate.node.turn import Turn
 class Chronicle:
     def __init__(self, node: Shell) -> None:
         self._node = node
+        self._outlines: dict[bytes, tuple[object, ...]] = {}
         self.feed = Feed(node.calendar, node.ports.clock)
         # Prometheus sees no rise in a series that begins with its first count.
         node.telemetry.count("quorate_streams", by=0)
@@ -29,8 +30,12 @@ class Chronicle:
 
     def changed(self, state: JobState, turn: Turn) -> None:
         """A settled job never changes again."""
+        if (outline := _outline(state)) == self._outlines.get(state.job_id):
+            return
+        turn.put(self._outlines, state.job_id, outline)
         self.feed.changed(state, turn)
         if state.stage == "done":
+            turn.drop(self._outlines, state.job_id)
             turn.save(*final_listing(state))
             turn.ended["counts", state.job_id] = partial(
                 add_to_counts, self._node.calendar, state.job.signer, sums_of(state), self._node.ports.clock.now_ms()
@@ -45,6 +50,13 @@ class Chronicle:
                 telemetry.observe("quorate_step_seconds", step.name, step.ended_ms - step.began_ms)
         if telemetry.traces(state.job_id):
             telemetry.add(_spans(state, steps))
+
+
+def _outline(state: JobState) -> tuple[object, ...]:
+    """What the view of a job depends on. Repeated matches and probes change only clocks, and must wake nobody."""
+    slots = state.current.slots if state.rounds else ()
+    members = [(slot.started_ms, slot.committed_ms, slot.opened_ms, slot.gone) for slot in slots]
+    return state.stage, state.ended_ms, state.error, state.detail, len(state.wraps), state.notes, members
 
 
 def _spans(state: JobState, steps: Sequence[StepView]) -> Iterator[Span]:
