@@ -150,7 +150,7 @@ def test_a_job_that_only_waits_for_an_offer_makes_no_events() -> None:
     async def story(world: World) -> None:
         await world.submit(replace(world.draft(b"", "trust"), regions=("nowhere",)))
         stream, _ = await resumed(world)
-        assert (await anext(stream)).job.state == "timed_out"
+        assert names(await until_quiet(stream)) == []
 
     play(story, providers=1)
 

@@ -71,7 +71,7 @@ class Presence:
 
     def missed_since(self, peer: NodeId) -> int:
         """When an absent peer went, or 0 if this node has never seen it."""
-        return self._goodbyes.get(peer) or self._missed_ms.get(peer, 0)
+        return self._goodbyes.get(peer, self._missed_ms.get(peer, Millis(0)))
 
     def absence(self, peer: NodeId) -> str:
         """Why a peer should not be drawn; the text continues "it ...". Empty if it may be."""
