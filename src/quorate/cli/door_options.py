@@ -22,10 +22,10 @@ class DoorOptions:
 
     door: str | None = None
     """Also answer HTTP at HOST:PORT, such as 127.0.0.1:7070; later starts remember it, and none closes it."""
-    door_certificate: Path | None = None
-    """A certificate in PEM for that door. Beyond loopback it is required."""
-    door_key: Path | None = None
-    """The key of that certificate."""
+    door_certificate: str = ""
+    """A PEM file with a certificate for that door. Beyond loopback it is required."""
+    door_key: str = ""
+    """The file with the key of that certificate."""
     door_origin: tuple[str, ...] = ()
     """A site whose pages may use that door, such as https://app.example.org."""
 

@@ -11,12 +11,12 @@ from starlette.responses import Response
 from starlette.types import Send
 
 from quorate.errors import TooFast, TooLarge
-from quorate.model.units import KIB, MIB
+from quorate.model.units import KIB
 
 FREE_BYTES = 32 * KIB
 """A body of this size is not counted, so that large ones never lock out small ones. Connections are limited too."""
 SENT_BYTES = 256 * KIB
-STORED_BYTES = MIB
+STORED_BYTES = 192 * KIB
 
 
 class Room:

@@ -173,7 +173,7 @@ class Door:
             return await self._body(request, limit, caller, held)
         bodies.refuse_above(self._blob_bytes_max, size)
         self._uploads.take(caller.space, size, held)
-        self._questions.take(caller.space, 2 * bodies.STORED_BYTES, held)
+        self._questions.take(caller.space, MIB, held)  # for the pieces on their way to the disk
         return Upload(size, bodies.pieces_of(request))
 
     async def _page(self, made: Callable[[], Response], request: Request, caller: Caller, held: ExitStack) -> Response:
