@@ -189,6 +189,21 @@ def go_types(description: Form) -> Iterator[str]:
     yield "}"
 
 
+def go_kinds() -> Iterator[str]:
+    kinds = sorted(TABLE, key=lambda kind: kind.__name__)
+    yield "package fault\n\nconst ("
+    yield from _aligned([(kind.__name__, f'Kind = "{kind.__name__}"') for kind in kinds])
+    yield ")\n\nvar families = map[Kind]Kind{"
+    parents = {kind: [above for above in kind.__mro__[1:] if above in TABLE] for kind in kinds}
+    yield from _aligned([(f"{kind.__name__}:", f"{above[0].__name__},") for kind, above in parents.items() if above])
+    yield "}"
+
+
+def go_words() -> str:
+    runtimes = {each.name: each.description.hex() for each in published()}
+    return json.dumps(words() | {"call_needs": CALL_NEEDS, "runtimes": runtimes}, indent=1)
+
+
 def _aligned(rows: list[tuple[str, ...]]) -> Iterator[str]:
     """In columns, as gofmt writes them."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
@@ -204,9 +219,10 @@ def texts() -> dict[Path, str]:
         TYPESCRIPT / "errors.ts": typescript_errors(),
         TYPESCRIPT / "description.ts": [f"export const DESCRIBED: unknown = {forms};"],
         TYPESCRIPT / "words.ts": [f"export const WORDS = {fixed};"],
+        GO.parent / "fault/kinds.go": go_kinds(),
         GO / "types.go": go_types(description),
     }
-    data = {GO / "description.json": forms + "\n", GO / "words.json": fixed + "\n"}
+    data = {GO / "description.json": forms + "\n", GO / "words.json": go_words() + "\n"}
     return data | {path: "\n".join((HEAD, "", *lines, "")) for path, lines in sources.items()}
 
 

@@ -1,0 +1,211 @@
+package quorate
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strings"
+
+	"quorate/fault"
+	"quorate/internal/must"
+	"quorate/internal/terms"
+	"quorate/values"
+)
+
+const (
+	mebibyte, scriptName, runInput = 1 << 20, "main.py", "application/vnd.quorate.run-input+cbor"
+	budgetMicro, expirySlackMs     = 100_000_000, 600_000
+	resultKeyBytes                 = 1216
+)
+
+// Draft is a job before it is sealed. Each method returns a new one. A mistake is reported by Submit or Quote. Unless
+// you say otherwise, a job is private, one provider runs it, and one job in ten is run again.
+type Draft struct {
+	core      values.JobCore
+	code      []byte
+	inputs    [][]byte
+	workspace values.Workspace
+	arguments []string
+	name      string
+	chosen    []string
+	err       error
+}
+
+func newDraft(fill func(*Draft)) Draft {
+	draft := Draft{inputs: [][]byte{nil}, core: values.JobCore{
+		PrivacyLevel: "private", Proof: values.Proof{Method: "rerun", Replicas: 1, OneIn: 10}, BudgetMicro: budgetMicro,
+		Resources: values.Resources{CpuCores: 1}, WrapAuthority: "client", DisputeDisclosure: "none",
+	}}
+	draft.err = must.Try(func() { fill(&draft) })
+	return draft
+}
+
+// Job runs a WebAssembly module: a WASI command, or the function `run` of a module without imports.
+func Job(module []byte) Draft { return Function(module, "") }
+
+// Function is Job with another entry.
+func Function(module []byte, entry string) Draft {
+	return newDraft(func(d *Draft) { d.code, d.core.Program = module, wasmProgram(module, entry) })
+}
+
+// Python runs a script on the runtime "python" or "python-small". The script is as private as the input.
+func Python(script []byte, runtime string) Draft {
+	return newDraft(func(d *Draft) {
+		var least int64
+		d.core.Program, d.code, least = runtimeProgram(runtime)
+		d.core.Limits = values.JobLimits{MemoryBytes: max(least, 256*mebibyte), Fuel: 1e11, RunMs: 300_000}
+		d.workspace = values.Workspace{Name: scriptName, Files: []values.RunFile{{Path: scriptName, Content: script}}}
+	})
+}
+
+func (d Draft) with(field string) Draft {
+	var why string
+	switch {
+	case slices.Contains(d.chosen, field):
+		why = "given twice"
+	case d.core.Call != nil && !slices.Contains([]string{"timeouts", "budget", "name", "deposit"}, field):
+		why = "given to a call of a contract"
+	case d.core.Call == nil && field == "deposit":
+		why = "only a call of a contract has one"
+	case d.core.Program.Profile == "pure" && slices.Contains([]string{"files", "environment", "arguments"}, field):
+		why = "a program without imports has none"
+	}
+	if why != "" && d.err == nil {
+		d.err = fault.ContradictoryOptions.In(field, "%s", why).WithFix("leave it out")
+	}
+	d.chosen = append(slices.Clip(d.chosen), field)
+	return d
+}
+
+// PrivateInput is sealed: only the drawn providers can read it. Several inputs make an array, with one run for each.
+func (d Draft) PrivateInput(first []byte, more ...[]byte) Draft {
+	d.inputs = append([][]byte{first}, more...)
+	return d.with("input")
+}
+
+// PublicInput makes input, files and result readable for the node.
+func (d Draft) PublicInput(first []byte, more ...[]byte) Draft {
+	d.core.PrivacyLevel = "public"
+	return d.PrivateInput(first, more...)
+}
+
+// Files are what the program finds in its folder. Like Environment and Arguments, they are part of the input.
+func (d Draft) Files(files map[string][]byte) Draft {
+	d.workspace.Files = slices.Clone(d.workspace.Files)
+	for path, content := range files {
+		d.workspace.Files = append(d.workspace.Files, values.RunFile{Path: path, Content: content})
+	}
+	slices.SortFunc(d.workspace.Files, func(a, b values.RunFile) int { return strings.Compare(a.Path, b.Path) })
+	return d.with("files")
+}
+
+// Environment takes entries of the form NAME=value.
+func (d Draft) Environment(entries ...string) Draft {
+	d.workspace.Environment = entries
+	return d.with("environment")
+}
+
+// Arguments follow the program's name.
+func (d Draft) Arguments(words ...string) Draft {
+	d.arguments = words
+	return d.with("arguments")
+}
+
+// Quorum is the proof in which so many providers vote. With the threshold 0, the network says how many must agree.
+func Quorum(replicas, threshold int) values.Proof {
+	return values.Proof{Method: "quorum", Replicas: int64(replicas), Threshold: int64(threshold), OneIn: 1}
+}
+
+// Replicas lets so many providers run the job and vote.
+func (d Draft) Replicas(count int) Draft { return d.Proof(Quorum(count, 0)) }
+
+// Trust lets one provider run the job. Nobody checks its result.
+func (d Draft) Trust() Draft { return d.Proof(values.Proof{Method: "trust", Replicas: 1, OneIn: 1}) }
+
+// Proof chooses any method.
+func (d Draft) Proof(proof values.Proof) Draft {
+	d.core.Proof = proof
+	return d.with("proof")
+}
+
+// Limits hold for each run. A zero keeps the default.
+func (d Draft) Limits(limits values.JobLimits) Draft {
+	d.core.Limits = filled(limits, d.core.Limits)
+	return d.with("limits")
+}
+
+// Timeouts are the clocks of the phases. A zero keeps the default.
+func (d Draft) Timeouts(clocks values.Timeouts) Draft {
+	d.core.Timeouts = clocks
+	return d.with("timeouts")
+}
+
+// Demands restrict who may run the job.
+func (d Draft) Demands(demands values.Demands) Draft {
+	d.core.Demands = demands
+	return d.with("demands")
+}
+
+// Regions restrict where the providers say that they are.
+func (d Draft) Regions(names ...string) Draft {
+	d.core.Regions = names
+	return d.with("regions")
+}
+
+// Budget is the most that the job may cost, in micro-credits.
+func (d Draft) Budget(micro int64) Draft {
+	d.core.BudgetMicro = micro
+	return d.with("budget")
+}
+
+// Name is shown in lists. The node can read it.
+func (d Draft) Name(name string) Draft {
+	d.name = name
+	return d.with("name")
+}
+
+func filled(limits, usual values.JobLimits) values.JobLimits {
+	return values.JobLimits{
+		MemoryBytes: cmp.Or(limits.MemoryBytes, usual.MemoryBytes), Fuel: cmp.Or(limits.Fuel, usual.Fuel),
+		RunMs: cmp.Or(limits.RunMs, usual.RunMs), OutputBytes: cmp.Or(limits.OutputBytes, usual.OutputBytes),
+	}
+}
+
+// checked ends the chain if a reader would refuse what the user has given.
+func checked[V values.Value](value V) V {
+	if refusal, is := errors.AsType[*fault.Error](values.Check(value)); is {
+		refusal.Kind = fault.InvalidField
+		must.OK(refusal.WithFix("correct it"))
+	}
+	return value
+}
+
+// build returns the core with zeros for keys and nonce, and the plain input.
+func (d Draft) build(nowMs int64) (values.JobCore, []byte) {
+	must.OK(d.err)
+	must.Be(len(d.inputs) > 0, fault.InvalidField, "draft", "it was not made by Job, Python or Call")
+	core, input := d.core, d.inputs[0]
+	must.Be(core.Proof.Method != "quorum" || core.Proof.Replicas > 1, fault.InvalidField, "replicas", "a quorum needs 2")
+	core.Elements = int64(len(d.inputs))
+	usual := values.JobLimits{MemoryBytes: 64 * mebibyte, Fuel: 1e10, RunMs: 30_000, OutputBytes: mebibyte}
+	if core.Elements > 1 {
+		usual.Fuel, usual.OutputBytes = 1e9, min(mebibyte, values.ArrayOutputBytesMax/core.Elements)
+	}
+	if len(d.workspace.Files)+len(d.workspace.Environment)+len(d.arguments) > 0 {
+		d.workspace.Name, core.InputMedia = cmp.Or(d.workspace.Name, "program"), runInput
+		input = values.Encode(checked(values.RunInput{Workspace: d.workspace, Arguments: d.arguments, Inputs: d.inputs}))
+	} else if core.Elements > 1 {
+		input = values.Encode(checked(values.ArrayInput{Items: d.inputs}))
+	}
+	core.Limits = filled(core.Limits, usual)
+	clocks, runMs := &core.Timeouts, core.Limits.RunMs
+	clocks.MatchMs, clocks.VerifyMs = cmp.Or(clocks.MatchMs, 30_000), cmp.Or(clocks.VerifyMs, 60_000)
+	clocks.TransferMs = cmp.Or(clocks.TransferMs, 300_000+5_000*int64(len(d.code)/mebibyte))
+	clocks.RunMs = cmp.Or(clocks.RunMs, max(runMs, min(core.Elements*runMs, 600_000)))
+	core.StartedMs = nowMs
+	core.ExpiresMs = nowMs + clocks.MatchMs + terms.RoundsMax*(clocks.TransferMs+clocks.RunMs+clocks.VerifyMs) + expirySlackMs
+	if core.Private() {
+		core.ResultKey, core.OwnershipKey = make([]byte, resultKeyBytes), make([]byte, len(values.Digest{}))
+	}
+	return checked(core), input
+}

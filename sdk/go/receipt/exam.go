@@ -1,0 +1,75 @@
+package receipt
+
+import (
+	"slices"
+
+	"quorate/internal/crypto"
+	"quorate/internal/plans"
+	"quorate/internal/terms"
+	"quorate/values"
+)
+
+type id = values.Digest
+
+// exam is a receipt while it is being checked. Each step fills in what it has proved, for the steps after it.
+type exam struct {
+	*values.Receipt
+	pins Pins
+
+	network     id
+	verifier    *crypto.Verifier
+	job         values.Job
+	session     *plans.Cost
+	agreed      *values.Agreement
+	method      terms.Method
+	offers      map[id]values.Offer
+	opened      values.EscrowOpened
+	lineage     crypto.Lineage
+	escrowPoint values.Checkpoint
+	drawn       []values.RosterEntry
+	members     []id
+	asked       []id
+	ballots     []ballot
+	received    map[delivery]bool
+	settled     *values.Settlement
+}
+
+func sentence(name string) string { return values.Words().Sentences[name] }
+
+func signerOf(signed values.Signed) id { return signed.Signer }
+
+func (e *exam) lastTally() values.Tally { return e.Verdict.Rounds[len(e.Verdict.Rounds)-1] }
+
+func (e *exam) isOurs(network, agreement id) bool {
+	return network == e.network && agreement == e.opened.Agreement
+}
+
+func (e *exam) deposit() int64 {
+	if call := e.job.Core.Call; call != nil {
+		return call.DepositMicro
+	}
+	return 0
+}
+
+// statements has those of a round that the ledger accepts as evidence.
+func statements(record values.RoundRecord) []values.Signed {
+	found := slices.Concat(record.Assignments, record.Commits)
+	for _, end := range []*values.Signed{record.Close, record.Abort} {
+		if end != nil {
+			found = append(found, *end)
+		}
+	}
+	return found
+}
+
+// signed has every signed statement. One that is not in this list is never verified.
+func (e *exam) signed() []values.Signed {
+	found := slices.Concat([]values.Signed{e.Job, e.Agreement}, e.Escrow.Checkpoints, e.Deliveries, e.Offers)
+	if e.Settlement != nil {
+		found = append(found, e.Settlement.Checkpoints...)
+	}
+	for _, record := range e.Rounds {
+		found = append(append(found, statements(record)...), record.Acks...)
+	}
+	return found
+}

@@ -1,0 +1,104 @@
+package receipt
+
+import (
+	"fmt"
+	"math/big"
+	"math/bits"
+	"slices"
+	"strconv"
+	"strings"
+
+	"quorate/internal/crypto"
+	"quorate/internal/lists"
+	"quorate/internal/must"
+	"quorate/internal/plans"
+	"quorate/internal/terms"
+	"quorate/values"
+)
+
+const sessionParts, sessionResults, fuelBucketMin, colludersPerMille = 3, 2, 1024, 100
+
+func (e *exam) partSizes() []int64 {
+	return lists.Map(e.job.Parts, func(part values.InputPart) int64 { return part.SizeBytes })
+}
+
+func (e *exam) checkSession() {
+	core, parts := &e.job.Core, e.job.Parts
+	must.Hold(core.Program.Kind == "plan" && core.Elements == 1 && len(core.Data) == 0, "shares take one plan and one table")
+	own := core.Proof.Method == "quorum" && core.Proof.Replicas == sessionParts && core.Proof.Threshold == sessionResults
+	must.Hold(own, "shares have their own proof")
+	digests := lists.Map(parts, func(part values.InputPart) id { return part.Digest })
+	must.Hold(len(parts) == sessionParts && lists.Unique(digests), "the parts are not %d different ones", sessionParts)
+	rows := lists.Map(parts, func(part values.InputPart) []byte {
+		return slices.Concat(part.Digest[:], crypto.Number(part.SizeBytes), part.Salted[:], part.KeyCommitment[:])
+	})
+	covered := e.job.InputDigest == crypto.Digest("input parts", rows...) && e.job.InputBytes == slices.Max(e.partSizes())
+	must.Hold(covered, "the parts are not those that the ownership proof covers")
+	shown := crypto.BlobDigest(e.Program) == core.Program.Digest && int64(len(e.Program)) == core.Program.SizeBytes
+	must.Hold(shown, "these bytes are not the plan of the job")
+	e.session = new(plans.CostOf(must.Get(values.Decode[values.Plan](e.Program))))
+	fuel := max(fuelBucketMin, int64(1)<<bits.Len64(uint64(e.session.Fuel-1)))
+	must.Hold(core.Limits.Fuel == fuel, "the fuel is not that of the plan")
+}
+
+func grouped(number int64) string {
+	text := strconv.FormatInt(number, 10)
+	for at := len(text) - 3; at > 0; at -= 3 {
+		text = text[:at] + "," + text[at:]
+	}
+	return text
+}
+
+// ratio rounds once, as Python's division of integers does.
+func ratio(amount *big.Int, by int64) float64 {
+	found, _ := new(big.Rat).SetFrac(amount, big.NewInt(by)).Float64()
+	return found
+}
+
+func timesTheMost(amounts []int64) string {
+	return fmt.Sprintf("%.1f times", ratio(terms.Sum(amounts...), max(1, slices.Max(amounts))))
+}
+
+func (e *exam) sessionLines() []string {
+	if e.session == nil {
+		return nil
+	}
+	names, sizes := lists.Map(e.drawn, terms.OperatorOf), e.partSizes()
+	all := strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
+	lines := []string{
+		strings.Replace(terms.TierOf(&e.job.Core).Split, "{operators}", all, 1),
+		fmt.Sprintf("By the plan, each operator sends %s bytes to the others in %d round(s).",
+			grouped(e.session.SentBytes), e.session.Rounds),
+		fmt.Sprintf("The client sent them %s bytes, %s the largest part.",
+			strings.Join(lists.Map(sizes, grouped), " + "), timesTheMost(sizes)),
+	}
+	var times []int64
+	for _, record := range e.Rounds {
+		for _, item := range record.Openings {
+			name, body := names[slices.Index(e.members, item.Member)], item.Body
+			times = append(times, body.CpuBucketMs)
+			lines = append(lines, fmt.Sprintf("%s reports %s bytes sent, and up to %.6g s of CPU.",
+				name, grouped(body.OutBucketBytes), ratio(big.NewInt(body.CpuBucketMs), 1000)))
+		}
+	}
+	if terms.Sum(times...).Sign() > 0 {
+		lines = append(lines, fmt.Sprintf("Together they report %s the CPU of the busiest one.", timesTheMost(times)))
+	}
+	return append(lines, e.collusion())
+}
+
+func (e *exam) collusion() string {
+	pool, named := terms.Neighbourhoods(e.Roster), len(e.job.Core.Demands.Operators) > 0
+	if named && pool == sessionParts {
+		return "You named the operators. Your data stays secret as long as they do not work together."
+	}
+	choose := func(from, count int64) int64 { return new(big.Int).Binomial(from, count).Int64() }
+	colluders, ways := max(sessionResults, (pool*colludersPerMille+999)/1000), int64(0)
+	for bad := int64(sessionResults); bad <= sessionParts; bad++ {
+		ways += choose(colluders, bad) * choose(pool-colluders, sessionParts-bad)
+	}
+	perBillion := terms.Ceil(terms.Product(ways, 1e9), big.NewInt(choose(pool, sessionParts)))
+	const odds = "If %d of these %d neighbourhoods collude, they can read the data of %.1f %% of such jobs, at equal weights."
+	advice := when(!named, " Name operators that you know to be independent: --operators a,b,c.")
+	return fmt.Sprintf(odds, colluders, pool, ratio(perBillion, 1e7)) + advice
+}

@@ -1,0 +1,132 @@
+package receipt
+
+import (
+	"maps"
+	"math/big"
+	"slices"
+
+	"quorate/internal/crypto"
+	"quorate/internal/lists"
+	"quorate/internal/must"
+	"quorate/internal/terms"
+	"quorate/values"
+)
+
+func (e *exam) checkForm() {
+	must.OK(spoken(e.Genesis.Version))
+	must.OK(values.Check(*e.Receipt))
+	must.Hold(lists.Rising(lists.Map(e.Stamps, crypto.ValueDigest), id.Compare), "its stamps are not a sorted set")
+	must.Hold(lists.Rising(lists.Map(e.Bundles, crypto.ValueDigest), id.Compare), "its key bundles are not a sorted set")
+	for at, record := range e.Rounds {
+		must.Hold(record.Round == int64(at+1), "its rounds are not numbered from 1 on")
+	}
+}
+
+func (e *exam) checkNetwork() {
+	e.network = crypto.ValueDigest(e.Genesis)
+	pinned := e.pins.Network
+	must.Hold(pinned == id{} || pinned == e.network, "it is of network %s, not of %s", e.network, pinned)
+}
+
+func (e *exam) checkKeys() {
+	for _, bundle := range e.Bundles {
+		must.Hold(slices.Contains(e.Genesis.Suites, bundle.Suite), "the network refuses %s", bundle.Suite)
+		crypto.CheckBundle(bundle)
+	}
+	signers, shown := lists.Map(e.signed(), signerOf), lists.Map(e.Bundles, crypto.ValueDigest)
+	must.Hold(maps.Equal(lists.Set(signers), lists.Set(shown)), "a key bundle is missing, or signs nothing")
+	e.verifier = crypto.NewVerifier(e.network, e.Bundles, e.Stamps)
+}
+
+func (e *exam) checkSignatures() {
+	used := map[id]bool{}
+	for _, signed := range e.signed() {
+		e.verifier.Check(signed)
+		used[signed.Stamp] = true
+	}
+	must.Hold(len(used) == len(e.Stamps), "a stamp signs nothing")
+}
+
+func (e *exam) checkJob() {
+	e.job = crypto.BodyOf[values.Job](e.Job)
+	core := &e.job.Core
+	must.Hold(e.Job.Signer == core.Requester, "the job is not signed by its requester")
+	must.Hold(core.Network == e.network, "the job is for another network")
+	terms.CheckCaps(&e.job, e.Genesis.Caps)
+	terms.KindOf(core.Program)
+	if core.Private() {
+		crypto.VerifyOwnership(&e.job)
+	}
+	switch tier := terms.TierOf(core); tier.Name {
+	case "none", "sealed":
+		must.Hold(len(e.Program) == 0, "it shows a program that nothing checks")
+	case "shares":
+		e.checkSession()
+	default:
+		must.Hold(false, "this SDK cannot check privacy tier %s", tier.Name)
+	}
+}
+
+func (e *exam) checkAgreement() {
+	e.agreed = terms.ReadAgreement(e.Agreement, &e.job, &e.Genesis)
+	e.method = terms.Method(e.agreed.Proof)
+}
+
+func (e *exam) checkRoster() {
+	e.opened = must.Get(values.Decode[values.EscrowOpened](e.Escrow.Event))
+	terms.CheckRoster(&e.job, e.agreed, e.Roster)
+	founders, listed := crypto.Founders(&e.Genesis), map[id]id{}
+	for _, entry := range e.Roster.Entries {
+		was, founder := founders[entry.Provider]
+		same := entry.Operator == was.Operator && entry.Neighbourhood == was.Neighbourhood
+		must.Hold(!founder || same, "the roster names another operator than the genesis")
+		listed[entry.Provider] = entry.Offer
+	}
+	e.offers = map[id]values.Offer{}
+	for _, signed := range e.Offers {
+		who, core := signed.Signer, &e.job.Core
+		must.Hold(listed[who] == crypto.Digest("offer", signed.Body), "the offer of %.16s is not that in the roster", who)
+		e.offers[who] = terms.ReadOffer(signed, e.verifier.Keys[who], core, e.agreed)
+		prices := terms.PricesFor(core, e.offers[who])
+		dear := terms.Above(terms.Price(prices, big.NewInt(core.FuelMost())), e.agreed.PriceMaxMicro)
+		must.Hold(!dear && prices.AttemptMicro <= e.agreed.AttemptMaxMicro, "%.16s asks for more than was agreed", who)
+	}
+	must.Hold(len(e.offers) == len(e.Offers), "two offers of one provider")
+	if e.opened.Panel != nil {
+		e.checkPanel(e.opened.Panel)
+		return
+	}
+	must.Hold(crypto.ValueDigest(e.Roster) == e.agreed.Roster, "the roster is not the one of the agreement")
+	rounds, reserves, operators := e.agreed.Rounds, e.agreed.Reserves, terms.Operators(e.Roster)
+	must.Hold(rounds <= min(terms.RoundsMax, operators/e.method.Replicas), "%d rounds, %d operators", rounds, operators)
+	must.Hold(reserves <= operators-rounds*e.method.Replicas, "%d reserves, %d operators", reserves, operators)
+}
+
+func (e *exam) checkpointOf(proven *values.Proven) values.Checkpoint {
+	found := e.lineage.Prove(proven, e.verifier)
+	if pinned := e.pins.Checkpoint; pinned != nil && pinned.Size == found.Size {
+		must.Hold(pinned.Root == found.Root, "the ledger has shown another log of %d events", found.Size)
+	}
+	return found
+}
+
+func (e *exam) checkEscrow() {
+	e.lineage = crypto.NewLineage(&e.Genesis, e.Handovers)
+	e.escrowPoint = e.checkpointOf(&e.Escrow)
+	opened := &e.opened
+	terms.CheckEscrow(opened, e.agreed)
+	spend := terms.Sum(opened.EscrowMicro, -e.agreed.BondMicro, -e.deposit())
+	must.Hold(spend.Cmp(terms.SpendAtMost(e.agreed)) == 0, "the escrow holds another sum than the agreement asks for")
+	if needed := e.escrowPoint.Era; len(e.Handovers) > 0 {
+		if e.Settlement != nil {
+			needed = max(needed, must.Get(values.Decode[values.Checkpoint](e.Settlement.Checkpoints[0].Body)).Era)
+		}
+		must.Hold(int64(len(e.Handovers)) == needed, "its checkpoints need %d handover(s)", needed)
+	}
+	early := opened.Height <= e.escrowPoint.Height && opened.TimeMs <= e.escrowPoint.TimeMs
+	must.Hold(early, "the escrow is dated after its checkpoint")
+	must.Hold(opened.TimeMs < min(e.job.Core.ExpiresMs, e.agreed.SettleByMs), "the escrow was opened too late")
+	for _, signed := range e.Offers {
+		must.Hold(e.offers[signed.Signer].ExpiresMs > opened.TimeMs, "the offer of %.16s had expired", signed.Signer)
+	}
+}

@@ -1,0 +1,70 @@
+package receipt
+
+import (
+	"bytes"
+	"errors"
+	"strings"
+	"testing"
+
+	"quorate/fault"
+	"quorate/internal/crypto"
+	"quorate/internal/must"
+	"quorate/internal/plans"
+	"quorate/internal/vectors"
+	"quorate/values"
+)
+
+func published(name string) []byte { return vectors.File("tests/vectors/receipts/" + name + ".json") }
+
+func TestPublishedReceipts(t *testing.T) {
+	failing := map[int]int{}
+	for _, each := range vectors.Read[[]struct {
+		Name, Base, Network, Line string
+		Outcome                   Finding
+		Step                      int
+		Edits                     [][]any
+	}]("receipts/cases.json") {
+		data := vectors.Edited(published(each.Base), each.Edits, func(rest []any) []byte { return []byte(rest[0].(string)) })
+		network, _ := values.ParseDigest(each.Network)
+		report := must.Get(VerifyJSON(data, Pins{Network: network}))
+		if report.Outcome != each.Outcome || report.Step != each.Step || each.Line != "" && report.Line != each.Line ||
+			strings.Contains(report.Line, "a bug") {
+			t.Errorf("%s: want %s at step %d, got %s", each.Name, each.Outcome, each.Step, report.Line)
+		}
+		failing[report.Step]++
+	}
+	if t.Log(failing); len(failing) != len(steps)+1 {
+		t.Error("not every step has failed once")
+	}
+}
+
+func TestPublishedPlans(t *testing.T) {
+	for at, each := range vectors.Read[[]struct {
+		Plan vectors.Hex
+		Cost *plans.Cost
+	}]("plans.json") {
+		var cost plans.Cost
+		err := must.Try(func() { cost = plans.CostOf(must.Get(values.Decode[values.Plan](each.Plan))) })
+		refused := errors.Is(err, fault.BadPlan) || errors.Is(err, fault.MalformedBytes)
+		if refused != (each.Cost == nil) || !refused && cost != *each.Cost {
+			t.Errorf("plan %d: want %v, got %v, %v", at, each.Cost, cost, err)
+		}
+	}
+}
+
+func TestOtherHistoriesVersionsAndFiles(t *testing.T) {
+	plain := must.Get(FromJSON(published("plain")))
+	other := crypto.BodyOf[values.Checkpoint](plain.Escrow.Checkpoints[0])
+	if other.Root[0]++; Verify(plain, Pins{Checkpoint: &other}).Step != 7 {
+		t.Error("a second history was not noticed")
+	}
+	plain.Genesis.Version++
+	if _, err := VerifyJSON(ToJSON(plain), Pins{}); !errors.Is(err, fault.OtherVersion) {
+		t.Error(err)
+	}
+	for _, data := range [][]byte{nil, []byte("null"), bytes.Repeat([]byte("["), 1<<20)} {
+		if must.Get(VerifyJSON(data, Pins{})).Step != 0 {
+			t.Errorf("%.9q was read", data)
+		}
+	}
+}
