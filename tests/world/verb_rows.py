@@ -37,10 +37,11 @@ class Scene:
 
     async def set_up(self, world: World) -> None:
         self.world, self.owner, self._numbers = world, world.customers[0].access, count()
-        self.ann = await person(world, "ann", "research", rate=1_000_000)
         self._signer = await person(world, "signer", "third", "viewer")
-        ann, self.friend = self.ann.client, await self._signer.client.grants.address()
+        friend = await self._signer.client.grants.address()
         with patch.object(Courier, "ask", autospec=True, side_effect=Courier.ask) as heard:
+            self.ann = await person(world, "ann", "research", rate=1_000_000)
+            ann = self.ann.client
             draft = world.draft(b"secret", private=True)
             await ann.quote(draft)
             self.job = await ann.submit(draft)
@@ -51,7 +52,7 @@ class Scene:
             await ann.add_data(__file__)
             await ann.add_stake(1)
             await ann.grants.address()
-            self.grant = await ann.grants.add(self.job, self.friend)
+            self.grant = await ann.grants.add(self.job, friend)
         self.asked = {call.args[1].name: call.args[2] for call in heard.call_args_list}
         outcome = await self.ann.door.ask(verbs.result, verbs.JobName(self.job))
         self.blob = outcome.delivered[0].result_digest.hex()

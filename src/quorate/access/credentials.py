@@ -6,7 +6,7 @@ import re
 from hmac import compare_digest
 from typing import NamedTuple
 
-from quorate.crypto.digests import digest, value_digest
+from quorate.crypto.digests import blob_digest, digest, value_digest
 from quorate.crypto.signing import Identity, RandomBytes, node_id, verify
 from quorate.errors import NotSignedIn, PeerError
 from quorate.model.access import SignIn, SignInOrder
@@ -28,7 +28,7 @@ class Bearer(NamedTuple):
 
     @property
     def check(self) -> Digest:
-        return digest("bearer", self.text.encode())
+        return blob_digest(self.text.encode())
 
 
 def new_bearer(kind: str, draw: RandomBytes) -> Bearer:

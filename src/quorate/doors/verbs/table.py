@@ -78,7 +78,8 @@ class Verb(Generic[Q, A]):
         gate: Gate = desks[ACCESS]
         try:
             gate.require_valid(caller)
-            caller.require(self.scope, f"ask {self.name}")
+            if self.scope not in caller.scopes:
+                caller.require(self.scope, f"ask {self.name}")
         except QuorateError as refusal:
             raise gate.turn_away(caller, self.name, refusal) from None
 
