@@ -11,13 +11,14 @@ from __future__ import annotations
 import dataclasses
 import json
 import math
+import multiprocessing
 import os
 import resource
 import socket
 import tempfile
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -36,6 +37,7 @@ DIRECT_MAX, MEMBERS_A_HUB = 50, 50
 NETWORK = bytes(32)
 PATIENCE_S = 90
 Sessions = dict[NodeId, list[zenoh.Session]]
+_LEFT_OPEN: list[Sessions] = []
 
 
 def certified(folder: Path, count: int) -> list[MeshSettings]:
@@ -80,7 +82,7 @@ def listening(
 
 
 def counted(sessions: Sessions) -> list[int]:
-    """The links of each member, when all frames have arrived and the links no longer change. Closes the sessions."""
+    """The links of each member, when all frames have arrived and the links no longer change."""
     keys, nodes = KeyNames.of(NETWORK), list(sessions)
     waiting: dict[int, Any] = {
         at: sessions[node][0].declare_subscriber(keys.inbox(node, 0, Channel.LETTERS)) for at, node in enumerate(nodes)
@@ -94,9 +96,18 @@ def counted(sessions: Sessions) -> list[int]:
         time.sleep(1)
         waiting = {at: inbox for at, inbox in waiting.items() if inbox.try_recv() is None}
         before, links = links, [sum(len(one.info.transports()) for one in own) for own in sessions.values()]
-    with ThreadPoolExecutor(4) as pool:
-        pool.map(zenoh.Session.close, [one for own in reversed(sessions.values()) for one in own])
+    _LEFT_OPEN.append(sessions)
     return links
+
+
+def apart(measure: Callable[[list[MeshSettings]], Any], members: list[MeshSettings]) -> Any:
+    """Measures in a child, whose end closes all sessions at once. Closed in turn, they would dial each other again."""
+    with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as child:
+        return child.submit(measure, members).result()
+
+
+def without_hubs(members: list[MeshSettings]) -> int:
+    return max(counted(listening(members, peer_options)[0]))
 
 
 def with_hubs(members: list[MeshSettings]) -> tuple[int, int]:
@@ -148,8 +159,8 @@ def main() -> None:
         machine, members = facts(Path(folder)), certified(Path(folder), SIZES[-1])
         for size in SIZES:
             if size <= DIRECT_MAX:
-                direct[size] = max(counted(listening(members[:size], peer_options)[0]))
-            hub[size], spoke[size] = with_hubs(members[:size])
+                direct[size] = apart(without_hubs, members[:size])
+            hub[size], spoke[size] = apart(with_hubs, members[:size])
     Path(__file__).with_suffix(".svg").write_text(plot(direct, hub, spoke))
     lines = {"direct": direct, "hub": hub, "spoke": spoke}
     figures = {f"{name}_links_of_{size}": links for name, line in lines.items() for size, links in line.items()}

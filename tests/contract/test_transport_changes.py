@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 from tests.support.capture import shared_windows
+from tests.support.long_mode import full_run_only
 from tests.support.mesh_fixtures import Process
 from tests.support.meshes import (
     HUBS,
@@ -190,6 +191,7 @@ async def test_nodes_that_all_start_again_meet_without_the_founder(opened: Opene
             await transport.close()
 
 
+@full_run_only
 async def test_a_broken_link_with_full_buffers_does_not_silence_the_others(
     opened: Opened, processes: list[Process], tmp_path: Path
 ) -> None:

@@ -7,6 +7,7 @@ loop, and worker threads do all work that may block (large data, or a peer that 
 from __future__ import annotations
 
 import asyncio
+import atexit
 import contextlib
 import os
 import re
@@ -29,6 +30,7 @@ _READ_AHEAD_FRAMES = 64
 _SENDER_THREADS = 4
 _FULL_PAUSE_S = 0.005
 _LAST_WORD_S = 0.03
+_ONCE, _EXIT_PATIENCE_S = "zenoh-once", 2.0
 _SOURCE_PLACE = re.compile(r" at \S+\.rs:\d+\.?")
 """The place in Zenoh's source code in its error texts. It is removed, because it does not help a user."""
 
@@ -193,7 +195,7 @@ def _close(session: zenoh.Session) -> None:
 
 
 def _in_thread(work: Callable[[], _T]) -> asyncio.Future[_T]:
-    """Runs `work` on a new thread, for which the end of the process does not wait."""
+    """Runs `work` on a new thread, for which the end of the process waits only briefly."""
     done: Future[_T] = Future()
     done.set_running_or_notify_cancel()
 
@@ -203,5 +205,15 @@ def _in_thread(work: Callable[[], _T]) -> asyncio.Future[_T]:
         except Exception as fault:  # whoever awaits the future gets it
             done.set_exception(fault)
 
-    threading.Thread(target=run, name="zenoh-once", daemon=True).start()
+    threading.Thread(target=run, name=_ONCE, daemon=True).start()
     return asyncio.wrap_future(done)
+
+
+@atexit.register
+def _await_threads() -> None:
+    """A thread that returns from Zenoh while Python ends aborts the process. A closing session would do just that,
+    because it waits for the same blocked put as the end of Python does."""
+    deadline = time.monotonic() + _EXIT_PATIENCE_S
+    for thread in threading.enumerate():
+        if thread.name == _ONCE:
+            thread.join(max(0.0, deadline - time.monotonic()))
