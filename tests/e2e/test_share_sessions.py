@@ -184,6 +184,7 @@ def test_a_rogue_gets_no_wrong_answer_accepted_and_no_other_blamed(network: Netw
         assert found.finding in ("liar", "pair", "accused"), found
     assert network.book().slashes() == []
     assert all(map(network.alive, network.providers))
+    misbehave(network, "honest")
 
 
 @pytest.mark.parametrize("moment", MOMENTS if LONG > 1 else (MOMENTS[6], "delivery"))
