@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.cli import render
 from quorate.cli.everywhere import OutputOptions
+from quorate.model.session import TWO_CAN_READ
 
 if TYPE_CHECKING:
     from quorate.client.results import Result
 
-TWO_CAN_READ = "Any two of them together could read your data."
 PLACES = 6
 
 

@@ -9,6 +9,8 @@ import msgspec
 from quorate.model.codec import Part, Value
 from quorate.model.units import KIB, Bytes32, Count, Hash
 
+PLACES = (1, 2, 3)
+TWO_CAN_READ = "Any two of them together could read your data."
 MARK_BYTES = 16
 MARKED_ROUNDS_MAX = 900
 """A record has marks of so many rounds, so that it fits into a log."""

@@ -16,9 +16,8 @@ import msgspec
 
 from quorate.errors import QuorateError
 from quorate.model.codec import decode
-from quorate.model.session import FAULTS, MARK_BYTES, MARKED_ROUNDS_MAX, SessionRecord
+from quorate.model.session import FAULTS, MARK_BYTES, MARKED_ROUNDS_MAX, PLACES, SessionRecord
 
-PLACES = (1, 2, 3)
 NEVER = MARKED_ROUNDS_MAX + 1
 _ACCUSING = ("garbled", "other_plan")
 _MISSING = ("silent", "absent", "stalled")

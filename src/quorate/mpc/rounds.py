@@ -9,6 +9,7 @@ from typing import NamedTuple, final
 import numpy as np
 
 from quorate.crypto.digests import digest
+from quorate.model.session import PLACES
 from quorate.mpc import field
 from quorate.mpc.faults import Abort, AbortReason
 from quorate.mpc.field import Residues
@@ -18,7 +19,6 @@ from quorate.mpc.sharing import Noise, fits, value_at, weight
 
 Exchange = Callable[[Mapping[int, bytes]], Mapping[int, bytes]]
 """Sends one message to each peer and returns one of each. It must wait for both, even if they are empty."""
-PLACES = (1, 2, 3)
 
 
 @final

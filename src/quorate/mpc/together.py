@@ -8,9 +8,10 @@ from itertools import permutations
 from queue import SimpleQueue
 
 from quorate.model.plan import Plan
+from quorate.model.session import PLACES
 from quorate.mpc import party
 from quorate.mpc.faults import Abort
-from quorate.mpc.rounds import PLACES, Exchange
+from quorate.mpc.rounds import Exchange
 
 _Lines = dict[tuple[int, ...], SimpleQueue[bytes | None]]
 

@@ -15,7 +15,7 @@ from quorate.cli.drafting import draft_of
 from quorate.cli.main import main
 from quorate.cli.options import JobOptions
 from quorate.cli.shares.commands import FUNCTIONS
-from quorate.errors import ContradictoryOptions
+from quorate.errors import ContradictoryOptions, InvalidField
 
 pytest.importorskip("numpy", reason="needs the extra shares")
 
@@ -86,6 +86,19 @@ def test_each_option_of_a_job_changes_the_draft_or_is_refused_by_name() -> None:
         else:
             with pytest.raises(ContradictoryOptions, match=f"^{name.replace('_', '-')}: "):
                 call_of(options, ["risk.py"])
+
+
+def test_the_options_of_the_decorator_hold_unless_the_command_gives_others(tmp_path: Path) -> None:
+    def script(name: str, stated: str) -> list[str]:
+        (tmp_path / name).write_text(Path("risk.py").read_text().replace("@qs.program", f"@qs.program({stated})"))
+        return [str(tmp_path / name)]
+
+    words = script("risk.py", "operators='a,b,c', budget_micro=7, run_ms=9000, regions=['eu'], no_ray=True, attempts=1")
+    same = dataclasses.replace(OPTIONS, operators="a,b,c", budget=7, run_seconds=9, region=("eu",), no_ray=True)
+    assert call_of(OPTIONS, words) == call_of(same, ["risk.py"])._replace(attempts=1)
+    assert call_of(dataclasses.replace(OPTIONS, operators="x,y,z"), words).draft.demands.operators == ("x", "y", "z")
+    with pytest.raises(InvalidField, match=r"^home: "):
+        call_of(OPTIONS, script("other.py", "home='elsewhere'"))
 
 
 def test_a_plan_holds_public_arguments_but_no_secret_ones_and_no_names() -> None:

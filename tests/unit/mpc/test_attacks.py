@@ -20,12 +20,13 @@ from tests.support.share_liars import LIARS, Messages, adding, moved, once
 from tests.support.share_runs import SEED, Listener, ends_of, inputs_for, outputs_of, plan_of, secrets_of, signed
 
 from quorate.model.plan import Plan
+from quorate.model.session import PLACES
 from quorate.mpc import check, dealing, field, party, rounds, together
 from quorate.mpc.faults import Abort, NoHonestPair
 from quorate.mpc.field import Residues
 from quorate.mpc.fixed import shifted
 from quorate.mpc.plans.circuit import PRIMES
-from quorate.mpc.rounds import PLACES, CheckedShare, Exchange, Factors, Peers
+from quorate.mpc.rounds import CheckedShare, Exchange, Factors, Peers
 from quorate.mpc.sharing import Noise, join, split, value_at
 
 X, Y = np.array([3, -4, 5]), np.array([700, 80, -9])

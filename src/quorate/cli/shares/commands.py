@@ -12,13 +12,13 @@ from cyclopts import Parameter
 
 from quorate import errors
 from quorate.cli import render
-from quorate.cli.answers import TWO_CAN_READ
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import FOUND, PAID, WORLD, epilogue
 from quorate.cli.naming import JobArgument, job_named
 from quorate.cli.options import LibraryOptions
 from quorate.cli.prepared import PreparedApp
+from quorate.model.session import TWO_CAN_READ
 
 if TYPE_CHECKING:
     from quorate.client.client import Client

@@ -12,8 +12,10 @@ from quorate.cli.everywhere import OutputOptions
 from quorate.cli.foreground import with_client
 from quorate.cli.quoting import fitted_soon, print_quote_of
 from quorate.cli.summary import price_line
+from quorate.client.sessions.attempts import ATTEMPTS
 from quorate.client.shares.jobs import PlanOptions, draft_of
 from quorate.client.shares.tables import Column, DataTable
+from quorate.errors import InvalidField
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -26,13 +28,23 @@ class ReadyCall(NamedTuple):
 
     draft: Draft
     visible: str
+    attempts: int
 
 
 def ready(program: SharesProgram, arguments: dict[str, Any], options: PlanOptions, public: str = "") -> ReadyCall:
-    """`public` names the arguments that are not secret."""
+    """`public` names the arguments that are not secret. What the command line leaves out, the decorator decides."""
+    for name in sorted(program.stated.keys() & {"home", "submitted"}):
+        raise InvalidField("it works only in Python", field=name, fix="move it from @qs.program to the call of run")
+    terms: Any = {name: value for name, value in program.stated.items() if name in PlanOptions.__optional_keys__}
+    for name, value in options.items():
+        if isinstance(value, dict):
+            terms[name] = terms.get(name, {}) | value
+        elif value is not False and value not in (None, ()):
+            terms[name] = value
     traced = program.trace(**arguments)
     visible = "; ".join((*_visible(arguments), *([f"the values of {public}"] if public else [])))
-    return ReadyCall(draft_of(traced.plan, traced.arrays, traced.finish, **options), visible)
+    draft = draft_of(traced.plan, traced.arrays, traced.finish, **terms)
+    return ReadyCall(draft, visible, program.stated.get("attempts", ATTEMPTS))
 
 
 def _visible(value: Any) -> Iterator[str]:
@@ -98,7 +110,7 @@ def run(call: ReadyCall, output: OutputOptions, key: str = "", *, brief: bool = 
             tell(job, client.operators_of(job))
             result = await client.wait(job)
         else:
-            result = await client.run(call.draft, submitted=tell)
+            result = await client.run(call.draft, call.attempts, tell)
         print_result(result, output)
         if not (output.json or brief):
             took = render.duration(1000 * (time.monotonic() - began))

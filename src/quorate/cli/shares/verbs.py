@@ -47,10 +47,11 @@ def call_of(options: JobOptions, words: Sequence[str]) -> ReadyCall:
         no_ray=options.no_ray,
         timeouts=drafting.clocks_of(options),
         resources=drafting.resources_of(options),
-        name=path.name,
     )
     with as_script(path):
-        return ready(*_bound(path, options), terms, ", ".join(entry.partition("=")[0] for entry in options.arg))
+        program, arguments = _bound(path, options)
+        terms["name"] = program.stated.get("name", path.name)
+        return ready(program, arguments, terms, ", ".join(entry.partition("=")[0] for entry in options.arg))
 
 
 def preview(options: JobOptions, words: Sequence[str], key: str, output: OutputOptions) -> int:

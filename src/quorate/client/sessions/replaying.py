@@ -10,11 +10,12 @@ from itertools import permutations
 from quorate.client.sessions.reading import SessionEvidence
 from quorate.model.codec import decode
 from quorate.model.plan import Plan
+from quorate.model.session import PLACES
 from quorate.model.units import NodeId
 from quorate.mpc.blame import Blame, HonestRun, blame
 from quorate.mpc.frames import Trio, mark_of
 from quorate.mpc.party import Finished
-from quorate.mpc.rounds import PLACES, Exchange
+from quorate.mpc.rounds import Exchange
 from quorate.mpc.together import run_three
 
 

@@ -27,6 +27,7 @@ from quorate.client.shares.tables.columns import PLACES_MAX
 from quorate.client.shares.tracing.secret import TRACING
 from quorate.client.shares.tracing.tracer import Traced, trace
 from quorate.errors import InvalidField, WrongArguments
+from quorate.model.session import TWO_CAN_READ
 from quorate.model.views import Quote
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.reference import evaluate
@@ -52,12 +53,13 @@ def program(function: Any = None, /, **options: Any) -> Any:
 def _say_who(job: str, operators: Sequence[str]) -> None:
     if operators:
         who = f"{len(operators)} operators compute job {job[:12]}: {', '.join(operators)}."
-        print(who, "Any two of them together could read your data.", file=sys.stderr)
+        print(who, TWO_CAN_READ, file=sys.stderr)
 
 
 class SharesProgram:
     """A function on secret arrays. Each method takes its arguments, and the options of `program` as further keywords.
-    The function itself runs only on this machine, without the data, and maybe several times."""
+    The function itself runs only on this machine, without the data, and maybe several times.
+    `stated` has the options of the decorator."""
 
     def __init__(self, function: Callable[..., Any], options: dict[str, Any]) -> None:
         if not callable(function) or inspect.iscoroutinefunction(function):
@@ -67,7 +69,7 @@ class SharesProgram:
         if options.get("places") is not None:
             whole_number(options["places"], "places", PLACES_MAX)
         functools.update_wrapper(self, function)
-        self._function, self._options = function, options
+        self._function, self.stated = function, options
         self._name = getattr(function, "__name__", "program")
 
     def __call__(self, /, *arguments: Any, **keywords: Any) -> Any:
@@ -79,7 +81,7 @@ class SharesProgram:
 
     def options(self, **options: Any) -> SharesProgram:
         """The same function with other options. Use it if a parameter has the name of an option."""
-        return SharesProgram(self._function, self._options | options)
+        return SharesProgram(self._function, self.stated | options)
 
     def trace(self, /, *arguments: Any, **keywords: Any) -> Traced:
         """Its `plan` is all that the operators see of the function and of the data."""
@@ -125,7 +127,7 @@ class SharesProgram:
     def _split(self, keywords: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
         """All options, and the keywords that are the function's own."""
         names = (keywords.keys() & OPTIONS) - inspect.signature(self._function).parameters.keys()
-        options = self.options(**{name: keywords[name] for name in names})._options
+        options = self.options(**{name: keywords[name] for name in names}).stated
         return options, {name: value for name, value in keywords.items() if name not in names}
 
     def _home(self, keywords: dict[str, Any]) -> Any:

@@ -12,6 +12,7 @@ from quorate.crypto.sealing import SALT_BYTES, InputSecret
 from quorate.crypto.signing import RandomBytes
 from quorate.model.codec import decode
 from quorate.model.plan import Plan
+from quorate.model.session import PLACES
 from quorate.model.units import Digest
 from quorate.privacy.tier import Dealing, JobKeys, PlanInputs
 from quorate.privacy.tiers.sealed import HiddenInput, SealedOwner
@@ -32,7 +33,7 @@ class SharesOwner(SealedOwner):
 
     def dealing(self, keys: JobKeys, blobs: Sequence[bytes] = ()) -> Dealing:
         key = keys.secret.content_key
-        seeds = {pair: parts.pair_seed(key, *pair) for pair in combinations(parts.NUMBERS, 2)}
+        seeds = {pair: parts.pair_seed(key, *pair) for pair in combinations(PLACES, 2)}
         opened = (parts.opened_with(keys.job, at, self.secret_for(keys, at), blob) for at, blob in enumerate(blobs, 1))
         return Dealing(parts.deal_seed(key), seeds, tuple(part.plaintext for part in opened))
 

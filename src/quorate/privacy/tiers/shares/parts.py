@@ -14,12 +14,12 @@ from quorate.crypto.digests import KEY_BYTES, digest, hkdf, remembered_digest
 from quorate.crypto.sealing import InputSecret, check_out_key, open_input, out_key, seal_input
 from quorate.crypto.wrapping import unwrap
 from quorate.errors import BadCommitment, BadSeal
-from quorate.model.job import PARTS, InputPart, Job
+from quorate.model.job import InputPart, Job
+from quorate.model.session import PLACES
 from quorate.model.units import Digest
 from quorate.privacy.tier import OpenedInput, Place
 from quorate.privacy.tiers.sealed import input_info
 
-NUMBERS = range(1, PARTS + 1)
 SECRET_BYTES = 5 * KEY_BYTES
 
 
@@ -36,7 +36,7 @@ def _key_and_salt(content_key: bytes, number: int) -> bytes:
 
 
 def member_secret(content_key: bytes, number: int) -> bytes:
-    seeds = (pair_seed(content_key, number, peer) for peer in NUMBERS if peer != number)
+    seeds = (pair_seed(content_key, number, peer) for peer in PLACES if peer != number)
     return b"".join((_key_and_salt(content_key, number), out_key(content_key), *seeds))
 
 
@@ -67,5 +67,5 @@ def opened_with(job: Job, number: int, secrets: bytes, blob: bytes) -> OpenedInp
     check_out_key(tag_key, Digest(job.out_key_commitment))
     if salted(salt, plain) != part.salted:
         raise BadCommitment("not of this part", field="salted")
-    peers = (peer for peer in NUMBERS if peer != number)
+    peers = (peer for peer in PLACES if peer != number)
     return OpenedInput(plain, secret, tag_key, dict(zip(peers, seeds, strict=True)))
