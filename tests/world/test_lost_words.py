@@ -6,9 +6,12 @@ import asyncio
 
 import msgspec
 import pytest
+from tests.world.guests import PROGRAM
 from tests.world.wire import Meddler
 from tests.world.world import World, play
 
+from quorate import Job
+from quorate.client.draft import ResourceLimits
 from quorate.mail.nouns import EVENTS
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value, decode, encode
@@ -31,6 +34,17 @@ def without(event: type[Value], targets: set[NodeId]) -> Meddler:
         return encode(msgspec.structs.replace(opened, plain=kept))
 
     return meddle
+
+
+def without_first_commitment(lost: list[bytes]) -> Meddler:
+    def once(source: NodeId, target: NodeId, envelope: bytes) -> bytes:
+        opened = decode(envelope, Envelope)
+        if lost or not any(leaf.noun == "commit" for leaf in opened.leaves):
+            return envelope
+        lost.append(envelope)
+        return encode(msgspec.structs.replace(opened, leaves=(), stamp=None))
+
+    return once
 
 
 @pytest.mark.parametrize("draw_blocks", [0, 1])
@@ -58,19 +72,27 @@ def test_a_commitment_that_was_lost_is_asked_for_before_its_member_loses_the_pla
 
     async def story(world: World) -> None:
         lost: list[bytes] = []
-
-        def once(source: NodeId, target: NodeId, envelope: bytes) -> bytes:
-            opened = decode(envelope, Envelope)
-            if lost or not any(leaf.noun == "commit" for leaf in opened.leaves):
-                return envelope
-            lost.append(envelope)
-            return encode(msgspec.structs.replace(opened, leaves=(), stamp=None))
-
-        world.wire.meddlers.append(once)
+        world.wire.meddlers.append(without_first_commitment(lost))
         assert await world.result(await world.submit(world.draft(b"abc", "trust"))) == b"cba"
         assert lost
 
     assert play(story, providers=1).ends() == {"completed": 1}
+
+
+@pytest.mark.parametrize("run_s", [30, 32, 35])
+def test_a_lost_commitment_does_not_repeat_a_long_run(run_s: int) -> None:
+    """The member's signs of life end with its run, and another provider could take its place."""
+
+    async def story(world: World) -> None:
+        lost: list[bytes] = []
+        world.wire.meddlers.append(without_first_commitment(lost))
+        job = Job.builder().wasm(PROGRAM).public_input(b"long %d" % run_s).limits(ResourceLimits(run_ms=120_000))
+        began = asyncio.get_running_loop().time()
+        await world.result(await world.submit(job.replication(3).build()))
+        assert lost
+        assert asyncio.get_running_loop().time() - began < run_s + 10
+
+    play(story)
 
 
 def test_a_member_that_was_killed_still_asks_for_its_settlement() -> None:

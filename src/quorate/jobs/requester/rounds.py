@@ -346,7 +346,7 @@ def tick(state: JobState, heard: Mapping[NodeId, Millis], now: Millis) -> JobSte
     if state.stage == "opening":
         state, more = _opening_tick(state, now)
         effects.extend(more)
-    state, more = _probe(state, now)
+    state, more = _probe(state, heard, now)
     return state, (*effects, *more)
 
 
@@ -395,7 +395,7 @@ def end_opening(state: JobState, now: Millis) -> JobStep:
     return _without_quorum(state, now)
 
 
-def _probe(state: JobState, now: Millis) -> JobStep:
+def _probe(state: JobState, heard: Mapping[NodeId, Millis], now: Millis) -> JobStep:
     if state.stage not in ("round", "opening", "delivering"):
         return state, ()
     effects: list[Effect] = []
@@ -404,7 +404,8 @@ def _probe(state: JobState, now: Millis) -> JobStep:
         if now < slot.probed_ms + PROBE_MS:
             continue
         again = _again(state, slot)
-        if _is_at_work(state, slot, now) and (now - slot.assigned_ms) // PROBE_MS % (PROBES_WITHOUT_WORDS + 1):
+        wordless = (now - slot.assigned_ms) // PROBE_MS % (PROBES_WITHOUT_WORDS + 1)
+        if wordless and _is_at_work(state, slot, heard, now):
             current = with_slot(current, msgspec.structs.replace(slot, probed_ms=now))
         elif again:
             current = with_slot(current, msgspec.structs.replace(slot, probed_ms=now))
@@ -412,11 +413,11 @@ def _probe(state: JobState, now: Millis) -> JobStep:
     return with_round(state, current), tuple(effects)
 
 
-def _is_at_work(state: JobState, slot: Slot, now: Millis) -> bool:
-    """Whether the member has said that it works, and may still do so. After its run limit it must have committed. Then
-    the letter was lost, and it is asked again before the run clock takes its place."""
+def _is_at_work(state: JobState, slot: Slot, heard: Mapping[NodeId, Millis], now: Millis) -> bool:
+    """Whether the member has said that it works, and may still do so. After its run limit it must have committed, and
+    its signs of life end when it has. Then the letter was lost, and it is asked again before it loses its place."""
     over = slot.started_ms and now > slot.started_ms + state.value.core.run_ms_most
-    return slot.ack is not None and slot.commit is None and not over
+    return slot.ack is not None and slot.commit is None and not over and now < slot.last_heard(heard) + PROBE_MS
 
 
 def returned(state: JobState, member: NodeId, now: Millis) -> JobStep:
