@@ -6,14 +6,16 @@ since the program is public.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
+from quorate.crypto.digests import value_digest
 from quorate.model.assignment import Assignment
 from quorate.model.codec import decode
 from quorate.model.outcome import Receipt
 from quorate.model.units import NodeId
+from quorate.node.config import load_genesis
 
 WINDOW_BYTES = 8
 
@@ -31,17 +33,17 @@ class Onlooker:
 
 def onlookers(home: Path, receipt: Receipt, pieces: frozenset[bytes]) -> list[Onlooker]:
     """Every party of the local network under `home`."""
-    drawn = executors(receipt).values()
+    members = executors(receipt)
+    drawn = {account.name for account in load_genesis(home).accounts if value_digest(account.bundle) in members}
     providers = sorted(home.glob("provider-*"), key=lambda path: int(path.name.rpartition("-")[2]))
     folders = (home / "client", home / "node", home / "sequencer", *providers)
     return [Onlooker(folder.name, folder.name in drawn, *search(folder, pieces)) for folder in folders]
 
 
-def executors(receipt: Receipt) -> Mapping[NodeId, str]:
-    """The members that were given the input's key, with their operators' names."""
-    names = {entry.provider: entry.operator for entry in receipt.roster.entries}
+def executors(receipt: Receipt) -> set[NodeId]:
+    """The members that were given the input's key."""
     given = [decode(signed.body, Assignment) for past in receipt.rounds for signed in past.assignments]
-    return {order.member: names.get(order.member, order.member.hex()[:8]) for order in given}
+    return {order.member for order in given}
 
 
 def windows(secrets: Iterable[bytes], public: Iterable[bytes]) -> frozenset[bytes]:

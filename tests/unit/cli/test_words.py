@@ -174,8 +174,7 @@ def test_who_was_given_the_input_follows_from_the_receipt(town: Town) -> None:
     receipt = town.receipt(town.run(town.job(quorum(3), private=True)))
     drawn = executors(receipt)
     assert len(drawn) == 3
-    offers = {listing.offer.provider: listing.operator for listing in town.listings()}
-    assert drawn.items() <= offers.items()
+    assert drawn <= {listing.offer.provider for listing in town.listings()}
 
 
 def test_the_search_finds_eight_bytes_of_a_secret_and_no_public_ones(tmp_path: Path) -> None:

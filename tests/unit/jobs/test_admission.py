@@ -107,7 +107,7 @@ def test_an_unknown_kind_of_program_is_refused_with_the_list_of_those_that_exist
     job = WORLD.job(**program(kind=word))
     assert decode(encode(job), Job) == job
     error = refusal(job)
-    assert (type(error), error.field, error.limit) == (InvalidField, "kind", "bytecode, container, runtime, wasm")
+    assert (type(error), error.field, error.limit) == (InvalidField, "kind", "bytecode, container, plan, runtime, wasm")
     assert repr(word) in str(error)
 
 
