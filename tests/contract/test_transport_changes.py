@@ -192,6 +192,7 @@ async def test_nodes_that_all_start_again_meet_without_the_founder(opened: Opene
 
 
 @full_run_only
+@full_run_only
 async def test_a_broken_link_with_full_buffers_does_not_silence_the_others(
     opened: Opened, processes: list[Process], tmp_path: Path
 ) -> None:

@@ -27,6 +27,7 @@ from tests.support.documents import (
     run_python,
 )
 from tests.support.images import require_containers
+from tests.support.long_mode import full_run_only
 from tests.support.repository import ROOT, name_of, repository_files
 from tests.support.runtimes import runtimes_visible
 from tests.support.sites import homes
@@ -73,7 +74,12 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dic
         control.down(tmp_path / "q", purge=True)
 
 
-@pytest.mark.parametrize("path", [path for path in DOCUMENTS if runnable(path)], ids=name_of)
+def marked(path: Path) -> object:
+    """Most guides start a network of their own."""
+    return pytest.param(path, marks=full_run_only if path.parent == ROOT / "docs" else ())
+
+
+@pytest.mark.parametrize("path", [marked(path) for path in DOCUMENTS if runnable(path)], ids=name_of)
 @pytest.mark.timeout(900)
 def test_document(path: Path, checkout: Path, environment: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
     if re.search(r"^\$ .*--containers", path.read_text(), re.MULTILINE):

@@ -16,6 +16,7 @@ from typing import NamedTuple
 import msgspec
 import pytest
 from tests.support.images import busybox_image, entry, layer, processes_with, require_containers
+from tests.support.long_mode import full_run_only
 from tests.support.repository import ROOT
 
 from quorate.crypto.digests import blob_digest
@@ -28,6 +29,7 @@ from quorate.execute.engine import Execution, Limits
 from quorate.model.units import MIB
 from quorate.model.workspace import NO_WORKSPACE, RunFile
 
+pytestmark = full_run_only
 SENT = (RunFile("in/a.txt", b"b\na\n"), RunFile("notes", b"old"))
 
 

@@ -14,6 +14,7 @@ from typing import TypeVar
 
 import msgspec
 import pytest
+from tests.support.long_mode import full_run_only
 from tests.support.network import QUICK_REFUNDS, Network, running, until
 
 from quorate import Draft, Job, Quorate
@@ -286,6 +287,7 @@ def built(quorate: Callable[..., str], folder: Path, *form: str) -> str:
 
 
 @pytest.mark.parametrize("form", [(), ("--wasm",)], ids=["bytecode", "wasm"])
+@full_run_only
 def test_the_command_line_deploys_calls_and_shows(network: Network, tmp_path: Path, form: tuple[str, ...]) -> None:
     quorate = commands(network)
     contract = quorate("contract", "deploy", built(quorate, tmp_path, *form)).split()[-1]

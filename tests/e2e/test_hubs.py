@@ -6,6 +6,7 @@ import os
 
 import pytest
 from tests.support import guests
+from tests.support.long_mode import full_run_only
 from tests.support.network import until
 from tests.support.sites import answer, homes, invitation, unused_address
 
@@ -16,6 +17,7 @@ from quorate.node.config import load_config
 from quorate.node.site.joining import Wishes, join
 
 
+@full_run_only
 def test_a_private_job_runs_between_providers_that_cannot_dial_each_other() -> None:
     with homes() as sites:
         founder = sites / "a"

@@ -66,6 +66,7 @@ def test_nothing_of_the_checkout_is_found(installed: Installed) -> None:
     assert done.stdout.startswith(str(installed.python.parent.parent))
 
 
+@full_run_only
 def test_the_demo_runs(installed: Installed) -> None:
     needs_runtime("python-small")
     done = installed.run("quorate", "demo")

@@ -41,6 +41,7 @@ def test_the_largest_program_is_compiled_once_for_all_and_kept_over_a_restart(
     assert compilations(network, module) == [compiler]
 
 
+@full_run_only
 def test_compiling_is_outside_the_run_clock_and_ends_with_a_cancel(network: Network, client: Quorate) -> None:
     module = slow_to_compile()
     before = {pid for name in network.providers for pid in network.workers(name)}

@@ -24,6 +24,8 @@ from quorate.node.config import load_genesis
 from quorate.node.site import control
 from quorate.node.site.backup import restore_backup, write_backup
 
+pytestmark = full_run_only
+
 
 @pytest.fixture(scope="module")
 def sites() -> Iterator[Path]:
@@ -84,7 +86,6 @@ def test_a_founder_is_restored_beside_its_ledger_but_not_beside_itself(sites: Pa
         assert client.wait(client.submit(short()), COMMAND_S).decrypt() == b"cba"
 
 
-@full_run_only
 def test_provider_and_requester_are_restored_from_backups_with_50_jobs_under_way(sites: Path) -> None:
     with connect(sites / "r") as client:
         early = client.submit(short())

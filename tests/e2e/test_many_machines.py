@@ -140,6 +140,7 @@ def test_providers_behind_nats_serve_all_but_a_requester_behind_another(lan: Lan
 
 
 @full_run_only
+@full_run_only
 def test_hubs_carry_a_job_between_two_nats(lan: Lan) -> None:
     founder = lan.host("founder")
     made = founder.asks("network", "create", "--listen", f"{founder.address}:7700", "--hubs")

@@ -246,6 +246,7 @@ def submitted_until_drawn(network: Network, client: Quorate, draft: Draft) -> st
     raise AssertionError("never drawn")
 
 
+@full_run_only
 def test_those_who_stall_are_waited_for_no_longer_than_said(
     network: Network, client: Quorate, set_ways: Callable[..., None]
 ) -> None:

@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 from tests.support import guests
 from tests.support.commands import quorate
+from tests.support.long_mode import full_run_only
 from tests.support.network import Network, is_gone, running, until
 
 from quorate.node.site import control
@@ -42,6 +43,7 @@ def supervisor(home: Path) -> int:
     return int(json.loads((home / control.SUPERVISOR).read_bytes())["pid"])
 
 
+@full_run_only
 def test_every_process_that_is_killed_comes_back_and_status_says_why(network: Network) -> None:
     before = {process.name: process.pid for process in recorded(network.home)}
     for pid in before.values():

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from tests.support.commands import quorate
+from tests.support.long_mode import full_run_only
 from tests.support.network import Network, running, until
 
 from quorate.adapters.storage.sqlite import SqliteStore
@@ -24,6 +25,7 @@ async def plant_wrong_snapshot(network: Network) -> None:
     await records.store.close()
 
 
+@full_run_only
 def test_status_and_doctor_say_why_the_sequencer_ends() -> None:
     with running(nodes=1) as network:
         network.kill("sequencer")

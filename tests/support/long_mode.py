@@ -1,6 +1,6 @@
 """How much the tests do (ADR 0083).
 
-A plain `make test` takes small samples and skips a few heavy scenarios. The full run leaves nothing out: `.ci/run`
+A plain `make test` takes small samples and skips the heavy scenarios. The full run leaves nothing out: `.ci/run`
 makes it, and so does QUORATE_LONG=1. QUORATE_LONG=N also draws N times as many random cases. Part of the seeds are
 fresh in every run, and printed: QUORATE_SEED repeats a run with the same ones.
 """

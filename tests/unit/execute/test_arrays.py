@@ -5,6 +5,7 @@ import time
 
 import pytest
 from tests.support.guests import MANY
+from tests.support.long_mode import full_run_only
 from tests.support.pools import worker_pools
 
 from quorate.crypto.digests import blob_digest
@@ -164,6 +165,7 @@ async def test_other_tasks_get_their_turn(arrays_of):
     await running
 
 
+@full_run_only
 async def test_two_arrays_at_once_share(arrays_of):
     arrays, _ = await arrays_of(slots=1)
     first, second = (

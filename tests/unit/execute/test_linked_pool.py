@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.linked_guests import ADD, MULTIPLY, SUM_OF_SQUARES, TALLY, Linked, made, sum_of_squares
+from tests.support.long_mode import full_run_only
 from tests.support.pools import MakePool, worker_pools
 
 from quorate.crypto.digests import blob_digest
@@ -147,6 +148,7 @@ async def test_a_worker_forgets_modules_but_never_one_that_is_needed(
     assert len(child.modules) <= 3
 
 
+@full_run_only
 async def test_all_modules_of_a_program_have_one_compile_clock(pool_of: MakePool) -> None:
     """Each alone is compiled in time; together they are not, and the worker is ended like any other."""
     pool = await pool_of()

@@ -18,6 +18,7 @@ from pathlib import Path
 from types import ModuleType
 
 import pytest
+from tests.support.long_mode import full_run_only
 from tests.support.repository import ROOT
 
 HOST_PYTHON = getattr(sys, "_base_executable", sys.executable)  # not the one of the environment the tests run in
@@ -146,6 +147,7 @@ def test_a_level_holds_the_lower_ones(checkout: Path) -> None:
 
 
 @pytest.mark.usefixtures("borrowed_pip")
+@full_run_only
 def test_a_moved_or_broken_environment_is_made_again(checkout: Path) -> None:
     assert make(checkout, "setup").returncode == 0
     moved = checkout.rename(checkout.with_name("moved here"))
