@@ -47,6 +47,7 @@ from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.schedule import COIN_ELEMENTS, order_of
 from quorate.mpc.sharing import Noise, value_at
 from quorate.node.roles.provider.conversation import Conversation
+from quorate.node.roles.provider.offered_memory import OfferedMemory
 
 ROGUE = "operator-0"
 played = partial(play, providers=3, shares=True)
@@ -94,6 +95,30 @@ def test_more_sessions_than_slots_do_not_wait_for_each_other() -> None:
             await client.blame(await world.submit(world.draft(b"abc")))
 
     played(story, providers=4)
+
+
+def test_parties_and_other_guests_share_the_memory_of_the_offer() -> None:
+    async def story(world: World) -> None:
+        client, now_s, guest = world.customers[0], asyncio.get_running_loop().time, world.draft(b"long 4")
+        engine = world.computers["p00"].role.engine
+        memory = engine._memory = OfferedMemory(1, max(guest.limits.memory_bytes, small_job().limits.memory_bytes))
+        began_s = now_s()
+        await world.submit(guest)
+        await asyncio.sleep(1)
+        party = asyncio.create_task(client.run(small_job(), attempts=1))
+        await asyncio.sleep(1)
+        cancelled, later = [await world.submit(world.draft(given)) for given in (b"long 3", b"long 2")]
+        await asyncio.sleep(0.5)
+        assert len(memory._waiting) == 2
+        await client.cancel(cancelled)
+        assert (len(memory._waiting), party.done()) == (1, False)
+        assert answer_of(await party) == ANSWER
+        assert now_s() - began_s > 4
+        await client.wait(later)
+        await asyncio.sleep(5)
+        assert (memory._waiting, memory._guests, memory._party_bytes) == ({}, [], 0)
+
+    played(story)
 
 
 @pytest.mark.parametrize(("lie", "finding"), [("different_shares", "pair"), ("masked_opening", "liar")])

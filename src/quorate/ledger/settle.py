@@ -110,7 +110,7 @@ def judged(terms: JudgedTerms, ballots: Ballots, pay_commits: bool = False) -> J
         unopened += [
             seat.member for seat in ballot.seats if seat.at_stake and not seat.opening and seat.member in members
         ]
-        delivered = ended.outcome == "accepted" and _delivered(ballots, ballot, ended) >= agreement.results
+        delivered = ended.outcome == "accepted" and _delivered(terms, ballots, ballot, ended) >= agreement.results
         if delivered:
             dues += _prices(terms, ballot, ended)
             dues += [
@@ -141,10 +141,14 @@ def _vote(ballot: Ballot, ended: Tally) -> Vote | None:
     return vote_of(seat.opening) if seat and seat.opening else None
 
 
-def _delivered(ballots: Ballots, ballot: Ballot, ended: Tally) -> int:
-    """How many different results of agreeing members were delivered."""
+def _delivered(terms: JudgedTerms, ballots: Ballots, ballot: Ballot, ended: Tally) -> int:
+    """How many different results of agreeing members were delivered.
+
+    One member of a session can make the job fail for its owner, and then force the round. So there a posted result
+    counts only in a closed round in which nobody has failed."""
+    may_post = not terms.agreement.is_joint or (ballot.close is not None and not ended.failed)
     agreed = [seat for seat in ballot.seats if seat.member in ended.agreed and seat.opening]
-    results = ((seat.opening.body.result_digest, seat.delivered) for seat in agreed if seat.opening)
+    results = ((seat.opening.body.result_digest, seat.delivered and may_post) for seat in agreed if seat.opening)
     return len({digest for digest, posted in results if posted or (ballot.number, digest) in ballots.received})
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 import numpy as np
@@ -38,8 +38,18 @@ def warm_up() -> None:
     field.matmul(square, square)
 
 
-def run(plan: Plan, place: int, part: bytes, secrets: Mapping[int, bytes], exchange: Exchange) -> Finished:
-    """Raises Abort if a check fails. `secrets` has 32 bytes for each peer, which must be new for every attempt."""
+def run(
+    plan: Plan,
+    place: int,
+    part: bytes,
+    secrets: Mapping[int, bytes],
+    exchange: Exchange,
+    keep: Callable[[bytes], None] = lambda unchecked: None,
+) -> Finished:
+    """Raises Abort if a check fails. `secrets` has 32 bytes for each peer, which must be new for every attempt.
+
+    `keep` gets the share of the result before the last check. It is right if any honest party passes that check.
+    """
     circuit = checker.check(plan)  # rule 4: the widths of all masks come from here
     order, lanes, peers = order_of(circuit), circuit.primes, Peers(place, secrets, exchange)
     shares = read_part(place, part, lanes, order.part_elements)
@@ -52,6 +62,7 @@ def run(plan: Plan, place: int, part: bytes, secrets: Mapping[int, bytes], excha
         outputs = _Evaluation(circuit, peers, inputs).outputs(order)
         blocks = field.padded(outputs.residues, order.key_elements).reshape(lanes, -1, order.key_elements)
         (tags,) = peers.multiply([Factors("matmul", blocks, key[:, :, None])])
+        keep(field.to_bytes(outputs.residues, tags.residues))
     result = field.to_bytes(*(share.residues for share in check(peers, [outputs, tags])))
     return Finished(result, peers.opened_digest, peers.rounds, peers.sent_bytes)
 

@@ -24,6 +24,7 @@ from quorate.model.demands import Level
 from quorate.model.job import Job, JobCore, PrivacyWord
 from quorate.model.offer import Offer
 from quorate.model.outcome import Outcome
+from quorate.model.output import Output
 from quorate.model.units import KIB, Bytes32, Digest, JobId, NodeId
 from quorate.model.views import SessionQuote
 
@@ -150,6 +151,10 @@ class OwnerSide(Protocol):
 
     def dealing(self, keys: JobKeys, blobs: Sequence[bytes] = ()) -> Dealing:
         """The secrets of a session, and what its sealed parts `blobs` hold. Raises a PeerError for a wrong blob."""
+        raise InvalidField("its members did not compute on shares", field="job")
+
+    def share_in(self, keys: JobKeys, number: int, output: Output) -> bytes:
+        """The share of the result. Raises a PeerError unless the member at this place has made `output`."""
         raise InvalidField("its members did not compute on shares", field="job")
 
 

@@ -33,6 +33,7 @@ from quorate.ports import Row
 
 OTHERS = (
     *("node/addresses.json", "node/tls.pem", "node/tls.key", "client/identity.key", "client/data/größe.key"),
+    *(f"client/plans/{'a' * 64}", f"client/places/{'a' * 64}", "client/shunned/operator-1"),
     *(f"client/jobs/{'a' * 64}.key", f"node/blobs/ab/{'c' * 62}", f"node/data/{'d' * 64}/0"),
 )
 restore_backup = partial(backup.restore_backup, old_node_is_gone=True)

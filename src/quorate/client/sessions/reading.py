@@ -1,8 +1,8 @@
 """Reads what the three members of a session have left: the shares of the result, and the sealed logs.
 
-The key of the result shows which shares are right, so a result needs no signature. An accusation does: anybody can
-seal something to the job's result key, also the requester's node. So only bytes that a member has claimed under its
-signature count against it.
+Anybody can seal something to the job's result key, also the requester's node. So a share proves its place, and the tags
+show which shares are right. An accusation needs more: only bytes that a member has claimed under its signature count
+against it.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
@@ -29,6 +29,9 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import Digest, JobId, MicroCredits
 from quorate.privacy.tier import JobKeys, OutputPart
 from quorate.privacy.tiers import tier_of_keys
+
+if TYPE_CHECKING:
+    from quorate.mpc.dealing import JoinedOutputs
 
 LOG_PAUSES_S = (0.1, 0.2, 0.5, 1.0, 2.0, 4.0, 8.0)
 """The node fetches the logs of a failed session after it has reported the failure."""
@@ -90,23 +93,24 @@ class OwnSessions:
 
     async def result(self, outcome: Outcome, keys: JobKeys, fetch: FetchBlob) -> Result:
         """Joins the shares, and remembers who gave a wrong one. Raises SessionFailed if no two fit."""
-        from quorate.mpc.dealing import join
-
         job, status = keys.job_id, outcome.accepted.status
         if status != RunStatus.SUCCESS:
             return Result(outcome, Output(status=status, exit_code=0, stdout=b"", files=()))
         places, kept = self._keyring.places(job), self._keyring.plan(job)
         copies = {copy.member: copy.result_digest for copy in outcome.delivered}
         named = {place: copies[member] for place, member in enumerate(places.members, 1) if member in copies}
-        shares = await self._opened(keys, "result", named, fetch)
-        seed = tier_of_keys(keys).owner.dealing(keys).seed
-        try:
-            joined = await asyncio.to_thread(join, decode(kept.plan, Plan), seed, shares)
-        except PeerError:
-            what = f"no two of the {len(shares)} delivered shares of the result fit together"
-            raise SessionFailed(what, field="job", fix=f"quorate shares blame {job.hex()[:12]}") from None
-        claims = await self._claims(job) if joined.wrong else {}
-        signed = (place for place in joined.wrong if place in claims and claims[place].result_digest == named[place])
+        joined = await _joined(keys, kept.plan, await self._opened(keys, "result", named, fetch))
+        claims = await self._claims(job) if joined is None or joined.wrong else {}
+        passed = {at: one.result_digest for at, one in claims.items() if one.vote.status == RunStatus.SUCCESS}
+        if joined is None and len(passed) >= tier_of_keys(keys).results:
+            # One of those is honest and has passed the last check. Without that, the tags could fit a false product.
+            named = {at: one.result_digest for at, one in claims.items()}
+            shares = await self._opened(keys, "result", named, self._courier.get, unchecked=True)
+            joined = await _joined(keys, kept.plan, shares)
+        if joined is None:
+            what = f"no two of the {len(copies)} delivered shares of the result fit together"
+            raise SessionFailed(what, field="job", fix=f"quorate shares blame {job.hex()[:12]}")
+        signed = (place for place in joined.wrong if passed.get(place) == named[place])
         result = SharesResult(outcome, joined.outputs, kept.finish)
         result.operators, result.wrong = places.operators, tuple(places.operators[place - 1] for place in signed)
         for operator in result.wrong:
@@ -163,12 +167,14 @@ class OwnSessions:
         return {place: bodies[member] for place, member in enumerate(places.members, 1) if member in bodies}
 
     async def _opened(
-        self, keys: JobKeys, part: OutputPart, named: Mapping[int, Digest], fetch: FetchBlob
+        self, keys: JobKeys, part: OutputPart, named: Mapping[int, Digest], fetch: FetchBlob, *, unchecked: bool = False
     ) -> dict[int, bytes]:
+        """The share of a party that has failed is empty, unless `unchecked` ones are asked for."""
         places, found = self._keyring.places(keys.job_id), {}
         # Not the node's outcome: under another agreement, the copies of honest members would not open.
         own = Outcome(keys.job_id, places.agreement, "completed", None, (), MicroCredits(0), b"")
-        open_copy = tier_of_keys(keys).owner.opener(own, keys)
+        owner = tier_of_keys(keys).owner
+        open_copy = owner.opener(own, keys)
         for place, digest in named.items():
             try:
                 blob = b"" if digest == EMPTY_BLOB else await fetch(digest)
@@ -176,9 +182,20 @@ class OwnSessions:
                 continue
             if blob_digest(blob) != digest:
                 continue
-            try:
+            found[place] = b""
+            with contextlib.suppress(PeerError):
                 plain, _ = open_copy(part, places.members[place - 1], blob)
-                found[place] = decode(plain, Output).stdout if part == "result" else decode(plain, Log).stderr
-            except PeerError:
-                found[place] = b""
+                if part == "log":
+                    found[place] = decode(plain, Log).stderr
+                elif (output := decode(plain, Output)).status == RunStatus.SUCCESS or unchecked:
+                    found[place] = owner.share_in(keys, place, output)
         return found
+
+
+async def _joined(keys: JobKeys, plan: bytes, shares: Mapping[int, bytes]) -> JoinedOutputs | None:
+    from quorate.mpc.dealing import join
+
+    try:
+        return await asyncio.to_thread(join, decode(plan, Plan), tier_of_keys(keys).owner.dealing(keys).seed, shares)
+    except PeerError:
+        return None

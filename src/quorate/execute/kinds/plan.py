@@ -58,6 +58,7 @@ class PlanKind(ProgramKind):
         for field, needed, allowed in (
             ("fuel", cost.fuel, core.limits.fuel),
             ("memory_bytes", cost.memory_bytes, core.limits.memory_bytes),
+            ("output_bytes", cost.result_bytes, core.limits.output_bytes),
         ):
             if needed > allowed:
                 raise BadPlan(f"the plan needs {needed}", field=field, limit=str(allowed), fix="leave the limit out")

@@ -27,14 +27,16 @@ from quorate.model.plan import Plan
 def attempt(order: RunParty, talk: Callable[[PartyRound], PartyRound]) -> PartyEnded:
     from quorate.mpc import party
 
+    kept: list[bytes] = []
+
     def exchange(messages: Mapping[int, bytes]) -> Mapping[int, bytes]:
-        answer = talk(PartyRound(dict(messages)))
+        answer = talk(PartyRound(dict(messages), kept.pop() if kept else b""))
         if not answer.messages:
             raise PeerError("the attempt is over")
         return answer.messages
 
     try:
-        finished = party.run(decode(order.plan, Plan), order.place, order.part, order.secrets, exchange)
+        finished = party.run(decode(order.plan, Plan), order.place, order.part, order.secrets, exchange, kept.append)
     except PeerError:
         return PartyEnded()
     return PartyEnded(finished.result, finished.opened)

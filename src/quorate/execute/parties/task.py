@@ -42,9 +42,11 @@ class RunParty(Frame, frozen=True):
 
 
 class PartyRound(Frame, frozen=True):
-    """The messages of one round, to the peers or from them. Without any, the worker drops its attempt."""
+    """The messages of one round, to the peers or from them. Without any, the worker drops its attempt. When its
+    last check begins, the worker adds its `unchecked` share of the result."""
 
     messages: dict[int, bytes]
+    unchecked: bytes = b""
 
 
 class PartyEnded(Frame, frozen=True):

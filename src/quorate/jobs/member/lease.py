@@ -279,6 +279,9 @@ def _deliver_if_accepted(state: LeaseState, now: Millis) -> LeaseStep:
     """Message 10: a member delivers its sealed result once it has computed for itself that the result is accepted."""
     if state.close is None:
         return state, ()
+    if state.terms.is_joint and vote_of(claim(state).opening) is None:
+        # The owner needs this share if the others agree and one of them lies. That one could hide its opening here.
+        return state, (Send(state.node, delivery(state), after_save=False),)
     close = close_of(state.close.body)
     proof = state.terms.proof
     width = method_of(proof).width(close.round, close.audit_seed, close.commits[0])

@@ -28,8 +28,8 @@ PATIENCE_MS = 3_000
 OPEN_GRACE_MS = 1_000
 """How long the node waits for the remaining openings after the outcome is decided, so that their members are paid."""
 JOINT_PATIENCE_MS = 10_000
-"""Where members compute together, the last one gets so long for its commitment, and again for its result. One of the
-others may have given a wrong share, which only the client can see."""
+"""Where members compute together, the last one gets so long for its result. One of the others may have given a
+wrong share, which only the client can see."""
 OPEN_MS = 10_000
 """How long a committed member may take to open."""
 STOP_MS = 10_000
@@ -86,7 +86,9 @@ def patience_ends(state: JobState) -> Millis:
     enough_ms = state.current.enough_ms
     if not enough_ms:
         return Millis(1 << 62)
-    patience_ms = max(JOINT_PATIENCE_MS if state.terms.is_joint else PATIENCE_MS, enough_ms - state.stage_ms)
+    if state.terms.is_joint:  # one that has committed may be holding up the last one, whose share the owner then needs
+        return _round_deadline(state)
+    patience_ms = max(PATIENCE_MS, enough_ms - state.stage_ms)
     return Millis(min(enough_ms + patience_ms, _round_deadline(state)))
 
 

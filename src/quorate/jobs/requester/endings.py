@@ -211,7 +211,8 @@ def deliver(state: JobState, now: Millis) -> JobStep:
         return _complete(state, arrived[:1], now)
     is_coming = any(not a.stored for a in state.arrivals)
     until = phase_deadline(state) if is_coming else min(phase_deadline(state), state.stage_ms + JOINT_PATIENCE_MS)
-    if len(arrived) < len(ended.agreed) + len(ended.silent) and now < until:
+    awaited = {*ended.agreed, *ended.silent, *ended.failed} - {a.member for a in state.arrivals if a.stored}
+    if awaited and now < until:
         return state, ()
     return _complete(state, arrived, now)
 
@@ -316,7 +317,8 @@ def settled(state: JobState, event: Settled, now: Millis) -> JobState:
 def _unclaimed(state: JobState, ruled: Settlement, now: Millis) -> JobState:
     over: Ending = state.ending if state.ending != "completed" else "failed"
     detail = state.detail or f"settled by a member ({ruled.cause})"
-    state = replace(state, stage="done", ending=over, error=state.error or "JobFailed", detail=detail)
+    error = state.error or ("SessionFailed" if state.terms.is_joint else "JobFailed")
+    state = replace(state, stage="done", ending=over, error=error, detail=detail)
     return _end(state, now)
 
 

@@ -44,7 +44,7 @@ KEPT = re.compile(
     r"network\.cbor|authority\.pem|artefact\.key|node/store\.db"
     r"|(node|validator)/((config|addresses)\.json|tls\.pem|(identity|seal|tls|bucket|consensus|draw)\.key)"
     r"|node/blobs/[0-9a-f]{2}/[0-9a-f]{62,64}|node/data/[0-9a-f]{64}/[0-9]{1,12}"
-    rf"|client/identity\.key|client/(jobs|names|data|submitted)/{_NAME}"
+    rf"|client/identity\.key|client/(jobs|names|data|submitted|plans|places|shunned)/{_NAME}"
 )
 """The files of a backup. Logs, locks, compiled programs and unfinished downloads are left out."""
 _PAPERS, _SEAT = ("config.json", "identity.key", "tls.pem", "tls.key"), ("consensus.key", "draw.key")

@@ -30,7 +30,8 @@ class _Inbox:
 
 
 class Conversation:
-    """`seed` is fresh randomness. `awaited` has the peers whose pieces the present round still needs."""
+    """`seed` is fresh randomness. `awaited` has the peers whose pieces the present round still needs. `unchecked` is
+    the newest share of the result. The owner needs it if a liar lets only the other peer finish."""
 
     def __init__(self, task: PartyTask, transport: Transport, seed: bytes) -> None:
         trio = self.trio = task.trio
@@ -46,6 +47,7 @@ class Conversation:
             ticks_left=task.transfer_ms * 3 // 4 // session.TICK_MS,
         )
         self.awaited: list[int] = []
+        self.unchecked = b""
         self.nonces: tuple[bytes, ...] = ()
         self._attempt = self._rounds = self._sent_bytes = 0
         self._lines: dict[int, SealedLine] = {}

@@ -126,7 +126,7 @@ class Provider(Role):
         await self.engine.start()
         measured = await self._measure(self.engine)
         if self._parties is not None:
-            self.engine = WithSessions(self.engine, self._parties, self.node.ports, measured.slots)
+            self.engine = WithSessions(self.engine, self._parties, self.node.ports, measured)
         self.promise = Promise(self.node, measured, self._installed(measured))
         arrays = Arrays(self.engine, self.promise.offer.slots)
         self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)

@@ -11,10 +11,12 @@ from quorate.errors import InvalidField, WorldError
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
 from quorate.execute.parties.task import AskParty, PartyEnded, PartyRound, PartyTask, PartyWorkers, RunParty
 from quorate.model.codec import encode
+from quorate.model.offer import Offer
 from quorate.model.trap import RunStatus
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.mpc.session import TICK_MS, SlotHeld, Worked
 from quorate.node.roles.provider.conversation import Conversation
+from quorate.node.roles.provider.offered_memory import OfferedMemory
 from quorate.node.shell import Ports
 
 log = logging.getLogger("quorate.node")
@@ -24,11 +26,12 @@ ENDED_MAX = 64
 
 
 class WithSessions:
-    """An `Engine`. Up to `slots` parties compute at once."""
+    """An `Engine`. As many parties compute at once as the offer has slots."""
 
-    def __init__(self, others: Engine, workers: PartyWorkers, ports: Ports, slots: int) -> None:
+    def __init__(self, others: Engine, workers: PartyWorkers, ports: Ports, offer: Offer) -> None:
         self._others, self._workers, self._ports = others, workers, ports
-        self._slots = asyncio.Semaphore(slots)
+        self._slots = asyncio.Semaphore(offer.slots)
+        self._memory = OfferedMemory(offer.slots, offer.memory_bytes_max)
         self._runs: dict[bytes, asyncio.Task[PartyEnded]] = {}
         self._talks: dict[bytes, Conversation] = {}
         self._ended: OrderedDict[bytes, Conversation] = OrderedDict()
@@ -39,7 +42,9 @@ class WithSessions:
         await self._others.start()
 
     async def run(self, task: Task) -> Execution:
-        return await (self._session(task) if isinstance(task, PartyTask) else self._others.run(task))
+        if isinstance(task, PartyTask):
+            return await self._session(task)
+        return await self._memory.run_guest(self._others, task)
 
     def is_running(self, task_id: bytes) -> bool:
         return task_id in self._begun or self._others.is_running(task_id)
@@ -49,7 +54,7 @@ class WithSessions:
 
     async def cancel(self, task_id: bytes) -> bool:
         if task_id not in self._runs:
-            return await self._others.cancel(task_id)
+            return self._memory.cancel(task_id) or await self._others.cancel(task_id)
         if not self._runs[task_id].cancelling():  # a second time would interrupt the wait for its worker
             self._runs[task_id].cancel()
         await asyncio.wait([self._runs[task_id]])
@@ -74,13 +79,14 @@ class WithSessions:
         )
         running = self._runs[task.id] = asyncio.create_task(self._take_part(task, talk))
         try:
-            while not running.done() and (task.id in self._begun or talk.state.stage != "ended"):
+            while not running.done() and (talk.state.slot == "held" or talk.state.stage != "ended"):
                 talk.tick()
                 await asyncio.wait([running], timeout=TICK_MS / 1000)
             if running.cancelled():
                 return Execution(status=RunStatus.CANCELLED)
             return _execution(task, talk, running.result() if running.done() else PartyEnded())
         finally:
+            talk.unchecked = b""
             talk.step(Worked("worker"))  # tells the peers, unless they know of another end
             if not running.done():
                 await self.cancel(task.id)
@@ -96,14 +102,17 @@ class WithSessions:
     async def _take_part(self, task: PartyTask, talk: Conversation) -> PartyEnded:
         if not await talk.until(lambda: talk.state.slot):
             return PartyEnded()
-        async with self._slots:
+        async with self._slots, self._memory.for_party(task):
             talk.step(SlotHeld())
-            if not await talk.until(lambda: talk.state.stage == "working"):
+            is_working = await talk.until(lambda: talk.state.stage == "working")
+            if task.sent_bytes and not is_working:
                 return PartyEnded()
+            if not task.sent_bytes and is_working:
+                talk.begin_attempt()
             self._begun.add(task.id)
             try:
                 async with asyncio.timeout(task.limits.run_ms / 1000), self._workers.worker(task) as ask:
-                    return await _attempts(task, talk, ask)
+                    return await (_attempts if task.sent_bytes else _without_rounds)(task, talk, ask)
             except TimeoutError:
                 talk.step(Worked("stalled", talk.awaited[0]) if talk.awaited else Worked("worker"))
             except WorldError as fault:
@@ -120,6 +129,7 @@ async def _attempts(task: PartyTask, talk: Conversation, ask: AskParty) -> Party
         said = await ask(RunParty(task.module, task.trio.place, task.stdin, talk.begin_attempt()))
         was_dropped = False
         while isinstance(said, PartyRound):
+            talk.unchecked = said.unchecked or talk.unchecked
             answers = await talk.exchange(said.messages)
             said, was_dropped = await ask(PartyRound(answers)), not answers
         ended = said
@@ -129,13 +139,24 @@ async def _attempts(task: PartyTask, talk: Conversation, ask: AskParty) -> Party
     return ended
 
 
+async def _without_rounds(task: PartyTask, talk: Conversation, ask: AskParty) -> PartyEnded:
+    """A peer can finish as soon as this party has said that it is ready. So the party makes its share even if its own
+    session never began. Such a plan uses no masks."""
+    ended = await ask(RunParty(task.module, task.trio.place, task.stdin, dict.fromkeys(task.trio.peers, bytes(32))))
+    if not isinstance(ended, PartyEnded):
+        raise WorldError("it began a round that the plan does not have", field="worker")
+    talk.unchecked = ended.result
+    talk.step(Worked("" if ended.opened else "check"))
+    return ended if talk.nonces else PartyEnded()
+
+
 def _execution(task: PartyTask, talk: Conversation, ended: PartyEnded) -> Execution:
     record = talk.record(bool(ended.opened))
     if record.fault:
         log.info("session of %s failed: %s, place %d", task.id.hex()[:8], record.fault, record.peer)
     return Execution(
         status=RunStatus.SUCCESS if ended.opened else RunStatus.SESSION_FAILED,
-        output=ended.result,
+        output=ended.result or talk.unchecked,
         log=encode(record),
         opened=ended.opened,
         fuel_used=task.fuel if ended.opened else 0,

@@ -15,7 +15,7 @@ from quorate.model.session import SessionRecord
 from quorate.privacy.claims import claim, plain_outcome
 from quorate.privacy.tier import OpenedInput, Place, Sealed
 from quorate.privacy.tiers.sealed import SealedMember, output_info
-from quorate.privacy.tiers.shares.parts import open_part
+from quorate.privacy.tiers.shares.parts import open_part, share_proof
 
 
 class SharesMember(SealedMember):
@@ -23,12 +23,15 @@ class SharesMember(SealedMember):
         return open_part(job, place, wrapped, blob)
 
     def seal(self, job: Job, place: Place, opened: OpenedInput, execution: Execution, draw: RandomBytes) -> Sealed:
-        """Each member has another share and another record. So they vote on what they have in common: the attempt,
-        and all that was opened in it. The bytes that a member has sent follow from the plan, and need no rounding."""
+        """Each member has another share and another record. So they vote on what they have in common: the plan, and
+        all that was opened. The nonces are left out, because a liar can tell each peer another one. The bytes that a
+        member has sent follow from the plan, and need no rounding."""
+        assert opened.secret is not None
         record = decode(execution.log, SessionRecord)
-        common = b"".join((job.core.program.digest, *record.nonces, execution.opened))
+        common = job.core.program.digest + execution.opened
         context = opened.tag_key, remembered_digest(job), place.agreement
-        output, log = plain_outcome(execution)
+        proof = share_proof(opened.secret.content_key, str(execution.status), execution.output)
+        output, log = plain_outcome(msgspec.structs.replace(execution, output=proof + execution.output))
         blobs = (
             seal_to(job.core.result_key, output, output_info(job, place.agreement, place.member, "result"), draw),
             seal_to(job.core.result_key, log, output_info(job, place.agreement, place.member, "log"), draw),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from hmac import compare_digest
 from itertools import combinations
 
 import msgspec
@@ -10,10 +11,12 @@ import msgspec
 from quorate.crypto.digests import KEY_BYTES
 from quorate.crypto.sealing import SALT_BYTES, InputSecret
 from quorate.crypto.signing import RandomBytes
+from quorate.errors import BadSeal
 from quorate.model.codec import decode
+from quorate.model.output import Output
 from quorate.model.plan import Plan
 from quorate.model.session import PLACES
-from quorate.model.units import Digest
+from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.privacy.tier import Dealing, JobKeys, PlanInputs
 from quorate.privacy.tiers.sealed import HiddenInput, SealedOwner
 from quorate.privacy.tiers.shares import parts
@@ -36,6 +39,13 @@ class SharesOwner(SealedOwner):
         seeds = {pair: parts.pair_seed(key, *pair) for pair in combinations(PLACES, 2)}
         opened = (parts.opened_with(keys.job, at, self.secret_for(keys, at), blob) for at, blob in enumerate(blobs, 1))
         return Dealing(parts.deal_seed(key), seeds, tuple(part.plaintext for part in opened))
+
+    def share_in(self, keys: JobKeys, number: int, output: Output) -> bytes:
+        proof, share = output.stdout[:DIGEST_BYTES], output.stdout[DIGEST_BYTES:]
+        part_key = self.secret_for(keys, number)[:KEY_BYTES]
+        if not compare_digest(proof, parts.share_proof(part_key, output.status, share)):
+            raise BadSeal(f"place {number} has not made it", field="result")
+        return share
 
 
 def _dealt(given: PlanInputs, seed: bytes) -> Sequence[bytes]:

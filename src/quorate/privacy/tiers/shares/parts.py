@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from io import BytesIO
 
 from quorate.crypto.commitments import salted
-from quorate.crypto.digests import KEY_BYTES, digest, hkdf, remembered_digest
+from quorate.crypto.digests import KEY_BYTES, digest, hkdf, keyed, remembered_digest
 from quorate.crypto.sealing import InputSecret, check_out_key, open_input, out_key, seal_input
 from quorate.crypto.wrapping import unwrap
 from quorate.errors import BadCommitment, BadSeal
@@ -38,6 +38,12 @@ def _key_and_salt(content_key: bytes, number: int) -> bytes:
 def member_secret(content_key: bytes, number: int) -> bytes:
     seeds = (pair_seed(content_key, number, peer) for peer in PLACES if peer != number)
     return b"".join((_key_and_salt(content_key, number), out_key(content_key), *seeds))
+
+
+def share_proof(part_key: bytes, status: str, share: bytes) -> bytes:
+    """Shows which place has made a share of the result. Anybody can seal to the result key, and two shares of zeros
+    fit every key of the tags."""
+    return keyed(hkdf(part_key, "shares result"), "result share", status.encode(), share)
 
 
 def seal_part(content_key: bytes, number: int, plain: bytes, core: Digest) -> tuple[InputPart, bytes]:
