@@ -9,6 +9,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from tests.support.long_mode import full_run_only
 
 pytest.importorskip("numpy", reason="shares need the extra [shares]")
 
@@ -184,9 +185,11 @@ def test_a_rogue_gets_no_wrong_answer_accepted_and_no_other_blamed(network: Netw
         assert found.finding in ("liar", "pair", "accused"), found
     assert network.book().slashes() == []
     assert all(map(network.alive, network.providers))
+    misbehave(network, "honest")
 
 
 @pytest.mark.parametrize("moment", MOMENTS if LONG > 1 else (MOMENTS[6], "delivery"))
+@full_run_only
 def test_a_provider_is_killed(moment: str | int, network: Network, client: Quorate) -> None:
     back_at_work(network, client)
     misbehave(network, moment)

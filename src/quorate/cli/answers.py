@@ -8,11 +8,10 @@ from typing import TYPE_CHECKING, Any
 from quorate.cli import render
 from quorate.cli.everywhere import OutputOptions
 from quorate.client.wording.values import plain_value, value_lines
+from quorate.model.session import TWO_CAN_READ
 
 if TYPE_CHECKING:
     from quorate.client.results import Result
-
-TWO_CAN_READ = "Any two of them together could read your data."
 
 
 def operators_line(operators: Sequence[str], verb: str = "compute") -> str:
