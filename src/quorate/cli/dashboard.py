@@ -1,0 +1,84 @@
+"""`quorate dashboard`: serves the pages on this machine until it is interrupted."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+
+PORT, PORT_MAX = 7171, 65_535
+
+app = App(
+    name="dashboard",
+    help_epilogue=epilogue(
+        "quorate dashboard\nquorate dashboard --port 0", errors.InvalidField, errors.MissingKey, errors.PortTaken, *WORLD
+    ),
+)
+
+
+@app.default
+def dashboard(*, port: int = PORT, output: OutputOptions = PLAIN) -> int:
+    """See your jobs and the network in a browser. This process opens results, so no key passes a node.
+
+    The address opens once, within 60 s. Enter prints a new one, for another browser.
+
+    Parameters
+    ----------
+    port
+        The port on 127.0.0.1; 0 takes a free one. From another machine, use ssh -L 7171:127.0.0.1:7171.
+    """
+    if not 0 <= port <= PORT_MAX:
+        raise errors.InvalidField(str(port), field="--port", limit=f"0 to {PORT_MAX}", fix="0 takes a free one")
+    return foreground.with_client(lambda client: _serve(client, port, output))
+
+
+async def _serve(client: Client, port: int, output: OutputOptions) -> int:
+    from quorate.dashboard.app import dashboard_of
+    from quorate.dashboard.entry import CODE_S, Doorkeeper
+    from quorate.doors.listening import listen_tcp
+    from quorate.doors.uvicorn_server import answer_on
+
+    keeper = Doorkeeper()
+
+    def say_address() -> None:
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}/#{keeper.new_code()}"
+        if output.json:
+            render.say_json_line({"url": url, "valid_s": CODE_S})
+        else:
+            render.say(f"{url}      opens once, within {CODE_S} s; Ctrl-C ends it")
+
+    with listen_tcp(f"127.0.0.1:{port}", field="--port") as listener:
+        foreground.on_interruption("the dashboard has ended; your jobs go on")
+        say_address()
+        _on_enter(say_address)
+        await answer_on(listener, dashboard_of(client, keeper))
+    return 0
+
+
+def _on_enter(then: Callable[[], None]) -> None:
+    """Only at a terminal: other input may be the rest of a shell script."""
+    import asyncio
+    import contextlib
+    import signal
+
+    def read() -> None:
+        with contextlib.suppress(OSError):
+            if os.read(0, 1024):
+                then()
+                return
+        asyncio.get_running_loop().remove_reader(0)
+
+    if os.isatty(0):
+        signal.signal(signal.SIGTTIN, signal.SIG_IGN)  # in the background, reading would stop this process
+        asyncio.get_running_loop().add_reader(0, read)

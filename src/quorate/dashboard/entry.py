@@ -1,0 +1,47 @@
+"""Who may see the dashboard: the browser that brought the printed code.
+
+That browser gets two secrets. The cookie shows pages. A browser sends its cookies to every port of a host, so a form
+also needs the form key. The page keeps that one in the storage of its own port.
+"""
+
+from __future__ import annotations
+
+import secrets
+import time
+from collections.abc import Callable
+from hmac import compare_digest
+
+from quorate.errors import NotSignedIn
+
+CODE_S = 60
+AGAIN = "press Enter where quorate dashboard runs, or start it again, and open the address that it prints"
+
+
+class Doorkeeper:
+    """Its secrets are in memory only, so they end with the process."""
+
+    def __init__(self, now_s: Callable[[], float] = time.monotonic) -> None:
+        self._now_s = now_s
+        self._code, self._code_until_s = "", 0.0
+        self._cookie, self._form_key = secrets.token_urlsafe(32), secrets.token_urlsafe(32)
+
+    def new_code(self) -> str:
+        """Ends the code before it."""
+        self._code, self._code_until_s = secrets.token_urlsafe(16), self._now_s() + CODE_S
+        return self._code
+
+    def admit(self, code: str) -> tuple[str, str]:
+        """The cookie and the form key. Raises NotSignedIn."""
+        if not _same(code, self._code) or self._now_s() > self._code_until_s:
+            raise NotSignedIn("it is wrong, used or too old", field="code", limit=f"once, within {CODE_S} s", fix=AGAIN)
+        self._code = ""
+        return self._cookie, self._form_key
+
+    def require(self, cookie: str, form_key: str | None) -> None:
+        """`form_key` is None for a request that changes nothing. Raises NotSignedIn."""
+        if not _same(cookie, self._cookie) or not (form_key is None or _same(form_key, self._form_key)):
+            raise NotSignedIn("this browser has not brought the code", field="code", fix=AGAIN)
+
+
+def _same(given: str, secret: str) -> bool:
+    return bool(secret) and compare_digest(given.encode(errors="replace"), secret.encode())

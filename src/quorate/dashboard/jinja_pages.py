@@ -1,0 +1,43 @@
+"""Turns a page into HTML. Every value is escaped, because programs, providers and other people chose many of them."""
+
+from __future__ import annotations
+
+import re
+from datetime import datetime
+
+import jinja2
+
+from quorate.client.terminal import CONTROLS
+from quorate.client.wording import units
+from quorate.dashboard import charts, job_words
+from quorate.dashboard.page import Page, sentence
+
+MENU = ("network", "jobs", "submit", "providers", "prices", "ledger", "contracts", "verify", "access")
+UNSEEN = re.compile(CONTROLS + r"|[\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
+"""Control characters, those that turn the direction of text, and those that UTF-8 lacks."""
+
+
+def _moment(time_ms: int, form: str = "%d %b %Y, %H:%M:%S") -> str:
+    try:
+        return datetime.fromtimestamp(time_ms / 1000).strftime(form)
+    except (ValueError, OverflowError, OSError):
+        return "beyond the calendar"
+
+
+_templates = jinja2.Environment(
+    loader=jinja2.PackageLoader("quorate.dashboard"),
+    autoescape=True,
+    undefined=jinja2.StrictUndefined,
+    trim_blocks=True,
+    lstrip_blocks=True,
+    auto_reload=False,
+)
+_WORDS = (units.age, units.duration, units.file_size, units.odds, units.plural, units.readable, units.short, sentence)
+_templates.filters.update({word.__name__: word for word in _WORDS}, n="{:,}".format, moment=_moment)
+_templates.globals.update(charts=charts, job_words=job_words, menu=MENU)
+
+
+def html_of(page: Page, section: str = "") -> bytes:
+    """`section` is the entry of the menu that the page belongs to."""
+    text = _templates.get_template(f"{page.template}.html").render(page.facts, page=page, section=section)
+    return UNSEEN.sub(lambda found: ascii(found[0])[1:-1], text).encode()

@@ -1,0 +1,91 @@
+"""What the pages say about a job: its name, its state, and who could read what."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from quorate.client.client import Client
+from quorate.client.wording.ends import limit_reached, more_time
+from quorate.client.wording.units import duration, money, plural, short
+from quorate.dashboard.page import Care, Headline, Tone, sentence
+from quorate.model.job import JobLimits
+from quorate.model.views import JobView
+from quorate.model.watch_views import Timeline
+from quorate.privacy.tiers import tier_called
+
+KEY_LATE_MS = 5_000
+"""The client that sent a job hands out its key at once. After this time, it has probably gone."""
+WENT_WRONG = {"failed": "The job failed", "timed_out": "The job ran out of time", "rejected": "The job was refused"}
+LIMITS = {"out_of_fuel": "Ran out of fuel", "memory_limit": "Ran out of memory", "output_limit": "Wrote too much"}
+
+
+def name(client: Client, job: JobView) -> str:
+    return job.name or client.name_of(job.job) or f"job {short(job.job)}"
+
+
+def waits_for_key(job: JobView) -> bool:
+    return job.needs_wraps and job.elapsed_ms > KEY_LATE_MS
+
+
+def tone(job: JobView) -> Tone:
+    if not job.ended:
+        return "warn" if waits_for_key(job) else "busy"
+    return "bad" if job.state in WENT_WRONG else "good" if job.state == "completed" else "plain"
+
+
+def headline(job: JobView, caps: JobLimits) -> Headline:
+    return Headline(tone(job), *(_ended(job, caps) if job.ended else _open(job)))
+
+
+def care(client: Client, job: JobView) -> Care:
+    said = headline(job, client.genesis.caps.limits)
+    return Care(said.tone, name(client, job), f"{said.sentence}. {said.more}", f"/jobs/{job.job}")
+
+
+def _open(job: JobView) -> tuple[str, str]:
+    since = f"It was sent {duration(job.elapsed_ms)} ago."
+    if waits_for_key(job):
+        return "The job waits for your key", "The program that sent it has not given the key to the providers."
+    if not job.round:
+        return f"Starting: {job.doing}", since
+    return f"Running: {job.replied} of {job.replicas} {'has' if job.replied == 1 else 'have'} answered", since
+
+
+def _ended(job: JobView, caps: JobLimits) -> tuple[str, str]:
+    cost = f"cost {money(job.paid_micro)}" if job.settled else "is not paid yet"
+    if job.state == "completed":
+        vote = job.vote_line if job.agreed > 1 else "One provider ran it, and nobody checked it"
+        return "The result is ready", f"{vote}. It took {duration(job.elapsed_ms)} and {cost}."
+    if job.state == "cancelled":
+        return "The job was cancelled", f"It {cost}."
+    if reached := limit_reached(job, caps, job.outcome):
+        return f"{LIMITS[job.outcome]}: raise the limit", f"The program {reached[0]}. Fix: {reached[1]}."
+    if job.program_failed:
+        return "The program failed", f"It ended with {job.outcome.replace('_', ' ')} and {cost}. Its log may say why."
+    fix = f" Fix: {more_time(job)}." if job.error == "RunTimeout" else ""
+    return WENT_WRONG[job.state], sentence(job.detail or job.error) + fix
+
+
+class Sight(NamedTuple):
+    """What somebody gets of the program, and of input and result: own, read, could, share or sealed."""
+
+    who: str
+    program: str
+    data: str
+
+
+def sights(timeline: Timeline, *, own: bool) -> list[Sight]:
+    """Every provider that was asked counts, also one that lost its place."""
+    tier = tier_called(timeline.job.privacy)
+    asked = len({place.node for place in timeline.places if place.round})
+    providers = f"The {plural(asked, 'provider')} asked to run it" if asked else "Providers that are asked to run it"
+    rows = [Sight("You" if own else "Who sent it", "own", "own")]
+    if tier.is_joint:
+        rows += [Sight("One operator alone", "read", "share"), Sight("Any two operators together", "read", "could")]
+    else:
+        rows.append(Sight(providers, "read", "read"))
+    if tier.wraps_keys and not tier.is_joint and any(not place.round for place in timeline.places):
+        rows.append(Sight("A reserve, if your node helps it", "could", "could"))
+    if tier.wraps_keys:
+        return [*rows, Sight("Your node", "read", "sealed"), Sight("Others on the network", "could", "sealed")]
+    return [*rows, Sight("Your node", "read", "read"), Sight("Others on the network", "could", "could")]

@@ -1,0 +1,106 @@
+"""What the function of a page or of a button gets, and what it answers."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Awaitable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Literal, NamedTuple, TypeVar
+
+from starlette.datastructures import ImmutableMultiDict, UploadFile
+
+from quorate.client.client import Client
+from quorate.errors import InvalidField, NotAllowed, PolicyRefused
+
+Tone = Literal["good", "busy", "warn", "bad", "plain"]
+DIGITS_MAX = 18
+T = TypeVar("T")
+
+
+class Headline(NamedTuple):
+    """How things stand, in one sentence. `more` gives the reason, or says what to do."""
+
+    tone: Tone
+    sentence: str
+    more: str = ""
+
+
+class Care(NamedTuple):
+    """Something that needs the user, with a link to the place where it is mended."""
+
+    tone: Tone
+    subject: str
+    sentence: str
+    link: str
+    action: str = "Details"
+
+
+@dataclass(frozen=True)
+class Page:
+    """The browser asks for the page again after `again_s`. `subject` stands in the title of its tab."""
+
+    template: str
+    headline: Headline
+    facts: Mapping[str, Any] = field(default_factory=dict)
+    care: Sequence[Care] = ()
+    subject: str = ""
+    again_s: int = 3
+
+
+class Download(NamedTuple):
+    name: str
+    content: bytes
+
+
+class Elsewhere(NamedTuple):
+    """The browser goes on at this path."""
+
+    path: str
+
+
+Shown = Page | Download | Elsewhere
+
+
+@dataclass(frozen=True)
+class Asking:
+    """One request. `fields` are those of the query or the form, and of the path. `opened` has what is costly to find
+    out about settled jobs; it outlasts the request."""
+
+    client: Client
+    fields: ImmutableMultiDict[str, str | UploadFile]
+    opened: OrderedDict[str, Any]
+
+    def texts(self, name: str) -> list[str]:
+        return [value for value in self.fields.getlist(name) if isinstance(value, str)]
+
+    def text(self, name: str) -> str:
+        return "".join(self.texts(name)[-1:]).strip()
+
+    def number(self, name: str) -> int | None:
+        """None if the field is empty."""
+        text = self.text(name)
+        if text and not (text.isascii() and text.isdigit() and len(text) <= DIGITS_MAX):
+            raise InvalidField(repr(text[:40]), field=name, limit=f"{DIGITS_MAX} digits", fix="give a whole number")
+        return int(text) if text else None
+
+    def files(self, name: str) -> list[UploadFile]:
+        return [value for value in self.fields.getlist(name) if isinstance(value, UploadFile) and value.filename]
+
+
+def done(sentence: str, more: str = "", secret: str = "") -> Page:
+    """The answer of a button. A `secret` is shown this once."""
+    return Page("outcome", Headline("good", sentence, more), {"secret": secret})
+
+
+async def if_allowed(asking: Awaitable[T]) -> T | None:
+    """None if the role of the user or of the node lacks this verb. The page then leaves that part out."""
+    try:
+        return await asking
+    except (NotAllowed, PolicyRefused):
+        return None
+
+
+def sentence(text: str) -> str:
+    """Words of the node as a sentence. A name such as provider-1 keeps its small letter."""
+    begun = text[:1].upper() + text[1:] if text.partition(" ")[0].rstrip(":,").isalpha() else text
+    return begun.removesuffix(".") + "." if text else ""

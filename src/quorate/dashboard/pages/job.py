@@ -1,0 +1,80 @@
+"""The page of one job, and the files that can be saved from it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+from quorate.client.wording.units import short
+from quorate.dashboard import job_words, opening
+from quorate.dashboard.page import Asking, Download, Headline, Page, done
+from quorate.errors import InvalidField
+from quorate.model.views import JobView
+from quorate.privacy.tiers import tier_called
+from quorate.receipt.verify import STEPS, to_json
+
+
+async def show(asking: Asking) -> Page:
+    client = asking.client
+    timeline = await client.timeline(asking.text("job"))
+    job, live = timeline.job, None
+    found = await opening.opened(asking, job)
+    if job.round and not job.ended:
+        with contextlib.suppress(*opening.FAULTS):  # the job of a colleague is sealed for this user too
+            live = await client.live(job.job)
+            found.log = opening.end_of(b"".join(part.data for part in live.log))
+    name = job_words.name(client, job)
+    facts = {
+        "name": name,
+        "job": job,
+        "timeline": timeline,
+        "tier": tier_called(job.privacy),
+        "found": found,
+        "live": live,
+        "sights": job_words.sights(timeline, own=job.requester == client.parties.requester.hex()),
+        "simulated": sorted({part for place in timeline.places if place.round for part in place.simulated}),
+        "checks": len(STEPS),
+    }
+    headline = _doubt(job, found) or job_words.headline(job, client.genesis.caps.limits)
+    return Page("job", headline, facts, subject=name, again_s=5 if job.settled else 1)
+
+
+def _doubt(job: JobView, found: opening.OpenedJob) -> Headline | None:
+    """What this device has found out counts more than the word of the node."""
+    if found.report and found.report.outcome == "invalid":
+        return Headline("bad", "The receipt of this job does not hold", found.report.line)
+    if job.state != "completed":
+        return None
+    if found.result_fault:
+        return Headline("warn", "The job is done, but its result does not open here", found.result_fault)
+    if found.receipt_fault:
+        return Headline("warn", "There is a result, but no receipt confirms it", found.receipt_fault)
+    if found.runs_failed:
+        return Headline("warn", f"{found.runs_failed:,} of {job.elements:,} runs failed", "The log may say why.")
+    return None
+
+
+async def save_result(asking: Asking) -> Download:
+    job = await asking.client.status(asking.text("job"))
+    result = await asking.client.result(job.job)
+    if not (path := "".join(asking.texts("file"))):
+        return Download(f"result-{short(job.job)}", await asyncio.to_thread(opening.output_of, job, result))
+    content = opening.files_of(result).get(path)
+    if content is None:
+        raise InvalidField("the result has none of this name", field="file", fix="choose one on the page of the job")
+    return Download(path.rpartition("/")[2], content)
+
+
+async def save_log(asking: Asking) -> Download:
+    job = asking.text("job")
+    return Download(f"log-{short(job)}.txt", await asking.client.logs(job))
+
+
+async def save_receipt(asking: Asking) -> Download:
+    job = asking.text("job")
+    return Download(f"receipt-{short(job)}.json", to_json(await asking.client.receipt(job)))
+
+
+async def give_key(asking: Asking) -> Page:
+    await asking.client.give_key(asking.text("job"))
+    return done("The job waits for no key any more")

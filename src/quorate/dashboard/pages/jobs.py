@@ -1,0 +1,77 @@
+"""The list of jobs. Its filter stands in the address."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from urllib.parse import urlencode
+
+from quorate.client.client import Client
+from quorate.client.wording.units import plural
+from quorate.dashboard import job_words
+from quorate.dashboard.page import Asking, Care, Headline, Page, done
+from quorate.errors import InvalidField
+from quorate.model.units import DAY_MS, HOUR_MS
+from quorate.model.watch_views import Counts
+
+ROWS = 25
+CARE_MAX = 3
+WENT_WRONG = ",".join(job_words.WENT_WRONG)
+STATES = {"": "any", "open": "running", "completed": "completed", WENT_WRONG: "went wrong", "cancelled": "cancelled"}
+AGES_MS = {"hour": HOUR_MS, "day": DAY_MS, "week": 7 * DAY_MS}
+
+
+async def show(asking: Asking) -> Page:
+    client, wanted = asking.client, {name: asking.text(name) for name in ("state", "age", "text")}
+    since_ms, cursor = _since_ms(wanted["age"]), asking.text("cursor")
+    found = await client.page(limit=ROWS, state=wanted["state"], text=wanted["text"], since_ms=since_ms, cursor=cursor)
+    counts = await client.counts(per="minute", last=60)
+    facts = {
+        "rows": [(job_words.name(client, job), job) for job in found.jobs],
+        "wanted": wanted,
+        "any_open": counts.open > 0,
+        "states": STATES | {wanted["state"]: STATES.get(wanted["state"], wanted["state"])},
+        "ages": {"": "any time"} | {name: f"in the last {name}" for name in AGES_MS},
+        "older": found.next and f"/jobs?{urlencode(wanted | {'cursor': found.next})}",
+        "newest": cursor and f"/jobs?{urlencode(wanted)}",
+    }
+    cares = await care(client, counts)
+    return Page("jobs", _headline(counts, sum(one.tone == "warn" for one in cares)), facts, cares, again_s=2)
+
+
+def _since_ms(age: str) -> int:
+    if age and age not in AGES_MS:
+        raise InvalidField(repr(age[:40]), field="age", limit=", ".join(AGES_MS), fix="choose one of them")
+    return time.time_ns() // 1_000_000 - AGES_MS[age] if age else 0
+
+
+def _went_wrong(counts: Counts) -> int:
+    return counts.total.failed + counts.total.timed_out + counts.total.rejected
+
+
+def _headline(counts: Counts, without_key: int) -> Headline:
+    total, wrong = counts.total, _went_wrong(counts)
+    running = f"{counts.open:,} running" if counts.open else "No job is running"
+    more = f"In the last hour: {total.completed:,} completed, {wrong:,} went wrong, {total.cancelled:,} cancelled."
+    if needy := wrong + without_key:
+        return Headline("warn", f"{running}, {needy:,} {'needs' if needy == 1 else 'need'} you", more)
+    return Headline("busy" if counts.open else "good", running, more)
+
+
+async def care(client: Client, counts: Counts) -> list[Care]:
+    """Jobs that wait for their key, and the newest of those that went wrong in the time of `counts`."""
+    waiting = (await client.page(limit=ROWS, state="open")).jobs if counts.need_wraps else ()
+    count = min(CARE_MAX, _went_wrong(counts))
+    wrong = (await client.page(limit=count, state=WENT_WRONG)).jobs if count else ()
+    return [job_words.care(client, job) for job in (*filter(job_words.waits_for_key, waiting), *wrong)]
+
+
+async def cancel(asking: Asking) -> Page:
+    """One unknown id cancels nothing."""
+    chosen = [await asking.client.status(job) for job in dict.fromkeys(asking.texts("job"))]
+    if not chosen:
+        raise InvalidField("none is chosen", field="job", fix="tick the jobs to cancel")
+    views = await asyncio.gather(*(asking.client.cancel(view.job) for view in chosen))
+    cancelled = sum(view.state == "cancelled" for view in views)
+    others = ", ".join(sorted({view.doing for view in views if view.state != "cancelled"}))
+    return done(f"{plural(cancelled, 'job')} cancelled", others and f"The others: {others}.")

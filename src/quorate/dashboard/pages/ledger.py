@@ -1,0 +1,32 @@
+"""The user's money, and who orders the ledger that holds it."""
+
+from __future__ import annotations
+
+from quorate.client.wording.units import money, short
+from quorate.dashboard import job_words
+from quorate.dashboard.page import Asking, Care, Headline, Page, sentence
+from quorate.errors import WorldError
+
+PAYMENTS = 10
+
+
+async def show(asking: Asking) -> Page:
+    client, account = asking.client, None
+    ledger, network = await client.ledger_state(), await client.network()
+    counts = await client.counts(per="hour", last=24)
+    headline = Headline("bad", "The ledger stands still", sentence(ledger.halted))
+    try:
+        account = None if ledger.halted else await client.account()
+    except WorldError as fault:
+        headline = Headline("bad", "The ledger does not answer", str(fault))
+    if account:
+        more = f"The ledger is at block {network.ledger_height:,}. {sentence(ledger.tolerance)}"
+        headline = Headline("good" if account.balance_micro else "warn", f"You have {money(account.balance_micro)}", more)
+    paid = [(job_words.name(client, job), job) for job in await client.list(PAYMENTS) if job.settled]
+    care = [
+        Care("warn", one.name or short(one.id), "Your node has no connection to this validator.", "#validators")
+        for one in ledger.validators
+        if one.power and not one.reached
+    ]
+    facts = {"ledger": ledger, "network": network, "account": account, "counts": counts, "paid": paid}
+    return Page("ledger", headline, facts, care)

@@ -1,0 +1,94 @@
+"""The first page: whether all is well, and the buttons of the user's node."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from quorate.client.wording.units import duration, file_size, plural, short
+from quorate.dashboard import job_words
+from quorate.dashboard.page import Asking, Care, Headline, Page, done, if_allowed, sentence
+from quorate.dashboard.pages import jobs, market
+from quorate.model.views import LedgerView, NetworkView, NodeView
+from quorate.model.watch_views import PeriodCount, ProviderList
+
+MINUTES = 60
+RUNNING_MAX = 5
+
+
+async def show(asking: Asking) -> Page:
+    client = asking.client
+    node, ledger = await client.node_state(), await client.ledger_state()
+    may_operate = "node:operate" in (await client.access.caller()).scopes
+    backups = await if_allowed(client.backups()) if may_operate else None
+    own = {"node": node, "may_operate": may_operate, "backups": backups or ()}
+    if "requester" not in node.roles:
+        more = "It takes no jobs from users, so it knows neither jobs nor prices."
+        return Page("node", _trouble(node, ledger) or Headline("good", "Your node is at work", more), own)
+    network, listed = await client.network(), await client.providers()
+    counts = await client.counts(per="minute", last=MINUTES)
+    running = (await client.page(limit=RUNNING_MAX, state="open")).jobs if counts.open else ()
+    care = [*_clocks(network), *market.care(listed), *await jobs.care(client, counts)]
+    facts = {
+        "network": network,
+        "ledger": ledger,
+        "providers": listed.providers,
+        "offers": market.offers(listed),
+        "median": market.median_price(listed),
+        "counts": counts,
+        "times": [period.median_ms or None for period in counts.periods],
+        "equal": [_equal_per_mille(period) for period in counts.periods],
+        "all_equal": _equal_per_mille(counts.total),
+        "running": [(job_words.name(client, job), await client.timeline(job.job)) for job in running],
+    }
+    return Page("network", _trouble(node, ledger) or _health(listed, counts.open, network), own | facts, care)
+
+
+def _equal_per_mille(count: PeriodCount) -> int | None:
+    return 1000 * count.unanimous // count.voted if count.voted else None
+
+
+def _trouble(node: NodeView, ledger: LedgerView) -> Headline | None:
+    if node.removed:
+        return Headline("bad", "Your node is no member any more", "Ask the founder for a new invitation.")
+    if ledger.halted:
+        return Headline("bad", "The ledger stands still", sentence(ledger.halted))
+    if node.service != "serving":
+        state = "has left" if node.service == "left" else f"is {node.service}"
+        return Headline("warn", f"Your node {state}", f"It takes no new jobs; {plural(node.jobs_open, 'job')} under way.")
+    return Headline("warn", "Your node is not ready", f"It waits for {node.waits_for}.") if node.waits_for else None
+
+
+def _health(listed: ProviderList, jobs_open: int, network: NetworkView) -> Headline:
+    said = market.readiness(listed)
+    more = f"{plural(jobs_open, 'job')} running. The ledger is at block {network.ledger_height:,}."
+    if said.tone == "good":
+        return Headline("good", "The network is healthy", f"{said.sentence}. {more}")
+    return said._replace(more=f"{said.more} {more}")
+
+
+def _clocks(network: NetworkView) -> Iterator[Care]:
+    for peer, off_ms in network.clocks_off_ms.items():
+        said = f"Its clock and that of your node are {duration(abs(off_ms))} apart. Set the clocks."
+        yield Care("warn", short(peer), said, "/providers")
+
+
+async def drain(asking: Asking) -> Page:
+    view = await asking.client.drain()
+    return done("The node takes no new jobs", f"{plural(view.jobs_open, 'job')} still under way.")
+
+
+async def resume(asking: Asking) -> Page:
+    return done(f"The node is {(await asking.client.resume()).service}")
+
+
+async def back_up(asking: Asking) -> Page:
+    made = await asking.client.back_up()
+    lacks = f" It lacks {' and '.join(made.kept_apart)}: keep a copy apart." if made.kept_apart else ""
+    more = f"{made.path} on the node's machine has its keys and is not encrypted: keep it secret.{lacks}"
+    return done(f"The backup is written, {file_size(made.size_bytes)}", more)
+
+
+async def check_backup(asking: Asking) -> Page:
+    found = await asking.client.check_backup(asking.text("name"))
+    how = f"To restore it, stop the node. Then, under an empty QUORATE_HOME: quorate node restore {found.path}"
+    return done("The backup is whole", how)

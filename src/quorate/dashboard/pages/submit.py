@@ -1,0 +1,138 @@
+"""The form that sends a job. It shows the quote first, and sends nothing that costs more than that quote."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import shlex
+import shutil
+import tempfile
+from dataclasses import replace
+from pathlib import Path
+from typing import cast
+
+from starlette.datastructures import UploadFile
+
+from quorate.client.draft import Draft
+from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.defaults import QUORUM, AskedLimits, Fitted
+from quorate.client.drafting.run import BY_SUFFIX, RunRequest, builder_of
+from quorate.client.wording.units import money
+from quorate.dashboard.page import Asking, Elsewhere, Headline, Page
+from quorate.doors.problems import error_named
+from quorate.errors import InvalidField, PolicyRefused, QuorateError, UnaffordableJob, UserError, world_error
+from quorate.model.demands import ProofMethod
+from quorate.model.units import MIB, MicroCredits
+from quorate.model.views import Quote
+from quorate.model.workspace import path_fault
+from quorate.privacy.tiers import TIERS, tier_called
+from quorate.verify.methods import METHODS, chosen
+
+NOTHING_YET = Headline("plain", "Choose a program to see its price", "Nothing is paid until you send the job.")
+LIMITS = {"fuel": ("fuel", 1), "memory_bytes": ("memory-mib", MIB), "run_ms": ("run-seconds", 1000), "output_bytes": ("output-kib", 1024)}
+"""The field of the form and its unit for each limit."""
+
+
+async def show(asking: Asking) -> Page:
+    return _page(NOTHING_YET)
+
+
+def _page(headline: Headline, **quoted: object) -> Page:
+    facts = {"tiers": TIERS, "methods": METHODS, "suffixes": sorted(BY_SUFFIX), "quote": None, **quoted}
+    return Page("submit", headline, facts, again_s=0)
+
+
+async def quote(asking: Asking) -> Page:
+    if not asking.files("program"):
+        return _page(NOTHING_YET)
+    notes: list[str] = []
+    try:
+        draft, found = await _fitted(asking, notes)
+    except UserError as fault:
+        return _page(Headline("bad", "This job cannot be sent", str(fault)))
+    readers = draft.tier.words.note.format(providers="the providers that run it")
+    headline = Headline("good", f"This costs at most {money(_most(found))}", f"Input and result: {readers}.")
+    return _page(headline, quote=found, most=_most(found), notes=notes, key=secrets.token_hex(16))
+
+
+async def send(asking: Asking) -> Elsewhere:
+    """Each quote has a key of its own, so a second click starts no second job."""
+    agreed, key = asking.number("agreed"), asking.text("key")
+    if agreed is None or not key:
+        raise InvalidField("you have not seen one", field="quote", fix="wait for the price, then send the job")
+    draft, found = await _fitted(asking, [])
+    if _most(found) > agreed:
+        said = f"it has risen to {money(_most(found))}"
+        raise UnaffordableJob(said, field="price", limit=money(agreed), fix="ask for the price again")
+    bounded = replace(draft, budget_micro=MicroCredits(max(1, found.escrow_micro - found.bond_micro)))
+    return Elsewhere(f"/jobs/{await asking.client.submit(bounded, key)}")
+
+
+def _most(found: Quote) -> int:
+    return found.most_micro + found.attempts_micro
+
+
+async def _fitted(asking: Asking, notes: list[str]) -> Fitted:
+    fitted = await asking.client.fit(await asyncio.to_thread(_draft, asking, notes))
+    if fitted.quote.error:
+        said = "; ".join((fitted.quote.detail, *fitted.quote.removed[:3]))
+        raise PolicyRefused(said, field="providers", fix="lower a limit, or choose fewer providers")
+    return fitted
+
+
+def _draft(asking: Asking, notes: list[str]) -> Draft:
+    """Compilers and the reader of scripts need files. They get them in a folder that only this user can open."""
+    with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
+        try:
+            request = replace(_request(asking, Path(folder)), note=lambda line: notes.append(line.replace(f"{folder}/", "")))
+            builder = builder_of(request)
+        except QuorateError as fault:
+            fault.message, fault.field = (text.replace(f"{folder}/", "") for text in (fault.message, fault.field))
+            raise
+    _give_proof(builder, asking)
+    if name := asking.text("name"):
+        builder.name(name)
+    return replace(builder.build(), name=Path(request.program).name)
+
+
+def _request(asking: Asking, folder: Path) -> RunRequest:
+    tier = tier_called(asking.text("privacy"))
+    if tier.is_joint:
+        said = "a script for shares runs on this machine with your rights, so no page starts it"
+        raise PolicyRefused(said, field="privacy", fix="quorate run SCRIPT --file TABLE --privacy shares")
+    if len(programs := asking.files("program")) != 1:
+        raise InvalidField(f"{len(programs)} are chosen", field="program", limit="1", fix="choose one file")
+    try:
+        arguments = shlex.split(asking.text("arguments"))
+    except ValueError as fault:
+        raise InvalidField(str(fault), field="arguments", fix="write them as in a shell") from None
+    limits = {limit: count * unit for limit, (name, unit) in LIMITS.items() if (count := asking.number(name)) is not None}
+    return RunRequest(
+        program=_saved(programs[0], folder),
+        arguments=arguments,
+        files=[f"{file.filename}={_saved(file, folder)}" for file in asking.files("file")],
+        inputs=[b"".join(file.file.read() for file in asking.files("input"))],
+        public=not tier.wraps_keys,
+        limits=AskedLimits(**limits),
+    )
+
+
+def _saved(upload: UploadFile, folder: Path) -> Path:
+    name = upload.filename or ""
+    if "/" in name or "=" in name or path_fault(name):
+        raise InvalidField(f"{name[:80]!r} cannot name a file of a job", field="file", fix="rename it")
+    try:
+        with (folder / name).open("xb") as file:
+            shutil.copyfileobj(upload.file, file)
+    except OSError as fault:
+        raise InvalidField(f"{name[:80]}: {fault.strerror}", field="file", fix="choose each file once") from None
+    return folder / name
+
+
+def _give_proof(builder: Builder, asking: Asking) -> None:
+    method, replicas = asking.text("proof") or QUORUM.method, asking.number("replication")
+    if (method, replicas) == (QUORUM.method, None):
+        builder.proof(QUORUM.method)  # `Client.fit` chooses how many
+        return
+    proof = chosen(cast(ProofMethod, method), replicas)
+    builder.replication(proof.replicas).proof(proof.method)

@@ -1,0 +1,41 @@
+"""Checks a receipt step by step: one from a file, or that of a job."""
+
+from __future__ import annotations
+
+import asyncio
+
+from quorate.dashboard.opening import checked
+from quorate.dashboard.page import Asking, Headline, Page, sentence
+from quorate.doors.verbs import digest_named
+from quorate.errors import InvalidField
+from quorate.receipt.verify import JSON_BYTES_MAX, STEPS, ReceiptCheck, check_json
+
+NOTHING_YET = Headline("plain", "No receipt is checked yet", "Choose a file. This device checks it, and asks no node.")
+
+
+async def show(asking: Asking) -> Page:
+    client, job = asking.client, asking.text("job")
+    return _page(asking, await checked(client, (await client.status(job)).job) if job else None)
+
+
+async def check_file(asking: Asking) -> Page:
+    if not (files := asking.files("receipt")):
+        raise InvalidField("no file is chosen", field="receipt", fix="quorate receipt JOB writes one")
+    named = asking.text("network").lower()
+    network = digest_named(named, "network") if named else asking.client.parties.network
+    return _page(asking, await asyncio.to_thread(check_json, await files[0].read(JSON_BYTES_MAX + 1), network=network))
+
+
+def _page(asking: Asking, report: ReceiptCheck | None) -> Page:
+    facts = {"report": report, "steps": [name for name, _ in STEPS], "network": asking.client.parties.network.hex()}
+    return Page("verify", _headline(report) if report else NOTHING_YET, facts, again_s=0)
+
+
+def _headline(report: ReceiptCheck) -> Headline:
+    more = sentence(report.line.removeprefix("valid: "))
+    return {
+        "valid": Headline("good", "Valid", more),
+        "valid_simulated": Headline("warn", "Valid, with simulated parts", more),
+        "unauthenticated": Headline("warn", "Consistent, but not confirmed", more),
+        "invalid": Headline("bad", f"Step {report.step} does not hold", more),
+    }[report.outcome]
