@@ -1,0 +1,88 @@
+"""Who the user is at this node, and who else may use it. The node decides each button; the page only asks."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from typing import cast, get_args
+
+import msgspec
+
+from quorate.client.wording.units import age, plural
+from quorate.dashboard.page import Asking, Care, Headline, Page, done
+from quorate.errors import InvalidField
+from quorate.model.access_views import TOKEN_DAYS, Quotas, QuotaUse, RoleName, TokenView
+from quorate.model.units import DAY_MS
+
+LOG_LINES, LOG_SHOWN = 200, 12
+SOON_MS = 3 * DAY_MS
+
+
+async def show(asking: Asking) -> Page:
+    access = asking.client.access
+    caller = await access.caller()
+    manages = "tenant:manage" in caller.scopes
+    tenants, tokens = (await access.tenants(), await access.tokens()) if manages else ((), ())
+    lines = (await access.log(LOG_LINES)).lines if manages else ()
+    uses = {one.name: (one.quotas, one.used) for one in tenants}
+    if caller.quotas and caller.used:
+        uses[caller.tenant] = (caller.quotas, caller.used)
+    facts = {
+        "caller_view": caller,
+        "manages": manages,
+        "tenants": tenants,
+        "tokens": tokens,
+        "grants": await asking.client.grants(),
+        "log": [line for line in lines if (line.caller, line.via) != (caller.name, caller.via)][:LOG_SHOWN],
+        "roles": get_args(RoleName),
+        "token_days": TOKEN_DAYS,
+        "seen_by_token": {"": "all tenants"} | {one.name: one.name for one in tenants},
+    }
+    care = [*(one for name, use in uses.items() for one in _reached(name, *use)), *_ending(tokens)]
+    if caller.tenant:
+        said = f"You are {caller.role} of {caller.tenant}", "You see the jobs of this tenant, and what is granted to you."
+    else:
+        said = "You own this node", f"It has {plural(len(tenants), 'tenant')} and {plural(len(tokens), 'token')}."
+    return Page("access", Headline("good", *said), facts, care, again_s=5)
+
+
+def _reached(tenant: str, quotas: Quotas, used: QuotaUse) -> Iterator[Care]:
+    names = {"jobs_open": "open jobs", "spend_day_micro": "credits", "upload_day_bytes": "uploads", "streams": "streams"}
+    for field, name in names.items():
+        if (limit := getattr(quotas, field)) is not None and getattr(used, field) >= limit:
+            yield Care("warn", tenant, f"Its quota of {name} is reached.", f"#tenant-{tenant}")
+
+
+def _ending(tokens: Sequence[TokenView]) -> Iterator[Care]:
+    for token in tokens:
+        if 0 < (left_ms := token.expires_ms - time.time_ns() // 1_000_000) < SOON_MS:
+            yield Care("warn", token.name, f"This token ends in {age(left_ms)}. Make a new one.", "#tokens")
+
+
+async def add_tenant(asking: Asking) -> Page:
+    jobs = asking.number("jobs-open")
+    quotas = Quotas(Quotas().jobs_open if jobs is None else jobs, asking.number("spend-day"))
+    added = await asking.client.access.add_tenant(asking.text("name"), quotas)
+    return done(f"Tenant {added.name} is added", "Now invite its people.")
+
+
+async def invite(asking: Asking) -> Page:
+    made = await asking.client.access.invite(asking.text("tenant"), cast(RoleName, asking.text("role")))
+    more = "It works once, for whoever has it. That person types:"
+    return done(f"The invitation to {made.tenant} is made", more, f"quorate tenant join {made.invitation}")
+
+
+async def remove_person(asking: Asking) -> Page:
+    await asking.client.access.remove_person(asking.text("tenant"), asking.text("account"))
+    return done("The key has lost its role")
+
+
+async def new_token(asking: Asking) -> Page:
+    days = TOKEN_DAYS if (given := asking.number("days")) is None else given
+    made = await asking.client.access.new_token(asking.text("name"), asking.texts("scope"), days, asking.text("sees"))
+    return done(f"Token {made.name} is made", "Copy it now: the node does not keep it.", made.token)
+
+
+async def revoke_token(asking: Asking) -> Page:
+    await asking.client.access.revoke_token(asking.text("token"))
+    return done("The token is revoked")

@@ -1,0 +1,382 @@
+"""`quorate dashboard` before a real network: first its pages as text, then in Chromium.
+
+With QUORATE_SHOTS=FOLDER, the browser leaves a picture of each page there.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import os
+import re
+import shutil
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from typing import Any
+
+import httpx2
+import pytest
+from tests.support import guests
+from tests.support.commands import is_refused, quorate
+from tests.support.dashboards import PATIENCE_S, Dashboard, dashboard, words
+from tests.support.long_mode import full_run_only
+from tests.support.network import QUICK_REFUNDS, Network, until
+from tests.support.repository import ROOT
+from tests.support.sites import answer, homes, invitation, unused_address
+
+from quorate import Job, Quorate, ResourceLimits
+from quorate.dashboard.app import BUTTONS, PAGES
+from quorate.dashboard.jinja_pages import MENU
+from quorate.language.assembler import assemble
+
+WINDOWS = QUICK_REFUNDS
+MARKUP = '"><img src=x onerror=alert(1)>'
+SCRIPT = "</pre><script>alert(1)</script>"
+HOSTILE = f"{SCRIPT}\x1b]52;c;x\x07\u202e{'w' * 300}\n".encode()
+ORDER = {"privacy": "sealed", "proof": "quorum", "replication": "3"}
+FILES = {"program": ("reverse.wasm", guests.REVERSE.read_bytes()), "input": ("in.txt", b"stressed")}
+
+
+@pytest.fixture(scope="module")
+def board(network: Network) -> Iterator[Dashboard]:
+    with dashboard(network.home) as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def jobs(client: Quorate) -> dict[str, str]:
+    def sealed(module: Any, data: bytes, name: str) -> Any:
+        return Job.builder().wasm(module).private_input(data).with_ownership_proof().replication(3).name(name).build()
+
+    drafts = {
+        "done": sealed(guests.AGGREGATION, guests.AGGREGATION_INPUT.read_bytes(), "salaries"),
+        "hostile": sealed(guests.TALKER, guests.talk(HOSTILE, 1), MARKUP + "w" * 50),
+        "failed": guests.spin(10**9).limits(ResourceLimits(fuel=10**6)).name("too long").build(),
+    }
+    return {name: client.wait_settled(client.submit(draft), PATIENCE_S).job for name, draft in drafts.items()}
+
+
+@pytest.fixture(scope="module")
+def on_shares(client: Quorate) -> str:
+    pytest.importorskip("numpy", reason="shares need the extra [shares]")
+    from tests.support.sessions import small_job
+
+    return client.run(small_job(name="risk.py")).job
+
+
+@pytest.fixture(scope="module")
+def counter(client: Quorate) -> tuple[str, str]:
+    """A contract, and the job of a call."""
+    contract = client.deploy(assemble((ROOT / "examples/contracts/counter.mha").read_text()))
+    return contract, client.run(Job.builder().call(client.contract(contract), "add", 171).build()).job
+
+
+def endless(client: Quorate) -> str:
+    job = Job.builder().wasm(guests.TALKER).private_input(guests.talk(b"at work\n")).with_ownership_proof()
+    limits = ResourceLimits(fuel=2 * 10**12, run_ms=600_000)
+    return client.submit(job.proof("trust").limits(limits).budget(10**8).name("endless").build())
+
+
+def hidden_fields(page: str) -> dict[str, str]:
+    return dict(re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', page))
+
+
+def test_a_new_network_shows_no_sample_data(board: Dashboard, client: Quorate) -> None:
+    for entry in MENU:
+        assert board.http.get(f"/{entry}").status_code == 200, entry
+    assert ("You have no job yet" in board.read("/jobs")) == (not client.list())
+    assert board.http.get("/nothing").status_code == 404
+
+
+def test_only_the_browser_with_the_code_gets_in(board: Dashboard, jobs: dict[str, str]) -> None:
+    assert {"httponly", "samesite=strict"} <= set(board.entered.headers["set-cookie"].lower().split("; "))
+    with httpx2.Client(base_url=board.url, trust_env=False, timeout=PATIENCE_S) as stranger:
+        for code in (board.code, ""):
+            assert stranger.post("/enter", headers={"quorate-code": code}).status_code == 401
+        assert {stranger.get(path.format(job=jobs["done"])).status_code for path in PAGES} == {401}
+        stranger.cookies = board.http.cookies  # as a server on another port gets them
+        assert {stranger.post(path.format(job=jobs["done"])).status_code for path in BUTTONS} == {401}
+
+
+def test_other_sites_are_refused(board: Dashboard, client: Quorate) -> None:
+    assert board.http.get("/", headers={"host": "rebound.example"}).status_code == 403
+    for header in ({"sec-fetch-site": "cross-site"}, {"sec-fetch-site": "same-site"}, {"origin": "http://a.example"}):
+        assert board.http.post("/node/drain", headers=header).status_code == 403
+    assert board.http.get("/node/drain").status_code == 405
+    assert client.node_state().service == "serving"
+
+
+def test_a_taken_port_is_refused(board: Dashboard, network: Network) -> None:
+    is_refused(quorate(network.home, "dashboard", "--port", board.url.rpartition(":")[2]), "PortTaken", "--port")
+
+
+def test_the_numbers_are_those_of_the_api(board: Dashboard, client: Quorate, jobs: dict[str, str]) -> None:
+    line, path = client.timeline(jobs["done"]), f"/jobs/{jobs['done'][:12]}"
+    paid, held, back = line.job.paid_micro, line.escrow_micro, line.refunded_micro
+    assert board.read(path).startswith("The result is ready · salaries")
+    assert board.read(path, "cost").endswith(f"providers {paid:,} Was held in escrow {held:,} Returned to you {back:,}")
+    assert words(client.result(jobs["done"]).decrypt().decode()) in board.read(path, "result")
+    assert "15 of 15 checks hold" in board.read(path, "receipt")
+    assert board.read(path, "places").count("agrees") == line.job.agreed
+    assert "asked to run it reads it reads it reads it" in board.read(path, "sees")
+    total = client.counts(per="minute", last=60).total
+    assert f"Jobs in the last hour {total.jobs} " in board.read("/")
+    assert f"Paid {total.paid_micro:,} micro-credits" in board.read("/")
+    assert f"You have {client.account().balance_micro:,} micro-credits" in board.read("/ledger")
+    for one in client.providers().providers:
+        assert f" {one.base_micro:,} {one.per_mega_fuel_micro:,} " in board.read("/prices", "offers")
+        assert one.operator in board.read("/providers")
+
+
+def test_a_failed_job_names_its_fix_and_lists_filter(board: Dashboard, jobs: dict[str, str]) -> None:
+    for path in ("/", "/jobs", f"/jobs/{jobs['failed']}"):
+        assert re.search("Ran out of fuel: raise the limit.*--fuel 1e7", board.read(path))
+    assert "Your node reads it reads it reads it" in board.read(f"/jobs/{jobs['failed']}", "sees")
+    for query, name in (("state=failed", "failed"), ("text=salar&age=day", "done")):
+        assert [one for one, job in jobs.items() if job[:12] in board.read(f"/jobs?{query}", "jobs")] == [name]
+
+
+def test_what_a_guest_wrote_is_text(board: Dashboard, client: Quorate, jobs: dict[str, str]) -> None:
+    path = f"/jobs/{jobs['hostile']}"
+    for other in (path, "/jobs", "/ledger", f"/jobs?text={MARKUP}", f"/jobs?age={MARKUP}"):
+        page = board.http.get(other)
+        assert not re.search("<img src=x|<script>|[\x1b\x07\u202e]", page.text)
+        assert "default-src 'none'" in page.headers["content-security-policy"]
+    assert MARKUP in board.read(path)
+    for card in ("result", "log"):
+        assert SCRIPT + r"\x1b]52;c;x\x07\u202e" in board.read(path, card)
+        saved = board.http.get(f"{path}/{card}")
+        assert saved.content.startswith(HOSTILE)
+        assert saved.headers["content-disposition"].startswith("attachment")
+        assert saved.headers["content-type"] == "application/octet-stream"
+        assert (saved.headers["x-content-type-options"], saved.headers["cache-control"]) == ("nosniff", "no-store")
+
+
+@full_run_only
+def test_a_job_on_shares_says_what_two_operators_can_do(board: Dashboard, client: Quorate, on_shares: str) -> None:
+    page = board.read(f"/jobs/{on_shares}")
+    assert "two operators together can read everything" in page
+    assert "only noise only noise Any two operators together reads it could read it could read it" in page
+    assert all(operator in page for operator in client.operators_of(on_shares))
+    assert " ".join(map(str, client.result(on_shares).arrays()[0])) in page
+
+
+def test_a_contract_shows_its_state(board: Dashboard, counter: tuple[str, str]) -> None:
+    contract, call = counter
+    assert contract in board.read("/contracts", "deployed")
+    assert "n 0xab00000000000000" in board.read(f"/contracts?contract={contract}", "state")
+    assert "cycles 171" in board.read(f"/jobs/{call}", "result")
+    assert board.http.get(f"/contracts?contract={'0' * 64}").status_code == 404
+
+
+def test_a_job_is_sent_once_and_only_at_its_price(board: Dashboard, client: Quorate) -> None:
+    before = len(client.list())
+    quoted = hidden_fields(board.http.post("/submit/quote", data=ORDER, files=FILES).text)
+    for fields, said in (({}, "you have not seen one"), (quoted | {"agreed": "1"}, "it has risen")):
+        assert said in board.http.post("/submit", data=ORDER | fields, files=FILES).text
+    assert len(client.list()) == before
+    (path,) = {board.http.post("/submit", data=ORDER | quoted, files=FILES).headers["location"] for _ in range(2)}
+    result = client.wait(path.removeprefix("/jobs/"), PATIENCE_S)
+    assert (result.decrypt(), client.status(result.job).privacy) == (b"desserts", "sealed")
+    assert 0 < result.paid_micro <= int(quoted["agreed"])
+
+
+@pytest.mark.parametrize(
+    ("fields", "files", "said"),
+    [
+        ({"privacy": "shares"}, {}, "--privacy shares"),
+        ({"privacy": "enclave"}, {}, "nothing weaker"),
+        ({"proof": "trust"}, {}, "replication: given with proof trust"),
+        ({"replication": "9"}, {}, "fix:"),
+        ({"fuel": "-1"}, {}, "fuel: '-1'"),
+        ({"arguments": "'"}, {}, "arguments:"),
+        ({}, {"file": ("../out", b"")}, "cannot name a file"),
+        ({}, {"program": ("a.txt", b"words")}, "program: a.txt"),
+    ],
+)
+def test_a_job_that_cannot_be_had_gets_no_price(board: Dashboard, fields: Any, files: Any, said: str) -> None:
+    page = board.http.post("/submit/quote", data=ORDER | fields, files=FILES | files).text
+    assert said in words(page, "first")
+    assert not hidden_fields(page)
+
+
+def test_nonsense_is_refused_in_words(board: Dashboard) -> None:
+    names = ("job", "name", "token", "tenant", "role", "account", "cursor", "state", "contract", "scope", "grant")
+    for value in ("", "\0/..", "9" * 500):
+        fields = dict.fromkeys(names, value)
+        for path in PAGES:
+            assert board.http.get(path.format(job="zz"), params=fields).status_code < 500, (path, value)
+        for path in BUTTONS.keys() - {"/node/drain"}:
+            assert board.http.post(path.format(job="zz"), data=fields).status_code < 500, (path, value)
+    broken = {"content-type": "multipart/form-data; boundary=x"}
+    assert "form: cannot be read" in board.http.post("/verify", content=b"--y", headers=broken).text
+
+
+def test_a_receipt_is_checked_step_by_step(board: Dashboard, jobs: dict[str, str]) -> None:
+    def said(receipt: bytes, network: str = "") -> str:
+        return words(board.http.post("/verify", data={"network": network}, files={"receipt": ("r", receipt)}).text)
+
+    receipt = board.http.get(f"/jobs/{jobs['done']}/receipt").content
+    assert said(receipt).startswith("Valid ·")
+    assert said(receipt, "ab" * 32).startswith("Step 1 does not hold")
+    assert said(receipt[:-9]).startswith("Step 0 does not hold")
+
+
+def test_drain_and_resume(board: Dashboard, client: Quorate) -> None:
+    assert "takes no new jobs" in board.press("/node/drain")
+    assert board.read("/").startswith("Your node is drained")
+    board.press("/node/resume")
+    assert client.node_state().service == "serving"
+    assert "a local network has no backup" in board.press("/node/backup")
+
+
+@full_run_only
+def test_the_backup_of_a_node() -> None:
+    with homes() as folder:
+        answer(folder / "a", "network", "create", "--listen", unused_address())
+        answer(folder / "p", "node", "join", invitation(folder / "a"), "--role", "provider")
+        with dashboard(folder / "p") as board:
+            assert "not encrypted" in board.press("/node/backup")
+            (name,) = hidden_fields(board.http.get("/").text).values()
+            assert "The backup is whole" in board.press("/node/backup/check", name=name)
+            next((folder / "p" / "backups").glob(f"{name}*")).write_bytes(b"torn")
+            assert "That did not work" in board.press("/node/backup/check", name=name)
+
+
+def test_a_token_is_shown_once_and_revoked(board: Dashboard, client: Quorate) -> None:
+    (secret,) = re.findall(r"qt1_\S+", board.press("/access/tokens", name="ci", scope="jobs:read", days="1"))
+    assert "This token ends in 23 h" in board.read("/access", "care")
+    assert secret not in board.http.get("/access").text
+    board.press("/access/tokens/revoke", token=next(one.id for one in client.access.tokens() if one.name == "ci"))
+    assert "ci" not in [one.name for one in client.access.tokens()]
+
+
+@full_run_only
+def test_a_viewer_sees_only_its_tenant_and_presses_nothing(board: Dashboard, jobs: dict[str, str]) -> None:
+    board.press("/access/tenants", name="research")
+    (line,) = re.findall(r"tenant join (\S+)", board.press("/access/invitations", tenant="research", role="viewer"))
+    with homes() as folder:
+        answer(folder / "v", "tenant", "join", line)
+        with dashboard(folder / "v") as theirs:
+            for entry in MENU:
+                assert "salaries" not in theirs.http.get(f"/{entry}").raise_for_status().text
+            assert theirs.read("/access").startswith("You are viewer of research")
+            assert theirs.read(f"/jobs/{jobs['done']}").startswith("There is no such job")
+            assert "Drain" not in theirs.read("/")
+            assert theirs.http.post("/node/drain").status_code == 403
+            board.press("/access/people/remove", **hidden_fields(board.http.get("/access").text))
+            assert theirs.http.get("/jobs").status_code in (401, 403)
+
+
+# In a browser
+
+
+@pytest.fixture
+async def tab(board: Dashboard) -> AsyncIterator[Any]:
+    """A tab that has opened the printed address. No page may break the content policy or ask another server."""
+    api = pytest.importorskip("playwright.async_api", reason="playwright comes with make guests")
+    if not (chromium := shutil.which("chromium")):
+        pytest.skip("chromium is not installed")
+    faults: list[str] = []
+    async with api.async_playwright() as playwright:
+        browser = await playwright.chromium.launch(executable_path=chromium, args=["--disable-gpu"])
+        page = await browser.new_page(reduced_motion="reduce")
+        page.set_default_timeout(1000 * PATIENCE_S)
+        page.on("console", lambda said: "Failed to load resource" in said.text or faults.append(said.text))
+        page.on("pageerror", lambda error: faults.append(str(error)))
+        page.on("request", lambda asked: asked.url.startswith(board.url) or faults.append(asked.url))
+        page.on("dialog", lambda box: box.accept() if box.type == "confirm" else faults.append(box.message))
+        await page.goto(board.new_address(), wait_until="commit")
+        await page.wait_for_selector("[data-page=network]")
+        await page.wait_for_load_state()
+        yield page
+        await browser.close()
+    assert faults == []
+
+
+async def examine(tab: Any, name: str) -> None:
+    """Axe finds nothing, and nothing scrolls sideways, at both widths and in both colours."""
+    from axe_playwright_python.base import AXE_SCRIPT
+
+    await tab.evaluate(f"() => {{ {AXE_SCRIPT} }}")
+    for width, colours, only in ((1280, "light", 0), (1280, "dark", 1), (390, "dark", 0), (390, "light", 1)):
+        await tab.set_viewport_size({"width": width, "height": 800})
+        await tab.emulate_media(color_scheme=colours)
+        await tab.evaluate("scrollTo(0, 0)")
+        if folder := os.environ.get("QUORATE_SHOTS"):
+            await tab.screenshot(path=Path(folder, f"{name}-{width}-{colours}.png"), full_page=True, caret="initial")
+        options = {"resultTypes": ["violations"], "preload": False} | ({"runOnly": ["cat.color"]} if only else {})
+        options["rules"] = {"color-contrast-enhanced": {"enabled": False}}  # as by default
+        found = await tab.evaluate("async (options) => (await axe.run(options)).violations", options)
+        assert [(one["id"], one["nodes"][0]["html"]) for one in found] == [], (name, width, colours)
+        assert await tab.evaluate("document.documentElement.scrollWidth") <= width, name
+
+
+@full_run_only
+async def test_every_page_is_accessible(
+    board: Dashboard, jobs: dict[str, str], on_shares: str, counter: tuple[str, str], tab: Any
+) -> None:
+    board.press("/access/tokens", name="grafana", scope="metrics:read")
+    paths = {entry: entry for entry in MENU if entry != "submit"}
+    paths |= {"verify": f"verify?job={jobs['done']}", "contracts": f"contracts?contract={counter[0]}"}
+    paths |= {f"job-{name}": f"jobs/{job}" for name, job in {**jobs, "shares": on_shares}.items()}
+    for name, path in paths.items():
+        assert (await tab.goto(f"{board.url}/{path}")).ok
+        await examine(tab, name)
+
+
+@full_run_only
+async def test_the_price_follows_the_dials_and_the_job_goes_on_by_itself(board: Dashboard, tab: Any) -> None:
+    await tab.goto(f"{board.url}/submit")
+    await tab.set_input_files("[name=input]", {"name": "in.txt", "mimeType": "text/plain", "buffer": b"drawer"})
+    await tab.set_input_files("[name=program]", guests.REVERSE)
+    await tab.wait_for_selector("#send:enabled")
+    of_a_quorum = int(await tab.input_value("[name=agreed]"))
+    await examine(tab, "submit")
+    await tab.press("[value=trust]", "Space")
+    await tab.wait_for_selector("#send:enabled")
+    assert int(await tab.input_value("[name=agreed]")) < of_a_quorum
+    assert await tab.evaluate("document.activeElement.value") == "trust"
+    await tab.press("#send", "Enter")
+    assert await tab.inner_text("#output") == "reward"
+    await tab.wait_for_selector("#receipt")
+
+
+@full_run_only
+async def test_a_list_changes_under_the_keyboard(board: Dashboard, client: Quorate, tab: Any) -> None:
+    job = await asyncio.to_thread(endless, client)
+    await tab.goto(f"{board.url}/jobs/{job}")
+    await tab.wait_for_selector("#log:has-text('at work')")
+    await examine(tab, "job-running")
+    assert "endless" in board.read("/", "running")
+    await tab.goto(f"{board.url}/jobs")
+    await tab.fill("#filter [name=text]", "half a wo")
+    await tab.press(f"[data-job='{job}']", "Space")
+    newer = await asyncio.to_thread(client.submit, guests.public(guests.ANSWER))
+    await tab.wait_for_selector(f"#j{newer}:has-text('completed')")
+    assert await tab.evaluate("[document.activeElement.dataset.job, document.activeElement.checked]") == [job, True]
+    assert await tab.input_value("#filter [name=text]") == "half a wo"
+    await tab.get_by_role("button", name="Cancel 1 chosen").press("Enter")
+    await tab.wait_for_selector(f"#j{job}:has-text('cancelled')")
+
+
+@full_run_only
+async def test_a_page_outlasts_its_node(board: Dashboard, network: Network, jobs: dict[str, str], tab: Any) -> None:
+    await tab.goto(f"{board.url}/jobs/{jobs['done']}")
+    shown = await tab.inner_text("#output")
+    network.kill("node")
+    try:
+        await tab.wait_for_selector("#trouble:has-text('Your node does not answer')")
+        assert re.match(r"What you see is \d+ (s|min) old", await tab.inner_text("#age"))
+        assert await tab.inner_text("#output") == shown
+        await examine(tab, "node-gone")
+    finally:
+        await asyncio.to_thread(network.respawn, "node")
+    await tab.wait_for_selector("body:not(.stale)")
+
+
+@full_run_only
+def test_a_silent_provider_is_the_first_sentence(board: Dashboard, network: Network) -> None:
+    until(lambda: board.read("/").startswith("The network is healthy"), PATIENCE_S, 0.5)
+    network.kill("provider-4")
+    until(lambda: board.read("/").startswith("1 of 4 providers is silent"), PATIENCE_S, 0.5)

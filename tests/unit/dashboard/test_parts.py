@@ -1,0 +1,47 @@
+"""The parts of the dashboard that need no network."""
+
+from __future__ import annotations
+
+import pytest
+from tests.support.dashboards import words
+
+from quorate.dashboard import charts
+from quorate.dashboard.entry import Doorkeeper
+from quorate.dashboard.jinja_pages import html_of
+from quorate.dashboard.opening import TEXT_BYTES_MAX, end_of, excerpt
+from quorate.dashboard.page import Headline, Page
+from quorate.errors import NotSignedIn
+from quorate.model.watch_views import ProviderView
+
+
+def test_a_code_lasts_a_minute_and_until_the_next_one() -> None:
+    now = [0.0]
+    keeper = Doorkeeper(lambda: now[0])
+    replaced, code = keeper.new_code(), keeper.new_code()
+    now[0] = 60
+    for wrong in (replaced, "", "\ud800"):
+        with pytest.raises(NotSignedIn):
+            keeper.admit(wrong)
+    keeper.require(*keeper.admit(code))
+    late, now[0] = keeper.new_code(), 120.1
+    with pytest.raises(NotSignedIn, match="60 s"):
+        keeper.admit(late)
+
+
+def test_long_and_binary_output_says_what_is_left_out() -> None:
+    assert excerpt("€".encode() * TEXT_BYTES_MAX) == ("€" * (TEXT_BYTES_MAX // 3), "The beginning of 24 kB.")
+    assert excerpt(b"\xff\x00").text == "ff 00"
+    assert end_of(b"a" * TEXT_BYTES_MAX + b"\xff").text.endswith("a\\xff")
+
+
+def test_a_chart_invents_no_value() -> None:
+    assert charts.line([0, 4, None, 2], 30, 8) == "M0 8h0L10 0M30 4h0"
+    assert [charts.top(values) for values in ([], [None, 5], [21], [10**18])] == [4, 8, 40, 12 * 10**17]
+
+
+def test_a_simulated_provider_is_marked() -> None:
+    numbers = ("absent_since_ms", "busy", "reputation", "slots", "base_micro", "per_mega_fuel_micro", "attempt_micro")
+    rest = dict.fromkeys(numbers, 1) | dict.fromkeys(("node", "name", "operator", "why", "region"), "<b>")
+    one = ProviderView(state="ready", privacy=(), capabilities=(), simulated=("sim-<b>",), **rest)
+    page = html_of(Page("providers", Headline("good", ""), {"providers": [one]}))
+    assert "simulated: sim-<b>" in words(page.decode())
