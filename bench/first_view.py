@@ -7,10 +7,8 @@ import json
 import re
 import subprocess
 import sys
-import time
-from collections.abc import Iterable
 from typing import Any
-from urllib.request import HTTPCookieProcessor, OpenerDirector, ProxyHandler, Request, build_opener
+from urllib.request import HTTPCookieProcessor, ProxyHandler, Request, build_opener
 
 from _machine import facts
 from _network import network, processor_s, quorum_drafts

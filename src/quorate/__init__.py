@@ -23,6 +23,7 @@ The parts, in the order in which a job passes them:
     guest/        what a script imports inside a job
     client/       the Python client
     shares.py     the names of `import quorate.shares as qs`
+    dashboard/    the pages of `quorate dashboard`
     cli/          the command line
 
 Names are loaded when they are first used, so that `import quorate` is cheap.

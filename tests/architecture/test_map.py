@@ -16,7 +16,7 @@ import quorate
 ORDER = [
     "errors", "ports", "model", "crypto", "language", "mpc", "execute", "privacy", "verify", "market", "cohort",
     "ledger", "mail", "receipt", "jobs", "clauses", "audit", "adapters", "node", "doors", "guest", "client",
-    "shares", "cli",
+    "shares", "dashboard", "cli",
 ]  # fmt: skip
 ENTRY = re.compile(r"^[\s│├└─|*`-]*(?:quorate/)?([a-z_]+)(?:/|\.py)`?(?:\s|$)")
 ENTRIES_IN_A_MAP_MIN = 5

@@ -6,7 +6,6 @@ With QUORATE_SHOTS=FOLDER, the browser leaves a picture of each page there.
 from __future__ import annotations
 
 import asyncio
-import dataclasses
 import os
 import re
 import shutil
@@ -33,7 +32,7 @@ WINDOWS = QUICK_REFUNDS
 MARKUP = '"><img src=x onerror=alert(1)>'
 SCRIPT = "</pre><script>alert(1)</script>"
 HOSTILE = f"{SCRIPT}\x1b]52;c;x\x07\u202e{'w' * 300}\n".encode()
-ORDER = {"privacy": "sealed", "proof": "quorum", "replication": "3"}
+ORDER = {"privacy": "sealed", "proof": "quorum", "replication": "3", "fuel": "2e9"}
 FILES = {"program": ("reverse.wasm", guests.REVERSE.read_bytes()), "input": ("in.txt", b"stressed")}
 
 
@@ -115,13 +114,13 @@ def test_the_numbers_are_those_of_the_api(board: Dashboard, client: Quorate, job
     paid, held, back = line.job.paid_micro, line.escrow_micro, line.refunded_micro
     assert board.read(path).startswith("The result is ready · salaries")
     assert board.read(path, "cost").endswith(f"providers {paid:,} Was held in escrow {held:,} Returned to you {back:,}")
-    assert words(client.result(jobs["done"]).decrypt().decode()) in board.read(path, "result")
+    assert client.result(jobs["done"]).decrypt().decode().strip() in board.read(path, "result").replace(" ", "")
     assert "15 of 15 checks hold" in board.read(path, "receipt")
     assert board.read(path, "places").count("agrees") == line.job.agreed
     assert "asked to run it reads it reads it reads it" in board.read(path, "sees")
     total = client.counts(per="minute", last=60).total
     assert f"Jobs in the last hour {total.jobs} " in board.read("/")
-    assert f"Paid {total.paid_micro:,} micro-credits" in board.read("/")
+    assert f"Paid for them {total.paid_micro:,} micro-credits" in board.read("/")
     assert f"You have {client.account().balance_micro:,} micro-credits" in board.read("/ledger")
     for one in client.providers().providers:
         assert f" {one.base_micro:,} {one.per_mega_fuel_micro:,} " in board.read("/prices", "offers")
@@ -156,7 +155,7 @@ def test_what_a_guest_wrote_is_text(board: Dashboard, client: Quorate, jobs: dic
 def test_a_job_on_shares_says_what_two_operators_can_do(board: Dashboard, client: Quorate, on_shares: str) -> None:
     page = board.read(f"/jobs/{on_shares}")
     assert "two operators together can read everything" in page
-    assert "only noise only noise Any two operators together reads it could read it could read it" in page
+    assert "only noise only noise Any two operators together reads it could read could read" in page
     assert all(operator in page for operator in client.operators_of(on_shares))
     assert " ".join(map(str, client.result(on_shares).arrays()[0])) in page
 
@@ -178,6 +177,7 @@ def test_a_job_is_sent_once_and_only_at_its_price(board: Dashboard, client: Quor
     (path,) = {board.http.post("/submit", data=ORDER | quoted, files=FILES).headers["location"] for _ in range(2)}
     result = client.wait(path.removeprefix("/jobs/"), PATIENCE_S)
     assert (result.decrypt(), client.status(result.job).privacy) == (b"desserts", "sealed")
+    assert client.status(result.job).fuel_max == 2 * 10**9
     assert 0 < result.paid_micro <= int(quoted["agreed"])
 
 
@@ -310,6 +310,7 @@ async def examine(tab: Any, name: str) -> None:
         found = await tab.evaluate("async (options) => (await axe.run(options)).violations", options)
         assert [(one["id"], one["nodes"][0]["html"]) for one in found] == [], (name, width, colours)
         assert await tab.evaluate("document.documentElement.scrollWidth") <= width, name
+        assert await tab.evaluate("document.querySelector('nav').offsetHeight") < 60, "the menu has one line"
 
 
 @full_run_only

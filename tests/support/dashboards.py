@@ -25,7 +25,9 @@ class Dashboard:
     def __init__(self, process: subprocess.Popen[str], keyboard: int) -> None:
         self._process, self._keyboard = process, keyboard
         self.url, self.code = self._address().split("/#")
-        self.http = httpx2.Client(base_url=self.url, timeout=PATIENCE_S, trust_env=False, headers={"connection": "close"})
+        self.http = httpx2.Client(
+            base_url=self.url, timeout=PATIENCE_S, trust_env=False, headers={"connection": "close"}
+        )
         self.entered = self.http.post("/enter", headers={"quorate-code": self.code}).raise_for_status()
         self.http.headers["quorate-form"] = self.entered.text
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
@@ -22,7 +21,11 @@ PORT, PORT_MAX = 7171, 65_535
 app = App(
     name="dashboard",
     help_epilogue=epilogue(
-        "quorate dashboard\nquorate dashboard --port 0", errors.InvalidField, errors.MissingKey, errors.PortTaken, *WORLD
+        "quorate dashboard\nquorate dashboard --port 0",
+        errors.InvalidField,
+        errors.MissingKey,
+        errors.PortTaken,
+        *WORLD,
     ),
 )
 
@@ -46,8 +49,8 @@ def dashboard(*, port: int = PORT, output: OutputOptions = PLAIN) -> int:
 async def _serve(client: Client, port: int, output: OutputOptions) -> int:
     from quorate.dashboard.app import dashboard_of
     from quorate.dashboard.entry import CODE_S, Doorkeeper
-    from quorate.doors.listening import listen_tcp
     from quorate.doors.uvicorn_server import answer_on
+    from quorate.node.tcp_door import listen_tcp
 
     keeper = Doorkeeper()
 

@@ -222,6 +222,9 @@ class Quorate:
     def contract(self, contract: str, *accounts: bytes) -> ContractHead:
         return self._run(self._client.contract(contract, *accounts))
 
+    def contracts(self) -> tuple[str, ...]:
+        return self._client.contracts()
+
     def contract_state(self, contract: str) -> dict[bytes, bytes]:
         return self._run(self._client.contract_state(contract))
 

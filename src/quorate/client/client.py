@@ -389,7 +389,12 @@ class Client(Watching):
             deployment=signed, stamps=(stamp,), bundles=(self._notary.identity.bundle,), program=program, state=state
         )
         await self._courier.ask(verbs.deploy, order)
+        self._keyring.note_contract(key)
         return key.hex()
+
+    def contracts(self) -> tuple[str, ...]:
+        """The ids of the contracts that were deployed from this device, newest first."""
+        return self._keyring.contracts()
 
     async def invite(
         self,

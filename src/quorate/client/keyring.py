@@ -39,6 +39,7 @@ from quorate.errors import (
     MissingKey,
     PolicyRefused,
     UnknownData,
+    WorldError,
     WrongKey,
 )
 from quorate.model.codec import Value, decode, encode
@@ -184,6 +185,15 @@ class Keyring:
         if keys.job_id != job:
             raise WrongKey(f"{path} is the key of another job", field="key", fix="restore it from a copy")
         return keys
+
+    def note_contract(self, contract: Digest) -> None:
+        """The contract is on the ledger by now. So a failure must not keep its id from the user."""
+        with contextlib.suppress(WorldError, PolicyRefused):
+            write_secret(self._folder / "contracts" / contract.hex(), contract)
+
+    def contracts(self) -> tuple[str, ...]:
+        noted = (self._folder / "contracts").glob("[0-9a-f]" * 64)
+        return tuple(path.name for path in sorted(noted, key=lambda path: -path.stat().st_mtime_ns))
 
     def save_names(self, names: Mapping[JobId, str]) -> None:
         write_secrets(self._folder / "names", {job.hex(): name.encode(errors="replace") for job, name in names.items()})

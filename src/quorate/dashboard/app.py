@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import gzip
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -23,7 +22,7 @@ from quorate.client.client import Client
 from quorate.crypto.digests import blob_digest
 from quorate.dashboard.entry import Doorkeeper
 from quorate.dashboard.jinja_pages import html_of
-from quorate.dashboard.page import Asking, Download, Elsewhere, Headline, Page, Shown, sentence
+from quorate.dashboard.page import Asking, Download, Elsewhere, Headline, Page, Shown
 from quorate.dashboard.pages import access, contracts, job, jobs, ledger, market, network, submit, verify
 from quorate.doors.problems import problem_of
 from quorate.doors.sites import SameSite

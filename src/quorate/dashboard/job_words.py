@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from quorate.client.client import Client
 from quorate.client.wording.ends import limit_reached, more_time
-from quorate.client.wording.units import duration, money, plural, short
+from quorate.client.wording.units import duration, money, short
 from quorate.dashboard.page import Care, Headline, Tone, sentence
 from quorate.model.job import JobLimits
 from quorate.model.views import JobView
-from quorate.model.watch_views import Timeline
+from quorate.model.watch_views import StepView, Timeline
 from quorate.privacy.tiers import tier_called
 
 KEY_LATE_MS = 5_000
@@ -66,6 +68,26 @@ def _ended(job: JobView, caps: JobLimits) -> tuple[str, str]:
     return WENT_WRONG[job.state], sentence(job.detail or job.error) + fix
 
 
+def steps(timeline: Timeline) -> list[StepView]:
+    """For the node, a program that fails has been executed well. Its user sees that step fail."""
+    job = timeline.job
+    sent = "public" if job.is_public else "sealed" if job.private else "split into shares"
+    details = {"submit": sent, "settle": f"{job.paid_micro:,} paid" if job.settled else ""}
+    return [
+        replace(step, state="failed", detail=job.outcome.replace("_", " "))
+        if step.name == "execute" and job.program_failed
+        else replace(step, detail=step.detail or details.get(step.name, ""))
+        for step in timeline.steps
+    ]
+
+
+def with_names(note: str, timeline: Timeline) -> str:
+    """The node's notes name providers by eight digits of their ids."""
+    for place in timeline.places:
+        note = note.replace(place.node[:8], place.name or place.node[:8])
+    return note
+
+
 class Sight(NamedTuple):
     """What somebody gets of the program, and of input and result: own, read, could, share or sealed."""
 
@@ -78,7 +100,7 @@ def sights(timeline: Timeline, *, own: bool) -> list[Sight]:
     """Every provider that was asked counts, also one that lost its place."""
     tier = tier_called(timeline.job.privacy)
     asked = len({place.node for place in timeline.places if place.round})
-    providers = f"The {plural(asked, 'provider')} asked to run it" if asked else "Providers that are asked to run it"
+    providers = f"The {asked} providers asked to run it" if asked > 1 else "A provider asked to run it"
     rows = [Sight("You" if own else "Who sent it", "own", "own")]
     if tier.is_joint:
         rows += [Sight("One operator alone", "read", "share"), Sight("Any two operators together", "read", "could")]

@@ -4,24 +4,28 @@ from __future__ import annotations
 
 import asyncio
 import codecs
+import contextlib
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import NamedTuple
+
+import msgspec
 
 from quorate.client.client import Client
 from quorate.client.results import Result
 from quorate.client.wording.units import file_size, readable
 from quorate.client.wording.values import plain_value, value_lines
 from quorate.dashboard.page import Asking
-from quorate.errors import BadCommitment, JobError, MalformedBytes, MissingExtra, PeerError, UserError
+from quorate.errors import BadCommitment, JobError, MissingExtra, PeerError, UserError
 from quorate.model.call import CallOutcome
-from quorate.model.codec import decode
 from quorate.model.claim import Vote
+from quorate.model.codec import decode
 from quorate.model.views import JobView
 from quorate.privacy.tiers import tier_called
 from quorate.receipt.verify import ReceiptCheck, check
 
 TEXT_BYTES_MAX = 8_000
+INDENTED_BYTES_MAX = 300
 HEX_BYTES_MAX = 96
 FILES_MAX = 20
 JOBS_KEPT = 32
@@ -110,6 +114,9 @@ def files_of(result: Result) -> dict[str, bytes]:
 
 
 def excerpt(data: bytes) -> Excerpt:
+    if len(data) <= INDENTED_BYTES_MAX and data.startswith(b"{") and b"[" not in data:
+        with contextlib.suppress(msgspec.DecodeError):
+            data = msgspec.json.format(data)  # changes only white space
     whole = len(data) <= TEXT_BYTES_MAX
     try:
         text = codecs.getincrementaldecoder("utf-8")().decode(data[:TEXT_BYTES_MAX], final=whole)

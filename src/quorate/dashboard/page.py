@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import OrderedDict
 from collections.abc import Awaitable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -77,8 +78,8 @@ class Asking:
         return "".join(self.texts(name)[-1:]).strip()
 
     def number(self, name: str) -> int | None:
-        """None if the field is empty."""
-        text = self.text(name)
+        """None if the field is empty. Advice on limits has numbers such as 25e6."""
+        text = re.sub(r"(?<=\d)e(\d\d?)$", lambda found: "0" * int(found[1]), self.text(name))
         if text and not (text.isascii() and text.isdigit() and len(text) <= DIGITS_MAX):
             raise InvalidField(repr(text[:40]), field=name, limit=f"{DIGITS_MAX} digits", fix="give a whole number")
         return int(text) if text else None
@@ -102,5 +103,8 @@ async def if_allowed(asking: Awaitable[T]) -> T | None:
 
 def sentence(text: str) -> str:
     """Words of the node as a sentence. A name such as provider-1 keeps its small letter."""
+    text = re.sub(
+        r"\b(\d{1,18})( [a-z ]{1,30})\(s\)", lambda found: found[1] + found[2] + "s" * (found[1] != "1"), text
+    )
     begun = text[:1].upper() + text[1:] if text.partition(" ")[0].rstrip(":,").isalpha() else text
     return begun.removesuffix(".") + "." if text else ""

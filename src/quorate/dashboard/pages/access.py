@@ -6,11 +6,8 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import cast, get_args
 
-import msgspec
-
 from quorate.client.wording.units import age, plural
 from quorate.dashboard.page import Asking, Care, Headline, Page, done
-from quorate.errors import InvalidField
 from quorate.model.access_views import TOKEN_DAYS, Quotas, QuotaUse, RoleName, TokenView
 from quorate.model.units import DAY_MS
 
@@ -40,14 +37,22 @@ async def show(asking: Asking) -> Page:
     }
     care = [*(one for name, use in uses.items() for one in _reached(name, *use)), *_ending(tokens)]
     if caller.tenant:
-        said = f"You are {caller.role} of {caller.tenant}", "You see the jobs of this tenant, and what is granted to you."
+        said = (
+            f"You are {caller.role} of {caller.tenant}",
+            "You see the jobs of this tenant, and what is granted to you.",
+        )
     else:
         said = "You own this node", f"It has {plural(len(tenants), 'tenant')} and {plural(len(tokens), 'token')}."
     return Page("access", Headline("good", *said), facts, care, again_s=5)
 
 
 def _reached(tenant: str, quotas: Quotas, used: QuotaUse) -> Iterator[Care]:
-    names = {"jobs_open": "open jobs", "spend_day_micro": "credits", "upload_day_bytes": "uploads", "streams": "streams"}
+    names = {
+        "jobs_open": "open jobs",
+        "spend_day_micro": "credits",
+        "upload_day_bytes": "uploads",
+        "streams": "streams",
+    }
     for field, name in names.items():
         if (limit := getattr(quotas, field)) is not None and getattr(used, field) >= limit:
             yield Care("warn", tenant, f"Its quota of {name} is reached.", f"#tenant-{tenant}")

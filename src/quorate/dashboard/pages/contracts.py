@@ -14,7 +14,9 @@ async def show(asking: Asking) -> Page:
     if not chosen:
         said = f"This device has deployed {plural(len(deployed), 'contract') if deployed else 'no contract'}"
         more = "Open one to see its state." if deployed else "quorate contract deploy FILE puts one on the ledger."
-        return Page("contracts", Headline("good" if deployed else "plain", said, more), {"deployed": deployed, "head": None})
+        return Page(
+            "contracts", Headline("good" if deployed else "plain", said, more), {"deployed": deployed, "head": None}
+        )
     head = (await client.contract(chosen)).head
     assert head is not None
     entries = list((await client.contract_state(chosen)).items())

@@ -8,7 +8,7 @@ import contextlib
 from quorate.client.wording.units import short
 from quorate.dashboard import job_words, opening
 from quorate.dashboard.page import Asking, Download, Headline, Page, done
-from quorate.errors import InvalidField
+from quorate.errors import InvalidField, MissingKey, WorldError
 from quorate.model.views import JobView
 from quorate.privacy.tiers import tier_called
 from quorate.receipt.verify import STEPS, to_json
@@ -76,5 +76,8 @@ async def save_receipt(asking: Asking) -> Download:
 
 
 async def give_key(asking: Asking) -> Page:
-    await asking.client.give_key(asking.text("job"))
+    with contextlib.suppress(WorldError):  # whoever waits for a job first gives its key
+        await asking.client.wait_settled(asking.text("job"), timeout_s=0)
+    if (await asking.client.status(asking.text("job"))).needs_wraps:
+        raise MissingKey("this device cannot give it", field="key", fix="use the vault that sent the job, or cancel it")
     return done("The job waits for no key any more")

@@ -21,7 +21,9 @@ async def show(asking: Asking) -> Page:
         headline = Headline("bad", "The ledger does not answer", str(fault))
     if account:
         more = f"The ledger is at block {network.ledger_height:,}. {sentence(ledger.tolerance)}"
-        headline = Headline("good" if account.balance_micro else "warn", f"You have {money(account.balance_micro)}", more)
+        headline = Headline(
+            "good" if account.balance_micro else "warn", f"You have {money(account.balance_micro)}", more
+        )
     paid = [(job_words.name(client, job), job) for job in await client.list(PAYMENTS) if job.settled]
     care = [
         Care("warn", one.name or short(one.id), "Your node has no connection to this validator.", "#validators")

@@ -27,7 +27,9 @@ async def prices(asking: Asking) -> Page:
     more = f"That is the median of {plural(len(ready), 'offer')}. Instructions cost extra, and each provider is paid."
     headline = Headline("good", f"A run has a base price of {money(median)}", more) if ready else NOBODY
     runs = {
-        one.node: [price(Prices(one.base_micro, one.per_mega_fuel_micro, one.attempt_micro), fuel) for fuel in FUELS.values()]
+        one.node: [
+            price(Prices(one.base_micro, one.per_mega_fuel_micro, one.attempt_micro), fuel) for fuel in FUELS.values()
+        ]
         for one in ready
     }
     return Page("prices", headline, {"offers": ready, "median": median, "runs": runs, "fuels": FUELS, "counts": counts})

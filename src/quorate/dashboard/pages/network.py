@@ -54,7 +54,9 @@ def _trouble(node: NodeView, ledger: LedgerView) -> Headline | None:
         return Headline("bad", "The ledger stands still", sentence(ledger.halted))
     if node.service != "serving":
         state = "has left" if node.service == "left" else f"is {node.service}"
-        return Headline("warn", f"Your node {state}", f"It takes no new jobs; {plural(node.jobs_open, 'job')} under way.")
+        return Headline(
+            "warn", f"Your node {state}", f"It takes no new jobs; {plural(node.jobs_open, 'job')} under way."
+        )
     return Headline("warn", "Your node is not ready", f"It waits for {node.waits_for}.") if node.waits_for else None
 
 

@@ -19,8 +19,7 @@ from quorate.client.drafting.defaults import QUORUM, AskedLimits, Fitted
 from quorate.client.drafting.run import BY_SUFFIX, RunRequest, builder_of
 from quorate.client.wording.units import money
 from quorate.dashboard.page import Asking, Elsewhere, Headline, Page
-from quorate.doors.problems import error_named
-from quorate.errors import InvalidField, PolicyRefused, QuorateError, UnaffordableJob, UserError, world_error
+from quorate.errors import InvalidField, PolicyRefused, QuorateError, UnaffordableJob, UserError
 from quorate.model.demands import ProofMethod
 from quorate.model.units import MIB, MicroCredits
 from quorate.model.views import Quote
@@ -29,7 +28,12 @@ from quorate.privacy.tiers import TIERS, tier_called
 from quorate.verify.methods import METHODS, chosen
 
 NOTHING_YET = Headline("plain", "Choose a program to see its price", "Nothing is paid until you send the job.")
-LIMITS = {"fuel": ("fuel", 1), "memory_bytes": ("memory-mib", MIB), "run_ms": ("run-seconds", 1000), "output_bytes": ("output-kib", 1024)}
+LIMITS = {
+    "fuel": ("fuel", 1),
+    "memory_bytes": ("memory-mib", MIB),
+    "run_ms": ("run-seconds", 1000),
+    "output_bytes": ("output-kib", 1024),
+}
 """The field of the form and its unit for each limit."""
 
 
@@ -84,7 +88,9 @@ def _draft(asking: Asking, notes: list[str]) -> Draft:
     """Compilers and the reader of scripts need files. They get them in a folder that only this user can open."""
     with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
         try:
-            request = replace(_request(asking, Path(folder)), note=lambda line: notes.append(line.replace(f"{folder}/", "")))
+            request = replace(
+                _request(asking, Path(folder)), note=lambda line: notes.append(line.replace(f"{folder}/", ""))
+            )
             builder = builder_of(request)
         except QuorateError as fault:
             fault.message, fault.field = (text.replace(f"{folder}/", "") for text in (fault.message, fault.field))
@@ -106,7 +112,9 @@ def _request(asking: Asking, folder: Path) -> RunRequest:
         arguments = shlex.split(asking.text("arguments"))
     except ValueError as fault:
         raise InvalidField(str(fault), field="arguments", fix="write them as in a shell") from None
-    limits = {limit: count * unit for limit, (name, unit) in LIMITS.items() if (count := asking.number(name)) is not None}
+    limits = {
+        limit: count * unit for limit, (name, unit) in LIMITS.items() if (count := asking.number(name)) is not None
+    }
     return RunRequest(
         program=_saved(programs[0], folder),
         arguments=arguments,

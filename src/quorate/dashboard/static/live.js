@@ -165,6 +165,7 @@ function showChosen() {
 async function enter() {
   const code = location.hash.match(/^#([\w-]{22})$/)?.[1];
   if (!code) return;
+  clearTimeout(timer);
   history.replaceState(null, "", location.pathname);
   const [answer, page] = await ask("/enter", { method: "POST", headers: { "quorate-code": code } });
   if (answer?.ok) localStorage.formKey = page.body.textContent;
