@@ -23,7 +23,7 @@ from tests.support.network import QUICK_REFUNDS, Network, until
 from tests.support.repository import ROOT
 from tests.support.sites import answer, homes, invitation, unused_address
 
-from quorate import Job, Quorate, ResourceLimits
+from quorate import Job, Quorate, ResourceLimits, connect
 from quorate.dashboard.app import BUTTONS, PAGES
 from quorate.dashboard.jinja_pages import MENU
 from quorate.language.assembler import assemble
@@ -252,7 +252,7 @@ def test_a_token_is_shown_once_and_revoked(board: Dashboard, client: Quorate) ->
 
 
 @full_run_only
-def test_a_viewer_sees_only_its_tenant_and_presses_nothing(board: Dashboard, jobs: dict[str, str]) -> None:
+def test_a_viewer_sees_only_its_tenant_and_presses_nothing(board: Dashboard, client: Quorate, jobs: dict[str, str]) -> None:
     board.press("/access/tenants", name="research")
     (line,) = re.findall(r"tenant join (\S+)", board.press("/access/invitations", tenant="research", role="viewer"))
     with homes() as folder:
@@ -261,7 +261,14 @@ def test_a_viewer_sees_only_its_tenant_and_presses_nothing(board: Dashboard, job
             for entry in MENU:
                 assert "salaries" not in theirs.http.get(f"/{entry}").raise_for_status().text
             assert theirs.read("/access").startswith("You are viewer of research")
-            assert theirs.read(f"/jobs/{jobs['done']}").startswith("There is no such job")
+            unknown = theirs.read(path := f"/jobs/{jobs['done']}")
+            assert unknown.startswith("There is no such job")
+            with connect(folder / "v") as viewer:
+                client.grants.add(jobs["done"], viewer.grants.address())
+            assert jobs["done"][:12] in theirs.read("/access", "grants")
+            assert theirs.read(path, "result") == board.read(path, "result")
+            board.press("/access/grants/end", **hidden_fields(board.http.get("/access").text))
+            assert theirs.read(path) == unknown
             assert "Drain" not in theirs.read("/")
             assert theirs.http.post("/node/drain").status_code == 403
             board.press("/access/people/remove", **hidden_fields(board.http.get("/access").text))

@@ -62,6 +62,7 @@ BUTTONS: Mapping[str, Handler] = {
     "/access/people/remove": access.remove_person,
     "/access/tokens": access.new_token,
     "/access/tokens/revoke": access.revoke_token,
+    "/access/grants/end": access.end_grant,
 }
 STATIC = {"style.css": "text/css", "live.js": "text/javascript", "icon.svg": "image/svg+xml"}
 HEADERS = {

@@ -9,6 +9,7 @@ from typing import cast, get_args
 from quorate.client.wording.units import age, plural
 from quorate.dashboard.page import Asking, Care, Headline, Page, done
 from quorate.model.access_views import TOKEN_DAYS, Quotas, QuotaUse, RoleName, TokenView
+from quorate.model.grant import did_of
 from quorate.model.units import DAY_MS
 
 LOG_LINES, LOG_SHOWN = 200, 12
@@ -29,7 +30,8 @@ async def show(asking: Asking) -> Page:
         "manages": manages,
         "tenants": tenants,
         "tokens": tokens,
-        "grants": await asking.client.grants(),
+        "grants": await asking.client.grants.list(),
+        "me": did_of(asking.client.parties.requester),
         "log": [line for line in lines if (line.caller, line.via) != (caller.name, caller.via)][:LOG_SHOWN],
         "roles": get_args(RoleName),
         "token_days": TOKEN_DAYS,
@@ -91,3 +93,8 @@ async def new_token(asking: Asking) -> Page:
 async def revoke_token(asking: Asking) -> Page:
     await asking.client.access.revoke_token(asking.text("token"))
     return done("The token is revoked")
+
+
+async def end_grant(asking: Asking) -> Page:
+    await asking.client.grants.remove(asking.text("grant"))
+    return done("The grant has ended", "What was read stays read.")

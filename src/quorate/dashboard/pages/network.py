@@ -18,7 +18,8 @@ RUNNING_MAX = 5
 async def show(asking: Asking) -> Page:
     client = asking.client
     node, ledger = await client.node_state(), await client.ledger_state()
-    may_operate = "node:operate" in (await client.access.caller()).scopes
+    caller = await if_allowed(client.access.caller())  # a node without tenants has only its owner
+    may_operate = caller is None or "node:operate" in caller.scopes
     backups = await if_allowed(client.backups()) if may_operate else None
     own = {"node": node, "may_operate": may_operate, "backups": backups or ()}
     if "requester" not in node.roles:
