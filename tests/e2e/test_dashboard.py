@@ -19,7 +19,7 @@ from tests.support import guests
 from tests.support.commands import is_refused, quorate
 from tests.support.dashboards import PATIENCE_S, Dashboard, dashboard, words
 from tests.support.long_mode import full_run_only
-from tests.support.network import QUICK_REFUNDS, Network, until
+from tests.support.network import QUICK_REFUNDS, Network, submitted_without_wraps, until
 from tests.support.repository import ROOT
 from tests.support.sites import answer, homes, invitation, unused_address
 
@@ -106,7 +106,7 @@ def test_other_sites_are_refused(board: Dashboard, client: Quorate) -> None:
 
 
 def test_a_taken_port_is_refused(board: Dashboard, network: Network) -> None:
-    is_refused(quorate(network.home, "dashboard", "--port", board.url.rpartition(":")[2]), "PortTaken", "--port")
+    is_refused(quorate(network.home, "dashboard", "--port", board.url.rpartition(":")[2]), "PortTaken", "in use")
 
 
 def test_the_numbers_are_those_of_the_api(board: Dashboard, client: Quorate, jobs: dict[str, str]) -> None:
@@ -222,6 +222,16 @@ def test_a_receipt_is_checked_step_by_step(board: Dashboard, jobs: dict[str, str
     assert said(receipt[:-9]).startswith("Step 0 does not hold")
 
 
+@full_run_only
+def test_a_job_whose_sender_has_died_gets_its_key(board: Dashboard, client: Quorate) -> None:
+    draft = Job.builder().wasm(guests.REVERSE).private_input(b"abc").with_ownership_proof()
+    job = submitted_without_wraps(client, draft.timeouts(transfer_ms=1000 * PATIENCE_S).build())
+    until(lambda: "The job waits for your key" in board.read("/jobs"), PATIENCE_S, 0.5)
+    assert "Give the key" in board.read(f"/jobs/{job}")
+    assert "waits for no key" in board.press(f"/jobs/{job}/key")
+    until(lambda: client.status(job).state == "completed", PATIENCE_S, 0.1)
+
+
 def test_drain_and_resume(board: Dashboard, client: Quorate) -> None:
     assert "takes no new jobs" in board.press("/node/drain")
     assert board.read("/").startswith("Your node is drained")
@@ -252,7 +262,9 @@ def test_a_token_is_shown_once_and_revoked(board: Dashboard, client: Quorate) ->
 
 
 @full_run_only
-def test_a_viewer_sees_only_its_tenant_and_presses_nothing(board: Dashboard, client: Quorate, jobs: dict[str, str]) -> None:
+def test_a_viewer_sees_only_its_tenant_and_presses_nothing(
+    board: Dashboard, client: Quorate, jobs: dict[str, str]
+) -> None:
     board.press("/access/tenants", name="research")
     (line,) = re.findall(r"tenant join (\S+)", board.press("/access/invitations", tenant="research", role="viewer"))
     with homes() as folder:

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 
 import pytest
 from tests.support import guests
-from tests.support.network import QUICK_REFUNDS, Network, running, soonest, until
+from tests.support.network import QUICK_REFUNDS, Network, running, soonest, submitted_without_wraps, until
 
-from quorate import Draft, Job, Quorate, ResourceLimits
+from quorate import Job, Quorate, ResourceLimits
 from quorate.client.drafting.builder import Builder
 from quorate.errors import CohortTooLarge, MatchTimeout, RunTimeout, TransferTimeout, WorldError
 from quorate.jobs.requester.clocks import RUN_GRACE_MS
@@ -33,13 +33,6 @@ def ran_out() -> list[str]:
 def endless(run_ms: int, replicas: int = 1) -> Builder:
     limits = ResourceLimits(fuel=10**10, run_ms=run_ms)
     return Job.builder().wasm(guests.FOREVER).public_input(b"").limits(limits).replication(replicas)
-
-
-def submitted_without_wraps(client: Quorate, draft: Draft) -> str:
-    """As by a client that dies before it could wrap the input key."""
-    inner = client._client
-    (job,) = client._run(inner._submitter._send_batch([draft], "")).jobs
-    return job.hex()
 
 
 def test_match_without_enough_providers(client: Quorate) -> None:

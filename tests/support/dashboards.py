@@ -62,7 +62,7 @@ def dashboard(home: Path) -> Iterator[Dashboard]:
             with contextlib.closing(started.http):
                 yield started
             process.send_signal(signal.SIGINT)
-            assert process.wait(PATIENCE_S) == 130
+            assert process.wait(PATIENCE_S) == -signal.SIGINT
         finally:
             process.kill()
             os.close(keyboard)

@@ -286,3 +286,10 @@ def cpu_s(pid: int) -> float:
 
 def is_gone(pid: int) -> bool:
     return start_time(pid) == 0
+
+
+def submitted_without_wraps(client: Quorate, draft: Draft) -> str:
+    """As by a client that dies before it could wrap the input key."""
+    inner = client._client
+    (job,) = client._run(inner._submitter._send_batch([draft], "")).jobs
+    return job.hex()

@@ -42,7 +42,7 @@ def dashboard(*, port: int = PORT, output: OutputOptions = PLAIN) -> int:
         The port on 127.0.0.1; 0 takes a free one. From another machine, use ssh -L 7171:127.0.0.1:7171.
     """
     if not 0 <= port <= PORT_MAX:
-        raise errors.InvalidField(str(port), field="--port", limit=f"0 to {PORT_MAX}", fix="0 takes a free one")
+        raise errors.InvalidField(str(port), field="port", limit=f"0 to {PORT_MAX}", fix="0 takes a free one")
     return foreground.with_client(lambda client: _serve(client, port, output))
 
 
@@ -61,7 +61,7 @@ async def _serve(client: Client, port: int, output: OutputOptions) -> int:
         else:
             render.say(f"{url}      opens once, within {CODE_S} s; Ctrl-C ends it")
 
-    with listen_tcp(f"127.0.0.1:{port}", field="--port") as listener:
+    with listen_tcp(f"127.0.0.1:{port}", field="port") as listener:
         foreground.on_interruption("the dashboard has ended; your jobs go on")
         say_address()
         _on_enter(say_address)
