@@ -23,9 +23,11 @@ from tests.support.network import QUICK_REFUNDS, Network, submitted_without_wrap
 from tests.support.repository import ROOT
 from tests.support.sites import answer, homes, invitation, unused_address
 
-from quorate import Job, Quorate, ResourceLimits, connect
+from quorate import Job, Quorate, ResourceLimits, aconnect, connect
 from quorate.dashboard.app import BUTTONS, PAGES
 from quorate.dashboard.jinja_pages import MENU
+from quorate.dashboard.opening import checked
+from quorate.errors import BadCommitment
 from quorate.language.assembler import assemble
 
 WINDOWS = QUICK_REFUNDS
@@ -230,6 +232,23 @@ def test_a_job_whose_sender_has_died_gets_its_key(board: Dashboard, client: Quor
     assert "Give the key" in board.read(f"/jobs/{job}")
     assert "waits for no key" in board.press(f"/jobs/{job}/key")
     until(lambda: client.status(job).state == "completed", PATIENCE_S, 0.1)
+
+
+async def test_a_true_receipt_confirms_no_other_result(network: Network, jobs: dict[str, str]) -> None:
+    async with await aconnect(network.home) as client:
+        other = await client.result(jobs["hostile"])
+        with pytest.raises(BadCommitment):
+            await checked(client, jobs["done"], other.outcome.accepted)
+
+
+def test_an_array_and_a_job_that_nobody_takes(board: Dashboard, client: Quorate) -> None:
+    array = client.run(Job.builder().wasm(guests.REVERSE).array([b"ab", b"cd"]).build()).job
+    assert board.http.get(f"/jobs/{array}/result").text == "ba\ndc\n"
+    assert "ba dc" in board.read(f"/jobs/{array}", "result")
+    unwanted = client.submit(guests.spin(1).regions("nowhere").timeouts(match_ms=1000 * PATIENCE_S).build())
+    until(lambda: "region" in board.read(f"/jobs/{unwanted}", "story"), PATIENCE_S, 0.1)
+    assert "1 job cancelled" in board.press("/jobs/cancel", job=unwanted)
+    assert board.read(f"/jobs/{unwanted}").startswith("The job was cancelled")
 
 
 def test_drain_and_resume(board: Dashboard, client: Quorate) -> None:

@@ -32,6 +32,7 @@ from quorate.client.draws import Notary
 from quorate.client.grants import Granting
 from quorate.client.keyring import USER, Keyring, keyring_of
 from quorate.client.live import Live, LiveReader
+from quorate.client.membership import Membership
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
 from quorate.client.sealing import Parties
@@ -49,20 +50,10 @@ from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.guard import CONTRACTS
 from quorate.language.state import EMPTY_STATE, ContractState
 from quorate.market.pricing import storage_price
-from quorate.model.admission_views import (
-    USUAL_MINUTES,
-    InvitationOrder,
-    InvitationView,
-    MemberView,
-    NewInvitation,
-    RemovalOrder,
-    RemovalView,
-)
 from quorate.model.codec import decode, encode
 from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
-from quorate.model.leaving import DepartureView, ServiceView
 from quorate.model.money import AccountView, Move
 from quorate.model.network import Genesis
 from quorate.model.outcome import Outcome, Receipt
@@ -123,7 +114,7 @@ async def _node_behind(courier: Courier, genesis: Genesis) -> NodeId:
     return NodeId(digest_named(overview.node, "node"))
 
 
-class Client(Watching):
+class Client(Membership, Watching):
     """One user at one node. Name a job by its id in hexadecimal, or by the beginning of it."""
 
     def __init__(self, parties: Parties, notary: Notary, keyring: Keyring, courier: Courier) -> None:
@@ -395,46 +386,6 @@ class Client(Watching):
     def contracts(self) -> tuple[str, ...]:
         """The ids of the contracts that were deployed from this device, newest first."""
         return self._keyring.contracts()
-
-    async def invite(
-        self,
-        *,
-        operator: str = "",
-        neighbourhood: str = "",
-        role: str = "",
-        machines: int = 1,
-        minutes: int = USUAL_MINUTES,
-    ) -> NewInvitation:
-        """Makes an invitation; `InvitationOrder` explains the defaults. Only the founder's node can do this."""
-        return await self._courier.ask(verbs.invite, InvitationOrder(operator, neighbourhood, role, machines, minutes))
-
-    async def invitations(self) -> tuple[InvitationView, ...]:
-        views = await self._courier.ask(verbs.invitations, None)
-        return tuple(views)
-
-    async def revoke_invitation(self, invitation: str) -> InvitationView:
-        return await self._courier.ask(verbs.revoke_invitation, verbs.invitation_named(invitation))
-
-    async def drain(self) -> ServiceView:
-        """Lets the node take no new jobs until `resume`. Jobs under way go on."""
-        return await self._courier.ask(verbs.drain, None)
-
-    async def resume(self) -> ServiceView:
-        """Lets a drained node take jobs again."""
-        return await self._courier.ask(verbs.resume, None)
-
-    async def leave(self) -> DepartureView:
-        """Lets the node leave the network; its process keeps running. Raises JobsUnderWay."""
-        return await self._courier.ask(verbs.leave, None)
-
-    async def members(self) -> tuple[MemberView, ...]:
-        """The members, with those that were removed."""
-        views = await self._courier.ask(verbs.members, None)
-        return tuple(views)
-
-    async def remove_member(self, node: str, *, keep_invitation: bool = False) -> RemovalView:
-        """Removes the member with this name or id for ever, and revokes its invitation. Raises NotAMember."""
-        return await self._courier.ask(verbs.remove_member, RemovalOrder(node, keep_invitation))
 
     async def account(self, name: str = "") -> AccountView:
         """Your credits and stake, or those of the member or id `name`. Raises UnknownAccount."""

@@ -1,0 +1,60 @@
+"""The part of the client that invites and removes machines, and takes its own node out of service."""
+
+from __future__ import annotations
+
+from quorate.client.courier import Courier
+from quorate.doors import verbs
+from quorate.model.admission_views import (
+    USUAL_MINUTES,
+    InvitationOrder,
+    InvitationView,
+    MemberView,
+    NewInvitation,
+    RemovalOrder,
+    RemovalView,
+)
+from quorate.model.leaving import DepartureView, ServiceView
+
+
+class Membership:
+    _courier: Courier
+
+    async def invite(
+        self,
+        *,
+        operator: str = "",
+        neighbourhood: str = "",
+        role: str = "",
+        machines: int = 1,
+        minutes: int = USUAL_MINUTES,
+    ) -> NewInvitation:
+        """Makes an invitation; `InvitationOrder` explains the defaults. Only the founder's node can do this."""
+        return await self._courier.ask(verbs.invite, InvitationOrder(operator, neighbourhood, role, machines, minutes))
+
+    async def invitations(self) -> tuple[InvitationView, ...]:
+        views = await self._courier.ask(verbs.invitations, None)
+        return tuple(views)
+
+    async def revoke_invitation(self, invitation: str) -> InvitationView:
+        return await self._courier.ask(verbs.revoke_invitation, verbs.invitation_named(invitation))
+
+    async def drain(self) -> ServiceView:
+        """Lets the node take no new jobs until `resume`. Jobs under way go on."""
+        return await self._courier.ask(verbs.drain, None)
+
+    async def resume(self) -> ServiceView:
+        """Lets a drained node take jobs again."""
+        return await self._courier.ask(verbs.resume, None)
+
+    async def leave(self) -> DepartureView:
+        """Lets the node leave the network; its process keeps running. Raises JobsUnderWay."""
+        return await self._courier.ask(verbs.leave, None)
+
+    async def members(self) -> tuple[MemberView, ...]:
+        """The members, with those that were removed."""
+        views = await self._courier.ask(verbs.members, None)
+        return tuple(views)
+
+    async def remove_member(self, node: str, *, keep_invitation: bool = False) -> RemovalView:
+        """Removes the member with this name or id for ever, and revokes its invitation. Raises NotAMember."""
+        return await self._courier.ask(verbs.remove_member, RemovalOrder(node, keep_invitation))
