@@ -70,6 +70,7 @@ def test_quote_result_and_payment_agree() -> None:
         assert (quote.rounds, quote.reserves, quote.needed) == (1, 0, 2)
         assert (quote.session.rounds, quote.session.sent_bytes) == (cost.rounds, cost.sent_bytes)
         assert "--operators" in quote.session.sentence
+        assert "The plan is not sealed" in quote.who_sees[-1], "secret arguments are"
         assert "private" not in " ".join((*quote.who_sees, *quote.sentences))
         assert min(offer.base_micro for offer in quote.offers) == 150, "100 at the factor of the tier"
         quote = await client.quote(product(operators=THREE))

@@ -31,6 +31,7 @@ from quorate.verify.methods import method_of
 from quorate.verify.odds import panel_odds
 
 PROGRAM_SEEN = "Program and arguments are not sealed: the requester's node and everyone who is asked may read them."
+PLAN_SEEN = "The plan is not sealed: the requester's node and everyone who is asked may read its public numbers."
 SCRIPT_IS_INPUT = "Script, arguments and files are part of the input. A compiled program or an image is never sealed."
 
 
@@ -160,7 +161,8 @@ def _risk(proof: Proof, pool: int, colluders_per_mille: int, rounds: int, call: 
 
 def _who_sees(core: JobCore) -> tuple[str, ...]:
     words = tier_of(core).words
-    program = SCRIPT_IS_INPUT if core.input_media == RUN_INPUT else PROGRAM_SEEN
+    unsealed = PLAN_SEEN if tier_of(core).is_joint else PROGRAM_SEEN
+    program = SCRIPT_IS_INPUT if core.input_media == RUN_INPUT else unsealed
     return tuple(filter(None, (words.who_sees, *words.others_see, program, data_sets(core))))
 
 

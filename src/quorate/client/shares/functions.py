@@ -11,6 +11,7 @@ from quorate.client.shares.tables.columns import PLACES_MAX
 from quorate.client.shares.tracing.refusals import unsupported
 from quorate.client.shares.tracing.secret import SUPPORTED, TRACING, Secret, apply, secrets_in, shared
 from quorate.client.shares.tracing.tracer import PublicValue
+from quorate.client.shares.tracing.unmarked import marked
 from quorate.errors import InvalidField, NotOnShares
 from quorate.model.plan import STEPS_MAX
 
@@ -47,10 +48,10 @@ def secret(values: Any, *, places: int | None = None, range: Sequence[Any] | Non
 
 
 def public(values: Any) -> Any:
-    """Marks an array that the operators may see. Numbers and lists are public without it."""
+    """Marks an array that the operators may see. Numbers and lists of up to 16 are public without it."""
     if secrets_in(values):
         raise NotOnShares("a secret value cannot become public", fix="return it to see it")
-    return values if TRACING.get() else PublicValue(values)
+    return marked(values) if TRACING.get() else PublicValue(values)
 
 
 def where(condition: Any, a: Any, b: Any) -> Any:

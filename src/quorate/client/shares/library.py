@@ -3,7 +3,7 @@
     qs.library.mean.run(qs.table("patients.csv")["age"])
 
 Three operators compute each of them. Any two of them together could read your data. Weights are secret as a numpy
-array or with `qs.secret`, and public as a list.
+array or with `qs.secret`, and public with `qs.public` or as a list of up to 16.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def histogram(values: Any, edges: Sequence[float]) -> Any:
     if len(edges) < 2 or not np.all(np.diff(edges) > 0):
         raise InvalidField("they do not rise", field="edges", fix="give at least two, such as 0,18,65,120")
     names = [f"{low:.15g} to {high:.15g}" for low, high in itertools.pairwise(edges)]
-    return dict(zip(names, qs.histogram(values, edges)[0], strict=True))
+    return dict(zip(names, qs.histogram(values, qs.public(edges))[0], strict=True))
 
 
 @program
@@ -111,7 +111,8 @@ def search(keys: Any, values: Any, wanted: Any) -> Any:
 
 @program
 def train(data: Mapping[str, Any], steps: int = TRAINING_STEPS) -> Any:
-    """The weights of a logistic regression for a `training_set`, by gradient descent. They are near the best ones."""
+    """The weights of a logistic regression for a `training_set`, by gradient descent.
+    If the columns nearly separate the classes, the weights stay far from the best ones."""
     if not 1 <= steps <= TRAINING_STEPS_MAX:
         raise InvalidField(str(steps), field="steps", limit=f"1 to {TRAINING_STEPS_MAX}", fix="leave it out")
     x, y = data["features"], data["target"]

@@ -42,6 +42,7 @@ def program(**options: Any) -> Callable[[Callable[..., Any]], SharesProgram]: ..
 def program(function: Any = None, /, **options: Any) -> Any:
     """Makes a function run on shares. Tables, numpy arrays and `qs.secret(...)` among its arguments are secret.
     Numbers, lists and `qs.public(...)` are public, and so are the arrays that the function takes from elsewhere.
+    More than 16 public values at once need `qs.public(...)`.
 
     Options: `operators` names who may get a share. `places` is the least precision of each rounding, if exact numbers
     have no room (default 4). `submitted(job, operators)` is called for each of the `attempts`; by default it prints a

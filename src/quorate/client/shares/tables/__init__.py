@@ -61,7 +61,10 @@ class DataTable(Mapping[str, Column]):
     def __contains__(self, name: object) -> bool:
         return name in self._names
 
-    def __getitem__(self, name: str) -> Column:
+    def __getitem__(self, name: str | list[str]) -> Column:
+        if isinstance(name, list):
+            fix = "pass the whole table, and choose the columns in your function; or use qs.table(..., columns=[...])"
+            raise BadTable("gives one column at a time outside a program", field=self.name, fix=fix)
         title = self.title(name)
         return self._read.get(title) or self._read_column(title, self._places)
 

@@ -115,7 +115,7 @@ def _one_by_one(flat: Any, places: int | None, name: str, where: Where) -> tuple
         places = 0
         for at, number in enumerate(numbers):
             if 10**FOUND_PLACES_MAX % number.denominator:
-                fix = f"say how many matter: --places {name}=4, or places=4 in Python"
+                fix = f"say how many matter: --places 6 for all columns, --places {name}=6, or places=6 in Python"
                 raise BadTable(f"{flat[at]} has more than {FOUND_PLACES_MAX} places", field=where(at), fix=fix)
             while 10**places % number.denominator:
                 places += 1

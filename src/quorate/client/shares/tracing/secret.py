@@ -21,6 +21,7 @@ from quorate.client.shares.tracing import arithmetic, axes, composed, refusals
 from quorate.client.shares.tracing.composed import COMPOSED
 from quorate.client.shares.tracing.numbers import public_array, scaled_of, within_reach
 from quorate.client.shares.tracing.recording import Recording, Scaled
+from quorate.client.shares.tracing.unmarked import require_marked
 from quorate.errors import BadPlan, NotOnShares, SecretInPython
 
 EXPONENT_MAX = 128
@@ -66,6 +67,8 @@ class Tracing:
     recording: Recording
     columns: dict[Column, Secret] = field(default_factory=dict)
     client_steps: list[ClientStep] = field(default_factory=list)
+    depth: int = 0
+    """How many calls of `apply` are open. The user wrote only the outermost."""
 
     def secret_of(self, column: Column) -> Secret:
         if column not in self.columns:
@@ -253,10 +256,14 @@ def apply(name: str, /, *given: Any, **named: Any) -> Any:
     if name not in SUPPORTED:
         raise refusals.unsupported(name, SUPPORTED)
     arguments, keywords = mapped((given, named), shared)
-    if not secrets_in((arguments, keywords)):
+    if not (secrets := secrets_in((arguments, keywords))):
         return _plain(name)(*arguments, **keywords)
+    tracing = secrets[0].tracing
+    if not tracing.depth:
+        require_marked(*arguments, *keywords.values())
     if name not in _TAKE_LISTS:
         arguments = tuple(map(_stacked, arguments))
+    tracing.depth += 1
     try:
         found = _dispatched(name, arguments, keywords)
     except (ValueError, IndexError, TypeError, OverflowError) as fault:  # numpy's word on a shape, axis or index
@@ -264,6 +271,8 @@ def apply(name: str, /, *given: Any, **named: Any) -> Any:
     except BadPlan as fault:
         fault.field = name  # the outermost call comes last, and is the one that the user wrote
         raise
+    finally:
+        tracing.depth -= 1
     return Secret(found.tracing, found.value, False) if name in _SUMMARIES else found
 
 

@@ -27,6 +27,7 @@ from quorate.client.shares.tracing.secret import (
     secrets_in,
     shared,
 )
+from quorate.client.shares.tracing.unmarked import marked
 from quorate.errors import BadPlan, BadTable, CouldOverflow, MalformedBytes, NotOnShares, SecretInPython, WrongArguments
 from quorate.guest.values import NoPlainValue
 from quorate.model.codec import encode
@@ -163,7 +164,7 @@ def _stand_in(value: Any) -> Any:
         case _TruthValues():
             return shared(value.column).astype(bool)
         case PublicValue():
-            return np.array(value.value)
+            return marked(np.array(value.value))
     return shared(value)
 
 
