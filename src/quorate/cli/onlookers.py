@@ -34,7 +34,7 @@ class Onlooker:
 def onlookers(home: Path, receipt: Receipt, pieces: frozenset[bytes]) -> list[Onlooker]:
     """Every party of the local network under `home`."""
     members = executors(receipt)
-    drawn = {account.name for account in load_genesis(home).accounts if value_digest(account.bundle) in members}
+    drawn = {account.name for account in load_genesis(home).accounts if NodeId(value_digest(account.bundle)) in members}
     providers = sorted(home.glob("provider-*"), key=lambda path: int(path.name.rpartition("-")[2]))
     folders = (home / "client", home / "node", home / "sequencer", *providers)
     return [Onlooker(folder.name, folder.name in drawn, *search(folder, pieces)) for folder in folders]
