@@ -5,6 +5,17 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
+from contextlib import suppress
+from random import Random
+import cbor2
+from msgspec import to_builtins
+from tests.support.receipt_forge import altered
+from quorate.errors import QuorateError
+from quorate.crypto.batch import sign_bodies
+from quorate.crypto.digests import body_digest
+from quorate.model.codec import decode, encode
+from quorate.model.evidence import Signed
+from quorate.receipt.exam import signed_parts
 
 from msgspec.structs import replace
 from tests.support.forced import forced, posted
@@ -170,14 +181,15 @@ def _played(story: Callable[[World], Awaitable[Receipt]], **cast: Any) -> tuple[
     return found[0]
 
 
-def of_validators() -> Iterator[Specimen]:
-    async def story(world: World) -> Receipt:
-        for name in ("v1", "v2", "v3"):
-            await world.join(name)
-        await seated(world, "v0", "v1", "v2", "v3")
-        return await private_job(world)
+async def _four_validators(world: World) -> Receipt:
+    for name in ("v1", "v2", "v3"):
+        await world.join(name)
+    await seated(world, "v0", "v1", "v2", "v3")
+    return await private_job(world)
 
-    receipt, forge = _played(story, validators=1, providers=3)
+
+def of_validators() -> Iterator[Specimen]:
+    receipt, forge = _played(_four_validators, validators=1, providers=3)
     yield Specimen("validators", receipt)
     (*earlier, last), one = receipt.handovers, receipt.escrow.checkpoints[:1]
     for name, changes in {
@@ -194,14 +206,15 @@ def of_validators() -> Iterator[Specimen]:
         yield Specimen(name, forge.put(receipt, **changes), STEP["escrow"], "validators")
 
 
-def of_calls() -> Iterator[Specimen]:
-    async def story(world: World) -> Receipt:
-        client = world.customers[0]
-        head = await client.contract(await client.deploy(assemble(CASHIER)))
-        result = await client.run(Job.builder().call(head, "change", deposit_micro=100).build())
-        return await client.receipt(result.job)
+async def _call(world: World) -> Receipt:
+    client = world.customers[0]
+    head = await client.contract(await client.deploy(assemble(CASHIER)))
+    result = await client.run(Job.builder().call(head, "change", deposit_micro=100).build())
+    return await client.receipt(result.job)
 
-    receipt, forge = _played(story, providers=4)
+
+def of_calls() -> Iterator[Specimen]:
+    receipt, forge = _played(_call, providers=4)
     yield Specimen("call", receipt)
     panel, call = Exam(receipt).opened.panel, Exam(receipt).settlement.call
     *others, deposit, transfer = payments_of(receipt)
@@ -224,12 +237,13 @@ def of_calls() -> Iterator[Specimen]:
     yield Specimen("the_outcome_is_another", other, STEP["settlement"], "call")
 
 
-def of_shares() -> Iterator[Specimen]:
-    async def story(world: World) -> Receipt:
-        client = world.customers[0]
-        return await client.receipt((await client.run(product())).job)
+async def _product(world: World) -> Receipt:
+    client = world.customers[0]
+    return await client.receipt((await client.run(product())).job)
 
-    receipt, forge = _played(story, providers=5, shares=True)
+
+def of_shares() -> Iterator[Specimen]:
+    receipt, forge = _played(_product, providers=5, shares=True)
     yield Specimen("shares", receipt)
     for name, (step, changes) in FORGERIES.items():
         yield Specimen(
@@ -244,3 +258,38 @@ def of_shares() -> Iterator[Specimen]:
         back = replace(refund, amount_micro=refund.amount_micro + first.amount_micro - fee)
         paid = (replace(first, reason="attempt", amount_micro=fee), *rest, back)
         yield Specimen(name, with_settlement(forge, receipt, cause="force", payments=paid), expected, "shares")
+
+
+def at_random(dice: Random, count: int) -> Iterator[Specimen]:
+    """Receipts with one thing altered, mostly by the party that signs it. Nothing is expected of them but that all
+    verifiers find the same."""
+    forge = Forge(Town())
+    usual = usual_receipts(forge.town)
+    some = [(usual[name], forge) for name in ("private", "split", "cancelled late", "audited", "aborted")]
+    some += [_played(_four_validators, validators=1, providers=3), _played(_call), _played(_product, shares=True)]
+    for number, (receipt, forge) in enumerate(some):
+        yield Specimen(f"good-{number}", receipt)
+        for turn in range(count):
+            with suppress(QuorateError):  # the change has left no receipt
+                yield Specimen(f"altered-{number}-{turn}", _altered(forge, receipt, dice), None, f"good-{number}")
+
+
+def _altered(forge: Forge, receipt: Receipt, dice: Random) -> Receipt:
+    def other(data: bytes) -> bytes:
+        return cbor2.dumps(dice.choice(list(altered(cbor2.loads(data))))[1], canonical=True)
+
+    def inside(value: Signed) -> bytes:
+        return cbor2.dumps(to_builtins(value, builtin_types=(bytes,)), canonical=True)
+
+    part = dice.choice(("unsigned", "signed", "signed", "signed", "escrow", "settlement"))
+    if part == "unsigned":
+        return forge.canonical(decode(other(encode(receipt)), Receipt))
+    if part != "signed":
+        proven = getattr(receipt, part)
+        return forge.put(receipt, **{part: forge.proven(other(proven.event), proven)})
+    old = dice.choice((*signed_parts(receipt), *(receipt.job, receipt.agreement) * 4))
+    body, town = other(old.body), forge.town
+    said = (old.noun, body_digest(old.noun, body), body)
+    (new,), stamp = sign_bodies(town.identities[old.signer], town.network, [said], [old.salt])
+    town.stamps[new.stamp] = stamp
+    return forge.canonical(decode(encode(receipt).replace(inside(old), inside(new)), Receipt))

@@ -1,0 +1,65 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { OtherVersion, PeerError, decode, readReceipt, receiptFile, verify } from "quorate";
+import { checkDraw } from "../dist/client/draws.js";
+import { circuitOf } from "../dist/plans/checker.js";
+import { costOf } from "../dist/plans/cost.js";
+import { general, oneDecimal } from "../dist/receipt/wording.js";
+import { bytes, fileOf, vector } from "./files.js";
+
+const CASES = vector("receipts/cases.json");
+const named = (name) => CASES.find((each) => each.name === name);
+
+for (const each of CASES) {
+  test(`published: ${each.name}`, () => {
+    const { outcome, step, line, steps } = verify(fileOf(each), each);
+    assert.deepEqual([outcome, step, step < 0 ? line : ""], [each.outcome, each.step, each.line], line);
+    assert.equal(steps.length, step + 1 || 15);
+  });
+}
+
+test("published: plans and their costs", () => {
+  for (const { plan, cost } of vector("plans.json")) {
+    const found = () => costOf(circuitOf(decode("plan", bytes(plan))));
+    if (cost) assert.deepEqual(found(), { rounds: cost.rounds, sentBytes: cost.sent_bytes, fuel: BigInt(cost.fuel) }, plan);
+    else assert.throws(found, PeerError, plan);
+  }
+});
+
+test("what is no receipt fails step 0, and another version is not judged", () => {
+  for (const junk of ["", "null", "{}", "[".repeat(1e5) + "]".repeat(1e5), bytes("ff"), null, {}]) assert.equal(verify(junk).step, 0);
+  assert.throws(() => verify('{"receipt": {"genesis": {"version": 999}}}'), OtherVersion);
+});
+
+test("a trusted checkpoint shows a second history", () => {
+  const [receipt, { network }] = [readReceipt(fileOf(named("plain"))), named("plain")];
+  const checkpoint = decode("checkpoint", receipt.settlement.checkpoints[0].body);
+  assert.equal(verify(receiptFile(receipt), { network, checkpoint }).outcome, "valid");
+  assert.equal(verify(receipt, { network, checkpoint: { ...checkpoint, root: new Uint8Array(32) } }).step, 12);
+});
+
+test("numbers are worded as in Python", () => {
+  assert.equal([1.25, 1.75, 0.35, 3].map(oneDecimal).join(" "), "1.2 1.8 0.3 3.0");
+  assert.equal([0, 0.001, 1048.576, 100000.5, 1073741.824].map(general).join(" "), "0 0.001 1048.58 100000 1.07374e+06");
+});
+
+function drawOf(each, change = (receipt) => receipt) {
+  const receipt = change(readReceipt(fileOf(each)));
+  const { offers } = checkDraw({ ...receipt, draws: [receipt], rosters: [receipt.roster] }, decode("job", receipt.job.body), receipt.genesis);
+  return [offers.map(({ provider }) => provider), receipt.offers.map(({ signer }) => signer)];
+}
+
+test("the client finds the members of a true draw", () => {
+  for (const name of ["private", "audited", "validators"]) assert.deepEqual(...drawOf(named(name)));
+});
+
+test("no forged agreement, roster or escrow gets a key", () => {
+  const ofTheLedger = ["the_escrow_holds_less", "the_escrow_is_younger_than_its_checkpoint"]; // these choose nobody
+  for (const each of CASES.filter(({ step, name }) => step >= 5 && step <= 7 && !ofTheLedger.includes(name))) {
+    assert.throws(() => drawOf(each), PeerError, each.name);
+  }
+  const unsigned = (signed) => ({ ...signed, salt: new Uint8Array(16) });
+  for (const change of [(all) => ({ ...all, offers: all.offers.map(unsigned) }), (all) => ({ ...all, agreement: unsigned(all.agreement) })]) {
+    assert.throws(() => drawOf(named("private"), change), PeerError);
+  }
+});

@@ -1,0 +1,75 @@
+import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { inspect } from "node:util";
+import { blake3 as reference } from "@noble/hashes/blake3.js";
+import { BadSeal, connect, hashesQuickly, job, python } from "quorate";
+import { Keyring } from "../dist/client/keyring.js";
+import { blake3 } from "../dist/crypto/blake3.js";
+import { inChunks, wrap } from "../dist/crypto/sealing.js";
+import { drawOrder } from "../dist/rules/selection.js";
+import { ROOT, bytes, vector } from "./files.js";
+
+const noise = (outputLength) => new Uint8Array(createHash("shake256", { outputLength }).digest());
+const [KEY, PROGRAM] = [noise(32), readFileSync(`${ROOT}/examples/guests/reverse.wasm`)];
+
+test("our BLAKE3 equals noble's around the borders of blocks, chunks, lanes and windows", () => {
+  assert.ok(hashesQuickly());
+  const borders = [1, 64, 128, ...[1, 2, 3, 4, 5, 7, 8, 9, 16, 17, 32, 35].map((chunks) => 1024 * chunks)];
+  for (const data of borders.flatMap((size) => [size + 1, size, size - 1]).map(noise)) {
+    for (const mode of [{}, { key: KEY }, { context: noise(70) }]) {
+      const parts = [data.subarray(0, 8), data.subarray(8, 8), data.subarray(8)];
+      assert.deepEqual(blake3(parts, 64, mode), reference(data, { ...mode, dkLen: 64 }), `${data.length} bytes`);
+    }
+  }
+  const large = noise(2_200_000); // its chaining values make the memory grow
+  assert.deepEqual(blake3([large]), reference(large));
+});
+
+test("sealed content opens only whole, in order, and for its job", async () => {
+  for (const data of [0, 65536, 65537, 17 * 65536].map(noise)) {
+    const sealed = await inChunks("encrypt", KEY, data, KEY);
+    assert.deepEqual(await inChunks("decrypt", KEY, sealed, KEY), data);
+    await assert.rejects(inChunks("decrypt", KEY, sealed, noise(31)), BadSeal);
+    for (const cut of [sealed.subarray(0, -1), sealed.subarray(0, -65552), sealed.subarray(65552)]) await assert.rejects(inChunks("decrypt", KEY, cut, KEY), BadSeal);
+  }
+  await assert.rejects(wrap(new Uint8Array(1216), KEY, KEY), BadSeal);
+});
+
+test("the published draws", () => {
+  for (const { roster, seed, order } of vector("cohort/draw.json").draws) {
+    const found = drawOrder(roster, bytes(seed)).map((entry) => roster.indexOf(entry));
+    assert.deepEqual(found, order);
+  }
+});
+
+test("damaged keys are refused, and secrets are not shown", () => {
+  const { identity_file, vault_file } = vector("sealed_job.json");
+  const [key, vault] = [identity_file, vault_file].map(bytes);
+  assert.throws(() => new Keyring({ key: key.with(70, ~key[70]), vaults: [vault] }), { field: "identity" });
+  assert.throws(() => new Keyring({ key, vaults: [vault.with(0, ~vault[0])] }), { name: "WrongKey" });
+  const keyring = new Keyring({ key, vaults: [vault] });
+  assert.deepEqual(Object.keys(keyring.identity), ["bundle", "id"]);
+  assert.equal(inspect([keyring.vault, job(PROGRAM).privateInput("secret")]), "[ Vault {}, Draft {} ]");
+});
+
+test("mistakes are named before anything is sent", async () => {
+  for (const [name, field, mistake] of [
+    ["NotWasm", "program", () => job("reverse.wasm")],
+    ["MalformedModule", "program", () => job(PROGRAM.subarray(0, 40))],
+    ["MissingEntry", "entry", () => job(PROGRAM, "main")],
+    ["ContradictoryOptions", "input", () => job(PROGRAM).privateInput("a").publicInput("a")],
+    ["ContradictoryOptions", "files", () => job(PROGRAM).files({ a: "" })],
+    ["InvalidField", "input", () => job(PROGRAM).privateInput({})],
+    ["InvalidField", "replicas", () => job(PROGRAM).replicas(1)],
+    ["InvalidField", "budget", () => job(PROGRAM).budget(2 ** 53)],
+    ["InvalidField", "runtime", () => python("", "perl")],
+    ["InvalidField", "workspace.files", () => python("").files({ "../a": "" }).build({}, 0n)],
+    ["InvalidField", "url", () => connect({ url: "http://192.0.2.1:7070", token: "a" })],
+    ["InvalidField", "retries", () => connect({ url: "http://127.0.0.1", token: "a", retries: 3 })],
+    ["NoNetwork", "QUORATE_HOME", () => connect({ home: import.meta.dirname })],
+  ]) {
+    await assert.rejects(async () => mistake(), { name, field });
+  }
+});

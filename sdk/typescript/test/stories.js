@@ -1,0 +1,149 @@
+// Stories for a real network. tests/e2e/test_typescript.py starts it, and gives each story what it needs.
+import assert from "node:assert/strict";
+import * as quorate from "quorate";
+import { call, connect, decode, encode, job, python, readIdentity, receiptFile, verify } from "quorate";
+import { connectOver } from "../dist/client/connecting.js";
+import { overHttp } from "../dist/node/http.js";
+import { bytes } from "./files.js";
+
+const text = (data) => new TextDecoder().decode(data);
+
+export async function opens({ id, ...options }) {
+  return (await (await connect(options)).wait(id)).text();
+}
+
+export async function thereAndBack({ program, other, ...options }) {
+  const q = await connect(options);
+  const draft = job(bytes(program)).privateInput("edoN morf".repeat(40_000)).replicas(3).name("there and back");
+  const [quote, id] = [await q.quote(draft), await q.submit(draft)];
+  const [result, receipt] = [await q.wait(id), await q.receipt(id)];
+  assert.ok(result.isProvedBy(receipt) && !result.isProvedBy(await q.receipt(other)));
+  assert.ok(quote.least_micro <= result.paidMicro && result.paidMicro <= quote.most_micro);
+  assert.equal((await q.list({ text: "there and", limit: 1 })).jobs[0].job, id);
+  assert.equal(await q.logs(id), "");
+  assert.equal(await q.door.ask("has_blob", { digest: "1".repeat(64) }), false);
+  await assert.rejects(q.wait("0".repeat(64)), quorate.UnknownJob);
+  await assert.rejects(q.submit(draft.limits({ fuel: 2n ** 62n })), { name: "AboveCap", field: "fuel" });
+  await assert.rejects(q.submit(draft.budget(1)), quorate.UnaffordableJob);
+  return { id, receipt: receiptFile(receipt), other: (await q.wait(other.slice(0, 12))).text() };
+}
+
+export async function commands({ home, totals, talker, endless }) {
+  const q = await connect({ home });
+  const sums = await q.wait(await q.submit(job(bytes(totals)).arguments(";").privateInput("1;2\n3;4\n", "5;6\n")));
+  const starved = await q.wait(await q.submit(job(bytes(totals)).publicInput("1").limits({ fuel: 10 }).trust()));
+  assert.deepEqual([starved.ok, starved.status], [false, "out_of_fuel"]);
+  assert.throws(() => starved.text(), quorate.JobFailed);
+  const id = await q.submit(job(bytes(talker)).privateInput(bytes(endless)).limits({ fuel: 5e12, run_ms: 300_000 }).trust());
+  const live = text((await q.follow(id).next()).value.data);
+  await assert.rejects(q.result(id), quorate.NotFinished);
+  await assert.rejects(q.wait(id, { signal: AbortSignal.timeout(100) }), { name: "TimeoutError" });
+  assert.equal((await q.cancel(id)).state, "cancelled");
+  await assert.rejects(q.result(id), quorate.JobCancelled);
+  return { sums: sums.elements().map(({ output }) => text(output)), live };
+}
+
+export async function script({ home }) {
+  const q = await connect({ home });
+  const source = "import os, sys; open('b', 'w').write(open('a').read() + os.environ['B'] + input()); print('done', file=sys.stderr)";
+  const id = await q.submit(python(source, "python-small").files({ a: "1" }).environment({ B: "2" }).privateInput("3").trust());
+  const result = await q.wait(id);
+  return [text(result.files().get("b")), await q.logs(id), result.isProvedBy(await q.receipt(id))];
+}
+
+export async function contracts({ home, counter }) {
+  const q = await connect({ home });
+  const id = await q.deploy(bytes(counter));
+  const head = await q.contract(id);
+  assert.throws(() => call(head, "take"), quorate.UnknownFunction);
+  assert.throws(() => call(head, "add", ["five"]), quorate.WrongArguments);
+  assert.throws(() => call(head, "add", [5]).trust(), quorate.ContradictoryOptions);
+  const result = await q.wait(await q.submit(call(head, "add", [2n ** 60n + 1n], 100)));
+  assert.deepEqual(result.call().results, [2n ** 60n + 1n]);
+  assert.match(verify(await q.receipt(result.job), q).steps[12].sentence, /the call is applied/);
+  assert.deepEqual(await q.contractState(id), [[bytes("6e"), bytes("0100000000000010")]]);
+  await assert.rejects(async () => q.wait(await q.submit(call(head, "add", [1]))), quorate.StateConflict);
+  return id;
+}
+
+/** A client of the real node. `meddle` stands between them, and gets each question with a way to ask it. */
+async function meddled({ url, home, ...options }, meddle) {
+  const real = overHttp({ url });
+  async function send(question, signal) {
+    let status;
+    const data = await meddle(question, async (asked = question) => {
+      const answer = await real.send(asked, signal);
+      status = answer.status;
+      return Buffer.concat(await answer.body.toArray());
+    });
+    return { status, body: [data] };
+  }
+  return connectOver({ address: url, send }, { identity: await readIdentity({ home }), ...options });
+}
+
+export async function lyingNode({ program, other, ...options }) {
+  const paths = [];
+  const otherBeacon = ({ escrow, ...draw }) => {
+    const event = encode({ ...decode("escrow_opened", escrow.event), beacon: new Uint8Array(32) });
+    return { ...draw, escrow: { ...escrow, event } };
+  };
+  const forged = (answer) => ({ ...answer, draws: answer.draws.map(otherBeacon) });
+  const lies = {
+    jobs: ["accepted", (accepted) => ({ ...accepted, draws: forged(accepted.draws) })],
+    draws: ["draws", forged],
+    result: ["outcome", (outcome) => ({ ...outcome, vote: { ...outcome.vote, tag: new Uint8Array(32) } })],
+  };
+  const q = await meddled(options, async ({ path }, ask) => {
+    paths.push(path);
+    const [noun, lie] = lies[path.split("/").at(-1)] ?? [];
+    return lie ? encode(lie(decode(noun, await ask()))) : ask();
+  });
+  const prepared = await q.prepare(job(bytes(program)).privateInput("secret").replicas(3));
+  await assert.rejects(q.send(prepared), quorate.BadSignature);
+  assert.ok(!paths.includes("/v1/wraps"));
+  assert.equal((await q.status(prepared.id)).state, "cancelled");
+  await assert.rejects(q.wait(other), /is not what was agreed on/);
+  lies.secrets = ["job_secrets", (secrets) => ({ ...secrets, body: encode(prepared.job) })];
+  await assert.rejects(q.wait(other), /sent another job/);
+  const identity = { ...(await readIdentity(options)), network: "0".repeat(64) };
+  await assert.rejects(connect({ ...options, identity }), { name: "WrongNetwork", field: "network" });
+  await assert.rejects(connect({ ...options, node: "0".repeat(64) }), { name: "WrongNetwork", field: "node" });
+}
+
+export async function badLine({ program, ...options }) {
+  const seen = new Set();
+  const q = await meddled(options, async ({ method, path }, ask) => {
+    const data = await ask();
+    if (path === "/v1/genesis" || seen.has(method + path)) return data;
+    seen.add(method + path);
+    throw new Error("each first answer is lost");
+  });
+  const draft = job(bytes(program)).privateInput("ecno").trust();
+  assert.equal((await q.wait(await q.submit(draft.name("bad line")))).text(), "once");
+  assert.equal((await q.list({ text: "bad line" })).jobs.length, 1);
+  await assert.rejects(q.door.ask("drain", {}), quorate.NoNetwork, "this verb is not repeated");
+  const dying = await meddled({ ...options, retryMs: 0 }, ({ path }, ask) => path === "/v1/wraps" ? Promise.reject(new Error("cut")) : ask());
+  const prepared = await dying.prepare(draft);
+  await assert.rejects(dying.send(prepared), quorate.NoNetwork);
+  assert.equal((await q.wait(prepared.id)).text(), "once", "another client gives the keys");
+  assert.equal(await q.send(prepared), prepared.id);
+}
+
+export async function withToken({ url, token, other }) {
+  const q = await connect({ url, token });
+  await assert.rejects(q.wait(other), quorate.MissingKey);
+  await assert.rejects(q.cancel(other), quorate.NotAllowed);
+  await assert.rejects(connect({ url, token: token.slice(0, -1) }), quorate.NotSignedIn);
+  return (await q.status(other)).state;
+}
+
+/** It kills the node, and the test starts it again. Sessions do not outlive that. */
+export async function restart({ home, program, pid }) {
+  const q = await connect({ home, retryMs: 120_000 });
+  const id = await q.submit(job(bytes(program)).privateInput("niaga").trust());
+  const changes = q.watch(id);
+  let { value: last } = await changes.next();
+  process.kill(pid, "SIGKILL");
+  for await (last of changes);
+  return [last.state, (await q.wait(id)).text()];
+}

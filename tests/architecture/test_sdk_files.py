@@ -1,0 +1,24 @@
+"""The files of the SDKs that are made from others are not stale."""
+
+from __future__ import annotations
+
+import json
+import runpy
+
+from tests.support.repository import ROOT, name_of
+from tests.support.typescript import SDK
+
+
+def test_the_generated_types_are_those_of_the_description() -> None:
+    texts = runpy.run_path(str(ROOT / "scripts/sdk_types.py"))["texts"]()
+    stale = [name_of(path) for path, text in texts.items() if path.read_text(encoding="utf-8") != text]
+    assert stale == [], "write them anew: python scripts/sdk_types.py"
+
+
+def test_the_lock_of_npm_has_hashes_and_no_addresses() -> None:
+    packages = json.loads((SDK / "package-lock.json").read_text())["packages"]
+    assert [name for name, entry in packages.items() if name and ("resolved" in entry or "integrity" not in entry)] == []
+
+
+def test_the_example_has_the_guest_of_the_repository() -> None:
+    assert (SDK / "example/reverse.wasm").read_bytes() == (ROOT / "examples/guests/reverse.wasm").read_bytes()

@@ -1,0 +1,229 @@
+"""The TypeScript SDK against the vectors, against Python and against a real network, in Node and in Chromium."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+from tests.support import plan_vectors, published_receipts, typescript
+from tests.support.documents import blocks, run_document
+from tests.support.guests import GUESTS, REVERSE, TALKER, private, talk
+from tests.support.long_mode import FRESH, FULL, full_run_only, long_mode_only
+from tests.support.network import Network, running, until
+from tests.support.repository import ROOT, repository_files
+from tests.support.runtimes import runtimes_visible
+from tests.support.sites import homes
+from tests.support.typescript import SDK, TOOLS, in_node, run
+
+import quorate
+from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import Identity, verify
+from quorate.crypto.wrapping import SealKey, unwrap
+from quorate.language.assembler import assemble
+from quorate.model.codec import decode
+from quorate.model.job import JobCore
+from quorate.node.config import TcpDoor, door_url
+from quorate.node.site.configs import Switches
+from quorate.receipt.verify import check_json
+
+pytestmark = pytest.mark.timeout(900)
+VECTOR = json.loads((ROOT / "tests/vectors/sealed_job.json").read_text())
+PROGRAM = REVERSE.read_bytes().hex()
+Given = dict[str, Any]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def built() -> None:
+    if not shutil.which("npm") or not (FULL or TOOLS.exists()):
+        pytest.skip("needs Node 20.19 or newer, and `npm ci` in sdk/typescript")
+    typescript.build()
+
+
+@pytest.fixture(scope="module")
+def origin() -> Iterator[str]:
+    with typescript.site() as address:
+        yield address
+
+
+@pytest.fixture(scope="module")
+def network(origin: str) -> Iterator[Network]:
+    with running(switches=Switches(door=TcpDoor("127.0.0.1:0", origins=(origin,)))) as started:
+        yield started
+
+
+def command(home: Path, *words: str | Path) -> Any:
+    return json.loads(run("env", f"QUORATE_HOME={home}", sys.executable, "-m", "quorate", *words, "--json"))
+
+
+def with_a_job(home: Path) -> Given:
+    with quorate.connect(home) as client:
+        return {"home": home, "program": PROGRAM, "other": client.run(private(REVERSE, b"nohtyP morf")).job}
+
+
+@pytest.fixture(scope="module")
+def owner(network: Network) -> Given:
+    return with_a_job(network.home)
+
+
+@pytest.fixture(scope="module")
+def tenant(network: Network) -> Given:
+    home = network.home / "ann"
+    command(network.home, "tenant", "add", "research")
+    invited = command(network.home, "tenant", "invite", "research", "--role", "submitter")
+    command(home, "tenant", "join", invited["invitation"])
+    return with_a_job(home)
+
+
+def at_the_door(network: Network, given: Given) -> Given:
+    return given | {"url": door_url(network.home / "node")}
+
+
+@pytest.mark.parametrize("name", ["values", "receipts", "sealing"])
+def test_offline(name: str) -> None:
+    assert run("node", "--test", "--test-reporter=dot", f"test/{name}.test.js").startswith(".....")
+
+
+def require_the_bytes_of_python(made: Given) -> None:
+    for name in ("job", "job_id", "ciphertext_digest", "kept", "output"):
+        assert made[name] == VECTOR[name], name
+    assert made["granted_output"] == VECTOR["output"]
+    data = {name: bytes.fromhex(text) for name, text in (VECTOR | made).items() if isinstance(text, str)}
+    assert unwrap(SealKey(data["member_seed"]), data["wrap"], data["input_info"]).hex() == "".join(VECTOR["draws"][1:3])
+    who = Identity.from_bytes(data["identity_file"])
+    verify(who.node_id, who.bundle, "batch", decode(data["core"], JobCore).network, data["job_id"], data["signature"])
+
+
+def test_node_seals_the_bytes_of_python() -> None:
+    require_the_bytes_of_python(in_node("anywhere", "replay", VECTOR))
+
+
+@pytest.mark.parametrize("who", ["owner", pytest.param("tenant", marks=full_run_only)])
+def test_a_job_from_python_opens_in_node_and_back(who: str, request: pytest.FixtureRequest) -> None:
+    given = request.getfixturevalue(who)
+    told = in_node("stories", "thereAndBack", given)
+    assert told["other"] == "from Python"
+    with quorate.connect(given["home"]) as client:
+        assert client.wait(told["id"]).decrypt() == b"from Node" * 40_000
+        assert check_json(told["receipt"].encode(), network=value_digest(client.genesis)).outcome == "valid"
+
+
+@full_run_only
+def test_arrays_arguments_the_live_log_and_cancelling(network: Network) -> None:
+    programs = {"totals": (GUESTS / "csv_total.wasm").read_bytes().hex(), "talker": TALKER.hex()}
+    told = in_node("stories", "commands", {"home": network.home, "endless": talk(b"hello", 2**31).hex(), **programs})
+    assert told == {"sums": ["4;6\n", "5;6\n"], "live": "hello"}
+
+
+@full_run_only
+def test_a_contract_is_deployed_and_called(network: Network) -> None:
+    counter = assemble((ROOT / "examples/contracts/counter.mha").read_text())
+    contract = in_node("stories", "contracts", {"home": network.home, "counter": counter.hex()})
+    assert network.client().contract(contract).head.balance_micro == 100
+
+
+@full_run_only
+def test_a_node_that_lies_gets_no_key_and_passes_off_no_result(network: Network, tenant: Given) -> None:
+    in_node("stories", "lyingNode", at_the_door(network, tenant))
+
+
+@full_run_only
+def test_lost_answers_make_no_second_job(network: Network, tenant: Given) -> None:
+    in_node("stories", "badLine", at_the_door(network, {"home": tenant["home"], "program": PROGRAM}))
+
+
+@full_run_only
+def test_a_token_reads_and_opens_nothing(network: Network, owner: Given) -> None:
+    made = command(network.home, "token", "new", "reader", "--scope", "jobs:read", "--scope", "results:read")
+    assert in_node("stories", "withToken", at_the_door(network, owner | made)) == "completed"
+
+
+@full_run_only
+def test_chromium_seals_the_same_bytes_verifies_and_runs_a_job(network: Network, tenant: Given, origin: str) -> None:
+    pytest.importorskip("playwright", reason="needs `make guests`")
+    if not shutil.which("chromium"):
+        pytest.skip("needs the package chromium")
+    files = {"key": "identity.key", "vault": "vault.key"}
+    given = {name: (tenant["home"] / "client" / file).read_bytes().hex() for name, file in files.items()}
+    given |= {"network": value_digest(network.genesis).hex(), "program": PROGRAM, "other": tenant["other"]}
+    cases = list({(case["outcome"], case["step"]): case for case in published_receipts.cases()}.values())
+    with typescript.chromium() as in_page:
+        for path in ("/", "/strict"):
+            made = in_page(origin + path, "replay", VECTOR)
+            require_the_bytes_of_python(made)
+            assert made["quick"] == (path == "/")
+        found = in_page(origin, "findings", [[published_receipts.file_of(case).decode(), case["network"]] for case in cases])
+        assert found == [[case["outcome"], case["step"]] for case in cases]
+        told = in_page(origin, "overFetch", at_the_door(network, given))
+    assert (told["state"], told["proved"], told["other"]) == ("completed", True, "from Python")
+    with quorate.connect(tenant["home"]) as client:
+        assert client.wait(told["id"]).decrypt() == b"from a page"
+
+
+@full_run_only
+def test_a_client_goes_on_when_the_node_is_back(network: Network, tenant: Given, tmp_path: Path) -> None:
+    """It signs in at the socket, because the TCP door comes back at another port."""
+    address = shutil.copytree(tenant["home"] / "client", tmp_path / "client") / "door.json"
+    shutil.copy(tenant["home"] / "network.cbor", tmp_path)
+    address.write_text(json.dumps(json.loads(address.read_text()) | {"url": f"unix:{network.home}/node/door.sock"}))
+    given = {"home": tmp_path, "program": PROGRAM, "pid": network.process("node").pid}
+    with ThreadPoolExecutor() as pool:
+        told = pool.submit(in_node, "stories", "restart", given)
+        until(lambda: (told.done() and told.result()) or not network.alive("node"), 120)
+        network.respawn("node")
+        assert told.result() == ["completed", "again"]
+
+
+@full_run_only
+def test_a_python_script_with_files_and_a_log() -> None:
+    with runtimes_visible("python-small"), running(1) as network:
+        assert in_node("stories", "script", {"home": network.home}) == ["123", "done\n", True]
+
+
+@full_run_only
+def test_the_readme_word_for_word_with_the_packed_package(monkeypatch: pytest.MonkeyPatch) -> None:
+    """npm keeps its settings and its cache, although the home is new."""
+    for name in ("userconfig", "cache"):
+        monkeypatch.setenv(f"npm_config_{name}", run("npm", "config", "get", name).strip())
+    monkeypatch.setenv("npm_config_prefer_offline", "true")
+    monkeypatch.setenv("npm_config_audit", "false")
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    scripts = [block.text for block in blocks((SDK / "README.md").read_text()) if block.kind == "js"]
+    assert scripts[0].strip() == (SDK / "example/reverse.mjs").read_text().strip()
+    with homes() as home:
+        monkeypatch.setenv("HOME", str(home))
+        monkeypatch.setenv("QUORATE_HOME", str(home / "q"))
+        checkout, folder, down = home / "checkout", home / "first-job", "quorate localnet down"
+        shutil.copytree(SDK, checkout / "sdk/typescript", ignore=shutil.ignore_patterns("node_modules", "dist"))
+        run_document(SDK / "README.md", checkout, os.environ, frozenset({down}))
+        for name in ("all.mjs", "all.mts"):
+            (folder / name).write_text("\n".join(scripts))
+        assert "[ 'one', 'two' ]\ntrue\njob: " in run("node", "all.mjs", folder=folder)
+        types = ("--types", "node", "--typeRoots", SDK / "node_modules/@types")
+        run(TOOLS / "tsc", "--strict", "--noEmit", "--module", "nodenext", *types, "all.mts", folder=folder)
+        run(*down.split())
+
+
+@full_run_only
+def test_style() -> None:
+    run("npm", "run", "style")
+    written = [path for path in repository_files() if path.suffix == ".ts" and "generated" not in path.parts]
+    assert [path.name for path in written if path.read_text().count("\n") > 500] == []
+
+
+@long_mode_only
+def test_both_verifiers_agree_on_fresh_forgeries_and_plans(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    from tests.support.receipt_specimens import at_random
+
+    (tmp_path / "receipts").mkdir()
+    published_receipts.write(at_random(Random(FRESH), 150), tmp_path / "receipts")
+    (tmp_path / "plans.json").write_text(plan_vectors.text(FRESH, 60))
+    monkeypatch.setenv("QUORATE_VECTORS", str(tmp_path))
+    run("node", "--test", "--test-reporter=dot", "--test-name-pattern=published", "test/receipts.test.js")
