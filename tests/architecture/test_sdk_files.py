@@ -17,7 +17,9 @@ def test_the_generated_types_are_those_of_the_description() -> None:
 
 def test_the_lock_of_npm_has_hashes_and_no_addresses() -> None:
     packages = json.loads((SDK / "package-lock.json").read_text())["packages"]
-    assert [name for name, entry in packages.items() if name and ("resolved" in entry or "integrity" not in entry)] == []
+    assert [
+        name for name, entry in packages.items() if name and ("resolved" in entry or "integrity" not in entry)
+    ] == []
 
 
 def test_the_example_has_the_guest_of_the_repository() -> None:

@@ -42,6 +42,8 @@ DOCUMENTS = [path for path in repository_files() if path.suffix == ".md" and "ve
 
 
 def runnable(path: Path) -> bool:
+    if path == ROOT / "sdk/typescript/README.md":
+        return False  # tests/e2e/test_typescript.py runs it, together with its JavaScript
     return any(block.kind in RUN_HERE for block in blocks(path.read_text(encoding="utf-8")))
 
 

@@ -118,7 +118,7 @@ def test_a_job_from_python_opens_in_node_and_back(who: str, request: pytest.Fixt
 @full_run_only
 def test_arrays_arguments_the_live_log_and_cancelling(network: Network) -> None:
     programs = {"totals": (GUESTS / "csv_total.wasm").read_bytes().hex(), "talker": TALKER.hex()}
-    told = in_node("stories", "commands", {"home": network.home, "endless": talk(b"hello", 2**31).hex(), **programs})
+    told = in_node("stories", "commands", {"home": network.home, "endless": talk(b"hello").hex(), **programs})
     assert told == {"sums": ["4;6\n", "5;6\n"], "live": "hello"}
 
 
@@ -159,7 +159,9 @@ def test_chromium_seals_the_same_bytes_verifies_and_runs_a_job(network: Network,
             made = in_page(origin + path, "replay", VECTOR)
             require_the_bytes_of_python(made)
             assert made["quick"] == (path == "/")
-        found = in_page(origin, "findings", [[published_receipts.file_of(case).decode(), case["network"]] for case in cases])
+        found = in_page(
+            origin, "findings", [[published_receipts.file_of(case).decode(), case["network"]] for case in cases]
+        )
         assert found == [[case["outcome"], case["step"]] for case in cases]
         told = in_page(origin, "overFetch", at_the_door(network, given))
     assert (told["state"], told["proved"], told["other"]) == ("completed", True, "from Python")

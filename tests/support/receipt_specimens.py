@@ -4,24 +4,17 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Awaitable, Callable, Iterator
-from typing import Any
 from contextlib import suppress
 from random import Random
+from typing import Any
+
 import cbor2
 from msgspec import to_builtins
-from tests.support.receipt_forge import altered
-from quorate.errors import QuorateError
-from quorate.crypto.batch import sign_bodies
-from quorate.crypto.digests import body_digest
-from quorate.model.codec import decode, encode
-from quorate.model.evidence import Signed
-from quorate.receipt.exam import signed_parts
-
 from msgspec.structs import replace
 from tests.support.forced import forced, posted
 from tests.support.job_town import Stream, Town
 from tests.support.published_receipts import Specimen
-from tests.support.receipt_forge import Forge, usual_receipts
+from tests.support.receipt_forge import Forge, altered, usual_receipts
 from tests.support.values import NO_DEMANDS, TRUST, quorum
 from tests.unit.receipt.test_forgeries import TABLE, payments_of, with_escrow, with_settlement
 from tests.unit.receipt.test_settlement import BEYOND, member_settles
@@ -32,17 +25,20 @@ from tests.world.world import World, play
 
 from quorate import Job
 from quorate.crypto import edwards25519 as curve
-from quorate.crypto.batch import _size_and_root
-from quorate.crypto.digests import value_digest
+from quorate.crypto.batch import _size_and_root, sign_bodies
+from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import _statement
+from quorate.errors import QuorateError
 from quorate.language.assembler import assemble
+from quorate.model.codec import decode, encode
 from quorate.model.dataset import DataUse
+from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.offer import ON_RAY
 from quorate.model.outcome import Receipt
 from quorate.model.resources import asked
 from quorate.model.transaction import Expire
-from quorate.receipt.exam import Exam
+from quorate.receipt.exam import Exam, signed_parts
 from quorate.receipt.verify import STEPS, to_json
 
 STEP = {name: number for number, (name, _) in enumerate(STEPS)}

@@ -5,6 +5,7 @@ import { InvalidField } from "../generated/errors.js";
 export type Bytes = Uint8Array;
 export const NONE: Bytes = new Uint8Array();
 export const MIB = 1 << 20;
+const NUMBER = new DataView(new ArrayBuffer(8));
 const ENCODER = new TextEncoder();
 const DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
@@ -30,9 +31,8 @@ export function joined(parts: readonly Bytes[]): Bytes {
 }
 
 export function eightBytes(number: number | bigint): Bytes {
-  const data = new Uint8Array(8);
-  new DataView(data.buffer).setBigUint64(0, BigInt(number));
-  return data;
+  NUMBER.setBigUint64(0, BigInt(number));
+  return new Uint8Array(NUMBER.buffer).slice();
 }
 
 /** Bytes in their order, and texts by code points. JavaScript's own order of texts is another one. */

@@ -60,7 +60,7 @@ function layoutOf(type: string, outermost: boolean): Entry[] {
 function head(major: number, number: number | bigint): Bytes {
   if (number < 24) return Uint8Array.of((major << 5) | Number(number));
   const power = [2 ** 8, 2 ** 16, 2 ** 32, Infinity].findIndex((end) => number < end);
-  return Uint8Array.of((major << 5) | (24 + power), ...eightBytes(number).subarray(8 - (1 << power)));
+  return Uint8Array.of((major << 5) | (24 + power), ...eightBytes(number).slice(8 - (1 << power)));
 }
 
 function writeMap(pieces: Bytes[], type: string, item: Record<string, unknown>, outermost: boolean): void {

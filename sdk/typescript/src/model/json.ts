@@ -10,10 +10,15 @@ interface Dialect {
   quotesWide: boolean;
 }
 
+const LETTERS = new TextDecoder("utf-16le");
+
 export const OF_DOORS: Dialect = { read: hexToBytes, write: hex, quotesWide: true };
 export const OF_FILES: Dialect = {
-  read: (text) => Uint8Array.from(atob(text), (letter) => letter.charCodeAt(0)),
-  write: (data) => btoa(Array.from(data, (byte) => String.fromCharCode(byte)).join("")),
+  read(text) {
+    const letters = atob(text);
+    return new Uint8Array(letters.length).map((_, at) => letters.charCodeAt(at));
+  },
+  write: (data) => btoa(LETTERS.decode(new Uint16Array(data))),
   quotesWide: false,
 };
 
