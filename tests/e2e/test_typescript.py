@@ -27,8 +27,10 @@ import quorate
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity, verify
 from quorate.crypto.wrapping import SealKey, unwrap
+from quorate.execute.declared import contract_of
+from quorate.execute.kinds.contract import CALLED, CALLED_WASM
 from quorate.language.assembler import assemble
-from quorate.model.codec import decode
+from quorate.model.codec import decode, encode
 from quorate.model.job import JobCore
 from quorate.node.config import TcpDoor, door_url
 from quorate.node.site.configs import Switches
@@ -127,6 +129,25 @@ def test_a_contract_is_deployed_and_called(network: Network) -> None:
     counter = assemble((ROOT / "examples/contracts/counter.mha").read_text())
     contract = in_node("stories", "contracts", {"home": network.home, "counter": counter.hex()})
     assert network.client().contract(contract).head.balance_micro == 100
+
+
+@full_run_only
+def test_both_kinds_of_contracts_declare_the_same_as_in_python() -> None:
+    codes = (CALLED, CALLED_WASM)
+    assert in_node("stories", "declared", [code.hex() for code in codes]) == [
+        encode(contract_of(code)).hex() for code in codes
+    ]
+
+
+@full_run_only
+def test_a_grant_and_an_older_vault_open_a_job(owner: Given, tenant: Given) -> None:
+    with pytest.raises(AssertionError, match="UnknownJob"):
+        in_node("stories", "opens", {"home": tenant["home"], "id": owner["other"]})
+    with quorate.connect(owner["home"]) as giver, quorate.connect(tenant["home"]) as taker:
+        giver.grants.add(owner["other"], taker.grants.address())
+    command(owner["home"], "key", "rotate")
+    for who in (owner, tenant):
+        assert in_node("stories", "opens", {"home": who["home"], "id": owner["other"]}) == "from Python"
 
 
 @full_run_only

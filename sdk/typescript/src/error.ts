@@ -15,9 +15,17 @@ export class QuorateError extends Error {
   readonly fix: string;
   readonly retryAfterS: number;
 
-  constructor(readonly detail: string, { field = "", limit = "", fix = "", retryAfterS = 0 }: Advice = {}) {
+  constructor(
+    readonly detail: string,
+    { field = "", limit = "", fix = "", retryAfterS = 0 }: Advice = {},
+  ) {
     const parts = [field ? `${field}: ${detail}` : detail, limit && `limit: ${limit}`, fix && `fix: ${fix}`];
-    super(parts.filter(Boolean).join("; ").replace(/[\s\p{Cc}]+/gu, " "));
+    super(
+      parts
+        .filter(Boolean)
+        .join("; ")
+        .replace(/[\s\p{Cc}]+/gu, " "),
+    );
     this.field = field;
     this.limit = limit;
     this.fix = fix;

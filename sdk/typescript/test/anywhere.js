@@ -54,7 +54,11 @@ export async function overFetch({ url, key, vault, network, program, other }) {
 }
 
 export async function sealingMs({ vector, size, times }) {
-  const [{ vault }, core, input] = [keyringOf(vector), decode("job_core", bytes(vector.core)), new Uint8Array(size).fill(7)];
+  const [{ vault }, core, input] = [
+    keyringOf(vector),
+    decode("job_core", bytes(vector.core)),
+    new Uint8Array(size).fill(7),
+  ];
   const took = [];
   while (took.length < times) {
     const began = performance.now();

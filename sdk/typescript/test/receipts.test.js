@@ -21,13 +21,15 @@ for (const each of CASES) {
 test("published: plans and their costs", () => {
   for (const { plan, cost } of vector("plans.json")) {
     const found = () => costOf(circuitOf(decode("plan", bytes(plan))));
-    if (cost) assert.deepEqual(found(), { rounds: cost.rounds, sentBytes: cost.sent_bytes, fuel: BigInt(cost.fuel) }, plan);
+    if (cost)
+      assert.deepEqual(found(), { rounds: cost.rounds, sentBytes: cost.sent_bytes, fuel: BigInt(cost.fuel) }, plan);
     else assert.throws(found, PeerError, plan);
   }
 });
 
 test("what is no receipt fails step 0, and another version is not judged", () => {
-  for (const junk of ["", "null", "{}", "[".repeat(1e5) + "]".repeat(1e5), bytes("ff"), null, {}]) assert.equal(verify(junk).step, 0);
+  for (const junk of ["", "null", "{}", "[".repeat(1e5) + "]".repeat(1e5), bytes("ff"), null, {}])
+    assert.equal(verify(junk).step, 0);
   assert.throws(() => verify('{"receipt": {"genesis": {"version": 999}}}'), OtherVersion);
 });
 
@@ -40,12 +42,19 @@ test("a trusted checkpoint shows a second history", () => {
 
 test("numbers are worded as in Python", () => {
   assert.equal([1.25, 1.75, 0.35, 3].map(oneDecimal).join(" "), "1.2 1.8 0.3 3.0");
-  assert.equal([0, 0.001, 1048.576, 100000.5, 1073741.824].map(general).join(" "), "0 0.001 1048.58 100000 1.07374e+06");
+  assert.equal(
+    [0, 0.001, 1048.576, 100000.5, 1073741.824].map(general).join(" "),
+    "0 0.001 1048.58 100000 1.07374e+06",
+  );
 });
 
 function drawOf(each, change = (receipt) => receipt) {
   const receipt = change(readReceipt(fileOf(each)));
-  const { offers } = checkDraw({ ...receipt, draws: [receipt], rosters: [receipt.roster] }, decode("job", receipt.job.body), receipt.genesis);
+  const { offers } = checkDraw(
+    { ...receipt, draws: [receipt], rosters: [receipt.roster] },
+    decode("job", receipt.job.body),
+    receipt.genesis,
+  );
   return [offers.map(({ provider }) => provider), receipt.offers.map(({ signer }) => signer)];
 }
 
@@ -59,7 +68,10 @@ test("no forged agreement, roster or escrow gets a key", () => {
     assert.throws(() => drawOf(each), PeerError, each.name);
   }
   const unsigned = (signed) => ({ ...signed, salt: new Uint8Array(16) });
-  for (const change of [(all) => ({ ...all, offers: all.offers.map(unsigned) }), (all) => ({ ...all, agreement: unsigned(all.agreement) })]) {
+  for (const change of [
+    (all) => ({ ...all, offers: all.offers.map(unsigned) }),
+    (all) => ({ ...all, agreement: unsigned(all.agreement) }),
+  ]) {
     assert.throws(() => drawOf(named("private"), change), PeerError);
   }
 });

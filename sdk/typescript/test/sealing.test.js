@@ -32,7 +32,8 @@ test("sealed content opens only whole, in order, and for its job", async () => {
     const sealed = await inChunks("encrypt", KEY, data, KEY);
     assert.deepEqual(await inChunks("decrypt", KEY, sealed, KEY), data);
     await assert.rejects(inChunks("decrypt", KEY, sealed, noise(31)), BadSeal);
-    for (const cut of [sealed.subarray(0, -1), sealed.subarray(0, -65552), sealed.subarray(65552)]) await assert.rejects(inChunks("decrypt", KEY, cut, KEY), BadSeal);
+    for (const cut of [sealed.subarray(0, -1), sealed.subarray(0, -65552), sealed.subarray(65552)])
+      await assert.rejects(inChunks("decrypt", KEY, cut, KEY), BadSeal);
   }
   await assert.rejects(wrap(new Uint8Array(1216), KEY, KEY), BadSeal);
 });

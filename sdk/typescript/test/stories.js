@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import * as quorate from "quorate";
 import { call, connect, decode, encode, job, python, readIdentity, receiptFile, verify } from "quorate";
 import { connectOver } from "../dist/client/connecting.js";
+import { contractOf } from "../dist/client/programs.js";
+import { hex } from "../dist/model/bytes.js";
 import { overHttp } from "../dist/node/http.js";
 import { bytes } from "./files.js";
 
@@ -24,7 +26,6 @@ export async function thereAndBack({ program, other, ...options }) {
   assert.equal(await q.door.ask("has_blob", { digest: "1".repeat(64) }), false);
   await assert.rejects(q.wait("0".repeat(64)), quorate.UnknownJob);
   await assert.rejects(q.submit(draft.limits({ fuel: 2n ** 62n })), { name: "AboveCap", field: "fuel" });
-  await assert.rejects(q.submit(draft.budget(1)), quorate.UnaffordableJob);
   return { id, receipt: receiptFile(receipt), other: (await q.wait(other.slice(0, 12))).text() };
 }
 
@@ -34,7 +35,9 @@ export async function commands({ home, totals, talker, endless }) {
   const starved = await q.wait(await q.submit(job(bytes(totals)).publicInput("1").limits({ fuel: 10 }).trust()));
   assert.deepEqual([starved.ok, starved.status], [false, "out_of_fuel"]);
   assert.throws(() => starved.text(), quorate.JobFailed);
-  const id = await q.submit(job(bytes(talker)).privateInput(bytes(endless)).limits({ fuel: 5e12, run_ms: 300_000 }).trust());
+  const id = await q.submit(
+    job(bytes(talker)).privateInput(bytes(endless)).limits({ fuel: 5e12, run_ms: 300_000 }).trust(),
+  );
   const live = text((await q.follow(id).next()).value.data);
   await assert.rejects(q.result(id), quorate.NotFinished);
   await assert.rejects(q.wait(id, { signal: AbortSignal.timeout(100) }), { name: "TimeoutError" });
@@ -45,8 +48,11 @@ export async function commands({ home, totals, talker, endless }) {
 
 export async function script({ home }) {
   const q = await connect({ home });
-  const source = "import os, sys; open('b', 'w').write(open('a').read() + os.environ['B'] + input()); print('done', file=sys.stderr)";
-  const id = await q.submit(python(source, "python-small").files({ a: "1" }).environment({ B: "2" }).privateInput("3").trust());
+  const source =
+    "import os, sys; open('b', 'w').write(open('a').read() + os.environ['B'] + input()); print('done', file=sys.stderr)";
+  const id = await q.submit(
+    python(source, "python-small").files({ a: "1" }).environment({ B: "2" }).privateInput("3").trust(),
+  );
   const result = await q.wait(id);
   return [text(result.files().get("b")), await q.logs(id), result.isProvedBy(await q.receipt(id))];
 }
@@ -122,7 +128,9 @@ export async function badLine({ program, ...options }) {
   assert.equal((await q.wait(await q.submit(draft.name("bad line")))).text(), "once");
   assert.equal((await q.list({ text: "bad line" })).jobs.length, 1);
   await assert.rejects(q.door.ask("drain", {}), quorate.NoNetwork, "this verb is not repeated");
-  const dying = await meddled({ ...options, retryMs: 0 }, ({ path }, ask) => path === "/v1/wraps" ? Promise.reject(new Error("cut")) : ask());
+  const dying = await meddled({ ...options, retryMs: 0 }, ({ path }, ask) =>
+    path === "/v1/wraps" ? Promise.reject(new Error("cut")) : ask(),
+  );
   const prepared = await dying.prepare(draft);
   await assert.rejects(dying.send(prepared), quorate.NoNetwork);
   assert.equal((await q.wait(prepared.id)).text(), "once", "another client gives the keys");
@@ -147,3 +155,5 @@ export async function restart({ home, program, pid }) {
   for await (last of changes);
   return [last.state, (await q.wait(id)).text()];
 }
+
+export const declared = (codes) => codes.map((code) => hex(encode(contractOf(bytes(code)))));

@@ -20,13 +20,15 @@ for (const [type, { noun }] of Object.entries(DESCRIPTION.types).filter(([, { no
     }
     const base = bytes(valid.find(({ name }) => name === refused_of).bytes);
     assert.ok(refused.length);
-    for (const { fault, edits } of refused) assert.throws(() => decode(noun, edited(base, edits, "hex")), MalformedBytes, fault);
+    for (const { fault, edits } of refused)
+      assert.throws(() => decode(noun, edited(base, edits, "hex")), MalformedBytes, fault);
   });
 }
 
 test("each type that a receipt can hold has its rules", () => {
   const { types } = JSON.parse(readFileSync(`${ROOT}/docs/spec/values.json`));
-  const inBodies = "Job Offer Agreement EscrowOpened Checkpoint Assignment Ack Commit RoundClose RoundAbort DeliveryAck";
+  const inBodies =
+    "Job Offer Agreement EscrowOpened Checkpoint Assignment Ack Commit RoundClose RoundAbort DeliveryAck";
   const reached = new Set(`Receipt Settlement Output CallOutcome Plan ${inBodies}`.split(" "));
   for (const type of reached) {
     for (const [, inner] of JSON.stringify(types[type].fields).matchAll(/"type":"(\w+)"/g)) reached.add(inner);

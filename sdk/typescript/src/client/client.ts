@@ -36,7 +36,8 @@ type Patience = { readonly signal?: AbortSignal };
 const INLINE_BYTES_MAX = 256 * 1024;
 const [DRAW_WAIT_MS, WAIT_MS] = [500n, 10_000n];
 const EMPTY_STATE: Bytes = Uint8Array.of(0xa0);
-const hasEnded = ({ state }: v.JobView) => ["completed", "failed", "timed_out", "cancelled", "rejected"].includes(state);
+const hasEnded = ({ state }: v.JobView) =>
+  ["completed", "failed", "timed_out", "cancelled", "rejected"].includes(state);
 const endOf = (view: v.JobView) => errorNamed(view.error || "JobFailed", view.detail || `the job is ${view.state}`);
 
 /** Name a job by its id in hexadecimal, or by the beginning of it. */
@@ -47,7 +48,12 @@ export class Client {
   readonly #keyring?: Keyring;
 
   /** Use `connect`. `door.ask` reaches every verb of the node, with its types. */
-  constructor(readonly door: Door, readonly genesis: v.Genesis, node: Bytes, keyring?: Keyring) {
+  constructor(
+    readonly door: Door,
+    readonly genesis: v.Genesis,
+    node: Bytes,
+    keyring?: Keyring,
+  ) {
     this.network = hex(valueDigest(genesis));
     this.#node = node;
     this.#keyring = keyring;
@@ -58,7 +64,9 @@ export class Client {
     const { core: open } = this.#built(draft);
     const blank = (size: number) => new Uint8Array(open.privacy_level === "private" ? size : 0);
     const core = { ...open, nonce: new Uint8Array(32), result_key: blank(1216), ownership_key: blank(32) };
-    return this.door.ask("quote", { body: { type: "quote_request", core, program: blank(0), colluders_per_mille: colludersPerMille } });
+    return this.door.ask("quote", {
+      body: { type: "quote_request", core, program: blank(0), colluders_per_mille: colludersPerMille },
+    });
   }
 
   /** Seals, signs and sends the job. Returns its id once the node no longer needs this client to run it. */
@@ -69,8 +77,16 @@ export class Client {
   /** The first half of `submit`, for programs that note the id before anything is paid. */
   async prepare(draft: Draft): Promise<Prepared> {
     const [{ core, input, code, name }, { caps }] = [this.#built(draft), this.genesis];
-    for (const [field, size, most] of [["input", input.length, caps.input_bytes], ["program", code.length, caps.program_bytes]] as const) {
-      if (size > most) throw new TooLarge(`${size} bytes`, { field, limit: `${most} bytes, the cap of this network`, fix: "split it" });
+    for (const [field, size, most] of [
+      ["input", input.length, caps.input_bytes],
+      ["program", code.length, caps.program_bytes],
+    ] as const) {
+      if (size > most)
+        throw new TooLarge(`${size} bytes`, {
+          field,
+          limit: `${most} bytes, the cap of this network`,
+          fix: "split it",
+        });
     }
     const sealed = await seal(core, input, this.#keys.vault);
     return { ...sealed, id: hex(valueDigest(sealed.job)), code, name };
@@ -82,9 +98,12 @@ export class Client {
     const blobs = await this.#upload(named);
     const { signed, ...evidence } = this.#signed(job);
     const [orders, wait_ms] = [[{ job: signed, key: "", name, kept }], kept.length ? DRAW_WAIT_MS : 0n];
-    const accepted = await this.door.ask("submit", { body: { type: "submission", orders, ...evidence, blobs, wait_ms } });
+    const accepted = await this.door.ask("submit", {
+      body: { type: "submission", orders, ...evidence, blobs, wait_ms },
+    });
     need(same(accepted.jobs.map(hex), [id]), "the node answered with another job id");
-    if (kept.length) await this.#giveKeys({ job, keys: await this.#keys.keysOf(job, { kept, granted: [] }) }, accepted.draws);
+    if (kept.length)
+      await this.#giveKeys({ job, keys: await this.#keys.keysOf(job, { kept, granted: [] }) }, accepted.draws);
     return id;
   }
 
@@ -114,7 +133,9 @@ export class Client {
     const view = await this.#view(job);
     const known = await this.#known(view.job);
     const [, plain] = await this.#opened(view, known, "log");
-    return new TextDecoder().decode(known.job.core.elements > 1 ? joined(decode("array_log", plain).logs) : decode("log", plain).stderr);
+    return new TextDecoder().decode(
+      known.job.core.elements > 1 ? joined(decode("array_log", plain).logs) : decode("log", plain).stderr,
+    );
   }
 
   /** The live log, until the job has ended. Nobody has voted on it, and the last second is only in the result. */
@@ -166,9 +187,20 @@ export class Client {
   /** Puts what `quorate contract build` has made on the ledger, and returns its id. A quorum runs each call. */
   async deploy(program: Bytes, { state = EMPTY_STATE, replicas = 4, threshold = 0 } = {}): Promise<string> {
     const [contract, proof] = [contractOf(program), agreedProof(proofOf(replicas, threshold), this.genesis)];
-    if (!same(blobDigest(state), contract.state)) throw new InvalidField("not the first state that the contract declares", { field: "state", fix: "give that one" });
+    if (!same(blobDigest(state), contract.state))
+      throw new InvalidField("not the first state that the contract declares", {
+        field: "state",
+        fix: "give that one",
+      });
     const { network, requester: deployer } = this.#parties;
-    const { signed, ...evidence } = this.#signed({ type: "deployment", network, deployer, contract, proof, nonce: random(32) });
+    const { signed, ...evidence } = this.#signed({
+      type: "deployment",
+      network,
+      deployer,
+      contract,
+      proof,
+      nonce: random(32),
+    });
     await this.door.ask("deploy", { body: { type: "deploy_order", deployment: signed, ...evidence, program, state } });
     return hex(digest("deployment", signed.body));
   }
@@ -177,7 +209,10 @@ export class Client {
   async contract(id: string, ...accounts: Bytes[]): Promise<v.ContractHead> {
     const [network, contract] = [idOf(this.network, "network"), idOf(id, "contract")];
     const told = await this.door.ask("contract", { body: { type: "ask_contract", network, contract, accounts } });
-    need(told.head && same([told.contract, valueDigest(told.head.deployment)], [contract, contract]), "the node sent the head of another contract");
+    need(
+      told.head && same([told.contract, valueDigest(told.head.deployment)], [contract, contract]),
+      "the node sent the head of another contract",
+    );
     return told;
   }
 
@@ -208,7 +243,8 @@ export class Client {
     const small = [];
     for (const [digest, body] of blobs) {
       if (body.length <= INLINE_BYTES_MAX) small.push(body);
-      else if ((await this.door.ask("missing_blobs", { body: { digests: [digest] } })).digests.length) await this.door.ask("put_blob", { digest, body });
+      else if ((await this.door.ask("missing_blobs", { body: { digests: [digest] } })).digests.length)
+        await this.door.ask("put_blob", { digest, body });
     }
     return small;
   }
@@ -243,11 +279,20 @@ export class Client {
     const secrets = await this.door.ask("job_secrets", { job: id }, signal);
     need(hex(digest("job", secrets.body)) === id, "the node sent another job");
     const job = decode("job", secrets.body);
-    if (job.core.privacy.length) throw new PolicyRefused(`this package opens no job on ${job.core.privacy}`, { field: "privacy", fix: "use Python" });
+    if (job.core.privacy.length)
+      throw new PolicyRefused(`this package opens no job on ${job.core.privacy}`, {
+        field: "privacy",
+        fix: "use Python",
+      });
     return { job, keys: job.core.privacy_level === "public" ? null : await this.#keys.keysOf(job, secrets) };
   }
 
-  async #opened(view: v.JobView, known: KnownJob, role: "result" | "log", signal?: AbortSignal): Promise<[v.Outcome, Bytes]> {
+  async #opened(
+    view: v.JobView,
+    known: KnownJob,
+    role: "result" | "log",
+    signal?: AbortSignal,
+  ): Promise<[v.Outcome, Bytes]> {
     if (!hasEnded(view)) throw new NotFinished(`the job is ${view.doing}`, { field: "job", fix: "wait for it" });
     if (!view.agreed || ["StateConflict", "TransferRefused"].includes(view.error)) throw endOf(view);
     const outcome = await this.door.ask("result", { job: view.job }, signal);

@@ -22,13 +22,19 @@ export interface Options {
 }
 
 function requirePinned(field: string, found: Bytes, pinned?: Bytes): void {
-  if (pinned && !same(found, pinned)) throw new WrongNetwork(`the door is of ${field} ${hex(found)}`, { field, limit: hex(pinned), fix: "check the address" });
+  if (pinned && !same(found, pinned))
+    throw new WrongNetwork(`the door is of ${field} ${hex(found)}`, {
+      field,
+      limit: hex(pinned),
+      fix: "check the address",
+    });
 }
 
 export async function connectOver(transport: Transport, options: Options, isOwner = false): Promise<Client> {
   const { url: _, identity, token, node, retryMs = 30_000, ...others } = options;
   for (const field in others) throw new InvalidField("no such option", { field, fix: "leave it out" });
-  if (token !== undefined && !/^[\w-]+$/.test(token)) throw new InvalidField("not a token", { field: "token", fix: "quorate token new" });
+  if (token !== undefined && !/^[\w-]+$/.test(token))
+    throw new InvalidField("not a token", { field: "token", fix: "quorate token new" });
   const keyring = identity && new Keyring(identity);
   const network = identity && idOf(identity.network, "identity.network");
   let nodeId = node === undefined ? undefined : idOf(node, "node");
@@ -37,8 +43,16 @@ export async function connectOver(transport: Transport, options: Options, isOwne
     requirePinned("network", sign_in.network, network);
     requirePinned("node", sign_in.node, nodeId);
     nodeId = sign_in.node;
-    const signature = keyring!.identity.sign({ domain: "sign_in", network: sign_in.network, digest: valueDigest(sign_in) });
-    return (await door.ask("sign_in", { body: { type: "sign_in_order", sign_in, bundle: keyring!.identity.bundle, signature } })).token;
+    const signature = keyring!.identity.sign({
+      domain: "sign_in",
+      network: sign_in.network,
+      digest: valueDigest(sign_in),
+    });
+    return (
+      await door.ask("sign_in", {
+        body: { type: "sign_in_order", sign_in, bundle: keyring!.identity.bundle, signature },
+      })
+    ).token;
   };
   const door = new Door(transport, token ?? (keyring && !isOwner ? signIn : ""), retryMs);
   const genesis = await door.ask("genesis", {});

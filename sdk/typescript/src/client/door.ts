@@ -11,7 +11,16 @@ type Stream = "events" | "changes";
 const SILENCE_MS_MAX = 90_000;
 const ANSWER_BYTES_MAX = 128 * MIB;
 /** These change nothing when they come twice. */
-const REPEATABLE_POSTS: (keyof Verbs)[] = ["quote", "missing_blobs", "submit", "draws", "wrap", "wait", "cancel", "contract"];
+const REPEATABLE_POSTS: (keyof Verbs)[] = [
+  "quote",
+  "missing_blobs",
+  "submit",
+  "draws",
+  "wrap",
+  "wait",
+  "cancel",
+  "contract",
+];
 
 export function pause(ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
@@ -32,7 +41,8 @@ async function whole(pieces: AsyncIterable<Bytes>): Promise<Bytes> {
   let size = 0;
   for await (const piece of pieces) {
     size += piece.length;
-    if (size > ANSWER_BYTES_MAX) throw new MalformedBytes("an answer without an end", { field: "door", limit: "128 MiB" });
+    if (size > ANSWER_BYTES_MAX)
+      throw new MalformedBytes("an answer without an end", { field: "door", limit: "128 MiB" });
     parts.push(piece);
   }
   return joined(parts);
@@ -52,11 +62,19 @@ export class Door {
     this.#retryMs = retryMs;
   }
 
-  async ask<N extends Exclude<keyof Verbs, Stream>>(name: N, asked: Verbs[N]["takes"], signal?: AbortSignal): Promise<Verbs[N]["gives"]> {
-    if (!Object.hasOwn(DESCRIPTION.verbs, name)) throw new InvalidField(`there is no verb ${name}`, { field: "verb", fix: "see /docs at the door" });
+  async ask<N extends Exclude<keyof Verbs, Stream>>(
+    name: N,
+    asked: Verbs[N]["takes"],
+    signal?: AbortSignal,
+  ): Promise<Verbs[N]["gives"]> {
+    if (!Object.hasOwn(DESCRIPTION.verbs, name))
+      throw new InvalidField(`there is no verb ${name}`, { field: "verb", fix: "see /docs at the door" });
     const verb = DESCRIPTION.verbs[name];
     const question = questionOf(verb, asked ?? {});
-    const recover = this.#recovery(["GET", "HEAD", "PUT"].includes(verb.method) || REPEATABLE_POSTS.includes(name), signal);
+    const recover = this.#recovery(
+      ["GET", "HEAD", "PUT"].includes(verb.method) || REPEATABLE_POSTS.includes(name),
+      signal,
+    );
     for (;;) {
       try {
         const data = await whole(this.#exchange(verb, question, signal));
@@ -73,7 +91,9 @@ export class Door {
     let [after, recover] = [asked.after, this.#recovery(true, signal)];
     for (;;) {
       try {
-        for await (const { id, data } of eventsIn(this.#exchange(verb, questionOf(verb, { ...asked, after }), signal))) {
+        for await (const { id, data } of eventsIn(
+          this.#exchange(verb, questionOf(verb, { ...asked, after }), signal),
+        )) {
           [after, recover] = [id ?? after, this.#recovery(true, signal)];
           if (data) yield viewOf({ form: "map", type: "JobView" }, data) as JobView;
         }
@@ -117,7 +137,8 @@ export class Door {
       const headers = { ...question.headers, ...(token && { authorization: `Bearer ${token}` }) };
       const { status, body } = await this.#transport.send({ ...question, headers }, line.signal);
       this.#hasAnswered = true;
-      if (verb.gives?.as === "status" && (status === 200 || status === 404)) yield Uint8Array.of(Number(status === 200));
+      if (verb.gives?.as === "status" && (status === 200 || status === 404))
+        yield Uint8Array.of(Number(status === 200));
       else if (status >= 300) throw errorOf(status, await whole(body));
       for await (const piece of body) {
         clearTimeout(clock);

@@ -47,10 +47,15 @@ const NO_DEMANDS: v.Demands = {
 
 function whole(amount: Amount, field: string): bigint {
   if (typeof amount === "bigint" || Number.isSafeInteger(amount)) return BigInt(amount);
-  throw new InvalidField(`${amount} is no exact whole number`, { field, limit: "2^53 - 1 as a number", fix: "give a bigint" });
+  throw new InvalidField(`${amount} is no exact whole number`, {
+    field,
+    limit: "2^53 - 1 as a number",
+    fix: "give a bigint",
+  });
 }
 
-const wholes = (amounts: object) => Object.fromEntries(Object.entries(amounts).map(([name, amount]) => [name, whole(amount, name)]));
+const wholes = (amounts: object) =>
+  Object.fromEntries(Object.entries(amounts).map(([name, amount]) => [name, whole(amount, name)]));
 
 function bytesOf(data: Data, field: string): Bytes {
   if (typeof data === "string") return utf8(data);
@@ -70,7 +75,8 @@ export function job(module: Bytes, entry = ""): Draft {
 
 /** A job that runs a Python script on a runtime that the providers have. The script is as private as the input. */
 export function python(source: Data, runtime: keyof typeof RUNTIMES = "python"): Draft {
-  if (!Object.hasOwn(RUNTIMES, runtime)) throw new InvalidField(`none is called ${runtime}`, { field: "runtime", limit: Object.keys(RUNTIMES).join(", ") });
+  if (!Object.hasOwn(RUNTIMES, runtime))
+    throw new InvalidField(`none is called ${runtime}`, { field: "runtime", limit: Object.keys(RUNTIMES).join(", ") });
   const code = hexToBytes(RUNTIMES[runtime]);
   const { name, version, memory_bytes_min } = decode("runtime", code);
   const program = programOf(code, { kind: "runtime", profile: "command", entry: `${name} ${version}`, given: GIVEN });
@@ -79,29 +85,73 @@ export function python(source: Data, runtime: keyof typeof RUNTIMES = "python"):
 }
 
 /** A call of a contract, on the head that `Client.contract` has returned. A call is public. */
-export function call(told: v.ContractHead, entry: string, given: readonly (Amount | Data)[] = [], depositMicro: Amount = 0): Draft {
+export function call(
+  told: v.ContractHead,
+  entry: string,
+  given: readonly (Amount | Data)[] = [],
+  depositMicro: Amount = 0,
+): Draft {
   const { deployment, state, version, balance_micro, panel } = told.head!;
   const { kind, program: digest, size_bytes, wasm_tier, functions, max_memory_bytes, max_cycles } = deployment.contract;
   const [account, deposit_micro] = [told.contract.subarray(0, SHORT_ID_BYTES), whole(depositMicro, "deposit")];
-  const balances = [...told.balances.filter((each) => !same(each.account, account)), { account, amount_micro: balance_micro + deposit_micro }];
+  const balances = [
+    ...told.balances.filter((each) => !same(each.account, account)),
+    { account, amount_micro: balance_micro + deposit_micro },
+  ];
   balances.sort((one, other) => compare(one.account, other.account));
   return new Draft({
-    program: { type: "program", kind, digest, size_bytes, profile: "contract", entry, wasm_tier, dependencies: [], given: [] },
+    program: {
+      type: "program",
+      kind,
+      digest,
+      size_bytes,
+      profile: "contract",
+      entry,
+      wasm_tier,
+      dependencies: [],
+      given: [],
+    },
     code: NONE,
-    limits: { memory_bytes: max(65_536n, max_memory_bytes), fuel: min(max_cycles, 10n ** 9n), run_ms: wasm_tier === "light" ? 5_000n : 30_000n, output_bytes: 262_144n },
+    limits: {
+      memory_bytes: max(65_536n, max_memory_bytes),
+      fuel: min(max_cycles, 10n ** 9n),
+      run_ms: wasm_tier === "light" ? 5_000n : 30_000n,
+      output_bytes: 262_144n,
+    },
     called: {
-      call: { contract: told.contract, state, version, epoch: told.epoch, engine: panel.engine, deposit_micro, balances },
+      call: {
+        contract: told.contract,
+        state,
+        version,
+        epoch: told.epoch,
+        engine: panel.engine,
+        deposit_micro,
+        balances,
+      },
       input: encode({ type: "call_arguments", values: argumentsFor(functions, entry, given) }),
       proof: deployment.proof,
     },
   });
 }
 
-function argumentsFor(functions: readonly v.FunctionSignature[], entry: string, given: readonly (Amount | Data)[]): v.CallArgument[] {
+function argumentsFor(
+  functions: readonly v.FunctionSignature[],
+  entry: string,
+  given: readonly (Amount | Data)[],
+): v.CallArgument[] {
   const { parameters } = functions.find(({ name }) => name === entry) ?? {};
-  if (!parameters) throw new UnknownFunction(`the contract has no function ${entry}`, { field: "function", limit: functions.map(({ name }) => name).join(", ") });
-  const values = given.map((each) => typeof each === "number" || typeof each === "bigint" ? { number: whole(each, "arguments"), data: null } : { number: null, data: bytesOf(each, "arguments") });
-  if (values.length === parameters.length && parameters.every(({ kind }, at) => (kind === "int") === !values[at].data)) return values;
+  if (!parameters)
+    throw new UnknownFunction(`the contract has no function ${entry}`, {
+      field: "function",
+      limit: functions.map(({ name }) => name).join(", "),
+    });
+  const values = given.map((each) =>
+    typeof each === "number" || typeof each === "bigint"
+      ? { number: whole(each, "arguments"), data: null }
+      : { number: null, data: bytesOf(each, "arguments") },
+  );
+  if (values.length === parameters.length && parameters.every(({ kind }, at) => (kind === "int") === !values[at].data))
+    return values;
   const limit = `${entry}(${parameters.map(({ name, kind }) => `${name}: ${kind}`).join(", ")})`;
   throw new WrongArguments("they do not fit the function", { field: "arguments", limit });
 }
@@ -205,9 +255,13 @@ export class Draft {
 
   #with<K extends keyof Choices>(field: K, choice: Choices[K]): Draft {
     if (field in this.#chosen) throw new ContradictoryOptions("given twice", { field, fix: "give it once" });
-    if (this.#work.called && !["timeouts", "budget", "name"].includes(field)) throw new ContradictoryOptions("given to a call of a contract", { field, fix: "leave it out" });
+    if (this.#work.called && !["timeouts", "budget", "name"].includes(field))
+      throw new ContradictoryOptions("given to a call of a contract", { field, fix: "leave it out" });
     if (this.#work.program.profile === "pure" && ["files", "environment", "arguments"].includes(field)) {
-      throw new ContradictoryOptions("a program without imports has none", { field, fix: "build it as a WASI command" });
+      throw new ContradictoryOptions("a program without imports has none", {
+        field,
+        fix: "build it as a WASI command",
+      });
     }
     return new Draft(this.#work, { ...this.#chosen, [field]: choice });
   }
@@ -215,7 +269,8 @@ export class Draft {
   #packed(): { input: Bytes; input_media: string } {
     const [{ script, called }, chosen] = [this.#work, this.#chosen];
     const items = chosen.input?.items ?? [called?.input ?? NONE];
-    if (!script && !chosen.files && !chosen.environment && !chosen.arguments) return { input: items.length > 1 ? encode({ type: "array_input", items }) : items[0], input_media: "" };
+    if (!script && !chosen.files && !chosen.environment && !chosen.arguments)
+      return { input: items.length > 1 ? encode({ type: "array_input", items }) : items[0], input_media: "" };
     const files = Object.entries(chosen.files ?? {})
       .concat(script ? [[SCRIPT, script]] : [])
       .map(([path, data]) => ({ path, content: bytesOf(data, "files") }))
@@ -238,6 +293,9 @@ export class Draft {
     };
     const transfer_ms = 300_000n + 5_000n * BigInt(Math.floor(this.#work.code.length / MIB));
     const run_ms = max(limits.run_ms, min(elements * limits.run_ms, 600_000n));
-    return { limits, timeouts: { match_ms: 30_000n, transfer_ms, run_ms, verify_ms: 60_000n, ...this.#chosen.timeouts } };
+    return {
+      limits,
+      timeouts: { match_ms: 30_000n, transfer_ms, run_ms, verify_ms: 60_000n, ...this.#chosen.timeouts },
+    };
   }
 }

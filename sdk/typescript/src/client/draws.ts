@@ -20,18 +20,28 @@ export interface Drawn {
 /** The offers of all who may get the key of `job`, by the first draw of the answer. Throws a PeerError. */
 export function checkDraw(answer: Draws, job: Job, genesis: Genesis): Drawn {
   const [draw] = answer.draws;
-  const known = [...genesis.ledger, ...genesis.accounts.map(({ bundle }) => bundle), ...answer.handovers.flatMap(({ bundles }) => bundles)];
+  const known = [
+    ...genesis.ledger,
+    ...genesis.accounts.map(({ bundle }) => bundle),
+    ...answer.handovers.flatMap(({ bundles }) => bundles),
+  ];
   const verifier = new Verifier(valueDigest(genesis), [...known, ...answer.bundles], answer.stamps);
   verifier.check(draw.agreement);
   const terms = fittingAgreement(draw.agreement, job, genesis);
   checkProven(draw.escrow, erasOf(genesis, answer.handovers), verifier);
   const [opened, agreement] = [decode("escrow_opened", draw.escrow.event), valueDigest(terms)];
-  need(same([opened.network, opened.agreement, opened.job], [verifier.network, agreement, terms.job]), "the escrow is of another agreement");
+  need(
+    same([opened.network, opened.agreement, opened.job], [verifier.network, agreement, terms.job]),
+    "the escrow is of another agreement",
+  );
   const roster = byDigest(answer.rosters).get(hex(terms.roster));
   need(roster, "the roster is not the one of the agreement");
   checkRosterFits(roster, terms, job, genesis);
   const { places } = methodOf(terms.proof);
-  need(terms.reserves <= Math.min(places, operatorsIn(roster) - terms.rounds * places), "more rounds or reserves than the roster allows");
+  need(
+    terms.reserves <= Math.min(places, operatorsIn(roster) - terms.rounds * places),
+    "more rounds or reserves than the roster allows",
+  );
   const shown = new Map(answer.offers.map((signed) => [hex(digest("offer", signed.body)), signed]));
   const offers = drawnMembers(roster, terms, opened.beacon).map((entry) => {
     const [signed, name] = [shown.get(hex(entry.offer)), short(entry.provider)];

@@ -26,8 +26,18 @@ export interface KeysOfJob {
 }
 
 /** The purpose of a wrap, so that it opens for no other job, sender, recipient or role. */
-export function wrapInfo(job: Job, sealKey: Bytes, use: Pick<WrapInfo, "agreement" | "sender" | "recipient" | "role">): Bytes {
-  return encode({ type: "wrap_info", network: job.core.network, job: valueDigest(job), key: digest("seal key", sealKey), ...use });
+export function wrapInfo(
+  job: Job,
+  sealKey: Bytes,
+  use: Pick<WrapInfo, "agreement" | "sender" | "recipient" | "role">,
+): Bytes {
+  return encode({
+    type: "wrap_info",
+    network: job.core.network,
+    job: valueDigest(job),
+    key: digest("seal key", sealKey),
+    ...use,
+  });
 }
 
 export function unlessBadSeal(fault: unknown): null {
@@ -40,10 +50,11 @@ export class Vault {
 
   constructor(file: Bytes) {
     this.#secret = new Uint8Array(file.subarray(0, 32));
-    if (!equalBytes(file, Vault.fileOf(this.#secret))) throw new WrongKey("the vault is damaged", { field: "vault", fix: "restore it from a copy" });
+    if (!equalBytes(file, Vault.fileOf(this.#secret)))
+      throw new WrongKey("the vault is damaged", { field: "vault", fix: "restore it from a copy" });
   }
 
-  static fileOf(secret: Bytes): Bytes {
+  private static fileOf(secret: Bytes): Bytes {
     return Uint8Array.of(...secret, ...digest("vault check", secret));
   }
 
@@ -59,7 +70,11 @@ export class Keyring {
 
   constructor({ key, vaults }: IdentityFiles) {
     this.identity = new Identity(key);
-    if (!vaults?.length) throw new MissingKey("there is no vault", { field: "vaults", fix: "copy vault.key, or make one: quorate key rotate" });
+    if (!vaults?.length)
+      throw new MissingKey("there is no vault", {
+        field: "vaults",
+        fix: "copy vault.key, or make one: quorate key rotate",
+      });
     this.#vaults = vaults.map((file) => new Vault(file)).reverse();
     this.#grantSeed = digest("grant key", key);
   }
@@ -72,15 +87,23 @@ export class Keyring {
     const id = valueDigest(job);
     for (const vault of this.#vaults) {
       const inputSecret = await inChunks("decrypt", vault.derived("kept key", id), kept, id).catch(unlessBadSeal);
-      if (inputSecret) return { resultSeed: vault.derived("result key", job.core.nonce), tagKey: outKey(inputSecret.subarray(0, 32)), inputSecret };
+      if (inputSecret)
+        return {
+          resultSeed: vault.derived("result key", job.core.nonce),
+          tagKey: outKey(inputSecret.subarray(0, 32)),
+          inputSecret,
+        };
     }
     for (const wrapped of granted) {
       const use = { agreement: id, sender: job.core.requester, recipient: this.identity.id, role: "grant" } as const;
-      const keys = await unwrap(this.#grantSeed, wrapped, wrapInfo(job, sealPublic(this.#grantSeed), use)).catch(unlessBadSeal);
+      const keys = await unwrap(this.#grantSeed, wrapped, wrapInfo(job, sealPublic(this.#grantSeed), use)).catch(
+        unlessBadSeal,
+      );
       if (keys?.length !== 64) continue;
       // Anybody can wrap for us, so the job has to vouch for both keys.
       const [resultSeed, tagKey] = [keys.subarray(0, 32), keys.subarray(32)];
-      if (same([sealPublic(resultSeed), digest("out key", tagKey)], [job.core.result_key, job.out_key_commitment])) return { resultSeed, tagKey };
+      if (same([sealPublic(resultSeed), digest("out key", tagKey)], [job.core.result_key, job.out_key_commitment]))
+        return { resultSeed, tagKey };
     }
     const fix = "copy the vault of the machine that submitted it, or ask its owner for a grant";
     throw new MissingKey(`no key opens job ${short(id)}`, { field: "key", fix });

@@ -14,7 +14,8 @@ class Cursor {
   constructor(public rest: Bytes) {}
 
   take(size: number): Bytes {
-    if (!(size <= this.rest.length)) throw new MalformedModule("it ends too early", { field: "program", fix: "build it again, or copy it again" });
+    if (!(size <= this.rest.length))
+      throw new MalformedModule("it ends too early", { field: "program", fix: "build it again, or copy it again" });
     const taken = this.rest.subarray(0, size);
     this.rest = this.rest.subarray(size);
     return taken;
@@ -61,38 +62,62 @@ function imported(cursor: Cursor): string {
 }
 
 export function programOf(code: Bytes, rest: Pick<Program, "kind" | "profile" | "entry" | "given">): Program {
-  return { type: "program", digest: blobDigest(code), size_bytes: BigInt(code.length), wasm_tier: "none", dependencies: [], ...rest };
+  return {
+    type: "program",
+    digest: blobDigest(code),
+    size_bytes: BigInt(code.length),
+    wasm_tier: "none",
+    dependencies: [],
+    ...rest,
+  };
 }
 
 export function wasmProgram(module: Bytes, entry: string): Program {
   const needs = sections(module, IMPORTS).flatMap((cursor) => cursor.list(() => CALL_NEEDS[imported(cursor)]));
-  const exports = sections(module, EXPORTS).flatMap((cursor) => cursor.list(() => [cursor.name(), cursor.number(), cursor.number()]));
+  const exports = sections(module, EXPORTS).flatMap((cursor) =>
+    cursor.list(() => [cursor.name(), cursor.number(), cursor.number()]),
+  );
   const has = (wanted: string) => exports.some(([name, kind]) => name === wanted && kind === FUNCTION);
   const isCommand = needs.length > 0 || (!has("run") && has("_start"));
   entry ||= isCommand ? "_start" : "run";
-  if (!has(entry)) throw new MissingEntry(`the module exports no function ${entry}`, { field: "entry", fix: "name one that it exports" });
-  return programOf(module, { kind: "wasm", profile: isCommand ? "command" : "pure", entry, given: GIVEN.filter((word) => needs.includes(word)) });
+  if (!has(entry))
+    throw new MissingEntry(`the module exports no function ${entry}`, {
+      field: "entry",
+      fix: "name one that it exports",
+    });
+  return programOf(module, {
+    kind: "wasm",
+    profile: isCommand ? "command" : "pure",
+    entry,
+    given: GIVEN.filter((word) => needs.includes(word)),
+  });
 }
 
 /** The declaration in a binary (docs/spec/bytecode.md) or in a module (docs/spec/contract-wasm.md). */
 export function contractOf(code: Bytes): Contract {
   const named = { type: "contract", program: blobDigest(code), size_bytes: BigInt(code.length) } as const;
-  if (same(code.subarray(0, 4), utf8("MHRB"))) return { ...named, kind: "bytecode", wasm_tier: "none", ...inBinary(code) };
+  if (same(code.subarray(0, 4), utf8("MHRB")))
+    return { ...named, kind: "bytecode", wasm_tier: "none", ...inBinary(code) };
   const found = sections(code, CUSTOM).filter((cursor) => cursor.name() === "quorate.contract");
-  if (found.length !== 1) throw new BadContract("the module declares no contract", { field: "program", fix: "quorate contract build" });
+  if (found.length !== 1)
+    throw new BadContract("the module declares no contract", { field: "program", fix: "quorate contract build" });
   const { schedule: _, argument_bytes: __, ...declared } = decode("declaration", found[0].rest);
   return { ...declared, ...named, kind: "wasm" };
 }
 
 function inBinary(code: Bytes) {
-  if (!same(code.subarray(-4), blobDigest(code.subarray(0, -4)).subarray(0, 4))) throw new BadContract("its bytes were changed", { field: "program", fix: "quorate contract build" });
+  if (!same(code.subarray(-4), blobDigest(code.subarray(0, -4)).subarray(0, 4)))
+    throw new BadContract("its bytes were changed", { field: "program", fix: "quorate contract build" });
   const cursor = new Cursor(code);
   const [, max_memory_bytes, max_state_bytes, max_cycles] = [8, 4, 4, 8, 8].map((size) => cursor.fixed(size));
   const [state, all, exported] = [cursor.take(32), Number(cursor.fixed(2)), Number(cursor.fixed(2))];
   cursor.take(6 * all);
   const functions = cursor.list((): FunctionSignature => {
     cursor.take(1);
-    return { name: cursor.name(), parameters: cursor.list(() => ({ kind: cursor.number() === 1 ? "int" : "bytes", name: cursor.name() })) };
+    return {
+      name: cursor.name(),
+      parameters: cursor.list(() => ({ kind: cursor.number() === 1 ? "int" : "bytes", name: cursor.name() })),
+    };
   }, exported);
   functions.sort((one, other) => compare(one.name, other.name));
   return { max_memory_bytes, max_state_bytes, max_cycles, state, functions };

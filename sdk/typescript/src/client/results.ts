@@ -16,15 +16,28 @@ export interface KnownJob {
   readonly keys: KeysOfJob | null;
 }
 
-export async function opened({ job, keys }: KnownJob, from: { agreement: Bytes; sender: Bytes; role: "result" | "log" | "live" }, data: Bytes): Promise<Bytes> {
+export async function opened(
+  { job, keys }: KnownJob,
+  from: { agreement: Bytes; sender: Bytes; role: "result" | "log" | "live" },
+  data: Bytes,
+): Promise<Bytes> {
   if (!keys) return data;
   // An empty log is never sealed. Its tag shows whether it was really empty.
   if (from.role === "log" && !data.length) return encode({ type: "log", stderr: NONE });
-  return openFrom(keys.resultSeed, data, wrapInfo(job, job.core.result_key, { ...from, recipient: job.core.requester }));
+  return openFrom(
+    keys.resultSeed,
+    data,
+    wrapInfo(job, job.core.result_key, { ...from, recipient: job.core.requester }),
+  );
 }
 
 /** Each agreeing member delivers its own copy. This returns the plain bytes of the first one that is good. */
-export async function firstGood(known: KnownJob, outcome: Outcome, role: "result" | "log", fetch: (digest: Bytes) => Promise<Bytes>): Promise<Bytes> {
+export async function firstGood(
+  known: KnownJob,
+  outcome: Outcome,
+  role: "result" | "log",
+  fetch: (digest: Bytes) => Promise<Bytes>,
+): Promise<Bytes> {
   const { vote, agreement } = outcome;
   let last: Error = new NotFinished(`no ${role} was delivered`, { field: "job", fix: "read its receipt" });
   if (!vote) throw last;
@@ -33,8 +46,13 @@ export async function firstGood(known: KnownJob, outcome: Outcome, role: "result
       const address = copy[`${role}_digest`];
       const blob = same(address, blobDigest(NONE)) ? NONE : await fetch(address);
       const plain = await opened(known, { agreement, sender: copy.member, role }, blob);
-      const tag = known.keys ? keyed(known.keys.tagKey, role, valueDigest(known.job), agreement, plain) : blobDigest(plain);
-      need(equalBytes(tag, role === "result" ? vote.tag : vote.log_tag), `the copy of member ${short(copy.member)} is not what was agreed on`);
+      const tag = known.keys
+        ? keyed(known.keys.tagKey, role, valueDigest(known.job), agreement, plain)
+        : blobDigest(plain);
+      need(
+        equalBytes(tag, role === "result" ? vote.tag : vote.log_tag),
+        `the copy of member ${short(copy.member)} is not what was agreed on`,
+      );
       return plain;
     } catch (fault) {
       if (!(fault instanceof PeerError || fault instanceof UnknownBlob)) throw fault;
@@ -103,8 +121,10 @@ export class Result {
   }
 
   #succeeded(): ElementOutcome {
-    if (this.#runs.length > 1) throw new InvalidField(`an array of ${this.#runs.length} elements`, { field: "result", fix: "use elements()" });
-    if (!this.ok) throw new JobFailed(`the program ended with ${this.status}`, { field: "job", fix: "see elements() and logs()" });
+    if (this.#runs.length > 1)
+      throw new InvalidField(`an array of ${this.#runs.length} elements`, { field: "result", fix: "use elements()" });
+    if (!this.ok)
+      throw new JobFailed(`the program ended with ${this.status}`, { field: "job", fix: "see elements() and logs()" });
     return this.#runs[0];
   }
 }

@@ -18,14 +18,26 @@ export interface SealedJob {
 /** Only tests give a `draw`: the same draws for two inputs would break the cipher. */
 export async function seal(open: OpenCore, input: Bytes, vault: Vault, draw: Draw = random): Promise<SealedJob> {
   const nonce = draw(32);
-  const naming = (blob: Bytes) => ({ type: "job", input_digest: blobDigest(blob), input_bytes: BigInt(blob.length), parts: [] }) as const;
+  const naming = (blob: Bytes) =>
+    ({ type: "job", input_digest: blobDigest(blob), input_bytes: BigInt(blob.length), parts: [] }) as const;
   if (open.privacy_level === "public") {
     const core = { ...open, nonce, result_key: NONE, ownership_key: NONE };
-    const none = { pedersen: NONE, salted: NONE, key_commitment: NONE, out_key_commitment: NONE, ownership_proof: NONE };
+    const none = {
+      pedersen: NONE,
+      salted: NONE,
+      key_commitment: NONE,
+      out_key_commitment: NONE,
+      ownership_proof: NONE,
+    };
     return { job: { ...naming(input), core, ...none }, blob: input, kept: NONE };
   }
   const [key, salt, entropy, owner] = [draw(32), draw(32), draw(32), vault.derived("ownership", nonce)];
-  const core = { ...open, nonce, result_key: sealPublic(vault.derived("result key", nonce)), ownership_key: ownershipKey(owner) };
+  const core = {
+    ...open,
+    nonce,
+    result_key: sealPublic(vault.derived("result key", nonce)),
+    ownership_key: ownershipKey(owner),
+  };
   const [coreDigest, opening] = [valueDigest(core), inputOpening(salt, input)];
   const blob = await inChunks("encrypt", key, input, coreDigest);
   const committed = {

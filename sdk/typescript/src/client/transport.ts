@@ -27,7 +27,14 @@ export function overFetch(url: string): Transport {
   return {
     address,
     async send({ method, path, headers, body }, signal) {
-      const answer = await fetch(address + path, { method, headers, body: body as BodyInit, signal, redirect: "error", credentials: "omit" });
+      const answer = await fetch(address + path, {
+        method,
+        headers,
+        body: body as BodyInit,
+        signal,
+        redirect: "error",
+        credentials: "omit",
+      });
       return { status: answer.status, body: piecesOf(answer) };
     },
   };
@@ -35,5 +42,5 @@ export function overFetch(url: string): Transport {
 
 async function* piecesOf(answer: Response): AsyncIterable<Bytes> {
   const reader = answer.body?.getReader();
-  for (let piece; (piece = (await reader?.read())?.value); ) yield piece;
+  for (let piece; (piece = (await reader?.read())?.value);) yield piece;
 }

@@ -8,10 +8,14 @@ import { type BodyForm, DESCRIPTION, type Form, type VerbForm } from "../model/f
 import { fromJson, toJson } from "../model/json.js";
 import type { Question } from "./transport.js";
 
-export function questionOf({ method, path, parameters, takes }: VerbForm, { body, ...given }: Record<string, any>): Question {
+export function questionOf(
+  { method, path, parameters, takes }: VerbForm,
+  { body, ...given }: Record<string, any>,
+): Question {
   const query = new URLSearchParams();
   for (const [field, item] of Object.entries(given)) {
-    if (!Object.hasOwn(parameters, field)) throw new errors.InvalidField("no such parameter", { field, limit: Object.keys(parameters).join(", ") });
+    if (!Object.hasOwn(parameters, field))
+      throw new errors.InvalidField("no such parameter", { field, limit: Object.keys(parameters).join(", ") });
     if (parameters[field].in === "query" && item !== undefined && item !== null) query.set(field, item);
   }
   path = path.replace(/\{(\w+)\}/g, (_, field) => {
@@ -20,7 +24,12 @@ export function questionOf({ method, path, parameters, takes }: VerbForm, { body
   });
   if (query.size) path += `?${query}`;
   if (!takes) return { method, path, headers: {} };
-  const [media, data] = takes.as === "value" ? ["cbor", encode(body)] : takes.as === "json" ? ["json", utf8(toJson(takes.of, body))] : ["octet-stream", body];
+  const [media, data] =
+    takes.as === "value"
+      ? ["cbor", encode(body)]
+      : takes.as === "json"
+        ? ["json", utf8(toJson(takes.of, body))]
+        : ["octet-stream", body];
   return { method, path, headers: { "content-type": `application/${media}` }, body: data };
 }
 
@@ -69,7 +78,8 @@ export async function* eventsIn(pieces: AsyncIterable<Bytes>): AsyncIterable<{ i
   for await (const piece of pieces) {
     const events = (rest + decoder.decode(piece, { stream: true })).split("\n\n");
     rest = events.pop()!;
-    if (rest.length > MIB) throw new errors.MalformedBytes("an event without an end", { field: "door", limit: "1 MiB" });
+    if (rest.length > MIB)
+      throw new errors.MalformedBytes("an event without an end", { field: "door", limit: "1 MiB" });
     for (const event of events) yield Object.fromEntries(event.split("\n").map((line) => line.split(/: (.*)/s)));
   }
 }

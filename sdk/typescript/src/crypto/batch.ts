@@ -7,9 +7,14 @@ import { digest, random, valueDigest } from "./digests.js";
 import { type Identity, checkSignature } from "./signing.js";
 
 const leafOf = (salt: Bytes, noun: string, body: Bytes) => digest("leaf", salt, utf8(noun), digest(noun, body));
-const stamped = (network: Bytes, size: number, root: Bytes) => ({ domain: "stamp", network, digest: digest("stamp", eightBytes(size), root) });
+const stamped = (network: Bytes, size: number, root: Bytes) => ({
+  domain: "stamp",
+  network,
+  digest: digest("stamp", eightBytes(size), root),
+});
 
-export const byDigest = <T extends Value>(values: readonly T[]): Map<string, T> => new Map(values.map((value) => [hex(valueDigest(value)), value]));
+export const byDigest = <T extends Value>(values: readonly T[]): Map<string, T> =>
+  new Map(values.map((value) => [hex(valueDigest(value)), value]));
 
 /** The signed value. This checks no signature. */
 export function bodyOf<N extends Noun>(signed: Signed, noun: N): Nouns[N] {
@@ -22,11 +27,18 @@ export function signAlone(identity: Identity, network: Bytes, value: Value): { s
   const root = leafOf(salt, value.type, body);
   const signature = identity.sign(stamped(network, 1, root));
   const stamp: Stamp = { type: "stamp", network, signer, suite: identity.bundle.suite, size: 1, root, signature };
-  return { stamp, signed: { type: "signed", noun: value.type, body, signer, stamp: valueDigest(stamp), index: 0n, salt, path: [] } };
+  return {
+    stamp,
+    signed: { type: "signed", noun: value.type, body, signer, stamp: valueDigest(stamp), index: 0n, salt, path: [] },
+  };
 }
 
 /** A path in a tree of the shape of RFC 6962. */
-export function checkPath(leaf: Bytes, place: Pick<Signed, "index" | "path">, tree: { root: Bytes; size: number | bigint }): void {
+export function checkPath(
+  leaf: Bytes,
+  place: Pick<Signed, "index" | "path">,
+  tree: { root: Bytes; size: number | bigint },
+): void {
   if (place.index >= tree.size) throw new BadSignature(`leaf ${place.index} of ${tree.size}`, { field: "index" });
   let [node, used] = [leaf, 0];
   for (let index = place.index, last = BigInt(tree.size) - 1n; last; index >>= 1n, last >>= 1n) {
@@ -35,7 +47,8 @@ export function checkPath(leaf: Bytes, place: Pick<Signed, "index" | "path">, tr
     if (!sibling) throw new BadSignature("too short", { field: "path" });
     node = index & 1n ? digest("merkle node", sibling, node) : digest("merkle node", node, sibling);
   }
-  if (used !== place.path.length || !same(node, tree.root)) throw new BadSignature("it leads to another root", { field: "path" });
+  if (used !== place.path.length || !same(node, tree.root))
+    throw new BadSignature("it leads to another root", { field: "path" });
 }
 
 /** The keys and stamps that came with some evidence, by their digests. */
@@ -43,7 +56,11 @@ export class Verifier {
   readonly keys: Map<string, KeyBundle>;
   readonly stamps: Map<string, Stamp>;
 
-  constructor(readonly network: Bytes, bundles: readonly KeyBundle[], stamps: readonly Stamp[]) {
+  constructor(
+    readonly network: Bytes,
+    bundles: readonly KeyBundle[],
+    stamps: readonly Stamp[],
+  ) {
     this.keys = byDigest(bundles);
     this.stamps = byDigest(stamps);
   }

@@ -48,7 +48,12 @@ const rotated = (target: number, other: number, bits: number): Code => [
 /** Half of the function G, on a column (`slant` 0) or a diagonal (1). */
 function mix(column: number, slant: number, word: number, [first, second]: number[]): Code {
   const [a, b, c, d] = LANES.map((row) => STATE + 4 * row + ((column + slant * row) % 4));
-  return [set(a, get(a), get(MESSAGE + word), ADD, get(b), ADD), rotated(d, a, first), set(c, get(c), get(d), ADD), rotated(b, c, second)];
+  return [
+    set(a, get(a), get(MESSAGE + word), ADD, get(b), ADD),
+    rotated(d, a, first),
+    set(c, get(c), get(d), ADD),
+    rotated(b, c, second),
+  ];
 }
 
 function round(number: number): Code {
@@ -60,7 +65,9 @@ function block(): Code {
   const goesOn = [get(LEFT), constant(64), ABOVE];
   const chunkStart = [get(LEFT), get(LENGTH), EQUAL, get(IS_CHUNK), AND];
   const loaded = (word: number, lane: number): Code =>
-    lane ? [get(POINTERS + lane), loaded(word, lane - 1), LOAD_LANE, offset(4 * word), lane] : [get(POINTERS), LOAD_ALL, offset(4 * word)];
+    lane
+      ? [get(POINTERS + lane), loaded(word, lane - 1), LOAD_LANE, offset(4 * word), lane]
+      : [get(POINTERS), LOAD_ALL, offset(4 * word)];
   return [
     each(16, (word) => set(MESSAGE + word, loaded(word, 3))),
     each(8, (word) => set(CHAINED + word, get(STATE + word))),
@@ -82,7 +89,9 @@ function compress(): Code {
     set(LEFT, get(LENGTH)),
     set(IS_CHUNK, get(CHUNK), constant(-1), ABOVE),
     each(4, (lane) => set(POINTERS + lane, get(FROM), get(LENGTH), constant(lane), TIMES, PLUS)),
-    each(4, (lane) => set(COUNTER, get(COUNTER), get(CHUNK), constant(lane), PLUS, get(IS_CHUNK), TIMES, SET_LANE, lane)),
+    each(4, (lane) =>
+      set(COUNTER, get(COUNTER), get(CHUNK), constant(lane), PLUS, get(IS_CHUNK), TIMES, SET_LANE, lane),
+    ),
     each(8, (word) => set(STATE + word, constant(KEY_AT), LOAD_ALL, offset(4 * word))),
     [LOOP, block(), get(LEFT), constant(0), ABOVE, BRANCH_IF, 0, END],
     each(32, (at) => [get(TO), get(STATE + (at % 8)), STORE_LANE, offset(4 * at), at >> 3]),

@@ -22,7 +22,8 @@ export function hashesQuickly(): boolean {
 
 /** The hash of all `parts` in a row. */
 export function blake3(parts: readonly Bytes[], size = 32, mode: { key?: Bytes; context?: Bytes } = {}): Bytes {
-  if (size > 64 || (mode.key && mode.key.length !== 32) || !hashesQuickly()) return plainBlake3(joined(parts), { ...mode, dkLen: size });
+  if (size > 64 || (mode.key && mode.key.length !== 32) || !hashesQuickly())
+    return plainBlake3(joined(parts), { ...mode, dkLen: size });
   const key = mode.context ? root([mode.context], NO_KEY, CONTEXT).slice(0, 32) : (mode.key ?? NO_KEY);
   return root(parts, key, mode.context ? MATERIAL : mode.key ? KEYED : 0).slice(0, size);
 }
@@ -60,7 +61,7 @@ function hashChunks(heap: Bytes, parts: readonly Bytes[], flags: number, lastFla
     [done, filled] = [done + whole, 0];
   };
   for (const part of parts) {
-    for (let at = 0; at < part.length; ) {
+    for (let at = 0; at < part.length;) {
       if (filled === WINDOW) flush();
       const piece = !at && part.length <= WINDOW - filled ? part : part.subarray(at, at + WINDOW - filled);
       heap.set(piece, WINDOW_AT + filled);

@@ -13,7 +13,10 @@ const POWER_MICRO = 1000n;
 export const accountsOf = (seats: readonly { account: Bytes }[]): Bytes[] => seats.map(({ account }) => account);
 
 export function trustOf(genesis: Genesis): LedgerTrust {
-  return { kind: genesis.validators.length ? "validators" : "sequencer", signers: genesis.ledger.map(valueDigest).sort(compare) };
+  return {
+    kind: genesis.validators.length ? "validators" : "sequencer",
+    signers: genesis.ledger.map(valueDigest).sort(compare),
+  };
 }
 
 export function exceedThirds(accounts: readonly Bytes[], seats: Seats, thirds: bigint): boolean {
@@ -22,9 +25,11 @@ export function exceedThirds(accounts: readonly Bytes[], seats: Seats, thirds: b
 }
 
 function requireEnough(signers: Bytes[], seats: Seats, field: string): void {
-  if (!signers.every((signer) => among(accountsOf(seats), signer))) throw new BadSignature("not signed by a key of the ledger", { field });
+  if (!signers.every((signer) => among(accountsOf(seats), signer)))
+    throw new BadSignature("not signed by a key of the ledger", { field });
   if (!allDiffer(signers.map(hex))) throw new BadSignature("signed twice by one key", { field });
-  if (!exceedThirds(signers, seats, 1n)) throw new BadSignature(`${signers.length} signature(s)`, { field, limit: "more than a third of the power" });
+  if (!exceedThirds(signers, seats, 1n))
+    throw new BadSignature(`${signers.length} signature(s)`, { field, limit: "more than a third of the power" });
 }
 
 function firstSeats(genesis: Genesis): Seats {
@@ -39,12 +44,14 @@ export function erasOf(genesis: Genesis, handovers: readonly Handover[]): Seats[
   const [network, keys, eras] = [valueDigest(genesis), byDigest(genesis.ledger), [firstSeats(genesis)]];
   for (const { validators, bundles, endorsements } of handovers) {
     const before = eras.at(-1)!;
-    if (!genesis.validators.length || validators.era !== BigInt(eras.length)) throw new BadSignature(`era ${validators.era} does not follow`, { field: "handover" });
+    if (!genesis.validators.length || validators.era !== BigInt(eras.length))
+      throw new BadSignature(`era ${validators.era} does not follow`, { field: "handover" });
     requireEnough(accountsOf(endorsements), before, "handover");
     const statement = { domain: "validator handover", network, digest: valueDigest(validators) };
     for (const { account, signature } of endorsements) checkSignature(keys.get(hex(account))!, statement, signature);
     const newcomers = accountsOf(validators.seats).filter((account) => !among(accountsOf(before), account));
-    if (!same(newcomers, bundles.map(valueDigest))) throw new BadSignature("not the keys of the new validators", { field: "handover" });
+    if (!same(newcomers, bundles.map(valueDigest)))
+      throw new BadSignature("not the keys of the new validators", { field: "handover" });
     bundles.forEach(checkBundle);
     byDigest(bundles).forEach((bundle, id) => keys.set(id, bundle));
     eras.push(validators.seats);
@@ -54,10 +61,12 @@ export function erasOf(genesis: Genesis, handovers: readonly Handover[]): Seats[
 
 export function checkProven(proven: Proven, eras: readonly Seats[], verifier: Verifier): Checkpoint {
   const [first, field] = [proven.checkpoints[0], "checkpoint"];
-  if (!proven.checkpoints.every(({ noun, body }) => noun === first.noun && same(body, first.body))) throw new BadSignature("the signatures are not over one checkpoint", { field });
+  if (!proven.checkpoints.every(({ noun, body }) => noun === first.noun && same(body, first.body)))
+    throw new BadSignature("the signatures are not over one checkpoint", { field });
   const checkpoint = bodyOf(first, "checkpoint");
   const seats = eras[Number(checkpoint.era)];
-  if (!seats) throw new BadSignature(`of era ${checkpoint.era}`, { field, limit: `handovers up to era ${eras.length - 1}` });
+  if (!seats)
+    throw new BadSignature(`of era ${checkpoint.era}`, { field, limit: `handovers up to era ${eras.length - 1}` });
   const signers = proven.checkpoints.map(({ signer }) => signer);
   requireEnough(signers, seats, field);
   for (const signed of proven.checkpoints) verifier.check(signed);

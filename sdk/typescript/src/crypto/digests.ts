@@ -7,8 +7,10 @@ export type Draw = (size: number) => Bytes;
 export const random: Draw = (size) => crypto.getRandomValues(new Uint8Array(size));
 
 export const framed = (parts: readonly Bytes[]): Bytes[] => parts.flatMap((part) => [eightBytes(part.length), part]);
-export const xof = (domain: string, size: number, ...parts: Bytes[]): Bytes => blake3(framed(parts), size, { context: utf8(`quorate v1 ${domain}`) });
+export const xof = (domain: string, size: number, ...parts: Bytes[]): Bytes =>
+  blake3(framed(parts), size, { context: utf8(`quorate v1 ${domain}`) });
 export const digest = (domain: string, ...parts: Bytes[]): Bytes => xof(domain, 32, ...parts);
-export const keyed = (key: Bytes, domain: string, ...parts: Bytes[]): Bytes => blake3(framed([utf8(domain), ...parts]), 32, { key });
+export const keyed = (key: Bytes, domain: string, ...parts: Bytes[]): Bytes =>
+  blake3(framed([utf8(domain), ...parts]), 32, { key });
 export const valueDigest = (value: Value): Bytes => digest(value.type, encode(value));
 export const blobDigest = (data: Bytes): Bytes => blake3([data]);

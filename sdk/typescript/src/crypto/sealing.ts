@@ -20,14 +20,17 @@ export const outKey = (contentKey: Bytes): Bytes => hkdf(sha256, contentKey, und
 export const sealPublic = (seed: Bytes): Bytes => xwing.keygen(seed).publicKey;
 
 async function cipher(direction: Direction, key: Bytes, additionalData: Bytes) {
-  if (!crypto.subtle) throw new UnsupportedMachine("this page has no WebCrypto", { fix: "serve it over HTTPS or from localhost" });
+  if (!crypto.subtle)
+    throw new UnsupportedMachine("this page has no WebCrypto", { fix: "serve it over HTTPS or from localhost" });
   const loaded = await crypto.subtle.importKey("raw", key as BufferSource, "AES-GCM", false, [direction]);
   return async (iv: Bytes, data: Bytes): Promise<Bytes> => {
     const how = { name: "AES-GCM", iv, additionalData } as AesGcmParams;
     try {
       return new Uint8Array(await crypto.subtle[direction](how, loaded, data as BufferSource));
     } catch (fault) {
-      throw direction === "encrypt" ? fault : new BadSeal("does not open with this key for this use", { field: "ciphertext" });
+      throw direction === "encrypt"
+        ? fault
+        : new BadSeal("does not open with this key for this use", { field: "ciphertext" });
     }
   };
 }
@@ -37,7 +40,8 @@ export async function inChunks(direction: Direction, key: Bytes, data: Bytes, as
   const [taken, growth] = direction === "encrypt" ? [CHUNK_BYTES, TAG_BYTES] : [CHUNK_BYTES + TAG_BYTES, -TAG_BYTES];
   const count = Math.max(1, Math.ceil(data.length / taken));
   // An empty chunk after full ones would be a second form of the same content.
-  if (data.length - (count - 1) * taken + growth < (count > 1 ? 1 : 0)) throw new BadSeal("cut short", { field: "ciphertext" });
+  if (data.length - (count - 1) * taken + growth < (count > 1 ? 1 : 0))
+    throw new BadSeal("cut short", { field: "ciphertext" });
   const [run, whole] = [await cipher(direction, key, associated), new Uint8Array(data.length + count * growth)];
   const lane = async (_: unknown, first: number) => {
     for (let at = first; at < count; at += CHUNKS_AT_ONCE) {
@@ -50,10 +54,12 @@ export async function inChunks(direction: Direction, key: Bytes, data: Bytes, as
 }
 
 async function underSchedule(direction: Direction, shared: Bytes, info: Bytes, data: Bytes): Promise<Bytes> {
-  const extracted = (salt: Bytes, label: string, input: Bytes) => extract(sha256, joined([SUITE, utf8(label), input]), salt);
+  const extracted = (salt: Bytes, label: string, input: Bytes) =>
+    extract(sha256, joined([SUITE, utf8(label), input]), salt);
   const context = joined([Uint8Array.of(0), extracted(NONE, "psk_id_hash", NONE), extracted(NONE, "info_hash", info)]);
   const secret = extracted(shared, "secret", NONE);
-  const expanded = (label: string, size: number) => expand(sha256, secret, joined([Uint8Array.of(0, size), SUITE, utf8(label), context]), size);
+  const expanded = (label: string, size: number) =>
+    expand(sha256, secret, joined([Uint8Array.of(0, size), SUITE, utf8(label), context]), size);
   return (await cipher(direction, expanded("key", 32), NONE))(expanded("base_nonce", 12), data);
 }
 

@@ -9,7 +9,13 @@ import { type Bytes, NONE, eightBytes, hex, joined, same, utf8 } from "../model/
 import { decode } from "../model/codec.js";
 import { digest, framed, valueDigest } from "./digests.js";
 
-const ML_DSA = { ed25519: null, "ml-dsa-44": ml_dsa44, "ml-dsa-65": ml_dsa65, "ml-dsa-87": ml_dsa87, "ed25519+ml-dsa-65": ml_dsa65 };
+const ML_DSA = {
+  ed25519: null,
+  "ml-dsa-44": ml_dsa44,
+  "ml-dsa-65": ml_dsa65,
+  "ml-dsa-87": ml_dsa87,
+  "ed25519+ml-dsa-65": ml_dsa65,
+};
 const { Point } = ed25519;
 const REMEMBERED_MAX = 2048;
 const proved = new Set<string>();
@@ -24,7 +30,9 @@ export interface Statement {
 export const isPostQuantum = (bundle: KeyBundle): boolean => bundle.suite !== "ed25519";
 
 function message(bundle: KeyBundle, { domain, network, digest }: Statement): Bytes {
-  return joined(framed([utf8("quorate v1 signature"), utf8(domain), network, utf8(bundle.suite), valueDigest(bundle), digest]));
+  return joined(
+    framed([utf8("quorate v1 signature"), utf8(domain), network, utf8(bundle.suite), valueDigest(bundle), digest]),
+  );
 }
 
 /** The private keys of a person. Logging or serialising it shows no secret. */
@@ -38,14 +46,24 @@ export class Identity {
   constructor(file: Bytes) {
     try {
       const { suite, created_ms, ed25519: seed, ml_dsa, check } = decode("secret_keys", file);
-      if (!equalBytes(check, digest("secret keys check", utf8(suite), eightBytes(created_ms), seed, ml_dsa))) throw new RangeError();
+      if (!equalBytes(check, digest("secret keys check", utf8(suite), eightBytes(created_ms), seed, ml_dsa)))
+        throw new RangeError();
       const pair = ML_DSA[suite]?.keygen(ml_dsa);
-      this.bundle = { type: "key_bundle", suite, created_ms, ed25519: seed.length ? ed25519.getPublicKey(seed) : NONE, ml_dsa: pair?.publicKey ?? NONE };
+      this.bundle = {
+        type: "key_bundle",
+        suite,
+        created_ms,
+        ed25519: seed.length ? ed25519.getPublicKey(seed) : NONE,
+        ml_dsa: pair?.publicKey ?? NONE,
+      };
       this.id = valueDigest(this.bundle);
       this.#classical = seed;
       this.#quantum = pair?.secretKey ?? NONE;
     } catch {
-      throw new InvalidField("not an identity key file, or damaged", { field: "identity", fix: "restore it from a copy" });
+      throw new InvalidField("not an identity key file, or damaged", {
+        field: "identity",
+        fix: "restore it from a copy",
+      });
     }
   }
 
@@ -72,7 +90,8 @@ function passes(inputs: Bytes[], check: () => boolean): boolean {
 /** Anyone can sign under an Ed25519 key of small order. */
 export function checkBundle({ ed25519: key }: KeyBundle): void {
   const isOfPrimeOrder = () => !Point.fromBytes(key).is0() && Point.fromBytes(key).isTorsionFree();
-  if (key.length && !passes([key], isOfPrimeOrder)) throw new BadSignature("not in the prime-order group", { field: "ed25519" });
+  if (key.length && !passes([key], isOfPrimeOrder))
+    throw new BadSignature("not in the prime-order group", { field: "ed25519" });
 }
 
 /** The equation without the cofactor, as libsodium has it. noble's `verify` takes signatures that nodes refuse. */

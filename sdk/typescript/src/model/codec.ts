@@ -2,7 +2,18 @@
 import { InvalidField, MalformedBytes, TooLarge } from "../generated/errors.js";
 import type { Nouns } from "../generated/values.js";
 import { type Bytes, compare, eightBytes, joined, textOf, utf8 } from "./bytes.js";
-import { DESCRIPTION, type Form, Misfit, expect, fieldsOf, fitting, fittingLength, inside, isWide, lawful } from "./forms.js";
+import {
+  DESCRIPTION,
+  type Form,
+  Misfit,
+  expect,
+  fieldsOf,
+  fitting,
+  fittingLength,
+  inside,
+  isWide,
+  lawful,
+} from "./forms.js";
 
 export type Noun = keyof Nouns;
 export type Value = Nouns[Noun];
@@ -28,12 +39,17 @@ export function encode(value: Value): Bytes {
   }
   const data = joined(pieces);
   if (data.length <= sizeMax(value.type)) return data;
-  throw new TooLarge(`${data.length} bytes`, { field: value.type, limit: `${sizeMax(value.type)} bytes`, fix: "split it" });
+  throw new TooLarge(`${data.length} bytes`, {
+    field: value.type,
+    limit: `${sizeMax(value.type)} bytes`,
+    fix: "split it",
+  });
 }
 
 /** Throws MalformedBytes for anything but the one byte form of such a value. */
 export function decode<N extends Noun>(noun: N, data: Bytes): Nouns[N] {
-  if (data.length > sizeMax(noun)) throw new MalformedBytes(`${data.length} bytes`, { field: "size", limit: `${sizeMax(noun)} bytes` });
+  if (data.length > sizeMax(noun))
+    throw new MalformedBytes(`${data.length} bytes`, { field: "size", limit: `${sizeMax(noun)} bytes` });
   const { v: _, ...value } = Reader.whole(noun, data, (reader) => reader.map(TYPES.get(noun)!, true));
   return value as never;
 }
@@ -92,7 +108,9 @@ function write(pieces: Bytes[], form: Form, item: any): unknown {
     case "list":
     case "tuple":
       pieces.push(head(LIST, item.length));
-      return Array.from(item, (each, at) => inside(at, () => write(pieces, "of" in form ? form.of : form.items[at], each)));
+      return Array.from(item, (each, at) =>
+        inside(at, () => write(pieces, "of" in form ? form.of : form.items[at], each)),
+      );
     case "optional":
       return item === null ? pieces.push(Uint8Array.of(NULL)) : write(pieces, form.of, item);
     case "map":

@@ -37,7 +37,10 @@ export const DESCRIPTION = DESCRIBED as {
 export class Misfit extends Error {
   path = "";
 
-  constructor(detail: string, readonly limit = "") {
+  constructor(
+    detail: string,
+    readonly limit = "",
+  ) {
     super(detail);
   }
 }
@@ -70,7 +73,8 @@ export function fitting<T>(form: Form, item: T): T {
     case "integer": {
       expect(typeof item === "bigint" || Number.isSafeInteger(item), "an exact whole number");
       const number = item as bigint;
-      if (number < BigInt(form.least) || number > BigInt(form.most)) throw new Misfit(`${item}`, `${form.least} to ${form.most}`);
+      if (number < BigInt(form.least) || number > BigInt(form.most))
+        throw new Misfit(`${item}`, `${form.least} to ${form.most}`);
       break;
     }
     case "bytes":
@@ -97,7 +101,8 @@ export function fitting<T>(form: Form, item: T): T {
 }
 
 export function fittingLength(form: Lengths | { items: Form[] }, length: number): number {
-  const [least, most] = "items" in form ? [form.items.length, form.items.length] : [form.length_min, form.length_max ?? Infinity];
+  const [least, most] =
+    "items" in form ? [form.items.length, form.items.length] : [form.length_min, form.length_max ?? Infinity];
   if (length < least || length > most) throw new Misfit(`a length of ${length}`, `${least} to ${most}`);
   return length;
 }

@@ -60,7 +60,8 @@ function naming<T>(Kind: typeof InvalidField, work: () => T): T {
 }
 
 function read(form: Form, plain: any, dialect: Dialect): unknown {
-  const inner = (step: string | number, of: Form) => inside(step, () => read(of, plain[step] === undefined ? of.default : plain[step], dialect));
+  const inner = (step: string | number, of: Form) =>
+    inside(step, () => read(of, plain[step] === undefined ? of.default : plain[step], dialect));
   switch (form.form) {
     case "integer": {
       const number = fitting(form, typeof plain === "string" && /^-?\d{1,20}$/.test(plain) ? BigInt(plain) : plain);

@@ -24,8 +24,11 @@ export const fuelMost = ({ elements, limits }: v.JobCore): bigint =>
 const positive = (amounts: Record<string, bigint>): Rule[] =>
   Object.entries(amounts).map(([name, amount]) => [name, amount >= 1n, "at least 1"]);
 
-const onlyIfPrivate = (core: v.JobCore, field: string, data: Uint8Array): Rule =>
-  [field, data.length > 0 === (core.privacy_level === "private"), "in a private job and in no other"];
+const onlyIfPrivate = (core: v.JobCore, field: string, data: Uint8Array): Rule => [
+  field,
+  data.length > 0 === (core.privacy_level === "private"),
+  "in a private job and in no other",
+];
 
 function ofCore(core: v.JobCore): Rule[] {
   const single = core.elements === 1;
@@ -39,7 +42,11 @@ function ofCore(core: v.JobCore): Rule[] {
     ["call", !!core.call === (core.program.profile === "contract"), "for a contract and nothing else"],
     ["call", !core.call || plain, "public, with one element and no arguments"],
     ["fuel", single || fuelMost(core) <= 1n << 62n, "2^62 for all elements"],
-    ["output_bytes", single || BigInt(core.elements) * core.limits.output_bytes <= ARRAY_OUTPUT_BYTES_MAX, "64 MiB in all"],
+    [
+      "output_bytes",
+      single || BigInt(core.elements) * core.limits.output_bytes <= ARRAY_OUTPUT_BYTES_MAX,
+      "64 MiB in all",
+    ],
   ];
 }
 
@@ -56,7 +63,8 @@ function ofWorkspace({ name, environment, files }: v.Workspace): Rule[] {
   const paths = files.map(({ path }) => path);
   const folders = paths.map((path) => `${path}/`).sort();
   const isName = (part: string) => !/^\.{0,2}$|\0/.test(part) && utf8(part).length <= 255;
-  const isPath = (path: string) => utf8(path).length <= 1024 && path.split("/").every((part, at) => at < 32 && isName(part));
+  const isPath = (path: string) =>
+    utf8(path).length <= 1024 && path.split("/").every((part, at) => at < 32 && isName(part));
   return [
     ["files", paths.every(isPath), "relative paths without `..`: 1024 bytes, 32 names of 255 bytes"],
     ["files", !folders.some((path) => /^(dev|resume|tmp|usr)\//.test(path)), "nothing under dev, resume, tmp or usr"],
@@ -74,10 +82,18 @@ export const RULES: Record<string, ((item: never) => Rule[]) | undefined> = {
   ContractCall: ofCall,
   Workspace: ofWorkspace,
   Job: (job: v.Job) =>
-    (["pedersen", "salted", "key_commitment", "out_key_commitment", "ownership_proof"] as const).map((field) => onlyIfPrivate(job.core, field, job[field])),
-  KeyBundle: ({ suite, ed25519, ml_dsa }: v.KeyBundle) => [["suite", same([ed25519.length, ml_dsa.length], PUBLIC_BYTES[suite]), "keys of its sizes"]],
-  Genesis: ({ threshold: [part, whole] }: v.Genesis) => [["threshold", whole < 2n * part && part <= whole, "more than half, at most all"]],
-  Proof: ({ threshold, replicas }: v.Proof) => [["threshold", !threshold || (replicas < 2 * threshold && threshold <= replicas), "more than half, at most all"]],
+    (["pedersen", "salted", "key_commitment", "out_key_commitment", "ownership_proof"] as const).map((field) =>
+      onlyIfPrivate(job.core, field, job[field]),
+    ),
+  KeyBundle: ({ suite, ed25519, ml_dsa }: v.KeyBundle) => [
+    ["suite", same([ed25519.length, ml_dsa.length], PUBLIC_BYTES[suite]), "keys of its sizes"],
+  ],
+  Genesis: ({ threshold: [part, whole] }: v.Genesis) => [
+    ["threshold", whole < 2n * part && part <= whole, "more than half, at most all"],
+  ],
+  Proof: ({ threshold, replicas }: v.Proof) => [
+    ["threshold", !threshold || (replicas < 2 * threshold && threshold <= replicas), "more than half, at most all"],
+  ],
   Program: ({ entry, digest, dependencies, given, profile }: v.Program) => [
     ["entry", entry !== "", "not empty"],
     ["dependencies", isSortedSet(dependencies) && !among(dependencies, digest), "a sorted set without the program"],
@@ -86,5 +102,9 @@ export const RULES: Record<string, ((item: never) => Rule[]) | undefined> = {
   ],
   ClaimBody: ({ evidence }: v.ClaimBody) => [["evidence", [0, 32].includes(evidence.length), "0 or 32 bytes"]],
   CallOutcome: (call: v.CallOutcome) =>
-    (["results", "logs", "emitted", "changes", "transfers"] as const).map((field) => [field, call.status === "ok" || !call[field].length, "only if ok"]),
+    (["results", "logs", "emitted", "changes", "transfers"] as const).map((field) => [
+      field,
+      call.status === "ok" || !call[field].length,
+      "only if ok",
+    ]),
 };

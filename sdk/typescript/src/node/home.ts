@@ -23,7 +23,8 @@ export function homeOf({ home }: Place): string {
 
 function folderOf(place: Place): string {
   const name = place.as ?? process.env.QUORATE_AS;
-  if (name && !/^\w[\w.-]*$/.test(name)) throw new InvalidField("not the name of a pseudonym", { field: "as", fix: "quorate key new NAME" });
+  if (name && !/^\w[\w.-]*$/.test(name))
+    throw new InvalidField("not the name of a pseudonym", { field: "as", fix: "quorate key new NAME" });
   return join(homeOf(place), "client", ...(name ? ["as", name] : []));
 }
 
@@ -34,7 +35,8 @@ async function read(path: string, isSecret: boolean): Promise<Bytes | null> {
     file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK | (isSecret ? constants.O_NOFOLLOW : 0));
     const facts = await file.stat();
     if (!facts.isFile() || facts.size > 4 * MIB) throw new UnreadableFile(`${path} is no plain file of at most 4 MiB`);
-    if (isSecret && facts.mode & 0o077 && process.platform !== "win32") throw new UnreadableFile(`others can read ${path}`, { field: "key", fix: `chmod 600 ${path}` });
+    if (isSecret && facts.mode & 0o077 && process.platform !== "win32")
+      throw new UnreadableFile(`others can read ${path}`, { field: "key", fix: `chmod 600 ${path}` });
     return new Uint8Array(await file.readFile());
   } catch (fault) {
     if (fault instanceof QuorateError) throw fault;
@@ -47,15 +49,22 @@ async function read(path: string, isSecret: boolean): Promise<Bytes | null> {
 
 export async function readIdentity(place: Place = {}): Promise<IdentityFiles> {
   const [genesis, folder] = [await read(join(homeOf(place), "network.cbor"), false), folderOf(place)];
-  if (!genesis) throw new NoNetwork(`no network under ${homeOf(place)}`, { field: "QUORATE_HOME", fix: "quorate localnet up, or quorate tenant join" });
+  if (!genesis)
+    throw new NoNetwork(`no network under ${homeOf(place)}`, {
+      field: "QUORATE_HOME",
+      fix: "quorate localnet up, or quorate tenant join",
+    });
   const secret = async (name: string) => {
     const data = await read(join(folder, name), true);
-    if (!data) throw new MissingKey(`${join(folder, name)} does not exist`, { field: "key", fix: "put it back from a copy" });
+    if (!data)
+      throw new MissingKey(`${join(folder, name)} does not exist`, { field: "key", fix: "put it back from a copy" });
     return data;
   };
   const key = await secret("identity.key");
   const number = (name: string) => Number(/\d+/.exec(name) ?? 1);
-  const vaults = (await readdir(folder)).filter((name) => /^vault(-\d+)?\.key$/.test(name)).sort((one, other) => number(one) - number(other));
+  const vaults = (await readdir(folder))
+    .filter((name) => /^vault(-\d+)?\.key$/.test(name))
+    .sort((one, other) => number(one) - number(other));
   return { key, vaults: await Promise.all(vaults.map(secret)), network: hex(digest("genesis", genesis)) };
 }
 

@@ -25,8 +25,13 @@ export function overHttp({ url, authority, server_name }: Address): Transport {
         signal.throwIfAborted();
         let answer: http.IncomingMessage | undefined;
         const request = protocol.request(origin + path, { method, headers, agent, socketPath });
-        request.on("error", reject).on("response", (response) => resolve({ status: response.statusCode!, body: (answer = response) }));
-        signal.addEventListener("abort", () => (answer?.readableEnded && request.writableFinished) || request.destroy());
+        request
+          .on("error", reject)
+          .on("response", (response) => resolve({ status: response.statusCode!, body: (answer = response) }));
+        signal.addEventListener(
+          "abort",
+          () => (answer?.readableEnded && request.writableFinished) || request.destroy(),
+        );
         request.end(body);
       }),
   };

@@ -14,7 +14,8 @@ export { type Place, readIdentity } from "./home.js";
  */
 export async function connect({ home, as, ...options }: Options & Place = {}): Promise<Client> {
   const place = { home, as };
-  const identity = options.identity ?? (options.url && options.token && !home && !as ? undefined : await readIdentity(place));
+  const identity =
+    options.identity ?? (options.url && options.token && !home && !as ? undefined : await readIdentity(place));
   if (options.url) return connectOver(overHttp({ url: options.url }), { ...options, identity });
   const address = await readAddress(place);
   const transport = overHttp(address ?? { url: `unix:${join(homeOf(place), "node", "door.sock")}` });

@@ -28,16 +28,23 @@ const narrowed = (gate: Gate, low: bigint, high: bigint): Gate => Object.assign(
 export function circuitOf(plan: Plan): Circuit {
   need(plan.steps.flatMap((step) => step.operands).length <= 1 << 15, "the plan has too many operands");
   const made = new GateList();
-  const values = plan.inputs.map(({ shape, low, high }) => made.source("input", { shape: shape.map(Number), low, high }));
+  const values = plan.inputs.map(({ shape, low, high }) =>
+    made.source("input", { shape: shape.map(Number), low, high }),
+  );
   for (const constant of plan.constants) values.push(made.source("constant", extentOf(constant)));
   const named = (numbers: readonly bigint[]) => {
-    need(numbers.length && numbers.every((at) => at < values.length), "the plan names a value that does not come before");
+    need(
+      numbers.length && numbers.every((at) => at < values.length),
+      "the plan names a value that does not come before",
+    );
     return numbers.map((at) => values[Number(at)]);
   };
-  for (const step of plan.steps) values.push(made.step(step.operation, named(step.operands), step.attributes.map(Number)));
+  for (const step of plan.steps)
+    values.push(made.step(step.operation, named(step.operands), step.attributes.map(Number)));
   const outputs = named(plan.outputs);
   for (const { secret } of outputs) need(secret, "an output of the plan depends on no secret input");
-  const isSmall = (gate: Gate) => bitsOf(gate) <= ONE_PRIME.valueBits && (!isMasked(gate) || gate.attributes[0] <= ONE_PRIME.maskedBits);
+  const isSmall = (gate: Gate) =>
+    bitsOf(gate) <= ONE_PRIME.valueBits && (!isMasked(gate) || gate.attributes[0] <= ONE_PRIME.maskedBits);
   return { gates: made.gates, outputs, primes: made.gates.every(isSmall) ? 1 : 2 };
 }
 
@@ -50,7 +57,10 @@ function extentOf({ shape: lengths, data }: PlanConstant): Extent {
 }
 
 function maskedBits(x: Gate): number {
-  need(x.secret && bitsOf(x) <= TWO_PRIMES.maskedBits, "the plan compares or rounds a value that is public or too wide");
+  need(
+    x.secret && bitsOf(x) <= TWO_PRIMES.maskedBits,
+    "the plan compares or rounds a value that is public or too wide",
+  );
   return Math.max(bitsOf(x), 2);
 }
 
@@ -63,7 +73,9 @@ class GateList {
   }
 
   step(operation: PlanStep["operation"], operands: Gate[], attributes: Numbers): Gate {
-    const counted = ARITY[operation].every((count, at) => count === null || count === [operands, attributes][at].length);
+    const counted = ARITY[operation].every(
+      (count, at) => count === null || count === [operands, attributes][at].length,
+    );
     need(counted, `${operation} has a wrong number of operands or attributes`);
     const [[x, y, z], [dropped]] = [operands, attributes];
     switch (operation) {

@@ -13,7 +13,8 @@ export interface PlanCost {
 const RATES = WORDS.plan_cost;
 /** A level counts the masked openings before a gate in these units, and the products since the last of them in ones. */
 const OPENING = 2 ** 20;
-const total = (gates: readonly Gate[], count: (gate: Gate) => number = sizeOf) => gates.reduce((all, gate) => all + count(gate), 0);
+const total = (gates: readonly Gate[], count: (gate: Gate) => number = sizeOf) =>
+  gates.reduce((all, gate) => all + count(gate), 0);
 
 /** The gates that need messages, in groups that share their rounds. Every gate runs as early as it can. */
 function turnsOf(gates: readonly Gate[]): Gate[][] {
@@ -71,7 +72,9 @@ class Tally {
   }
 
   products(gates: Gate[]): void {
-    this.unchecked += total(gates, (gate) => gate.kind === "matmul" ? gate.operands[0].shape[1] : sizeOf(gate.kind === "dot" ? gate.operands[0] : gate));
+    this.unchecked += total(gates, (gate) =>
+      gate.kind === "matmul" ? gate.operands[0].shape[1] : sizeOf(gate.kind === "dot" ? gate.operands[0] : gate),
+    );
     this.send(1, this.lanes * total(gates));
   }
 

@@ -49,7 +49,10 @@ function summed([x]: readonly Gate[], [axis]: Numbers): Extent {
 type Plain = "add" | "subtract" | "multiply" | "matmul" | "dot" | "sum" | "cumsum";
 type Move = "reshape" | "transpose" | "broadcast" | "slice" | "take" | "concatenate" | "windows";
 
-export const EXTENTS: Record<Plain | Move | "shift" | "negative", (of: readonly Gate[], attributes: Numbers) => Extent> = {
+export const EXTENTS: Record<
+  Plain | Move | "shift" | "negative",
+  (of: readonly Gate[], attributes: Numbers) => Extent
+> = {
   add: ([x, y]) => ({ shape: commonShape(x.shape, y.shape), low: x.low + y.low, high: x.high + y.high }),
   subtract: ([x, y]) => ({ shape: commonShape(x.shape, y.shape), low: x.low - y.high, high: x.high - y.low }),
   multiply: ([x, y]) => products(commonShape(x.shape, y.shape), x, y, 1, x === y),
@@ -66,7 +69,11 @@ export const EXTENTS: Record<Plain | Move | "shift" | "negative", (of: readonly 
     const { low, high } = summed([x], attributes);
     return { shape: x.shape, low: min(x.low, low), high: max(x.high, high) };
   },
-  shift: ([x], [, bits]) => ({ shape: x.shape, low: x.low >> BigInt(bits), high: (x.high >> BigInt(bits)) + SHIFT_ERROR_MAX }),
+  shift: ([x], [, bits]) => ({
+    shape: x.shape,
+    low: x.low >> BigInt(bits),
+    high: (x.high >> BigInt(bits)) + SHIFT_ERROR_MAX,
+  }),
   negative: ([x]) => ({ shape: x.shape, low: 0n, high: 1n }),
   reshape([x], shape) {
     fit(sizeOf({ shape }) === sizeOf(x));

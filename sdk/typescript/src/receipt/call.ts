@@ -23,11 +23,24 @@ export function effectOf({ call, requester }: JobCore, output: Bytes, settlement
   if (settled.result !== "applied") return { payments: [], refundMicro: call.deposit_micro };
   const outcome = succeeded(output)!;
   need(same(head, [outcome.state, call.version + 1n]), "the head is not the one that the outcome leads to");
-  const [paidIn, paidOut] = ["deposit", "transfer"].map((why) => settlement.payments.filter(({ reason }) => reason === why));
-  const deposit: Payment = { source: requester, account: call.contract, amount_micro: call.deposit_micro, reason: "deposit" };
+  const [paidIn, paidOut] = ["deposit", "transfer"].map((why) =>
+    settlement.payments.filter(({ reason }) => reason === why),
+  );
+  const deposit: Payment = {
+    source: requester,
+    account: call.contract,
+    amount_micro: call.deposit_micro,
+    reason: "deposit",
+  };
   need(same(paidIn, call.deposit_micro ? [deposit] : []), "the deposit is not as the call says");
-  const wanted = outcome.transfers.flatMap(({ to, amount_micro }) => (amount_micro ? [[call.contract, to, amount_micro]] : []));
-  const made = paidOut.map(({ source, account, amount_micro }) => [source, account.subarray(0, SHORT_ID_BYTES), amount_micro]);
+  const wanted = outcome.transfers.flatMap(({ to, amount_micro }) =>
+    amount_micro ? [[call.contract, to, amount_micro]] : [],
+  );
+  const made = paidOut.map(({ source, account, amount_micro }) => [
+    source,
+    account.subarray(0, SHORT_ID_BYTES),
+    amount_micro,
+  ]);
   need(same(made, wanted), "the transfers are not those of the outcome");
   return { payments: [...paidIn, ...paidOut], refundMicro: 0n };
 }

@@ -17,7 +17,8 @@ function once<T>(make: () => T): () => T {
   return () => (made ??= make());
 }
 
-const statements = ({ assignments, commits, close, abort }: v.RoundRecord) => [...assignments, ...commits, close, abort].filter((signed) => signed !== null);
+const statements = ({ assignments, commits, close, abort }: v.RoundRecord) =>
+  [...assignments, ...commits, close, abort].filter((signed) => signed !== null);
 
 /** Wherever they stand, so that a statement in a new field is verified too. */
 function signedIn(item: unknown): v.Signed[] {
@@ -26,7 +27,11 @@ function signedIn(item: unknown): v.Signed[] {
 }
 
 export class Exam {
-  constructor(readonly receipt: v.Receipt, readonly pinnedNetwork?: Bytes, private readonly pinned?: v.Checkpoint) {}
+  constructor(
+    readonly receipt: v.Receipt,
+    readonly pinnedNetwork?: Bytes,
+    private readonly pinned?: v.Checkpoint,
+  ) {}
 
   readonly network = once(() => valueDigest(this.receipt.genesis));
   readonly signed = once(() => signedIn(this.receipt));
@@ -49,7 +54,9 @@ export class Exam {
     members: this.drawn().map(({ provider }) => provider),
     prices: new Map(this.offers().map((offer) => [hex(offer.provider), pricesFor(this.job().core, offer)])),
   }));
-  readonly ballots = once(() => gathered(this.terms(), [...this.receipt.rounds.flatMap(statements), ...this.receipt.deliveries], this.openings()));
+  readonly ballots = once(() =>
+    gathered(this.terms(), [...this.receipt.rounds.flatMap(statements), ...this.receipt.deliveries], this.openings()),
+  );
 
   isOurs(item: { network: Bytes; agreement: Bytes }): boolean {
     return same([item.network, item.agreement], [this.network(), this.agreementId()]);
@@ -58,9 +65,13 @@ export class Exam {
   /** The checkpoint that proves that an event is in the ledger's log. */
   checkpointOf(proven: v.Proven): v.Checkpoint {
     const found = checkProven(proven, this.eras(), this.verifier());
-    need(this.pinned?.size !== found.size || same(this.pinned.root, found.root), `the ledger has shown another log of ${found.size} events`);
+    need(
+      this.pinned?.size !== found.size || same(this.pinned.root, found.root),
+      `the ledger has shown another log of ${found.size} events`,
+    );
     return found;
   }
 }
 
-export const notAfter = (one: Pick<v.Checkpoint, "height" | "time_ms">, other: typeof one): boolean => one.height <= other.height && one.time_ms <= other.time_ms;
+export const notAfter = (one: Pick<v.Checkpoint, "height" | "time_ms">, other: typeof one): boolean =>
+  one.height <= other.height && one.time_ms <= other.time_ms;

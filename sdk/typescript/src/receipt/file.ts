@@ -18,7 +18,11 @@ export function requireSpoken(version: number | bigint): void {
 
 /** The text of a file for `quorate verify`. */
 export function receiptFile(receipt: Receipt): string {
-  const head = JSON.stringify({ format: FORMAT, simulated: receipt.simulated, network: hex(valueDigest(receipt.genesis)) });
+  const head = JSON.stringify({
+    format: FORMAT,
+    simulated: receipt.simulated,
+    network: hex(valueDigest(receipt.genesis)),
+  });
   return `${head.slice(0, -1)},"receipt":${toJson(RECEIPT, receipt, OF_FILES)}}`;
 }
 

@@ -39,7 +39,10 @@ function checkAsked(exam: Exam, { round, close, assignments }: RoundRecord, orde
   orders.forEach((order, at) => {
     need(same(assignments[at].signer, exam.agreement().node), `round ${round}: an assignment is not the node's`);
     need(exam.isOurs(order) && order.round === round, `round ${round}: an assignment of another agreement or round`);
-    need(order.wrap.length > 0 === tierOf(exam.job().core).wraps_keys, `round ${round}: an assignment with a wrong wrap`);
+    need(
+      order.wrap.length > 0 === tierOf(exam.job().core).wraps_keys,
+      `round ${round}: an assignment with a wrong wrap`,
+    );
     need(same(order.member, due[at]), `round ${round}: members were asked out of the order of the draw`);
     need(same(order.cohort, cohort), `round ${round}: another cohort root`);
   });
@@ -50,7 +53,10 @@ function checkAcks(exam: Exam, { round, acks }: RoundRecord, orders: Assignment[
   const seen = acks.map((signed) => {
     const ack = bodyOf(signed, "ack");
     const placed = exam.isOurs(ack) && ack.round === round && same(assigned.get(hex(ack.assignment)), ack.member);
-    need(placed && same(signed.signer, ack.member), `round ${round}: ${short(signed.signer)} acknowledges another assignment`);
+    need(
+      placed && same(signed.signer, ack.member),
+      `round ${round}: ${short(signed.signer)} acknowledges another assignment`,
+    );
     return ack.member;
   });
   need(follow(seen, membersOf(orders)), `round ${round}: acknowledgements out of the order of the assignments`);
@@ -68,10 +74,12 @@ function checkRound(record: RoundRecord): void {
   const close = record.close && bodyOf(record.close, "round_close");
   const abort = record.abort && bodyOf(record.abort, "round_abort");
   const commits = record.commits.map((signed) => bodyOf(signed, "commit"));
-  for (const item of [close, abort, ...commits, ...openings]) need(!item || item.round === round, `round ${round}: a statement of another round`);
+  for (const item of [close, abort, ...commits, ...openings])
+    need(!item || item.round === round, `round ${round}: a statement of another round`);
   const [committed, asked] = [membersOf(commits), membersOf(ordersOf(record))];
   need(allDiffer(committed.map(hex)), `round ${round}: two commitments of one member`);
-  for (const member of committed) need(among(asked, member), `round ${round}: a commitment of a member that was not asked`);
+  for (const member of committed)
+    need(among(asked, member), `round ${round}: a commitment of a member that was not asked`);
   need(!close || same(close.members, committed), `round ${round}: the closing does not list all who committed`);
   need(follow(membersOf(openings), close?.members ?? []), `round ${round}: the openings do not follow a closing`);
 }
@@ -92,7 +100,9 @@ export function checkDelivery(exam: Exam): string {
   if (!deliveries.length) return verdict.accepted ? "the result was not delivered" : "nothing to deliver";
   need(verdict.accepted, "the delivery is of no accepted result");
   const ended = verdict.rounds.at(-1)!;
-  const agreed = exam.openings().flatMap(({ member, body }) => (among(ended.agreed, member) ? [body.result_digest] : []));
+  const agreed = exam
+    .openings()
+    .flatMap(({ member, body }) => (among(ended.agreed, member) ? [body.result_digest] : []));
   const results = deliveries.map((signed) => {
     const { round, result_digest } = bodyOf(signed, "delivery_ack");
     need(round === ended.round && among(agreed, result_digest), "what was delivered is not the agreed result");

@@ -11,13 +11,21 @@ import { filled, general, grouped, oneDecimal } from "./wording.js";
 export function checkSession(exam: Exam): void {
   const [{ core, parts, input_digest, input_bytes }, plan] = [exam.job(), exam.receipt.program];
   const { proof, program } = core;
-  need(program.kind === "plan" && core.elements === 1 && !core.data.length, "shares take one plan, no array and no data set");
+  need(
+    program.kind === "plan" && core.elements === 1 && !core.data.length,
+    "shares take one plan, no array and no data set",
+  );
   need(proof.method === "quorum" && proof.replicas === 3 && proof.threshold === 2, "shares have a quorum of 2 among 3");
   need(parts.length === 3 && allDiffer(parts.map((part) => hex(part.digest))), "the parts are not 3 different ones");
-  const rows = parts.map((part) => joined([part.digest, eightBytes(part.size_bytes), part.salted, part.key_commitment]));
+  const rows = parts.map((part) =>
+    joined([part.digest, eightBytes(part.size_bytes), part.salted, part.key_commitment]),
+  );
   const covered = [digest("input parts", ...rows), max(...parts.map((part) => part.size_bytes))];
   need(same([input_digest, input_bytes], covered), "the parts are not those that the ownership proof covers");
-  need(same([blobDigest(plan), BigInt(plan.length)], [program.digest, program.size_bytes]), "these bytes are not the plan of the job");
+  need(
+    same([blobDigest(plan), BigInt(plan.length)], [program.digest, program.size_bytes]),
+    "these bytes are not the plan of the job",
+  );
   need(core.limits.fuel === 1n << BigInt(bitLength(exam.planCost().fuel - 1n)), "the fuel is not that of the plan");
 }
 
@@ -46,10 +54,14 @@ export function sessionLines(exam: Exam): string[] {
 
 /** The odds that two or three of the three members are among a tenth of the pool. */
 function collusion(pool: bigint, named: boolean): string {
-  if (named && pool === 3n) return "You named the operators. Your data stays secret as long as they do not work together.";
+  if (named && pool === 3n)
+    return "You named the operators. Your data stays secret as long as they do not work together.";
   const bad = max(2n, dividedUp(pool, 10n));
   const ways = 3n * bad * (bad - 1n) * (pool - bad) + bad * (bad - 1n) * (bad - 2n);
   const percent = oneDecimal(Number(dividedUp(ways * 10n ** 9n, pool * (pool - 1n) * (pool - 2n))) / 1e7);
   const advice = named ? "" : " Name operators that you know to be independent: --operators a,b,c.";
-  return `If ${bad} of these ${pool} neighbourhoods collude, they can read the data of ${percent} % of ` + `such jobs, at equal weights.${advice}`;
+  return (
+    `If ${bad} of these ${pool} neighbourhoods collude, they can read the data of ${percent} % of ` +
+    `such jobs, at equal weights.${advice}`
+  );
 }

@@ -15,12 +15,16 @@ import { hasFailed, judged, payments } from "../rules/settle.js";
 import { type CallEffect, effectOf } from "./call.js";
 import { type Exam, notAfter } from "./exam.js";
 
-const paidFor = (settlement: Settlement, ...reasons: Payment["reason"][]) => settlement.payments.filter(({ reason }) => reasons.includes(reason));
+const paidFor = (settlement: Settlement, ...reasons: Payment["reason"][]) =>
+  settlement.payments.filter(({ reason }) => reasons.includes(reason));
 const totalOf = (some: Payment[]) => sum(some.map(({ amount_micro }) => amount_micro));
 
 export function checkSettlement(exam: Exam): string {
   const [{ outcome, verdict, escrow }, { core }] = [exam.receipt, exam.job()];
-  need(!outcome.length || (core.call && same(blobDigest(outcome), verdict.vote?.tag)), "the outcome is not that of an agreed call");
+  need(
+    !outcome.length || (core.call && same(blobDigest(outcome), verdict.vote?.tag)),
+    "the outcome is not that of an agreed call",
+  );
   const settlement = exam.settlement();
   if (!settlement) return WORDS.sentences.pending;
   const [first, last] = [exam.checkpointOf(escrow), exam.checkpointOf(exam.receipt.settlement!)];
@@ -30,7 +34,10 @@ export function checkSettlement(exam: Exam): string {
   need(notAfter(exam.opened(), settlement), "the settlement is dated before the escrow");
   need(notAfter(settlement, last), "the settlement is dated after its checkpoint");
   const effect = effectOf(core, outcome, settlement);
-  need(paidFor(settlement, "deposit", "transfer").length === effect.payments.length, "a deposit or a transfer that no call has made");
+  need(
+    paidFor(settlement, "deposit", "transfer").length === effect.payments.length,
+    "a deposit or a transfer that no call has made",
+  );
   const exact = postings(exam.ballots(), settlement).some((ballots) => followsFrom(exam, ballots, settlement, effect));
   if (!exact) checkBounds(exam, settlement);
   const how = exact ? "recomputed to the unit" : "within the agreement, on evidence that others posted";
@@ -41,7 +48,10 @@ export function checkSettlement(exam: Exam): string {
 
 /** What may have been posted: everything, or by a member its own round with the openings that had reached it. */
 function postings(ballots: Ballot[], { cause, reputation }: Settlement): Ballot[][] {
-  const opening = (ballot: Ballot, opens: (seat: Seat) => boolean) => ({ ...ballot, seats: ballot.seats.map((seat) => (opens(seat) ? seat : { ...seat, claim: undefined })) });
+  const opening = (ballot: Ballot, opens: (seat: Seat) => boolean) => ({
+    ...ballot,
+    seats: ballot.seats.map((seat) => (opens(seat) ? seat : { ...seat, claim: undefined })),
+  });
   if (cause === "expire") return [[]];
   if (cause === "cancel") return [ballots.map((ballot) => opening(ballot, () => false))];
   const named = (seat: Seat) => among(accountsOf(reputation), seat.member);
@@ -63,15 +73,21 @@ function followsFrom(exam: Exam, ballots: Ballot[], settlement: Settlement, effe
 
 function checkBounds(exam: Exam, settlement: Settlement): void {
   const [{ cause, accepted, reputation }, { verdict }, terms] = [settlement, exam.receipt, exam.agreement()];
-  need(cause === "force" || (cause !== "expire" && !accepted && !verdict.accepted), "the settlement is not what the evidence says");
+  need(
+    cause === "force" || (cause !== "expire" && !accepted && !verdict.accepted),
+    "the settlement is not what the evidence says",
+  );
   const out = totalOf(paidFor(settlement, "price", "attempt", "refund", "deposit"));
   const whole = spendAtMost(terms) + (exam.job().core.call?.deposit_micro ?? 0n);
   need(out === whole || out === whole + terms.bond_micro, "the settlement does not empty the escrow");
   for (const payment of paidFor(settlement, "price", "attempt", "refund", "slash")) checkPayment(exam, payment);
   need(allDiffer(accountsOf(paidFor(settlement, "price", "attempt")).map(hex)), "the settlement pays a member twice");
-  for (const { account } of reputation) need(among(exam.terms().members, account), "the settlement moves the reputation of someone who was not drawn");
+  for (const { account } of reputation)
+    need(among(exam.terms().members, account), "the settlement moves the reputation of someone who was not drawn");
   if (!accepted || !verdict.accepted) return;
-  const oneResult = reputation.some(({ kind, account }) => kind === "agreed" && among(verdict.rounds.at(-1)!.agreed, account));
+  const oneResult = reputation.some(
+    ({ kind, account }) => kind === "agreed" && among(verdict.rounds.at(-1)!.agreed, account),
+  );
   need(oneResult, "the ledger accepted the result of other members");
 }
 

@@ -33,7 +33,10 @@ export function checkNetwork(exam: Exam): string {
 export function checkKeys(exam: Exam): string {
   const [signers, { keys }] = [new Set(exam.signed().map(({ signer }) => hex(signer))), exam.verifier()];
   for (const [id, bundle] of keys) {
-    need(exam.receipt.genesis.suites.includes(bundle.suite), `${id.slice(0, 16)} has ${bundle.suite}, which the network refuses`);
+    need(
+      exam.receipt.genesis.suites.includes(bundle.suite),
+      `${id.slice(0, 16)} has ${bundle.suite}, which the network refuses`,
+    );
     need(signers.has(id), `the key bundle of ${id.slice(0, 16)} signs nothing`);
     checkBundle(bundle);
   }
@@ -52,7 +55,8 @@ export function checkJob(exam: Exam): string {
   const [job, { core }, { caps }] = [exam.job(), exam.job(), exam.receipt.genesis];
   need(same(exam.receipt.job.signer, core.requester), "the job is not signed by its requester");
   need(same(core.network, exam.network()), "the job is for another network");
-  for (const name of Object.keys(core.limits) as (keyof JobLimits)[]) need(core.limits[name] <= caps.limits[name], `${name} is above the cap of the network`);
+  for (const name of Object.keys(core.limits) as (keyof JobLimits)[])
+    need(core.limits[name] <= caps.limits[name], `${name} is above the cap of the network`);
   need(core.proof.replicas <= caps.replicas, "replicas is above the cap of the network");
   need(core.program.size_bytes && core.program.size_bytes <= caps.program_bytes, "the program is empty or too large");
   need(job.input_bytes <= caps.input_bytes, "the input is too large");
@@ -73,11 +77,15 @@ export function checkRoster(exam: Exam): string {
   if (panel) need(same(roster, panel.roster), "the members are not those that the ledger named");
   else need(same(valueDigest(roster), terms.roster), "the roster is not the one of the agreement");
   checkRosterFits(roster, terms, exam.job(), genesis);
-  for (const signed of offers) fittingOffer(signed, exam.verifier().keys.get(hex(signed.signer))!, roster, terms, exam.job().core);
+  for (const signed of offers)
+    fittingOffer(signed, exam.verifier().keys.get(hex(signed.signer))!, roster, terms, exam.job().core);
   need(allDiffer(offers.map(({ signer }) => hex(signer))), "two offers of one provider");
   if (panel) return checkPanel(exam, panel);
   const operators = operatorsIn(roster);
-  need(terms.rounds * terms.proof.replicas + terms.reserves <= operators, `${terms.rounds} rounds and ${terms.reserves} reserves, ${operators} operators`);
+  need(
+    terms.rounds * terms.proof.replicas + terms.reserves <= operators,
+    `${terms.rounds} rounds and ${terms.reserves} reserves, ${operators} operators`,
+  );
   return `${roster.entries.length} providers of ${operators} operators, ${offers.length} offers shown`;
 }
 
@@ -86,7 +94,10 @@ function checkPanel(exam: Exam, panel: PanelMembers): string {
   const [terms, members] = [exam.agreement(), panel.roster.entries.map(({ provider }) => provider)];
   need(same(exam.job().core.call?.contract, terms.roster), "the agreement is not about the called contract");
   need(terms.rounds === 1 && !terms.reserves, "a call has one round and no reserve");
-  need(methodOf(terms.proof).least <= members.length && members.length <= terms.proof.replicas, `${members.length} members run the call`);
+  need(
+    methodOf(terms.proof).least <= members.length && members.length <= terms.proof.replicas,
+    `${members.length} members run the call`,
+  );
   const place = (provider: Bytes) => digest("panel-place", panel.beacon, provider);
   const last = members.map(place).sort(compare).at(-1)!;
   for (const passed of panel.passed_over) {
@@ -98,7 +109,12 @@ function checkPanel(exam: Exam, panel: PanelMembers): string {
 }
 
 export function checkEscrow(exam: Exam): string {
-  const [{ escrow, settlement, handovers }, opened, terms, { core }] = [exam.receipt, exam.opened(), exam.agreement(), exam.job()];
+  const [{ escrow, settlement, handovers }, opened, terms, { core }] = [
+    exam.receipt,
+    exam.opened(),
+    exam.agreement(),
+    exam.job(),
+  ];
   const checkpoint = exam.checkpointOf(escrow);
   need(exam.isOurs(opened) && same(opened.job, exam.jobId()), "the escrow is of another agreement");
   const due = spendAtMost(terms) + terms.bond_micro + (core.call?.deposit_micro ?? 0n);
@@ -109,6 +125,7 @@ export function checkEscrow(exam: Exam): string {
   }
   need(notAfter(opened, checkpoint), "the escrow is dated after its checkpoint");
   need(opened.time_ms < core.expires_ms && opened.time_ms < terms.settle_by_ms, "the escrow was opened too late");
-  for (const offer of exam.offers()) need(opened.time_ms < offer.expires_ms, `the offer of ${short(offer.provider)} had expired`);
+  for (const offer of exam.offers())
+    need(opened.time_ms < offer.expires_ms, `the offer of ${short(offer.provider)} had expired`);
   return `${opened.escrow_micro} micro-credits held at height ${opened.height}, as of checkpoint ${checkpoint.height}`;
 }

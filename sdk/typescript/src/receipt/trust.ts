@@ -32,7 +32,8 @@ function trustList(exam: Exam): string[] {
   const [tier, kind] = [tierOf(core), kindOf(core.program)];
   const onRay = exam.offers().filter(({ capabilities }) => capabilities.includes(ON_RAY)).length;
   return [
-    ledger(exam) + (core.demands.allow.includes(OWN_SEQUENCER) ? " It belongs to the requester's side, which the job allowed." : ""),
+    ledger(exam) +
+      (core.demands.allow.includes(OWN_SEQUENCER) ? " It belongs to the requester's side, which the job allowed." : ""),
     ...sessionLines(exam),
     tier.who_sees,
     filled(tier.asked, { asked: exam.asked().length, drawn: exam.offers().length }),
@@ -40,7 +41,9 @@ function trustList(exam: Exam): string[] {
     tier.dispute,
     SAID.operators,
     SAID.weights,
-    engine ? `All members say that they ran ${engine}. If this engine has a fault, all of them have it.` : kind.other_engines,
+    engine
+      ? `All members say that they ran ${engine}. If this engine has a fault, all of them have it.`
+      : kind.other_engines,
     jail(exam),
     onRay ? `Guests of ${onRay} of the providers run on a Ray cluster. ${SAID.ray_weakens}` : "",
     same(core.resources, PLAIN) ? "" : SAID.resources,
@@ -92,7 +95,9 @@ function jail(exam: Exam): string {
 
 function dataSets({ data }: JobCore): string {
   const named = data.map((use) => `${short(use.digest)} (${use.size_bytes} bytes)`).join(", ");
-  return named && `Data sets: ${named}. Whoever could read the input can read them. Others can see that jobs share a set.`;
+  return (
+    named && `Data sets: ${named}. Whoever could read the input can read them. Others can see that jobs share a set.`
+  );
 }
 
 function suites(bundles: readonly KeyBundle[]): string {

@@ -78,7 +78,17 @@ export function verify(given: Receipt | string | Bytes, { network, checkpoint }:
     const [step, [name]] = [steps.length, STEPS[steps.length]];
     steps.push({ number: step, name, holds: false, sentence: fault.message });
     const line = `INVALID: step ${step}, ${name}: ${fault.message}`;
-    return { outcome: "invalid", step, line, steps, job: "", accepted: false, settled: false, simulated: [], trust: [] };
+    return {
+      outcome: "invalid",
+      step,
+      line,
+      steps,
+      job: "",
+      accepted: false,
+      settled: false,
+      simulated: [],
+      trust: [],
+    };
   }
 }
 
@@ -86,7 +96,9 @@ function consistent(exam: Exam, steps: StepResult[]): ReceiptCheck {
   const [{ simulated, trust, verdict }, ruled] = [exam.receipt, exam.settlement()];
   let result = steps.find(({ name }) => name === "verdict")!.sentence;
   if (ruled && ruled.accepted !== verdict.accepted) {
-    result = ruled.accepted ? "the ledger accepted a result that this receipt does not show" : `${result}; the ledger accepted none (${ruled.cause})`;
+    result = ruled.accepted
+      ? "the ledger accepted a result that this receipt does not show"
+      : `${result}; the ledger accepted none (${ruled.cause})`;
   }
   const doubt = !exam.pinnedNetwork ? WORDS.sentences.unpinned : ruled ? "" : WORDS.sentences.pending;
   const warning = simulated.length ? `SIMULATED PARTS: ${simulated.join(", ")}. ` : "";

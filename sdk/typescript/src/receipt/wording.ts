@@ -34,4 +34,5 @@ export function ascii(text: string): string {
 }
 
 /** `text.format(...)` */
-export const filled = (text: string, places: Record<string, unknown>): string => text.replace(/\{(\w+)\}/g, (_, name) => `${places[name]}`);
+export const filled = (text: string, places: Record<string, unknown>): string =>
+  text.replace(/\{(\w+)\}/g, (_, name) => `${places[name]}`);

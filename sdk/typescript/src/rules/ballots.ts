@@ -33,13 +33,20 @@ export interface Ballot {
 
 const NOUNS = ["assignment", "commit", "round_close", "round_abort", "delivery_ack", "cancel_ack"] as const;
 type Said = v.Nouns[(typeof NOUNS)[number] | "opening"];
-const only = <N extends Said["type"]>(said: readonly Said[], noun: N) => said.filter(({ type }) => type === noun) as v.Nouns[N][];
+const only = <N extends Said["type"]>(said: readonly Said[], noun: N) =>
+  said.filter(({ type }) => type === noun) as v.Nouns[N][];
 
 export function gathered(terms: Terms, evidence: readonly v.Signed[], openings: readonly v.Opening[]): Ballot[] {
   const said: Said[] = [...evidence.map((signed) => read(terms, signed)), ...openings];
   for (const item of said) {
-    need(same([item.network, item.agreement], [terms.agreement.network, terms.id]), `${item.type} of another agreement`);
-    need(!("round" in item) || (item.round >= 1 && item.round <= terms.agreement.rounds), "a round that was not agreed");
+    need(
+      same([item.network, item.agreement], [terms.agreement.network, terms.id]),
+      `${item.type} of another agreement`,
+    );
+    need(
+      !("round" in item) || (item.round >= 1 && item.round <= terms.agreement.rounds),
+      "a round that was not agreed",
+    );
     const named = "members" in item ? item.members : "member" in item ? [item.member] : [];
     for (const member of named) need(among(terms.members, member), `${item.type} of a member that was not drawn`);
   }
@@ -47,7 +54,10 @@ export function gathered(terms: Terms, evidence: readonly v.Signed[], openings: 
   const rounds = distinct(inRounds.filter(({ type }) => type !== "delivery_ack").map(({ round }) => round));
   const saidIn = (round: bigint) => inRounds.filter((item) => item.round === round);
   const ballots = rounds.sort(ascending).map((round) => ballotOf(terms, round, saidIn(round)));
-  need(allDiffer(ballots.flatMap(({ seats }) => seats.map(({ member }) => hex(member)))), "a member committed in two rounds");
+  need(
+    allDiffer(ballots.flatMap(({ seats }) => seats.map(({ member }) => hex(member)))),
+    "a member committed in two rounds",
+  );
   return ballots;
 }
 
@@ -64,17 +74,29 @@ function ballotOf(terms: Terms, round: bigint, said: readonly Said[]): Ballot {
   const [close, ...others] = only(said, "round_close");
   if (close) {
     checkClose(terms, close);
-    need(others.every((other) => same(other, close)) && !only(said, "round_abort").length, `round ${round} has two ends`);
+    need(
+      others.every((other) => same(other, close)) && !only(said, "round_abort").length,
+      `round ${round} has two ends`,
+    );
   }
   const assigned = new Map(only(said, "assignment").map(({ member }) => [hex(member), member]));
   const seats = terms.members.flatMap((member) => seatOf(member, close, said) ?? []);
-  return { round, close, assigned: [...assigned.values()], seats, received: only(said, "delivery_ack").map((ack) => ack.result_digest) };
+  return {
+    round,
+    close,
+    assigned: [...assigned.values()],
+    seats,
+    received: only(said, "delivery_ack").map((ack) => ack.result_digest),
+  };
 }
 
 function checkClose({ agreement, members }: Terms, close: v.RoundClose): void {
   const [method, count] = [methodOf(agreement.proof), close.members.length];
   const inOrder = members.filter((member) => among(close.members, member));
-  need(count && count === close.commits.length && same(close.members, inOrder), "a closing lists members and commitments, each once, in draw order");
+  need(
+    count && count === close.commits.length && same(close.members, inOrder),
+    "a closing lists members and commitments, each once, in draw order",
+  );
   const width = method.width(close.round, close);
   need(method.needed(width) <= count && count <= width, `a closing of ${count} members, for ${width} places`);
   const opens = same(digest("audit-seed", close.audit_seed), agreement.audit_commitment);
@@ -84,7 +106,11 @@ function checkClose({ agreement, members }: Terms, close: v.RoundClose): void {
 /** The commitment covers member and assignment, so a copied vote opens nothing. */
 function seatOf(member: Bytes, close: v.RoundClose | undefined, said: readonly Said[]): Seat | undefined {
   const own = said.filter((item) => "member" in item && same(item.member, member));
-  const [orders, commits, openings] = [only(own, "assignment").map(valueDigest), only(own, "commit"), only(own, "opening")];
+  const [orders, commits, openings] = [
+    only(own, "assignment").map(valueDigest),
+    only(own, "commit"),
+    only(own, "opening"),
+  ];
   const commitment = close?.commits[close.members.findIndex((each) => same(each, member))] ?? commits.at(0)?.commit;
   for (const { assignment, commit } of commits) {
     need(!orders.length || among(orders, assignment), "a commitment answers another assignment");

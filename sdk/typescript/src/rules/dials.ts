@@ -38,7 +38,8 @@ const METHODS: Record<Proof["method"], (proof: Proof) => Method> = {
       return round > 1n || lot === 0n ? 2 : 1;
     },
     needed: (width) => width,
-    trusted: ({ reexecuted }) => `Proof re-run, 1 job in ${one_in}: this one was ${reexecuted ? "" : "not "}re-executed by a second operator (R13).`,
+    trusted: ({ reexecuted }) =>
+      `Proof re-run, 1 job in ${one_in}: this one was ${reexecuted ? "" : "not "}re-executed by a second operator (R13).`,
   }),
   quorum: ({ replicas, threshold }) => ({
     places: replicas,
@@ -46,7 +47,8 @@ const METHODS: Record<Proof["method"], (proof: Proof) => Method> = {
     rule: `quorum: ${threshold} of ${replicas} equal claims`,
     width: () => replicas,
     needed: () => threshold,
-    trusted: () => `Proof quorum: the result is right, unless ${threshold} of the ${replicas} members agreed on a wrong one.`,
+    trusted: () =>
+      `Proof quorum: the result is right, unless ${threshold} of the ${replicas} members agreed on a wrong one.`,
   }),
 };
 
@@ -55,7 +57,8 @@ export const methodOf = (proof: Proof): Method => METHODS[proof.method](proof);
 
 /** The proof as an agreement states it, with the numbers that the job left to the network. */
 export function agreedProof(proof: Proof, { threshold: [part, whole] }: Genesis): Proof {
-  if (proof.method === "quorum") return { ...proof, threshold: proof.threshold || Number(dividedUp(part * BigInt(proof.replicas), whole)) };
+  if (proof.method === "quorum")
+    return { ...proof, threshold: proof.threshold || Number(dividedUp(part * BigInt(proof.replicas), whole)) };
   need(proof.replicas === 1, `${proof.replicas} replicas with proof ${proof.method}`);
   return proof;
 }
@@ -64,7 +67,9 @@ export function agreedProof(proof: Proof, { threshold: [part, whole] }: Genesis)
 const CHECKED_TIERS = ["none", "sealed", "shares"];
 
 export function tierOf(core: JobCore): (typeof WORDS.tiers)[number] {
-  const tier = WORDS.tiers.find(({ level, privacy }) => level === core.privacy_level && same<readonly string[]>(privacy, core.privacy));
+  const tier = WORDS.tiers.find(
+    ({ level, privacy }) => level === core.privacy_level && same<readonly string[]>(privacy, core.privacy),
+  );
   need(tier && CHECKED_TIERS.includes(tier.name), `privacy tier ${core.privacy.join(", ")} cannot be checked here`);
   return tier;
 }

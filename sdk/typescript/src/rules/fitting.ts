@@ -17,7 +17,11 @@ import { neighbourhoodsIn } from "./selection.js";
 
 export const OWN_SEQUENCER = "own-sequencer";
 export const ON_RAY = "runs-on:ray";
-const CLASSES_TOO_SMALL: Record<v.Program["wasm_tier"], string[]> = { none: [], light: ["Minimal"], full: ["Minimal", "Community"] };
+const CLASSES_TOO_SMALL: Record<v.Program["wasm_tier"], string[]> = {
+  none: [],
+  light: ["Minimal"],
+  full: ["Minimal", "Community"],
+};
 
 /** The caller checks the signature. */
 export function fittingAgreement(signed: v.Signed, job: v.Job, genesis: v.Genesis): v.Agreement {
@@ -25,7 +29,10 @@ export function fittingAgreement(signed: v.Signed, job: v.Job, genesis: v.Genesi
   need(same(signed.signer, core.node), "the agreement is not signed by the node that the job names");
   const named = [terms.network, terms.job, terms.requester, terms.node];
   need(same(named, [core.network, valueDigest(job), core.requester, core.node]), "the agreement is of another job");
-  need(same(terms.proof, agreedProof(core.proof, genesis)), "the agreement has another proof than the job and its network");
+  need(
+    same(terms.proof, agreedProof(core.proof, genesis)),
+    "the agreement has another proof than the job and its network",
+  );
   need(same(terms.timeouts, core.timeouts), "the agreement has other clocks than the job");
   need(terms.bond_micro === genesis.bond_micro, "the bond is not that of the network");
   need(spendAtMost(terms) <= core.budget_micro, "the agreement may cost more than the budget of the job");
@@ -43,12 +50,18 @@ export function checkRosterFits(roster: v.Roster, terms: v.Agreement, job: v.Job
   const founders = new Map(genesis.accounts.map((account) => [hex(valueDigest(account.bundle)), account]));
   for (const { provider, operator, neighbourhood } of entries) {
     const was = founders.get(hex(provider)) ?? { operator, neighbourhood };
-    need(was.operator === operator && was.neighbourhood === neighbourhood, "the roster names another operator than the genesis");
+    need(
+      was.operator === operator && was.neighbourhood === neighbourhood,
+      "the roster names another operator than the genesis",
+    );
     const wanted = !shunned.includes(operator) && (!operators.length || operators.includes(operator));
     need(wanted, `provider ${short(provider)} belongs to ${operator}, whom the job excludes`);
   }
   const joint = results > 1;
-  need(terms.results === results && terms.by_neighbourhood === joint, "the agreement draws or delivers otherwise than the privacy tier");
+  need(
+    terms.results === results && terms.by_neighbourhood === joint,
+    "the agreement draws or delivers otherwise than the privacy tier",
+  );
   need(job.parts.length === (joint ? terms.proof.replicas : 0), `the input has ${job.parts.length} parts`);
   if (!joint) return;
   need(terms.rounds === 1 && !terms.reserves, "members that compute together have one round and no reserves");
@@ -59,15 +72,26 @@ export function checkRosterFits(roster: v.Roster, terms: v.Agreement, job: v.Job
 }
 
 /** `bundle` has the keys with which the caller has checked the signature. */
-export function fittingOffer(signed: v.Signed, bundle: v.KeyBundle, roster: v.Roster, terms: v.Agreement, core: v.JobCore): v.Offer {
+export function fittingOffer(
+  signed: v.Signed,
+  bundle: v.KeyBundle,
+  roster: v.Roster,
+  terms: v.Agreement,
+  core: v.JobCore,
+): v.Offer {
   const [offer, name] = [bodyOf(signed, "offer"), short(signed.signer)];
   const entry = roster.entries.find(({ provider }) => same(provider, signed.signer));
   need(same(entry?.offer, digest("offer", signed.body)), `the offer of ${name} is not the one in the roster`);
-  need(same([offer.network, offer.provider], [terms.network, signed.signer]), `the offer of ${name} is not as the roster says`);
+  need(
+    same([offer.network, offer.provider], [terms.network, signed.signer]),
+    `the offer of ${name} is not as the roster says`,
+  );
   need(terms.engine === (kindOf(core.program).any_engine ? "" : offer.engine), `${name} offers another engine`);
-  for (const [field, fits] of Object.entries(covered(core, offer))) need(fits, `${name} does not meet the job's ${field}`);
+  for (const [field, fits] of Object.entries(covered(core, offer)))
+    need(fits, `${name} does not meet the job's ${field}`);
   const prices = pricesFor(core, offer);
-  const affordable = price(prices, fuelMost(core)) <= terms.price_max_micro && prices.attempt_micro <= terms.attempt_max_micro;
+  const affordable =
+    price(prices, fuelMost(core)) <= terms.price_max_micro && prices.attempt_micro <= terms.attempt_max_micro;
   need(affordable, `${name} asks for more than the agreement covers`);
   need(!core.demands.require_post_quantum || isPostQuantum(bundle), `${name} has no post-quantum signature`);
   return offer;
@@ -75,13 +99,19 @@ export function fittingOffer(signed: v.Signed, bundle: v.KeyBundle, roster: v.Ro
 
 function capabilitiesFor({ kind, digest, entry, profile, wasm_tier, dependencies }: v.Program): string[] {
   const which = kind === "runtime" ? short(digest) : kind === "container" ? entry : profile;
-  return [`${kind}:${which}`, ...(wasm_tier === "none" ? [] : [`tier:${wasm_tier}`]), ...(dependencies.length ? ["wasm:linked"] : [])];
+  return [
+    `${kind}:${which}`,
+    ...(wasm_tier === "none" ? [] : [`tier:${wasm_tier}`]),
+    ...(dependencies.length ? ["wasm:linked"] : []),
+  ];
 }
 
 function covered(core: v.JobCore, offer: v.Offer): Record<string, boolean> {
   const { program, limits, resources, demands } = core;
   const within = (some: readonly string[], all: readonly string[]) => some.every((word) => all.includes(word));
-  const dataBytes = sum(core.data.map((use) => BigInt(use.size_bytes)).map((size) => size + 16n * dividedUp(size, 1n << 18n)));
+  const dataBytes = sum(
+    core.data.map((use) => BigInt(use.size_bytes)).map((size) => size + 16n * dividedUp(size, 1n << 18n)),
+  );
   const tiers = offer.tiers.map(({ name }) => name);
   return {
     wasm_tier: !CLASSES_TOO_SMALL[program.wasm_tier].includes(offer.device_class),

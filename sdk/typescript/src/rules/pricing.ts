@@ -9,11 +9,17 @@ const FUEL_PER_CPU_MS = 5_000_000n;
 /** The prices of an offer, times the factor of each privacy tier that the job asks for. */
 export function pricesFor(core: JobCore, { prices, tiers }: Offer): Prices {
   const factors = tiers.filter(({ name }) => core.privacy.some((word) => word === name));
-  const raised = (usual: bigint) => factors.reduce((amount, { per_mille }) => min(dividedUp(amount * BigInt(per_mille), 1000n), AMOUNT_MAX), usual);
-  return { base_micro: raised(prices.base_micro), per_mega_fuel_micro: raised(prices.per_mega_fuel_micro), attempt_micro: raised(prices.attempt_micro) };
+  const raised = (usual: bigint) =>
+    factors.reduce((amount, { per_mille }) => min(dividedUp(amount * BigInt(per_mille), 1000n), AMOUNT_MAX), usual);
+  return {
+    base_micro: raised(prices.base_micro),
+    per_mega_fuel_micro: raised(prices.per_mega_fuel_micro),
+    attempt_micro: raised(prices.attempt_micro),
+  };
 }
 
-export const price = (prices: Prices, fuel: bigint): bigint => prices.base_micro + prices.per_mega_fuel_micro * dividedUp(fuel, 1_000_000n);
+export const price = (prices: Prices, fuel: bigint): bigint =>
+  prices.base_micro + prices.per_mega_fuel_micro * dividedUp(fuel, 1_000_000n);
 
 /** Processor times are no part of the vote, so the middle one counts. */
 export function billedFuel(agreed: readonly ClaimBody[]): bigint {

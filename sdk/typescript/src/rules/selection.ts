@@ -6,7 +6,8 @@ import { type Bytes, distinct } from "../model/bytes.js";
 import { methodOf } from "./dials.js";
 
 export const operatorsIn = (roster: Roster): number => distinct(roster.entries.map(({ operator }) => operator)).length;
-export const neighbourhoodsIn = (roster: Roster): number => distinct(roster.entries.map((entry) => entry.neighbourhood)).length;
+export const neighbourhoodsIn = (roster: Roster): number =>
+  distinct(roster.entries.map((entry) => entry.neighbourhood)).length;
 
 export function drawOrder(entries: readonly RosterEntry[], seed: Bytes): RosterEntry[] {
   const [left, stream] = [[...entries], xof("draw-stream", 32 * entries.length, seed)];

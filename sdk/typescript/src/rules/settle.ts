@@ -24,7 +24,8 @@ const membersOf = (seats: readonly Seat[]) => seats.map(({ member }) => member);
 
 /** In a receipt, no opening stands without its closing. */
 function tallied(method: Method, { round, close, seats, assigned }: Ballot): v.Tally {
-  if (!close) return { round, outcome: "short", agreed: [], dissented: [], failed: [], silent: assigned.slice(0, COHORT_MAX) };
+  if (!close)
+    return { round, outcome: "short", agreed: [], dissented: [], failed: [], silent: assigned.slice(0, COHORT_MAX) };
   const width = method.width(round, close);
   const counted = seats.filter(({ member }) => among(close.members, member));
   const opened = counted.filter(({ claim }) => claim);
@@ -51,7 +52,8 @@ function tallied(method: Method, { round, close, seats, assigned }: Ballot): v.T
 export function judged({ agreement, id, prices }: Terms, ballots: readonly Ballot[], cancelled = false): Judgement {
   const method = methodOf(agreement.proof);
   const [rounds, dues, reputation]: [v.Tally[], Due[], v.ReputationEvent[]] = [[], [], []];
-  const note = (accounts: readonly Bytes[], kind: v.ReputationEvent["kind"]) => reputation.push(...accounts.map((account) => ({ account, kind })));
+  const note = (accounts: readonly Bytes[], kind: v.ReputationEvent["kind"]) =>
+    reputation.push(...accounts.map((account) => ({ account, kind })));
   const owe = (accounts: readonly Bytes[], reason: Due["reason"], amount: (offered: v.Prices) => bigint) =>
     dues.push(...accounts.map((account) => ({ account, reason, amount_micro: amount(prices.get(hex(account))!) })));
   let [vote, paid, reexecuted]: [v.Vote | null, boolean, boolean] = [null, false, false];
@@ -76,7 +78,12 @@ export function judged({ agreement, id, prices }: Terms, ballots: readonly Ballo
     }
   }
   const found = { accepted: !!vote, vote, reason: vote ? "" : "no outcome reached the threshold", reexecuted, rounds };
-  return { verdict: { type: "verdict", network: agreement.network, agreement: id, rule: method.rule, ...found }, paid, dues, reputation };
+  return {
+    verdict: { type: "verdict", network: agreement.network, agreement: id, rule: method.rule, ...found },
+    paid,
+    dues,
+    reputation,
+  };
 }
 
 /** The dues in their order while there is money, and then the refund, which includes `backMicro`. */
