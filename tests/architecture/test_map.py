@@ -15,7 +15,7 @@ import quorate
 # Lower parts come first, as a reader meets them: what stands alone, then the path of a job, then the shell around it.
 ORDER = [
     "errors", "ports", "model", "crypto", "language", "mpc", "execute", "privacy", "verify", "market", "cohort",
-    "ledger", "mail", "receipt", "jobs", "clauses", "audit", "adapters", "node", "doors", "guest", "client",
+    "ledger", "mail", "receipt", "jobs", "access", "clauses", "audit", "adapters", "node", "doors", "guest", "client",
     "shares", "dashboard", "cli",
 ]  # fmt: skip
 ENTRY = re.compile(r"^[\s│├└─|*`-]*(?:quorate/)?([a-z_]+)(?:/|\.py)`?(?:\s|$)")

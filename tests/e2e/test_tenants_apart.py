@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 from tests.support.door_certificates import door_certificate
+from tests.support.long_mode import full_run_only
 from tests.support.network import Network, running
 from tests.support.runtimes import runtimes_visible
 
@@ -21,6 +22,7 @@ from quorate.client.joining import join_tenant
 from quorate.node.config import TcpDoor
 from quorate.node.site.configs import Switches
 
+pytestmark = full_run_only
 LOOK = """
 import builtins, json, os, sys, tempfile
 if "SECRET" in os.environ:

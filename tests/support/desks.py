@@ -52,7 +52,7 @@ from quorate.model.units import MIB, Digest, Fuel, JobId, MicroCredits, Millis, 
 from quorate.model.verdict import Tally
 from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, Quote
 from quorate.model.watch_views import JobChange
-from quorate.node.access.gate import Gate
+from quorate.node.access.gate import Gatekeeper
 from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.views import view_of
@@ -526,7 +526,7 @@ class BoxedDesk:
     @property
     def desks(self) -> dict[str, object]:
         idle = Shell(self.genesis, self.network, self.box.node.identity, node_ports(self.genesis, self.node_id))
-        return {"node": self, "requester": self, "access": Gate(idle)}
+        return {"node": self, "requester": self, "access": Gatekeeper(idle)}
 
     def overview(self) -> NetworkView:
         names = self.network.hex(), self.genesis.name, self.node_id.hex(), self.box.ledger.node_id.hex()

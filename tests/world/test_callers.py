@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 import pytest
+from tests.support.long_mode import FULL
 from tests.support.repository import ROOT
 from tests.world.authority import WITH_AUTHORITY
 from tests.world.customers import InnerDoor
@@ -35,7 +36,7 @@ ALL = f"{SUBMITS} tenant:manage node:operate metrics:read"
 ROLES = {"viewer": READS, "submitter": SUBMITS, "manager": f"{SUBMITS} tenant:manage", "operator": ALL}
 CALLERS = {"outsider": ALL, "no header": "", **ROLES, **{scope.value: scope.value for scope in GIVEN}}
 """The scopes of each. The outsider is an operator of another tenant. The last ones are tokens with one scope."""
-DOORS = ["socket", "tcp", "graphql"]
+DOORS = ["tcp", "socket", "graphql"] if FULL else ["tcp"]
 BY_NAME = {verb.name: verb for verb in VERBS}
 schema, described = cache(schema_text), cache(door_description)
 

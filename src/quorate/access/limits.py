@@ -17,7 +17,7 @@ _WORDS = {
 }
 
 
-class Bucket:
+class RateBucket:
     """The rate of one caller. It remembers the time until which the caller's points are spent."""
 
     __slots__ = ("_spent_until_us", "refused_ms")

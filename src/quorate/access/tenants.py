@@ -30,7 +30,7 @@ class SavedToken(msgspec.Struct, frozen=True):
     expires_ms: int
 
 
-class Welcome(msgspec.Struct, frozen=True):
+class SavedInvitation(msgspec.Struct, frozen=True):
     """An invitation for one key. Once it is `used_by` one, `expires_ms` is also the end of the transfer of what is
     `owed_micro`. So a join that is repeated repeats the same transfer, which the ledger applies once."""
 
@@ -50,16 +50,16 @@ class Tenant(msgspec.Struct, frozen=True):
     quotas: Quotas
     credits_micro: int
     people: dict[NodeId, RoleName | None] = {}
-    invitations: tuple[Welcome, ...] = ()
+    invitations: tuple[SavedInvitation, ...] = ()
     removed: bool = False
 
-    def valid(self, now_ms: int) -> tuple[Welcome, ...]:
+    def valid(self, now_ms: int) -> tuple[SavedInvitation, ...]:
         return tuple(one for one in self.invitations if one.expires_ms > now_ms)
 
     def promised_micro(self, now_ms: int) -> int:
         return sum(one.owed_micro for one in self.valid(now_ms))
 
-    def welcome(self, check: bytes) -> Welcome | None:
+    def welcome(self, check: bytes) -> SavedInvitation | None:
         return next((one for one in self.invitations if compare_digest(one.check, check)), None)
 
 
@@ -72,14 +72,14 @@ def is_paid(role: RoleName) -> bool:
     return Scope.JOBS_SUBMIT in ROLES[role]
 
 
-def with_invitation(tenant: Tenant, welcome: Welcome, now_ms: int) -> Tenant:
+def with_invitation(tenant: Tenant, welcome: SavedInvitation, now_ms: int) -> Tenant:
     others = [one for one in tenant.valid(now_ms) if one.check != welcome.check]
     if len(others) >= INVITATIONS_MAX:
         raise AboveCap("too many are open", field="invitations", limit=str(INVITATIONS_MAX), fix="let some expire")
     return replace(tenant, invitations=(*others, welcome))
 
 
-def joined(tenant: Tenant, check: bytes, account: NodeId, now_ms: int) -> tuple[Tenant, Welcome]:
+def joined(tenant: Tenant, check: bytes, account: NodeId, now_ms: int) -> tuple[Tenant, SavedInvitation]:
     """The tenant with one more key, or with another role for it. The same key may repeat this, without effect."""
     welcome = tenant.welcome(check)
     if welcome is None or welcome.expires_ms <= now_ms or welcome.used_by not in (b"", account):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.doors.verbs.table import ACCESS, EVERY_NODE, GRANTS, LEAVING, PURSE, REGISTRY, TENANTS, Desks
 from quorate.node.access.desk import TenantDesk
-from quorate.node.access.gate import Gate
+from quorate.node.access.gate import Gatekeeper
 from quorate.node.access.grants import GrantBook
 from quorate.node.access.registry import Registry
 from quorate.node.leaving import LeavingDesk
@@ -17,7 +17,7 @@ from quorate.node.shell import Shell
 def desks_of(node: Shell) -> Desks:
     """A role is its own desk, except the requester's."""
     desks: dict[str, object] = {role.name: role for role in node.roles}
-    purse, gate = Purse(node), Gate(node)
+    purse, gate = Purse(node), Gatekeeper(node)
     registry = Registry(node, gate)
     for role in node.roles:
         if isinstance(role, Requester):

@@ -25,7 +25,7 @@ from quorate.model.units import NodeId
 
 if TYPE_CHECKING:
     from quorate.node.access.desk import TenantDesk
-    from quorate.node.access.gate import Gate
+    from quorate.node.access.gate import Gatekeeper
     from quorate.node.access.registry import Registry
 
 LINES_MAX = 1_000
@@ -130,6 +130,6 @@ async def revoke_token(desk: Registry, caller: Caller, ask: TokenName) -> TokenV
 
 
 @verb("GET", "/v1/access-log", Scope.TENANT_MANAGE, role=ACCESS, weight=20)
-async def access_log(desk: Gate, caller: Caller, ask: AccessPlace) -> AccessPage:
+async def access_log(desk: Gatekeeper, caller: Caller, ask: AccessPlace) -> AccessPage:
     """Who has asked what, and who was refused. A manager sees only the lines of their own tenant."""
     return desk.log.read(caller, ask.limit, ask.before)

@@ -16,7 +16,7 @@ from quorate.errors import InvalidField, PolicyRefused, QuorateError
 from quorate.model.units import DIGEST_BYTES, Digest
 
 if TYPE_CHECKING:
-    from quorate.node.access.gate import Gate
+    from quorate.node.access.gate import Gatekeeper
 
 EVERY_NODE = "node"
 """The role of a verb that every process answers. Its desk is the node itself."""
@@ -25,7 +25,7 @@ PURSE = "purse"
 LEAVING = "leaving"
 """The same for verbs that take a node out of service."""
 ACCESS, REGISTRY = "access", "registry"
-"""Every process also has a `Gate`, which knows who calls, and a `Registry` with its tokens."""
+"""Every process also has a `Gatekeeper`, which knows who calls, and a `Registry` with its tokens."""
 TENANTS, GRANTS = "tenants", "grants"
 """Only a requester's node has tenants and grants."""
 HEX = re.compile(r"[0-9a-f]+")
@@ -75,7 +75,7 @@ class Verb(Generic[Q, A]):
 
     def permit(self, desks: Desks, caller: Caller) -> None:
         """The first check of `call`. A door also makes it before it reads a body."""
-        gate: Gate = desks[ACCESS]
+        gate: Gatekeeper = desks[ACCESS]
         try:
             gate.require_valid(caller)
             if self.scope not in caller.scopes:
@@ -86,7 +86,7 @@ class Verb(Generic[Q, A]):
     async def call(self, desks: Desks, caller: Caller, ask: Q) -> A:
         """The only way to run a verb. It checks scope, rate, whose the objects are, and quotas. Then it runs the verb,
         and writes a line to the access log."""
-        gate: Gate = desks[ACCESS]
+        gate: Gatekeeper = desks[ACCESS]
         self.permit(desks, caller)
         gate.charge(caller, self.name, self.weight)
         try:

@@ -7,7 +7,7 @@ from typing import Final
 
 from quorate.language.compiler import conditions, expressions
 from quorate.language.compiler.kinds import Kind, Pushed
-from quorate.language.compiler.scope import Scope
+from quorate.language.compiler.scope import NameScope
 from quorate.language.opcodes import Op
 
 _PLAIN: Final[dict[type[ast.operator], Op]] = {
@@ -26,7 +26,7 @@ _INSTEAD: Final[dict[type[ast.operator], str]] = {
 }
 
 
-def unary(scope: Scope, node: ast.UnaryOp) -> Pushed:
+def unary(scope: NameScope, node: ast.UnaryOp) -> Pushed:
     if isinstance(node.op, ast.Not):
         conditions.truth(scope, node.operand)
         scope.code.push(0)
@@ -38,7 +38,7 @@ def unary(scope: Scope, node: ast.UnaryOp) -> Pushed:
     return Pushed(Kind.INT)
 
 
-def binary(scope: Scope, node: ast.BinOp) -> Pushed:
+def binary(scope: NameScope, node: ast.BinOp) -> Pushed:
     op = type(node.op)
     if op in _PLAIN:
         kind = _operand(scope, node.left)
@@ -59,7 +59,7 @@ def binary(scope: Scope, node: ast.BinOp) -> Pushed:
     return Pushed(Kind.INT)
 
 
-def _operand(scope: Scope, node: ast.expr) -> Kind:
+def _operand(scope: NameScope, node: ast.expr) -> Kind:
     value = expressions.expression(scope, node)
     if not Kind.INT.accepts(value.kind):
         fix = "copy bytes into a buffer: `from mhr import memory`" if value.kind.cells == 2 else ""
@@ -67,7 +67,7 @@ def _operand(scope: Scope, node: ast.expr) -> Kind:
     return value.kind
 
 
-def _power_of_two(scope: Scope, node: ast.expr) -> int:
+def _power_of_two(scope: NameScope, node: ast.expr) -> int:
     """The exponent if `node` is a constant power of two, otherwise -1."""
     value = scope.fold(node)
     if not isinstance(value, int) or value <= 0 or value & (value - 1):
@@ -75,7 +75,7 @@ def _power_of_two(scope: Scope, node: ast.expr) -> int:
     return value.bit_length() - 1
 
 
-def _unsigned_left(scope: Scope, node: ast.expr) -> None:
+def _unsigned_left(scope: NameScope, node: ast.expr) -> None:
     """Pushes a mask of the sign of `node`, and `node` with its bits turned by it: at least zero."""
     _operand(scope, node)
     scope.code.op(Op.DUP)
@@ -83,7 +83,7 @@ def _unsigned_left(scope: Scope, node: ast.expr) -> None:
     scope.code.ops(Op.LT, Op.NEG, Op.SWAP, Op.OVER, Op.XOR)
 
 
-def _rounding_down(scope: Scope, node: ast.BinOp, op: Op) -> None:
+def _rounding_down(scope: NameScope, node: ast.BinOp, op: Op) -> None:
     """`op` on an int of either sign and one that is at least zero: ~(~a op b) below zero."""
     if scope.naturals.holds(node.left):
         _operand(scope, node.left)
@@ -95,7 +95,7 @@ def _rounding_down(scope: Scope, node: ast.BinOp, op: Op) -> None:
     scope.code.ops(op, Op.XOR)
 
 
-def _floor_divide(scope: Scope, node: ast.BinOp) -> None:
+def _floor_divide(scope: NameScope, node: ast.BinOp) -> None:
     exponent = _power_of_two(scope, node.right)
     if exponent >= 0:
         count = ast.copy_location(ast.Constant(exponent), node.right)
@@ -106,7 +106,7 @@ def _floor_divide(scope: Scope, node: ast.BinOp) -> None:
         _called(scope, node, "floor_divide")
 
 
-def _modulo(scope: Scope, node: ast.BinOp) -> None:
+def _modulo(scope: NameScope, node: ast.BinOp) -> None:
     exponent = _power_of_two(scope, node.right)
     divisor = scope.fold(node.right)
     if exponent >= 0:
@@ -123,7 +123,7 @@ def _modulo(scope: Scope, node: ast.BinOp) -> None:
         _called(scope, node, "floor_modulo")
 
 
-def _modulo_of_constant(scope: Scope, left: ast.expr, divisor: int) -> None:
+def _modulo_of_constant(scope: NameScope, left: ast.expr, divisor: int) -> None:
     """The remainder, and the divisor once more if it is below zero."""
     _operand(scope, left)
     scope.code.push(divisor)
@@ -134,7 +134,7 @@ def _modulo_of_constant(scope: Scope, left: ast.expr, divisor: int) -> None:
     scope.code.ops(Op.MUL, Op.ADD)
 
 
-def _shift_left(scope: Scope, node: ast.BinOp) -> None:
+def _shift_left(scope: NameScope, node: ast.BinOp) -> None:
     count = scope.fold(node.right)
     if isinstance(count, int) and 0 <= count <= _SHIFT_BY_PRODUCT_MAX:
         _operand(scope, node.left)
@@ -144,11 +144,11 @@ def _shift_left(scope: Scope, node: ast.BinOp) -> None:
         _called(scope, node, "shift_left_checked")
 
 
-def _shift_right(scope: Scope, node: ast.BinOp) -> None:
+def _shift_right(scope: NameScope, node: ast.BinOp) -> None:
     _rounding_down(scope, node, Op.SHR)
 
 
-def _called(scope: Scope, node: ast.BinOp, name: str) -> None:
+def _called(scope: NameScope, node: ast.BinOp, name: str) -> None:
     _operand(scope, node.left)
     _operand(scope, node.right)
     scope.code.op(Op.CALL, scope.prelude(name))

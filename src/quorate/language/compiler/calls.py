@@ -9,7 +9,7 @@ from quorate.language.compiler import conditions, expressions
 from quorate.language.compiler.kinds import Declared, Kind, Pushed
 from quorate.language.compiler.module import SourceFunction
 from quorate.language.compiler.names import BUILTINS, Builtin
-from quorate.language.compiler.scope import TOO_SHORT, Scope
+from quorate.language.compiler.scope import TOO_SHORT, NameScope
 from quorate.language.opcodes import Mode, Op
 
 _OPS: Final[dict[str, tuple[tuple[Op, int], ...]]] = {
@@ -43,7 +43,7 @@ _OPS: Final[dict[str, tuple[tuple[Op, int], ...]]] = {
 }
 
 
-def call(scope: Scope, node: ast.Call) -> Pushed:
+def call(scope: NameScope, node: ast.Call) -> Pushed:
     """Compiles a call that returns one value, and pushes it."""
     kinds = results_of(scope, node)
     if len(kinds) > 1:
@@ -51,7 +51,7 @@ def call(scope: Scope, node: ast.Call) -> Pushed:
     return Pushed(kinds[0]) if kinds else Pushed(Kind.NONE)
 
 
-def results_of(scope: Scope, node: ast.Call) -> tuple[Kind, ...]:
+def results_of(scope: NameScope, node: ast.Call) -> tuple[Kind, ...]:
     """Compiles a call that may give several values; their kinds."""
     if node.keywords or any(isinstance(argument, ast.Starred) for argument in node.args):
         raise scope.error(node, "arguments are given by position only")
@@ -69,13 +69,13 @@ def results_of(scope: Scope, node: ast.Call) -> tuple[Kind, ...]:
     return _builtin(scope, node, name, BUILTINS[name])
 
 
-def _count(scope: Scope, node: ast.Call, *expected: int) -> None:
+def _count(scope: NameScope, node: ast.Call, *expected: int) -> None:
     if len(node.args) not in expected:
         wanted = " or ".join(map(str, expected))
         raise scope.error(node, f"{ast.unparse(node.func)} takes {wanted} arguments, not {len(node.args)}")
 
 
-def _function(scope: Scope, node: ast.Call, function: SourceFunction) -> tuple[Kind, ...]:
+def _function(scope: NameScope, node: ast.Call, function: SourceFunction) -> tuple[Kind, ...]:
     signature = function.signature
     _count(scope, node, len(signature.names))
     for name, want, argument in zip(signature.names, signature.parameters, node.args, strict=True):
@@ -85,7 +85,7 @@ def _function(scope: Scope, node: ast.Call, function: SourceFunction) -> tuple[K
     return tuple(one.kind for one in signature.results)
 
 
-def _builtin(scope: Scope, node: ast.Call, name: str, builtin: Builtin) -> tuple[Kind, ...]:
+def _builtin(scope: NameScope, node: ast.Call, name: str, builtin: Builtin) -> tuple[Kind, ...]:
     _count(scope, node, len(builtin.parameters))
     for position, (kind, argument) in enumerate(zip(builtin.parameters, node.args, strict=True)):
         value = expressions.wanted(scope, argument, kind, f"argument {position + 1} of {name}")
@@ -99,7 +99,7 @@ def _builtin(scope: Scope, node: ast.Call, name: str, builtin: Builtin) -> tuple
     return () if builtin.result.kind is Kind.NONE else (builtin.result.kind,)
 
 
-def _only_address(scope: Scope, node: ast.expr, value: Pushed, least: int) -> None:
+def _only_address(scope: NameScope, node: ast.expr, value: Pushed, least: int) -> None:
     """Removes the length of bytes from the stack, after checking that there are enough of them."""
     if value.size >= least:
         scope.code.op(Op.POP)
@@ -111,7 +111,7 @@ def _only_address(scope: Scope, node: ast.expr, value: Pushed, least: int) -> No
         scope.abort_unless(TOO_SHORT)
 
 
-def _test_view(scope: Scope) -> None:
+def _test_view(scope: NameScope) -> None:
     """Checks that a length is not negative, because later checks would be wrong then."""
     scope.code.op(Op.DUP)
     scope.code.push(0)
@@ -119,7 +119,7 @@ def _test_view(scope: Scope) -> None:
     scope.abort_unless(TOO_SHORT)
 
 
-def _length(scope: Scope, node: ast.Call) -> Pushed:
+def _length(scope: NameScope, node: ast.Call) -> Pushed:
     _count(scope, node, 1)
     value = expressions.wanted(scope, node.args[0], Kind.BYTES, "what `len` measures")
     if value.size >= 0:
@@ -130,14 +130,14 @@ def _length(scope: Scope, node: ast.Call) -> Pushed:
     return Pushed(Kind.INT)
 
 
-def _absolute(scope: Scope, node: ast.Call) -> Pushed:
+def _absolute(scope: NameScope, node: ast.Call) -> Pushed:
     _count(scope, node, 1)
     expressions.wanted(scope, node.args[0], Kind.INT, "the argument")
     scope.code.op(Op.ABS)
     return Pushed(Kind.INT)
 
 
-def _extreme(scope: Scope, node: ast.Call) -> Pushed:
+def _extreme(scope: NameScope, node: ast.Call) -> Pushed:
     _count(scope, node, *range(2, 9))
     for position, argument in enumerate(node.args):
         expressions.wanted(scope, argument, Kind.INT, "an argument")
@@ -146,13 +146,13 @@ def _extreme(scope: Scope, node: ast.Call) -> Pushed:
     return Pushed(Kind.INT)
 
 
-def _to_int(scope: Scope, node: ast.Call) -> Pushed:
+def _to_int(scope: NameScope, node: ast.Call) -> Pushed:
     _count(scope, node, 1)
     expressions.wanted(scope, node.args[0], Kind.INT, "the argument")
     return Pushed(Kind.INT)
 
 
-def _to_bool(scope: Scope, node: ast.Call) -> Pushed:
+def _to_bool(scope: NameScope, node: ast.Call) -> Pushed:
     _count(scope, node, 1)
     conditions.truth(scope, node.args[0])
     scope.code.push(0)
@@ -170,7 +170,7 @@ _PYTHON: Final = {
 }
 
 
-def _method(scope: Scope, node: ast.Call, called: ast.Attribute) -> tuple[Kind, ...]:
+def _method(scope: NameScope, node: ast.Call, called: ast.Attribute) -> tuple[Kind, ...]:
     on_state = isinstance(called.value, ast.Name) and called.value.id == "state" and "state" in scope.module.imports
     if not on_state or called.attr not in _STATE:
         fix = "a function of an imported library, or state.read, state.number, state.set_number"
@@ -194,7 +194,7 @@ _STATE: Final = {
 }
 
 
-def _number(scope: Scope, node: ast.Call) -> tuple[Kind, ...]:
+def _number(scope: NameScope, node: ast.Call) -> tuple[Kind, ...]:
     """`state.number(key, default)`: the default waits where the value will come to lie."""
     key, default = node.args
     expressions.wanted(scope, key, Kind.BYTES, "a key")
@@ -206,7 +206,7 @@ def _number(scope: Scope, node: ast.Call) -> tuple[Kind, ...]:
     return (Kind.INT,)
 
 
-def _set_number(scope: Scope, node: ast.Call) -> tuple[Kind, ...]:
+def _set_number(scope: NameScope, node: ast.Call) -> tuple[Kind, ...]:
     key, value = node.args
     expressions.wanted(scope, key, Kind.BYTES, "a key")
     expressions.wanted(scope, value, Kind.INT, "a number")
@@ -214,7 +214,7 @@ def _set_number(scope: Scope, node: ast.Call) -> tuple[Kind, ...]:
     return ()
 
 
-def store_number(scope: Scope) -> None:
+def store_number(scope: NameScope) -> None:
     """Takes a key and an int, and puts the int into the state."""
     expressions.push_scratch(scope)
     scope.code.op(Op.SWAP)

@@ -7,7 +7,7 @@ from typing import Final
 
 from quorate.language.compiler import expressions
 from quorate.language.compiler.kinds import Kind, Pushed, join
-from quorate.language.compiler.scope import Scope
+from quorate.language.compiler.scope import NameScope
 from quorate.language.opcodes import Op
 
 COMPARISONS: Final[dict[type[ast.cmpop], Op]] = {
@@ -20,7 +20,7 @@ COMPARISONS: Final[dict[type[ast.cmpop], Op]] = {
 }
 
 
-def jump(scope: Scope, node: ast.expr, label: int, when: bool) -> None:
+def jump(scope: NameScope, node: ast.expr, label: int, when: bool) -> None:
     """Jumps to `label` if the truth of `node` is `when`, and goes on otherwise."""
     value = scope.fold(node)
     if value is not None:
@@ -37,7 +37,7 @@ def jump(scope: Scope, node: ast.expr, label: int, when: bool) -> None:
         scope.code.jump(Op.JNZ if when else Op.JZ, label)
 
 
-def _jump_either(scope: Scope, node: ast.BoolOp, label: int, when: bool) -> None:
+def _jump_either(scope: NameScope, node: ast.BoolOp, label: int, when: bool) -> None:
     if isinstance(node.op, ast.Or) == when:
         for value in node.values:
             jump(scope, value, label, when)
@@ -49,7 +49,7 @@ def _jump_either(scope: Scope, node: ast.BoolOp, label: int, when: bool) -> None
     scope.code.mark(end)
 
 
-def truth(scope: Scope, node: ast.expr) -> None:
+def truth(scope: NameScope, node: ast.expr) -> None:
     """Pushes a cell that is zero if `node` is false; for bytes, the length."""
     kind = expressions.expression(scope, node).kind
     if kind.cells == 2:
@@ -58,7 +58,7 @@ def truth(scope: Scope, node: ast.expr) -> None:
         raise scope.error(node, "gives no value to test")
 
 
-def unchained(scope: Scope, node: ast.Compare) -> ast.expr:
+def unchained(scope: NameScope, node: ast.Compare) -> ast.expr:
     """`a < b < c` as `a < b and b < c`, with b computed once."""
     left, parts = node.left, list[ast.expr]()
     for position, (op, right) in enumerate(zip(node.ops, node.comparators, strict=True)):
@@ -74,7 +74,7 @@ def unchained(scope: Scope, node: ast.Compare) -> ast.expr:
     return ast.copy_location(ast.BoolOp(ast.And(), parts), node)
 
 
-def compare(scope: Scope, node: ast.Compare) -> Pushed:
+def compare(scope: NameScope, node: ast.Compare) -> Pushed:
     """Pushes 1 or 0."""
     if len(node.ops) > 1:
         return expressions.expression(scope, unchained(scope, node))
@@ -94,7 +94,7 @@ def compare(scope: Scope, node: ast.Compare) -> Pushed:
     return Pushed(Kind.BOOL)
 
 
-def _compare_bytes(scope: Scope, op: ast.cmpop) -> None:
+def _compare_bytes(scope: NameScope, op: ast.cmpop) -> None:
     if isinstance(op, (ast.Eq, ast.NotEq)):
         scope.code.op(Op.CALL, scope.prelude("equal"))
         if isinstance(op, ast.NotEq):
@@ -106,7 +106,7 @@ def _compare_bytes(scope: Scope, op: ast.cmpop) -> None:
     scope.code.op(COMPARISONS[type(op)])
 
 
-def _in_state(scope: Scope, node: ast.Compare, right: ast.expr) -> Pushed:
+def _in_state(scope: NameScope, node: ast.Compare, right: ast.expr) -> Pushed:
     """`key in state`: the size of the entry, read without room for it, is -1 if there is none."""
     if not isinstance(right, ast.Name) or right.id != "state" or "state" not in scope.module.imports:
         raise scope.error(node, "`in` is only for `key in state`", "write the comparisons out")
@@ -119,7 +119,7 @@ def _in_state(scope: Scope, node: ast.Compare, right: ast.expr) -> Pushed:
     return Pushed(Kind.BOOL)
 
 
-def either(scope: Scope, node: ast.BoolOp) -> Pushed:
+def either(scope: NameScope, node: ast.BoolOp) -> Pushed:
     """`and` and `or` give the operand that decides, as in Python."""
     end = scope.code.label()
     kind = expressions.expression(scope, node.values[0]).kind
@@ -136,7 +136,7 @@ def either(scope: Scope, node: ast.BoolOp) -> Pushed:
     return Pushed(kind)
 
 
-def choice(scope: Scope, node: ast.IfExp) -> Pushed:
+def choice(scope: NameScope, node: ast.IfExp) -> Pushed:
     other, end = scope.code.label(), scope.code.label()
     jump(scope, node.test, other, False)
     one = expressions.expression(scope, node.body)

@@ -10,7 +10,7 @@ from quorate.language.compiler.emit import Symbol
 from quorate.language.compiler.kinds import Declared, Kind, Pushed
 from quorate.language.compiler.module import Field
 from quorate.language.compiler.names import BUILTINS
-from quorate.language.compiler.scope import NOT_NATURAL, Scope
+from quorate.language.compiler.scope import NOT_NATURAL, NameScope
 from quorate.language.compiler.subset import outside
 from quorate.language.opcodes import Mode, Op
 
@@ -18,7 +18,7 @@ INT_BYTES: Final = 8
 _SCRATCH: Final = "$scratch"
 
 
-def expression(scope: Scope, node: ast.expr) -> Pushed:
+def expression(scope: NameScope, node: ast.expr) -> Pushed:
     """Pushes the value of `node`."""
     scope.code.line = getattr(node, "lineno", scope.code.line)
     value = scope.fold(node)
@@ -30,7 +30,7 @@ def expression(scope: Scope, node: ast.expr) -> Pushed:
     return form(scope, node)
 
 
-def _no_form(scope: Scope, node: ast.expr) -> Exception:
+def _no_form(scope: NameScope, node: ast.expr) -> Exception:
     if not isinstance(node, ast.Constant):
         return outside(scope.module.file, node)
     if isinstance(node.value, int):
@@ -39,7 +39,7 @@ def _no_form(scope: Scope, node: ast.expr) -> Exception:
     return scope.error(node, f"a {type(node.value).__name__} is outside the subset", fix)
 
 
-def push_constant(scope: Scope, value: Constant) -> Pushed:
+def push_constant(scope: NameScope, value: Constant) -> Pushed:
     if isinstance(value, bytes):
         scope.code.push(Symbol(scope.layout.constant(value)))
         scope.code.push(len(value))
@@ -48,7 +48,7 @@ def push_constant(scope: Scope, value: Constant) -> Pushed:
     return Pushed(Kind.BOOL if isinstance(value, bool) else Kind.INT)
 
 
-def wanted(scope: Scope, node: ast.expr, kind: Kind, what: str) -> Pushed:
+def wanted(scope: NameScope, node: ast.expr, kind: Kind, what: str) -> Pushed:
     """Pushes the value of `node`. Raises CompileError if it is not of `kind`."""
     value = expression(scope, node)
     if not kind.accepts(value.kind):
@@ -64,7 +64,7 @@ def _conversion(kind: Kind, given: Kind) -> str:
     return ""
 
 
-def checked(scope: Scope, node: ast.expr, want: Declared, what: str) -> None:
+def checked(scope: NameScope, node: ast.expr, want: Declared, what: str) -> None:
     """Pushes the value of `node` for a place of the declared type. If the type is `nat`, adds a test, unless the value
     is known to be at least zero."""
     wanted(scope, node, want.kind, what)
@@ -72,7 +72,7 @@ def checked(scope: Scope, node: ast.expr, want: Declared, what: str) -> None:
         test_natural(scope)
 
 
-def test_natural(scope: Scope) -> None:
+def test_natural(scope: NameScope) -> None:
     """Writes code that ends the run if the int on top of the stack is negative."""
     scope.code.op(Op.DUP)
     scope.code.push(0)
@@ -80,7 +80,7 @@ def test_natural(scope: Scope) -> None:
     scope.abort_unless(NOT_NATURAL)
 
 
-def name(scope: Scope, node: ast.Name) -> Pushed:
+def name(scope: NameScope, node: ast.Name) -> Pushed:
     found = node.id
     variable = scope.variables.get(found)
     if variable is not None:
@@ -97,23 +97,23 @@ def name(scope: Scope, node: ast.Name) -> Pushed:
     raise scope.error(node, f"{found} is not a value here", fix)
 
 
-def push_buffer(scope: Scope, name: str) -> Pushed:
+def push_buffer(scope: NameScope, name: str) -> Pushed:
     size = scope.module.buffers[name]
     scope.code.push(Symbol(scope.layout.buffer(f"{scope.module.name}:{name}", size)))
     scope.code.push(size)
     return Pushed(Kind.BUFFER, size)
 
 
-def push_scratch(scope: Scope) -> None:
+def push_scratch(scope: NameScope) -> None:
     """Pushes the address of the eight bytes through which ints of the state are read and written."""
     scope.code.push(Symbol(scope.layout.buffer(_SCRATCH, INT_BYTES)))
 
 
-def load_state(scope: Scope) -> None:
+def load_state(scope: NameScope) -> None:
     scope.code.op(Op.LOAD, Mode.STATE)
 
 
-def _field(scope: Scope, field: Field) -> Pushed:
+def _field(scope: NameScope, field: Field) -> Pushed:
     """Pushes the value of a state field. The default is put into the scratch bytes first. If the state has a
     value, it overwrites the default."""
     push_scratch(scope)
@@ -123,7 +123,7 @@ def _field(scope: Scope, field: Field) -> Pushed:
     return fetch_number(scope)
 
 
-def fetch_number(scope: Scope) -> Pushed:
+def fetch_number(scope: NameScope) -> Pushed:
     """Takes a key from the stack and pushes its int in the state. Without an entry, pushes the int in the scratch
     bytes."""
     push_scratch(scope)
@@ -135,11 +135,11 @@ def fetch_number(scope: Scope) -> Pushed:
     return Pushed(Kind.INT)
 
 
-def attribute(scope: Scope, node: ast.Attribute) -> Pushed:
+def attribute(scope: NameScope, node: ast.Attribute) -> Pushed:
     raise scope.error(node, f"{ast.unparse(node)} is not a value here", "only constants of an imported library")
 
 
-def kept(scope: Scope, node: ast.NamedExpr) -> Pushed:
+def kept(scope: NameScope, node: ast.NamedExpr) -> Pushed:
     """Pushes a value and also stores it in a local variable. Only the compiler makes such a node, for chained
     comparisons."""
     if not node.target.id.startswith("$"):

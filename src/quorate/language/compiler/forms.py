@@ -8,9 +8,9 @@ from typing import Any, Final
 
 from quorate.language.compiler import arithmetic, calls, conditions, expressions, views
 from quorate.language.compiler.kinds import Pushed
-from quorate.language.compiler.scope import Scope
+from quorate.language.compiler.scope import NameScope
 
-FORMS: Final[dict[type[ast.expr], Callable[[Scope, Any], Pushed]]] = {
+FORMS: Final[dict[type[ast.expr], Callable[[NameScope, Any], Pushed]]] = {
     ast.Name: expressions.name,
     ast.Attribute: expressions.attribute,
     ast.NamedExpr: expressions.kept,

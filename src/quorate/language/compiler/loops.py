@@ -9,13 +9,13 @@ from typing import NamedTuple
 
 from quorate.language.compiler import conditions, expressions
 from quorate.language.compiler.kinds import Declared, Kind
-from quorate.language.compiler.scope import Loop, Scope
+from quorate.language.compiler.scope import Loop, NameScope
 from quorate.language.opcodes import Op
 
-BlockCompiler = Callable[[Scope, Sequence[ast.stmt]], None]
+BlockCompiler = Callable[[NameScope, Sequence[ast.stmt]], None]
 
 
-def statement(scope: Scope, node: ast.stmt, block: BlockCompiler) -> bool:
+def statement(scope: NameScope, node: ast.stmt, block: BlockCompiler) -> bool:
     """Compiles `node` if it belongs to a loop."""
     if isinstance(node, ast.While):
         _while(scope, node, block)
@@ -32,7 +32,7 @@ def statement(scope: Scope, node: ast.stmt, block: BlockCompiler) -> bool:
     return True
 
 
-def _turns(scope: Scope, node: ast.While | ast.For, loop: Loop, block: BlockCompiler) -> None:
+def _turns(scope: NameScope, node: ast.While | ast.For, loop: Loop, block: BlockCompiler) -> None:
     if node.orelse:
         raise scope.error(node, "a loop has no `else` here", "set a flag before `break`")
     scope.loops.append(loop)
@@ -41,7 +41,7 @@ def _turns(scope: Scope, node: ast.While | ast.For, loop: Loop, block: BlockComp
     scope.code.mark(loop.again)
 
 
-def _while(scope: Scope, node: ast.While, block: BlockCompiler) -> None:
+def _while(scope: NameScope, node: ast.While, block: BlockCompiler) -> None:
     loop = Loop(scope.code.label(), scope.code.label(), [])
     body = scope.code.label()
     conditions.jump(scope, node.test, loop.end, False)
@@ -64,7 +64,7 @@ class _Range(NamedTuple):
     sure: bool
 
 
-def _range(scope: Scope, node: ast.For) -> _Range:
+def _range(scope: NameScope, node: ast.For) -> _Range:
     call = node.iter
     if not isinstance(call, ast.Call) or not isinstance(call.func, ast.Name) or call.func.id != "range":
         raise scope.error(node.iter, "a loop runs over a range", "write `for i in range(len(data))`")
@@ -102,7 +102,7 @@ def _is_target(root: ast.AST, child: ast.Name) -> bool:
     return isinstance(child.ctx, ast.Store) and not isinstance(root, ast.AugAssign)
 
 
-def _for(scope: Scope, node: ast.For, block: BlockCompiler) -> None:
+def _for(scope: NameScope, node: ast.For, block: BlockCompiler) -> None:
     if not isinstance(node.target, ast.Name):
         raise scope.error(node.target, "a loop over a range has one name")
     over, name = _range(scope, node), node.target.id
@@ -134,13 +134,13 @@ def _for(scope: Scope, node: ast.For, block: BlockCompiler) -> None:
     scope.assigned = before
 
 
-def _restricted(scope: Scope, name: str) -> bool:
+def _restricted(scope: NameScope, name: str) -> bool:
     """Whether a `nat` or `bool` is counted with, which has to be tested in each turn."""
     variable = scope.variables[name]
     return variable.natural or variable.kind is Kind.BOOL
 
 
-def _kept_stop(scope: Scope, node: ast.For, stop: ast.expr) -> ast.expr:
+def _kept_stop(scope: NameScope, node: ast.For, stop: ast.expr) -> ast.expr:
     """The bound as it is read again in each turn: itself if nothing in the loop can change it, or a copy."""
     assert isinstance(node.target, ast.Name)
     is_local = isinstance(stop, ast.Name) and stop.id in scope.variables
@@ -154,7 +154,7 @@ def _kept_stop(scope: Scope, node: ast.For, stop: ast.expr) -> ast.expr:
     return ast.copy_location(ast.Name(name, ast.Load()), stop)
 
 
-def _check_bound(scope: Scope, stop: ast.expr) -> None:
+def _check_bound(scope: NameScope, stop: ast.expr) -> None:
     """Refuses a bound that is no int, before it is read for the first time."""
     if isinstance(scope.fold(stop), bytes):
         raise scope.error(stop, "a bound has to be int, and this is bytes")
@@ -162,13 +162,13 @@ def _check_bound(scope: Scope, stop: ast.expr) -> None:
         raise scope.error(stop, f"a bound has to be int, and this is {scope.variables[stop.id].kind}")
 
 
-def _test(scope: Scope, stop: ast.expr, step: int) -> None:
+def _test(scope: NameScope, stop: ast.expr, step: int) -> None:
     """Whether the counter on the stack is still before the bound."""
     expressions.wanted(scope, stop, Kind.INT, "a bound")
     scope.code.op(Op.LT if step > 0 else Op.GT)
 
 
-def _begin_turn(scope: Scope, target: ast.Name, counter: str) -> None:
+def _begin_turn(scope: NameScope, target: ast.Name, counter: str) -> None:
     variable = scope.variables[target.id]
     if counter != target.id:
         scope.code.load(scope.variables[counter].slot)
@@ -178,7 +178,7 @@ def _begin_turn(scope: Scope, target: ast.Name, counter: str) -> None:
     scope.assigned |= {target.id}
 
 
-def _next_turn(scope: Scope, counter: str, stop: ast.expr, step: int) -> None:
+def _next_turn(scope: NameScope, counter: str, stop: ast.expr, step: int) -> None:
     slot = scope.variables[counter].slot
     scope.code.load(slot)
     scope.code.push(abs(step))
@@ -187,7 +187,7 @@ def _next_turn(scope: Scope, counter: str, stop: ast.expr, step: int) -> None:
     _test(scope, stop, step)
 
 
-def _step_back(scope: Scope, counter: str, step: int) -> None:
+def _step_back(scope: NameScope, counter: str, step: int) -> None:
     """After the last turn the counter is what the body saw last."""
     slot = scope.variables[counter].slot
     scope.code.load(slot)

@@ -15,7 +15,7 @@ from quorate.language.compiler.kinds import Kind, SourceSignature
 from quorate.language.compiler.layout import Layout
 from quorate.language.compiler.module import SourceFunction, SourceModule
 from quorate.language.compiler.peephole import optimise
-from quorate.language.compiler.scope import Scope, SharedParts
+from quorate.language.compiler.scope import NameScope, SharedParts
 from quorate.language.compiler.statements import function_body
 from quorate.language.decoding import encode
 from quorate.language.opcodes import Op
@@ -75,7 +75,7 @@ class _Compiler:
         while self._waiting:
             module, function = self._waiting.pop()
             if function.key not in self.bodies:
-                scope = Scope(module, function, self.shared)
+                scope = NameScope(module, function, self.shared)
                 function_body(scope)
                 self.bodies[function.key] = _Body(module.file, function, optimise(scope.code.items), scope.slots)
 

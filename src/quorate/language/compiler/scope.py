@@ -51,7 +51,7 @@ class SharedParts(NamedTuple):
     forms: Mapping[type[ast.expr], Callable[[Any, Any], Pushed]]
 
 
-class Scope:
+class NameScope:
     """The state of one function."""
 
     def __init__(self, module: SourceModule, function: SourceFunction, shared: SharedParts) -> None:

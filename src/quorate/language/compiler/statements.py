@@ -8,14 +8,14 @@ from typing import Any, Final
 
 from quorate.language.compiler import calls, conditions, expressions, loops, views
 from quorate.language.compiler.kinds import Declared, Kind
-from quorate.language.compiler.scope import ASSERTION, Scope
+from quorate.language.compiler.scope import ASSERTION, NameScope
 from quorate.language.compiler.subset import outside
 from quorate.language.opcodes import Mode, Op
 
 DISCARDED: Final = "_"
 
 
-def function_body(scope: Scope) -> None:
+def function_body(scope: NameScope) -> None:
     """The whole function: tests of what comes from outside, statements, and the end."""
     node, signature = scope.function.node, scope.function.signature
     scope.code.line = node.lineno
@@ -28,14 +28,14 @@ def function_body(scope: Scope) -> None:
     scope.code.op(Op.RET)
 
 
-def _test_parameter(scope: Scope, name: str, kind: Declared) -> None:
+def _test_parameter(scope: NameScope, name: str, kind: Declared) -> None:
     if kind.natural and kind.kind is Kind.INT:
         scope.code.load(scope.variables[name].slot)
         expressions.test_natural(scope)
         scope.code.op(Op.POP)
 
 
-def block(scope: Scope, body: Sequence[ast.stmt]) -> None:
+def block(scope: NameScope, body: Sequence[ast.stmt]) -> None:
     for node in body:
         scope.code.line = node.lineno
         form = _FORMS.get(type(node))
@@ -45,7 +45,7 @@ def block(scope: Scope, body: Sequence[ast.stmt]) -> None:
             raise outside(scope.module.file, node)
 
 
-def _assign(scope: Scope, node: ast.Assign) -> None:
+def _assign(scope: NameScope, node: ast.Assign) -> None:
     if len(node.targets) > 1:
         raise scope.error(node, "two targets in one assignment", "assign one after the other")
     target = node.targets[0]
@@ -59,7 +59,7 @@ def _assign(scope: Scope, node: ast.Assign) -> None:
         raise scope.error(target, "cannot be assigned to")
 
 
-def _is_field(scope: Scope, target: ast.Name) -> bool:
+def _is_field(scope: NameScope, target: ast.Name) -> bool:
     if target.id not in scope.module.fields:
         return False
     if target.id not in scope.globals:
@@ -67,7 +67,7 @@ def _is_field(scope: Scope, target: ast.Name) -> bool:
     return True
 
 
-def _assign_name(scope: Scope, target: ast.Name, value: ast.expr) -> None:
+def _assign_name(scope: NameScope, target: ast.Name, value: ast.expr) -> None:
     if _is_field(scope, target):
         expressions.push_constant(scope, scope.module.fields[target.id].key)
         expressions.wanted(scope, value, Kind.INT, target.id)
@@ -82,19 +82,19 @@ def _assign_name(scope: Scope, target: ast.Name, value: ast.expr) -> None:
     _store(scope, target)
 
 
-def _declare(scope: Scope, target: ast.Name, kind: Kind) -> None:
+def _declare(scope: NameScope, target: ast.Name, kind: Kind) -> None:
     if kind is Kind.NONE:
         raise scope.error(target, f"there is no value for {target.id}")
     scope.declare(target, target.id, Declared(kind))
 
 
-def _store(scope: Scope, target: ast.Name) -> None:
+def _store(scope: NameScope, target: ast.Name) -> None:
     variable = scope.variables[target.id]
     scope.code.store(variable.slot, variable.kind)
     scope.assigned |= {target.id}
 
 
-def _assign_several(scope: Scope, node: ast.Assign, target: ast.Tuple) -> None:
+def _assign_several(scope: NameScope, node: ast.Assign, target: ast.Tuple) -> None:
     """All values are computed before the first is assigned."""
     names = [one for one in target.elts if isinstance(one, ast.Name)]
     if len(names) != len(target.elts) or any(name.id in scope.module.fields for name in names):
@@ -111,7 +111,7 @@ def _assign_several(scope: Scope, node: ast.Assign, target: ast.Tuple) -> None:
         _receive(scope, name, kind)
 
 
-def _given(scope: Scope, name: ast.Name, value: ast.expr) -> Kind:
+def _given(scope: NameScope, name: ast.Name, value: ast.expr) -> Kind:
     variable = scope.variables.get(name.id)
     if variable is None or name.id == DISCARDED:
         return expressions.expression(scope, value).kind
@@ -119,7 +119,7 @@ def _given(scope: Scope, name: ast.Name, value: ast.expr) -> Kind:
     return variable.kind
 
 
-def _receive(scope: Scope, name: ast.Name, kind: Kind) -> None:
+def _receive(scope: NameScope, name: ast.Name, kind: Kind) -> None:
     """Puts cells that are on the stack already into a local; `_` takes what is not wanted, of any kind."""
     if name.id == DISCARDED:
         scope.code.pop(kind.cells)
@@ -134,7 +134,7 @@ def _receive(scope: Scope, name: ast.Name, kind: Kind) -> None:
     _store(scope, name)
 
 
-def _assign_item(scope: Scope, target: ast.Subscript, value: ast.expr) -> None:
+def _assign_item(scope: NameScope, target: ast.Subscript, value: ast.expr) -> None:
     if not isinstance(target.value, ast.Name) or target.value.id != "state":
         if isinstance(target.slice, ast.Slice):
             raise scope.error(target, "a part is not assigned to", "write `memory.copy(target[a:b], source)`")
@@ -146,12 +146,12 @@ def _assign_item(scope: Scope, target: ast.Subscript, value: ast.expr) -> None:
     scope.code.op(Op.STORE, Mode.STATE)
 
 
-def _need_state(scope: Scope, node: ast.AST) -> None:
+def _need_state(scope: NameScope, node: ast.AST) -> None:
     if "state" not in scope.module.imports:
         raise scope.error(node, "state is not known here", "write `from mhr import state`")
 
 
-def _delete(scope: Scope, node: ast.Delete) -> None:
+def _delete(scope: NameScope, node: ast.Delete) -> None:
     for target in node.targets:
         known = isinstance(target, ast.Subscript) and isinstance(target.value, ast.Name) and target.value.id == "state"
         if not isinstance(target, ast.Subscript) or not known:
@@ -163,7 +163,7 @@ def _delete(scope: Scope, node: ast.Delete) -> None:
         scope.code.op(Op.STORE, Mode.STATE)
 
 
-def _annotated(scope: Scope, node: ast.AnnAssign) -> None:
+def _annotated(scope: NameScope, node: ast.AnnAssign) -> None:
     if not isinstance(node.target, ast.Name):
         raise scope.error(node, "only a name has a type")
     variable = scope.annotated(node, node.target.id)
@@ -172,7 +172,7 @@ def _annotated(scope: Scope, node: ast.AnnAssign) -> None:
         _store(scope, node.target)
 
 
-def _augmented(scope: Scope, node: ast.AugAssign) -> None:
+def _augmented(scope: NameScope, node: ast.AugAssign) -> None:
     if not isinstance(node.target, ast.Name):
         raise scope.error(node, "only a name is changed in place", "write `BUFFER[i] = BUFFER[i] + 1`")
     left = ast.copy_location(ast.Name(node.target.id, ast.Load()), node.target)
@@ -180,7 +180,7 @@ def _augmented(scope: Scope, node: ast.AugAssign) -> None:
     _assign_name(scope, node.target, value)
 
 
-def _if(scope: Scope, node: ast.If) -> None:
+def _if(scope: NameScope, node: ast.If) -> None:
     other, end = scope.code.label(), scope.code.label()
     conditions.jump(scope, node.test, other, False)
     before = scope.assigned
@@ -196,7 +196,7 @@ def _if(scope: Scope, node: ast.If) -> None:
     scope.merge((after, otherwise))
 
 
-def _return(scope: Scope, node: ast.Return) -> None:
+def _return(scope: NameScope, node: ast.Return) -> None:
     wanted = scope.function.signature.results
     values = node.value.elts if isinstance(node.value, ast.Tuple) else [node.value] if node.value else []
     if len(wanted) > 1 and len(values) == 1 and isinstance(values[0], ast.Call):
@@ -209,13 +209,13 @@ def _return(scope: Scope, node: ast.Return) -> None:
     scope.code.op(Op.RET)
 
 
-def _return_call(scope: Scope, value: ast.Call, wanted: tuple[Declared, ...]) -> None:
+def _return_call(scope: NameScope, value: ast.Call, wanted: tuple[Declared, ...]) -> None:
     kinds = calls.results_of(scope, value)
     if kinds != tuple(one.kind for one in wanted) or any(one.natural and one.kind is Kind.INT for one in wanted):
         raise scope.error(value, "gives other values than are declared", "assign them to names and return these")
 
 
-def _assert(scope: Scope, node: ast.Assert) -> None:
+def _assert(scope: NameScope, node: ast.Assert) -> None:
     code = ASSERTION if node.msg is None else scope.fold(node.msg)
     if not isinstance(code, int) or (node.msg is not None and isinstance(code, bool)):
         raise scope.error(node.msg or node, "what an assert ends with is a number", "a constant int")
@@ -226,7 +226,7 @@ def _assert(scope: Scope, node: ast.Assert) -> None:
     scope.code.mark(good)
 
 
-def _expression(scope: Scope, node: ast.Expr) -> None:
+def _expression(scope: NameScope, node: ast.Expr) -> None:
     if isinstance(node.value, ast.Call):
         kinds = calls.results_of(scope, node.value)
         scope.code.pop(sum(kind.cells for kind in kinds))
@@ -234,18 +234,18 @@ def _expression(scope: Scope, node: ast.Expr) -> None:
         raise scope.error(node, "a value that nothing is done with", "assign it, or call a function")
 
 
-def _global(scope: Scope, node: ast.Global) -> None:
+def _global(scope: NameScope, node: ast.Global) -> None:
     unknown = [name for name in node.names if name not in scope.module.fields]
     if unknown:
         raise scope.error(node, f"{unknown[0]} is not a state field", 'write `name: int = stored(b"key", 0)` above')
     scope.globals.update(node.names)
 
 
-def _pass(scope: Scope, node: ast.Pass) -> None:
+def _pass(scope: NameScope, node: ast.Pass) -> None:
     """Nothing is done."""
 
 
-_FORMS: Final[dict[type[ast.stmt], Callable[[Scope, Any], None]]] = {
+_FORMS: Final[dict[type[ast.stmt], Callable[[NameScope, Any], None]]] = {
     ast.Assign: _assign,
     ast.AnnAssign: _annotated,
     ast.AugAssign: _augmented,

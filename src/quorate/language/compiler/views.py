@@ -8,13 +8,13 @@ import ast
 from quorate.language.compiler import expressions
 from quorate.language.compiler.emit import Symbol
 from quorate.language.compiler.kinds import Kind, Pushed
-from quorate.language.compiler.scope import BYTE_RANGE, INDEX_RANGE, Scope
+from quorate.language.compiler.scope import BYTE_RANGE, INDEX_RANGE, NameScope
 from quorate.language.opcodes import Mode, Op
 
 BYTE_MAX = 255
 
 
-def subscript(scope: Scope, node: ast.Subscript) -> Pushed:
+def subscript(scope: NameScope, node: ast.Subscript) -> Pushed:
     if isinstance(node.value, ast.Name) and node.value.id == "state":
         raise scope.error(node, "an entry of the state needs room", "write `size = state.read(key, BUFFER)`")
     if isinstance(node.slice, ast.Slice):
@@ -24,7 +24,7 @@ def subscript(scope: Scope, node: ast.Subscript) -> Pushed:
     return Pushed(Kind.INT)
 
 
-def _constant_place(scope: Scope, node: ast.Subscript) -> int | None:
+def _constant_place(scope: NameScope, node: ast.Subscript) -> int | None:
     """The index if it and the buffer are known and it is in range, else None."""
     index = scope.fold(node.slice)
     if not isinstance(node.value, ast.Name) or node.value.id in scope.variables or not isinstance(index, int):
@@ -33,7 +33,7 @@ def _constant_place(scope: Scope, node: ast.Subscript) -> int | None:
     return index + size * (index < 0) if -size <= index < size else None
 
 
-def place(scope: Scope, node: ast.Subscript, kind: Kind) -> None:
+def place(scope: NameScope, node: ast.Subscript, kind: Kind) -> None:
     """Pushes the address of one byte."""
     known = _constant_place(scope, node)
     if known is not None and isinstance(node.value, ast.Name):
@@ -51,7 +51,7 @@ def place(scope: Scope, node: ast.Subscript, kind: Kind) -> None:
     scope.code.op(Op.ADD)
 
 
-def write(scope: Scope, target: ast.Subscript, value: ast.expr) -> None:
+def write(scope: NameScope, target: ast.Subscript, value: ast.expr) -> None:
     """`BUFFER[index] = value`: the value is computed first, as in Python."""
     expressions.wanted(scope, value, Kind.INT, "a byte")
     if not _is_byte(scope, value):
@@ -64,7 +64,7 @@ def write(scope: Scope, target: ast.Subscript, value: ast.expr) -> None:
     scope.code.op(Op.STORE, Mode.U8)
 
 
-def _is_byte(scope: Scope, node: ast.expr) -> bool:
+def _is_byte(scope: NameScope, node: ast.expr) -> bool:
     """Whether `node` is known to be from 0 to 255."""
     value = scope.fold(node)
     if value is not None:
@@ -84,7 +84,7 @@ def _is_byte(scope: Scope, node: ast.expr) -> bool:
     return False
 
 
-def _part(scope: Scope, node: ast.Subscript, bounds: ast.Slice) -> Pushed:
+def _part(scope: NameScope, node: ast.Subscript, bounds: ast.Slice) -> Pushed:
     if bounds.step is not None:
         raise scope.error(bounds.step, "a step is outside the subset", "write a loop")
     value = expressions.wanted(scope, node.value, Kind.BYTES, "what is cut")
@@ -100,7 +100,7 @@ def _part(scope: Scope, node: ast.Subscript, bounds: ast.Slice) -> Pushed:
     return Pushed(value.kind, _known_size(scope, value, bounds))
 
 
-def _cut(scope: Scope, bounds: ast.Slice) -> None:
+def _cut(scope: NameScope, bounds: ast.Slice) -> None:
     """Cuts a part whose bounds are not negative: first shortens the length, then moves the start."""
     if bounds.lower is not None and bounds.upper is not None:
         scope.code.ops(Op.ROT, Op.MIN, Op.SWAP)
@@ -110,7 +110,7 @@ def _cut(scope: Scope, bounds: ast.Slice) -> None:
         scope.code.ops(Op.OVER, Op.MIN, Op.SWAP, Op.OVER, Op.SUB, Op.ROT, Op.ROT, Op.ADD, Op.SWAP)
 
 
-def _known_size(scope: Scope, value: Pushed, bounds: ast.Slice) -> int:
+def _known_size(scope: NameScope, value: Pushed, bounds: ast.Slice) -> int:
     """The length of the part if all bounds are known, else -1."""
     lower = scope.fold(bounds.lower) if bounds.lower is not None else 0
     upper = scope.fold(bounds.upper) if bounds.upper is not None else value.size

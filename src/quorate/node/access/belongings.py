@@ -19,7 +19,7 @@ from quorate.market.pricing import spend_at_most
 from quorate.model.access_views import QuotaUse
 from quorate.model.job import Job
 from quorate.model.units import AMOUNT_MAX, DAY_MS, DIGEST_BYTES, NodeId
-from quorate.node.access.gate import Gate
+from quorate.node.access.gate import Gatekeeper
 from quorate.node.roles.requester.role import Requester
 from quorate.node.rows import pack, unpack
 
@@ -33,7 +33,7 @@ class _Day(msgspec.Struct, frozen=True):
 
 
 class Belongings:
-    def __init__(self, requester: Requester, gate: Gate) -> None:
+    def __init__(self, requester: Requester, gate: Gatekeeper) -> None:
         self._requester = requester
         self._gate = gate
         self._calendar = requester.node.calendar

@@ -10,7 +10,7 @@ from quorate.access import tenants as rules
 from quorate.access.caller import GIVEN, ROLES, Caller
 from quorate.access.credentials import Challenges
 from quorate.access.invitations import InvitationLine
-from quorate.access.tenants import Tenant, Welcome
+from quorate.access.tenants import SavedInvitation, Tenant
 from quorate.crypto.digests import digest
 from quorate.errors import AlreadyJoined, InvalidField, NameTaken, NotAllowed, TooFewCredits, UnknownAccess
 from quorate.model.access import JoinTenant, SignIn, SignInOrder
@@ -129,7 +129,7 @@ class TenantDesk:
             raise TooFewCredits("cannot pay one more newcomer", field="pool", limit=limit, fix=fix)
         node, door = self._node, self._gate.address
         secret, expires_ms = node.ports.entropy.draw(DIGEST_BYTES), now_ms + order.days * DAY_MS
-        welcome = Welcome(rules.invitation_check(secret), order.role, caller.holder, owed_micro, expires_ms)
+        welcome = SavedInvitation(rules.invitation_check(secret), order.role, caller.holder, owed_micro, expires_ms)
         await self._save(rules.with_invitation(tenant, welcome, now_ms))
         line = InvitationLine(node.network, node.node_id, secret, door.url, door.authority, door.server_name)
         return TenantInvitation(line.text, tenant.name, order.role, door.url, owed_micro, expires_ms)
@@ -149,7 +149,7 @@ class TenantDesk:
             await self._save(rules.with_invitation(tenant, replace(welcome, owed_micro=0), self._now_ms()))
         return self._registry.new_session(account)
 
-    def _joined(self, check: bytes, account: NodeId) -> tuple[Tenant, Welcome]:
+    def _joined(self, check: bytes, account: NodeId) -> tuple[Tenant, SavedInvitation]:
         tenant = next((one for one in self._gate.tenants.values() if one.welcome(check)), None)
         if tenant is None:
             raise rules.no_invitation()

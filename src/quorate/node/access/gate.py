@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from quorate.access.caller import OWNER, SIGN_IN, Caller, stranger
 from quorate.access.credentials import bearer_in
-from quorate.access.limits import Bucket, require_within
+from quorate.access.limits import RateBucket, require_within
 from quorate.access.tenants import Tenant
 from quorate.errors import NotSignedIn, QuorateError, TooFast
 from quorate.model.access import DoorAddress
@@ -32,7 +32,7 @@ class Pass(NamedTuple):
     expires_ms: int
 
 
-class Gate:
+class Gatekeeper:
     """Belongs to one node. `Registry` fills `tenants` and `passes`. `refusals` counts errors by their names."""
 
     def __init__(self, node: Shell) -> None:
@@ -43,7 +43,7 @@ class Gate:
         self.streams = Counter[bytes]()
         self.refusals = Counter[str]()
         self._clock = node.ports.clock
-        self._buckets = defaultdict[str, OrderedDict[str, Bucket]](OrderedDict)
+        self._buckets = defaultdict[str, OrderedDict[str, RateBucket]](OrderedDict)
         self._waiting: dict[asyncio.Timeout, Caller] = {}
 
     def identify(self, authorization: str, address: str | None) -> Caller:
@@ -83,7 +83,7 @@ class Gate:
             return
         buckets, holder, now_ms = self._buckets[caller.via], caller.holder, self._clock.monotonic_ms()
         if (bucket := buckets.get(holder)) is None:
-            bucket = buckets[holder] = Bucket()
+            bucket = buckets[holder] = RateBucket()
             if len(buckets) > BUCKETS_MAX:
                 buckets.popitem(last=False)
         try:

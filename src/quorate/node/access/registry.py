@@ -15,7 +15,7 @@ from quorate.errors import AboveCap, NameTaken, NotAllowed, NotSignedIn, Unknown
 from quorate.model.access_views import NewToken, SessionView, TokenOrder, TokenView
 from quorate.model.members import check_name
 from quorate.model.units import DAY_MS, NodeId
-from quorate.node.access.gate import Gate, Pass
+from quorate.node.access.gate import Gatekeeper, Pass
 from quorate.node.rows import pack, unpack
 from quorate.node.shell import Shell
 from quorate.node.turn import in_turn
@@ -27,7 +27,7 @@ SESSIONS_MAX = 64
 
 
 class Registry:
-    def __init__(self, node: Shell, gate: Gate) -> None:
+    def __init__(self, node: Shell, gate: Gatekeeper) -> None:
         self.gate = gate
         self._node = node
         self._rows = node.calendar.rows
