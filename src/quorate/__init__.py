@@ -17,6 +17,7 @@ The parts, in the order in which a job passes them:
     mail/         signed statements, and proofs of the ledger
     receipt/      checks a receipt offline
     jobs/         the path itself, from admission to settlement
+    access/       who may do what at a door, and how much
     adapters/     SQLite, files, Zenoh and other dependencies
     node/         the processes of a network
     doors/        the HTTP door

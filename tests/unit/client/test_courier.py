@@ -127,7 +127,7 @@ async def test_events_come_as_they_are_said_and_problems_instead_of_them_are_rai
 ) -> None:
     head = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n"
     await door.open(says(head + b"8\r\ndata: o\n\r\n8\r\n\ndata: t\r\n4\r\nwo\n\n\r\n0\r\n\r\n"))
-    assert [data async for data in courier.events("/x")] == [b"o", b"two"]
+    assert [data async for data in courier.events("/x")] == [b"data: o", b"", b"data: two", b""]
     door.close()
     door.path.unlink(missing_ok=True)
     await door.open(says(b"HTTP/1.1 500 Oh\r\ncontent-length: 2\r\n\r\n{}"))
