@@ -42,8 +42,8 @@ DOCUMENTS = [path for path in repository_files() if path.suffix == ".md" and "ve
 
 
 def runnable(path: Path) -> bool:
-    if path == ROOT / "sdk/typescript/README.md":
-        return False  # tests/e2e/test_typescript.py runs it, together with its JavaScript
+    if path.is_relative_to(ROOT / "sdk"):
+        return False  # the tests of each SDK run its README, with the caches of its tools
     return any(block.kind in RUN_HERE for block in blocks(path.read_text(encoding="utf-8")))
 
 

@@ -12,7 +12,6 @@ from tests.world.tenants import Person, person, raw
 from tests.world.world import World, play
 
 from quorate import Job, errors
-from quorate.client.courier import Courier
 from quorate.client.job_keys import grantee_of
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.doors import verbs
@@ -64,7 +63,7 @@ def test_a_granted_result_opens_for_one_key_until_the_grant_is_removed() -> None
     async def story(world: World) -> None:
         ann, ben, bea, job = await cast(world)
         named, nothing = bytes.fromhex(job), await raw(ben.door, verbs.result, verbs.JobName("0" * 64))
-        with patch.object(Courier, "ask", autospec=True, side_effect=Courier.ask) as heard:
+        with patch.object(ann.client.grants, "_ask", side_effect=ann.door.ask) as heard:
             grant = await ann.client.grants.add(job[:8], f"did:quorate:{ben.account}")
         await restart(world)
         result = await ben.client.result(job[:8])
@@ -81,7 +80,7 @@ def test_a_granted_result_opens_for_one_key_until_the_grant_is_removed() -> None
         await ann.client.grants.remove(grant.id[:12])
         await refused(errors.UnknownBlob, ben.door.get(copy))
         await restart(world)
-        await refused(errors.InvalidField, ann.door.ask(grants.add_grant, heard.call_args.args[2]))
+        await refused(errors.InvalidField, ann.door.ask(grants.add_grant, heard.call_args.args[1]))
         assert await ben.client.grants.list() == ()
         assert await raw(ben.door, verbs.result, verbs.JobName(job)) == nothing
 

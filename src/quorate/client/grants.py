@@ -31,6 +31,7 @@ from quorate.model.grant import (
 )
 from quorate.model.transaction import AskContract
 from quorate.model.units import DAY_MS, DIGEST_BYTES, Digest, JobId, Millis, NodeId
+from quorate.model.views import Ids
 
 
 class Granting:
@@ -62,7 +63,7 @@ class Granting:
             thing, function = await self._function(what)
         elif kind == "blob":
             thing = verbs.digest_named(what)
-            if not await self._ask(verbs.has_blob, verbs.BlobName(what)):
+            if (await self._ask(verbs.missing_blobs, Ids((what,)))).digests:
                 raise UnknownBlob("no such bytes here", field="digest", fix="send them first")
         else:
             verbs.require_job_id(what)

@@ -2,6 +2,7 @@
 package vectors
 
 import (
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"os"
@@ -27,9 +28,14 @@ func Path(name string) string {
 
 func File(name string) []byte { return must.Get(os.ReadFile(Path(name))) }
 
+// Vector reads a file of tests/vectors, or of the folder that QUORATE_VECTORS names.
+func Vector(name string) []byte {
+	return must.Get(os.ReadFile(filepath.Join(cmp.Or(os.Getenv("QUORATE_VECTORS"), Path("tests/vectors")), name)))
+}
+
 // Read reads a JSON file of tests/vectors.
 func Read[T any](name string) (read T) {
-	must.OK(json.Unmarshal(File("tests/vectors/"+name), &read))
+	must.OK(json.Unmarshal(Vector(name), &read))
 	return read
 }
 

@@ -1,0 +1,99 @@
+"""The Go SDK against the vectors, against Python and against a real network. The first run compiles for a minute."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from random import Random
+
+import pytest
+from tests.support import guests, plan_vectors, published_receipts
+from tests.support.documents import blocks, run_document
+from tests.support.long_mode import FRESH, full_run_only, long_mode_only
+from tests.support.network import QUICK_REFUNDS, running
+from tests.support.repository import ROOT
+from tests.support.runtimes import runtimes_visible
+from tests.support.sites import homes
+
+from quorate.client.joining import join_tenant
+from quorate.client.keyring import Keyring
+from quorate.client.pseudonyms import new_pseudonym
+from quorate.language.assembler import assemble
+from quorate.node.config import TcpDoor, door_url
+from quorate.node.site.configs import Switches
+from quorate.receipt.verify import check_json
+
+SDK = ROOT / "sdk" / "go"
+pytestmark = [
+    full_run_only,
+    pytest.mark.timeout(900),
+    pytest.mark.skipif(not shutil.which("go"), reason="needs Go 1.26"),
+]
+
+
+def run(command: str, **variables: str) -> str:
+    done = subprocess.run(command.split(), cwd=SDK, env=os.environ | variables, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def test_values_receipts_and_the_sealed_job_equal_those_of_python() -> None:
+    assert run("go test -count=1 -vet=all ./...").count("ok  ") == 3
+    assert run(f"{run('go env GOROOT').strip()}/bin/gofmt -l .") == ""
+    assert [path.name for path in SDK.rglob("*.go") if path.read_text().count("\n") > 500] == ["types.go"]
+
+
+def test_at_a_real_node(tmp_path: Path) -> None:
+    files = {
+        "talk.wasm": guests.TALKER,
+        "talk.input": guests.talk(b"hello\n", 1),
+        "talk.log": b"hello\nthe end\n",
+        "spin.wasm": guests.spin(1).build().module,
+        "counter.mhb": assemble((ROOT / "examples/contracts/counter.mha").read_text()),
+    }
+    for name, content in files.items():
+        (tmp_path / name).write_bytes(content)
+    switches = Switches(door=TcpDoor("127.0.0.1:0"))
+    with runtimes_visible("python-small"), running(3, switches=switches, windows=QUICK_REFUNDS) as network:
+        home, client, guest = network.home, network.client(), new_pseudonym("guest", network.home)
+        client.access.add_tenant("guests")
+        asyncio.run(join_tenant(client.access.invite("guests", "submitter").invitation, home, guest.user))
+        (home / guest.user / "vault.key").unlink()  # Go makes a new one
+        job = client.run(guests.private(guests.REVERSE, b"python")).job
+        client.grants.add(job, guest.did)
+        keyring = Keyring(home / "client")
+        keyring.rotate(os.urandom)
+        given = {"JOB": job, "TOKEN": client.access.new_token("reader", ["jobs:read"]).token, "FILES": str(tmp_path)}
+        run("go test -count=1 -tags live .", QUORATE_HOME=str(home), URL=door_url(home / "node"), **given)
+        report = check_json((tmp_path / "receipt.json").read_bytes(), network=client.parties.network)
+        (keyring.folder / "vault.key").unlink()  # Go has sealed with the newest
+        assert (report.outcome, client.result(report.job).decrypt()) == ("valid", b"desserts")
+        assert network.client(guest.user).logs(client.page(text="talk").jobs[0].job) == files["talk.log"]
+
+
+def test_the_readme_word_for_word(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Go keeps its settings and its caches, although the home is new."""
+    for name in ("GOENV", "GOPATH", "GOCACHE", "GOMODCACHE"):
+        monkeypatch.setenv(name, run(f"go env {name}").strip())
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    (shown,) = (block.text for block in blocks((SDK / "README.md").read_text()) if block.kind == "go")
+    assert shown in (SDK / "example/main.go").read_text().replace("\t", "")
+    with homes() as home:
+        monkeypatch.setenv("XDG_CONFIG_HOME", os.environ.get("XDG_CONFIG_HOME") or str(Path.home() / ".config"))
+        run_document(
+            SDK / "README.md", ROOT, os.environ | {"HOME": str(home), "QUORATE_HOME": str(home / "q")}, frozenset()
+        )
+
+
+@long_mode_only
+def test_both_verifiers_agree_on_fresh_forgeries_and_plans(tmp_path: Path) -> None:
+    from tests.support.receipt_specimens import at_random
+
+    (tmp_path / "receipts").mkdir()
+    published_receipts.write(at_random(Random(FRESH), 150), tmp_path / "receipts")
+    (tmp_path / "plans.json").write_text(plan_vectors.text(FRESH, 60))
+    run("go test -count=1 -run Published ./receipt", QUORATE_VECTORS=str(tmp_path))
