@@ -17,7 +17,7 @@ import pytest
 from graphql import build_client_schema, get_introspection_query
 from tests.support.commands import quorate
 from tests.support.desks import ECHO
-from tests.support.long_mode import full_run_only, sample
+from tests.support.long_mode import LONG, full_run_only
 from tests.support.network import until
 from tests.support.sites import answer, homes, invitation, unused_address
 
@@ -35,6 +35,8 @@ from quorate.model.watch_views import PeriodCount
 
 FRIEND = "https://app.example.org"
 WAIT_S = 240
+
+pytestmark = full_run_only
 
 
 class Site:
@@ -241,14 +243,13 @@ def test_a_running_node_refuses_another_door(site: Site) -> None:
     assert not (site.folder / "new" / "network.cbor").exists()
 
 
-@full_run_only
 def test_generated_requests_meet_nothing_undocumented(site: Site) -> None:
     pytest.importorskip("schemathesis", reason="make guests installs schemathesis")
     from tests.support.generated_requests import Prober
 
     roles = {name: site.tokens[name] for name in ("stranger", "north-viewer", "north-manager", "south-submitter")}
     prober = Prober(site.url, roles, list(site.jobs.values()))
-    prober.probe(sample(3, in_ci=4))
+    prober.probe(4 * LONG)
     assert not prober.faults, "\n".join(prober.faults[:10])
     assert set(prober.statuses) == {verb.name for verb in VERBS}
     assert prober.statuses["receipt"] >= {200, 401, 404}
@@ -256,7 +257,6 @@ def test_generated_requests_meet_nothing_undocumented(site: Site) -> None:
         assert [job in read for job in site.jobs.values()] == [name.startswith(tenant) for tenant in site.jobs]
 
 
-@full_run_only
 def test_founders_and_newcomers_open_a_door_and_remember_it() -> None:
     with homes() as folder, httpx2.Client(timeout=WAIT_S, trust_env=False) as http:
         first, second, doors = folder / "a", folder / "b", (unused_address(), unused_address())

@@ -49,5 +49,7 @@ def _read(name: str, form: dict[str, Any], text: str) -> Any:
             limit = form.get("pattern", "")
             fits = not limit or re.fullmatch(limit, text) is not None
     if not fits and text != form.get("default"):
-        raise InvalidField(ascii(text[:24]), field=name, limit=limit, fix="give one that fits the limit")
+        raise InvalidField(
+            ascii(text[:24]), field=name, limit=limit, fix=f"correct it. {form.get('about', '')}".strip()
+        )
     return text

@@ -14,7 +14,7 @@ import resource
 import socket
 from email.utils import formatdate
 from ssl import SSLContext
-from typing import Any, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 import h11
 import uvicorn
@@ -52,13 +52,22 @@ USUAL = Patience()
 
 
 class _Connection(H11Protocol):
-    def __init__(self, crowd: _Crowd, address: str) -> None:
+    def __init__(self, crowd: _Crowd, address: str, plain: socket.socket) -> None:
         super().__init__(crowd.settings, crowd.state, {})
         self._crowd = crowd
         self.address = address
-        self.opening: asyncio.Task[Any] | None = None
         self._last: Stage = "head"
         self._looks = self._moved_bytes = self._unsent_bytes = 0
+        self._is_handed_over = False
+        self._opening = self.loop.create_task(self._open(plain))
+        self._opening.add_done_callback(lambda _: self._is_handed_over or plain.close())
+
+    async def _open(self, plain: socket.socket) -> None:
+        self._is_handed_over = True  # the loop closes it from now on; a second close could hit another file
+        try:
+            await self.loop.connect_accepted_socket(lambda: self, plain, ssl=self._crowd.tls)
+        except (OSError, asyncio.CancelledError):
+            self._crowd.forget(self)
 
     @property
     def stage(self) -> Stage:
@@ -120,8 +129,7 @@ class _Connection(H11Protocol):
     def end(self, error: QuorateError | None = None) -> None:
         self._crowd.forget(self)
         if self.transport is None:
-            assert self.opening
-            self.opening.cancel()
+            self._opening.cancel()
             return
         if error and self.conn.our_state in (h11.IDLE, h11.SEND_RESPONSE) and not self.transport.is_closing():
             self.transport.write(last_words(error))
@@ -151,7 +159,7 @@ class _Crowd:
         )
         self.settings.load()
         self.state = ServerState()
-        self._tls = tls
+        self.tls = tls
         self._patience = patience._replace(connections=_affordable(patience.connections))
         self._all: dict[_Connection, None] = {}
         self._by_address: dict[str, dict[_Connection, None]] = {}
@@ -172,7 +180,7 @@ class _Crowd:
         plain.setblocking(False)
         if limit := self._make_room(address):
             with plain, contextlib.suppress(OSError):
-                if not self._tls:
+                if not self.tls:
                     plain.send(last_words(TooFast("too many", field="connections", limit=str(limit), fix="close some")))
                     plain.recv(HEAD_BYTES_MAX)  # unread bytes would reset the connection
             return
@@ -180,17 +188,8 @@ class _Crowd:
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             # Otherwise the kernel holds megabytes for a slow reader, and hides its pace.
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, STEP_BYTES)
-        connection, loop = _Connection(self, address), asyncio.get_running_loop()
+        connection = _Connection(self, address, plain)
         self._all[connection] = self._by_address.setdefault(address, {})[connection] = None
-
-        def opened(task: asyncio.Task[Any]) -> None:
-            connection.opening = None
-            if task.cancelled() or task.exception():
-                self.forget(connection)
-                plain.close()
-
-        connection.opening = loop.create_task(loop.connect_accepted_socket(lambda: connection, plain, ssl=self._tls))
-        connection.opening.add_done_callback(opened)
 
     def _make_room(self, address: str) -> int:
         """A newcomer takes the place of the connection for which the node has waited longest. So silent connections

@@ -8,6 +8,7 @@ import contextlib
 import os
 import socket
 import stat
+import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -25,6 +26,7 @@ from quorate.doors.routes import SMALL_BODY_MAX, Door
 from quorate.doors.verbs import VERBS
 from quorate.errors import NetworkRunning, PathTooLong, WorldError
 from quorate.model.codec import decode, encode
+from quorate.model.json_form import to_json
 from quorate.model.network import Genesis
 from quorate.model.outcome import Outcome
 from quorate.model.submission import Await, JobIds, Submission
@@ -172,6 +174,25 @@ async def test_a_reader_of_events_goes_on_where_it_left_off(
     assert first.count("event: state") == 1
     again = await http.get(f"/v1/jobs/{job}/events", headers={"Last-Event-ID": version})
     assert again.text == ""
+
+
+async def test_a_submission_in_json_is_the_same_submission(
+    client: Client, http: httpx2.AsyncClient, desk: BoxedDesk, public_draft: Draft
+) -> None:
+    seen, submit = [], desk.submit
+    desk.submit = lambda ask: seen.append(ask) or submit(ask)  # type: ignore[method-assign]
+    job = await client.submit(public_draft)
+    answer = await http.post("/v1/jobs", content=to_json(seen[0]), headers={"Content-Type": "application/json"})
+    assert (answer.status_code, answer.json()["jobs"], seen[1]) == (202, [job], seen[0])
+
+
+async def test_graphql_needs_its_extra(http: httpx2.AsyncClient, desk: BoxedDesk) -> None:
+    ask = {"query": "{ network { node } }"}
+    with pytest.MonkeyPatch.context() as without:
+        without.setitem(sys.modules, "graphql", None)
+        without.delitem(sys.modules, "quorate.doors.graphql.queries", raising=False)
+        assert "quorate[graphql]" in refused(await http.post("/graphql", json=ask), 501, "MissingExtra")["fix"]
+    assert (await http.post("/graphql", json=ask)).json() == {"data": {"network": {"node": desk.node_id.hex()}}}
 
 
 async def test_what_fails_inside_is_named_by_nothing_but_its_status(http: httpx2.AsyncClient, desk: BoxedDesk) -> None:

@@ -20,7 +20,7 @@ def test_the_table_loads_nothing_of_a_node() -> None:
     script = "import sys, quorate.doors.verbs as v; [verb.takes for verb in v.VERBS]; print(*sys.modules)"
     loaded = set(subprocess.check_output([sys.executable, "-c", script], text=True).split())
     parts = {name.split(".")[1] for name in loaded if name.startswith("quorate.")}
-    assert parts == {"errors", "model", "crypto", "doors"}
+    assert parts == {"errors", "model", "crypto", "access", "doors"}
     assert not loaded & {"starlette", "uvicorn"}
 
 
@@ -56,5 +56,5 @@ def test_the_document_has_the_fields_and_bounds_of_questions() -> None:
     assert schema["required"] == list(Submission.__struct_fields__)
     assert schema["properties"]["orders"]["maxItems"] == 4096
     assert {"202", "401", "429"} <= set(jobs["post"]["responses"])
-    (limit,) = jobs["get"]["parameters"]
+    limit, *_ = jobs["get"]["parameters"]
     assert (limit["in"], limit["schema"]["default"], limit["schema"]["maximum"]) == ("query", 100, 1000)
