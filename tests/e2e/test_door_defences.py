@@ -26,7 +26,7 @@ from quorate.doors.uvicorn_server import STEP_BYTES, Patience, address_group, an
 from quorate.errors import ContradictoryOptions, InvalidField, PortTaken
 from quorate.model.units import MIB
 from quorate.node.config import TcpDoor
-from quorate.node.tcp_door import open_tcp_door
+from quorate.node.site.tcp_door import open_tcp_door
 
 PATIENT = Patience(look_s=0.01, head_looks=10**6, step_looks=10**6)
 PLAIN = TcpDoor("127.0.0.1:0")
@@ -176,7 +176,7 @@ def test_settings_that_are_refused(served: Served, secured: TcpDoor) -> None:
         (replace(secured, certificate=secured.key), InvalidField, "door-certificate"),
     ):
         with pytest.raises(error, match=words):
-            door.check()
+            open_tcp_door(door)
     Path(secured.key).chmod(0o644)
     with pytest.raises(InvalidField, match="chmod 600"):
-        secured.check()
+        open_tcp_door(secured)

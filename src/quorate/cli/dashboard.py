@@ -50,7 +50,7 @@ async def _serve(client: Client, port: int, output: OutputOptions) -> int:
     from quorate.dashboard.app import dashboard_of
     from quorate.dashboard.entry import CODE_S, Doorkeeper
     from quorate.doors.uvicorn_server import answer_on
-    from quorate.node.tcp_door import listen_tcp
+    from quorate.node.site.tcp_door import listen_tcp
 
     keeper = Doorkeeper()
 

@@ -19,7 +19,7 @@ SENT_BYTES = 256 * KIB
 STORED_BYTES = 192 * KIB
 
 
-class Room:
+class SharedBytes:
     """Bytes that requests in progress share. One tenant gets at most half of them."""
 
     def __init__(self, bytes_max: int, field: str) -> None:
@@ -52,7 +52,7 @@ def declared_size(request: Request) -> int | None:
     return None if "transfer-encoding" in request.headers else int(request.headers.get("content-length", 0))
 
 
-async def whole_body(request: Request, limit: int, room: Room, space: bytes, held: ExitStack) -> bytes:
+async def whole_body(request: Request, limit: int, room: SharedBytes, space: bytes, held: ExitStack) -> bytes:
     """Refuses a body above `limit`: at once if its length is declared, else as soon as it is too long."""
     refuse_above(limit, declared_size(request) or 0)
     body, granted = bytearray(), FREE_BYTES

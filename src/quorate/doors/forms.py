@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable
 from functools import cache, partial
+from threading import Lock
 from types import NoneType
 from typing import Any, NamedTuple, TypeAlias
 
@@ -30,6 +31,8 @@ BYTES = "application/octet-stream"
 TEXT = "text/plain"
 EVENTS = "text/event-stream"
 BODY = "body"
+_MAKING = Lock()
+"""Two threads must not make decoders at once: msgspec would hand one a half-made type, and the process would crash."""
 PRIVATE = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff"}
 """The headers of every answer. A browser must not take the output of a guest for a page."""
 
@@ -70,7 +73,8 @@ def form_of(kind: Any, as_json: bool = False) -> BodyForm:
         return BodyForm(TEXT, str.encode, partial(bytes.decode, errors="replace"))
     if is_value(kind) and not as_json:
         return BodyForm(CBOR, encode, partial(decode, kind=kind))
-    prepare(kind)
+    with _MAKING:
+        prepare(kind)
     return BodyForm(JSON, partial(to_json, kind=kind), partial(from_json, kind=kind))
 
 

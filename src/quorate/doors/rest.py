@@ -14,14 +14,13 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.adapters.files import replace_file
 from quorate.doors.verbs.table import ACCESS, Desks
 from quorate.errors import NetworkRunning, WorldError
 from quorate.model.access import DoorAddress
 from quorate.node.config import DOOR_URL, TcpDoor, check_socket_path, door_url
 
 if TYPE_CHECKING:
-    from quorate.node.tcp_door import OpenDoor
+    from quorate.node.site.tcp_door import OpenDoor
 
 OTHERS = 0o177
 
@@ -58,12 +57,11 @@ def _open_tcp(desks: Desks, folder: Path, tcp: TcpDoor | None, held: ExitStack) 
     if not (tcp and tcp.address):
         (folder / DOOR_URL).unlink(missing_ok=True)
         return None
-    from quorate.node.tcp_door import open_tcp_door
+    from quorate.node.site.tcp_door import open_tcp_door
 
-    opened = open_tcp_door(tcp, before := door_url(folder))
+    opened = open_tcp_door(tcp, door_url(folder))
     held.enter_context(opened.listener)
-    if opened.url != before:  # a node must start on a full disk too
-        replace_file(folder / DOOR_URL, f"{opened.url}\n".encode())
+    opened.note_in(folder)
     desks[ACCESS].address = DoorAddress(opened.url, authority=opened.authority)
     return opened
 

@@ -46,7 +46,7 @@ UPLOADS_BYTES_MAX = 4_096 * MIB
 BLOBS_READ_AT_ONCE = 4
 _CREDENTIAL = re.compile(rb"q[ts]1_")
 
-Handler: TypeAlias = Callable[[Request, Caller, ExitStack], Awaitable[Response]]
+_Handler: TypeAlias = Callable[[Request, Caller, ExitStack], Awaitable[Response]]
 """What a handler puts on the stack is held until its answer is sent."""
 
 
@@ -56,13 +56,13 @@ class Door:
     def __init__(self, desks: Desks) -> None:
         self._desks = desks
         self._blob_bytes_max: int = desks[EVERY_NODE].genesis.caps.blob_bytes
-        self._questions = bodies.Room(BODIES_BYTES_MAX, "body")
-        self._answers = bodies.Room(max(BODIES_BYTES_MAX, 2 * self._blob_bytes_max), "answers")
-        self._uploads = bodies.Room(UPLOADS_BYTES_MAX, "uploads")
+        self._questions = bodies.SharedBytes(BODIES_BYTES_MAX, "body")
+        self._answers = bodies.SharedBytes(max(BODIES_BYTES_MAX, 2 * self._blob_bytes_max), "answers")
+        self._uploads = bodies.SharedBytes(UPLOADS_BYTES_MAX, "uploads")
         self._reading = asyncio.Semaphore(BLOBS_READ_AT_ONCE)
         self._repeats = repeats.Repeats()
         self._queries: Any = None
-        paths: dict[str, dict[str, Handler]] = {
+        paths: dict[str, dict[str, _Handler]] = {
             "/openapi.json": {"GET": partial(self._page, _api_document)},
             "/docs": {"GET": partial(self._page, manual.page)},
             "/graphql": {"POST": self._graphql},
@@ -113,7 +113,7 @@ class Door:
             )
         return answer
 
-    def _place(self, path: str) -> tuple[dict[str, Handler], dict[str, str]]:
+    def _place(self, path: str) -> tuple[dict[str, _Handler], dict[str, str]]:
         if path in self._fixed:
             return self._fixed[path], {}
         for pattern, methods in self._patterns:

@@ -34,7 +34,7 @@ ACCEPTS_AT_ONCE = 32
 FILES_PER_CONNECTION = 4
 """A door takes at most a quarter of the files that the process may open. Stores, peers and workers need theirs."""
 
-Stage = Literal["head", "body", "work", "answer", "refused body", "idle"]
+_Stage = Literal["head", "body", "work", "answer", "refused body", "idle"]
 
 
 class Patience(NamedTuple):
@@ -56,11 +56,11 @@ class _Connection(H11Protocol):
         super().__init__(crowd.settings, crowd.state, {})
         self._crowd = crowd
         self.address = address
-        self._last: Stage = "head"
+        self._last: _Stage = "head"
         self._looks = self._moved_bytes = self._unsent_bytes = 0
         self._is_handed_over = False
         self._opening = self.loop.create_task(self._open(plain))
-        self._opening.add_done_callback(lambda _: self._is_handed_over or plain.close())
+        self._opening.add_done_callback(lambda _: None if self._is_handed_over else plain.close())
 
     async def _open(self, plain: socket.socket) -> None:
         self._is_handed_over = True  # the loop closes it from now on; a second close could hit another file
@@ -70,7 +70,7 @@ class _Connection(H11Protocol):
             self._crowd.forget(self)
 
     @property
-    def stage(self) -> Stage:
+    def stage(self) -> _Stage:
         if self.cycle is None:
             return "head"
         if self.transport.get_write_buffer_size():

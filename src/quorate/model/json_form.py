@@ -9,7 +9,6 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from functools import cache, partial
-from threading import Lock
 from typing import Any, TypeAlias
 
 import msgspec
@@ -23,10 +22,8 @@ from quorate.model.units import AMOUNT_MAX
 EXACT_MAX = 2**53 - 1
 """The largest integer that every reader of JSON holds exactly."""
 DECIMAL = re.compile(r"0|-?[1-9][0-9]{0,19}")
-_MAKING = Lock()
-"""Two threads must not prepare a type at once: msgspec would hand one a half-made type, and the process would crash."""
 
-Change: TypeAlias = Callable[[Any], Any]
+_Change: TypeAlias = Callable[[Any], Any]
 
 
 def is_wide(least: int, most: int) -> bool:
@@ -76,17 +73,16 @@ def from_plain(plain: Any, kind: Any) -> Any:
 
 def prepare(kind: Any) -> None:
     """Makes the reader of `kind` now. Otherwise it is made at its first use."""
+    msgspec.json.Decoder(kind)
     _change_of(kind, True)
 
 
 @cache
-def _change_of(kind: Any, reads: bool) -> Change:
-    with _MAKING:
-        msgspec.json.Decoder(kind)
+def _change_of(kind: Any, reads: bool) -> _Change:
     return _change(inspect.type_info(kind), "", reads) or _same
 
 
-def _change(info: inspect.Type, path: str, reads: bool) -> Change | None:
+def _change(info: inspect.Type, path: str, reads: bool) -> _Change | None:
     """What has to be done to a field of this type, if anything. Data of another shape passes, for msgspec to refuse."""
     match info:
         case inspect.Metadata():
@@ -116,25 +112,25 @@ def _same(plain: Any) -> Any:
     return plain
 
 
-def _optional(change: Change, plain: Any) -> Any:
+def _optional(change: _Change, plain: Any) -> Any:
     return None if plain is None else change(plain)
 
 
-def _list(change: Change, plain: Any) -> Any:
+def _list(change: _Change, plain: Any) -> Any:
     return list(map(change, plain)) if isinstance(plain, (list, tuple)) else plain
 
 
-def _table(change: Change, plain: Any) -> Any:
+def _table(change: _Change, plain: Any) -> Any:
     return {key: change(item) for key, item in plain.items()} if isinstance(plain, dict) else plain
 
 
-def _tuple(changes: list[Change], plain: Any) -> Any:
+def _tuple(changes: list[_Change], plain: Any) -> Any:
     if not isinstance(plain, (list, tuple)) or len(plain) != len(changes):
         return plain
     return [change(item) for change, item in zip(changes, plain, strict=True)]
 
 
-def _map(changes: list[tuple[str, Change]], plain: Any) -> Any:
+def _map(changes: list[tuple[str, _Change]], plain: Any) -> Any:
     if not isinstance(plain, dict):
         return plain
     return plain | {name: change(plain[name]) for name, change in changes if name in plain}

@@ -40,13 +40,6 @@ class TcpDoor(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     key: str = ""
     origins: tuple[str, ...] = ()
 
-    def check(self) -> None:
-        """Raises what the node would raise when it opens this door."""
-        if self.address:
-            from quorate.node.tcp_door import open_tcp_door
-
-            open_tcp_door(self).listener.close()
-
 
 class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The settings of one process. Other paths follow from `home` and `name`. The operator may state a bandwidth here;

@@ -15,7 +15,7 @@ from tests.support.desks import BoxedDesk
 from quorate.adapters.blobs import FileBlobs
 from quorate.crypto.digests import blob_digest
 from quorate.doors import routes
-from quorate.doors.bodies import Room
+from quorate.doors.bodies import SharedBytes
 from quorate.errors import TooFast
 from quorate.model.units import MIB
 
@@ -90,7 +90,7 @@ async def test_unfinished_questions_share_one_bound(desk: BoxedDesk, monkeypatch
 
 
 def test_one_tenant_leaves_room_for_the_others() -> None:
-    room = Room(100, "body")
+    room = SharedBytes(100, "body")
     with ExitStack() as held:
         room.take(b"a", 50, held)
         with pytest.raises(TooFast, match="50 bytes"):

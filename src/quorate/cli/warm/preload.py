@@ -45,7 +45,9 @@ def preload() -> list[Callable[[], object]]:
     from quorate.cli.tree import OPTIONS, app
     from quorate.client.drafting.programs import outline_of
     from quorate.crypto import ristretto
+    from quorate.doors.forms import form_of
     from quorate.model.codec import Value, prepare
+    from quorate.model.views import JobList, JobView, LiveView, NetworkView, Quote
 
     for name in LATE_IMPORTS:
         import_module(name)
@@ -53,4 +55,5 @@ def preload() -> list[Callable[[], object]]:
     outline_of(EMPTY_MODULE, "program")  # makes the engine that validates programs
     commands = (app[name] for name in ("run", "submit", "quote"))
     options = [partial(command.prepare, OPTIONS) for command in commands if isinstance(command, PreparedApp)]
-    return [*options, *(partial(prepare, kind) for kind in Value.__subclasses__())]
+    views = [partial(form_of, kind) for kind in (JobList, JobView, LiveView, NetworkView, Quote)]
+    return [*options, *views, *(partial(prepare, kind) for kind in Value.__subclasses__())]

@@ -112,7 +112,7 @@ def _planned(body: bytes) -> _Plan:
     request = from_json(body, GraphRequest)
     plan = _Plan(request, parsed_query(request.query), {})
 
-    def note(resolve: Callable[..., Any], source: Any, info: GraphQLResolveInfo, /, **arguments: Any) -> Any:
+    def note(resolve: Callable[..., Any], source: Any, info: GraphQLResolveInfo[None], /, **arguments: Any) -> Any:
         if info.field_name.startswith("__") or info.path.prev:
             return resolve(source, info, **arguments)
         plan.calls[info.path.key] = (_VERBS[info.field_name], arguments)
@@ -132,7 +132,7 @@ def _question(verb: Verb[Any, Any], arguments: dict[str, Any]) -> Any:
 
 
 def _shaped(plan: _Plan, answers: dict[str | int, Any], extensions: dict[str, str] | None = None) -> bytes:
-    def give(resolve: Callable[..., Any], source: Any, info: GraphQLResolveInfo, /, **arguments: Any) -> Any:
+    def give(resolve: Callable[..., Any], source: Any, info: GraphQLResolveInfo[None], /, **arguments: Any) -> Any:
         if info.field_name.startswith("__") or info.path.prev:
             return resolve(source, info, **arguments)
         answer = answers[info.path.key]

@@ -18,6 +18,7 @@ from quorate.node.addresses import LOOPBACK, host_towards, kept_or_free, require
 from quorate.node.config import NodeConfig, TcpDoor, load_config
 from quorate.node.home import is_local, start_command, stop_command
 from quorate.node.roles.provider.memory import slots_for_each
+from quorate.node.site.extras import check_door
 
 KEEP_DAYS_MAX = 36_500
 LEDGER_FOLDERS = ("sequencer", "validator")
@@ -47,7 +48,7 @@ def checked_switches(home: Path, asked: Switches, *, was_up: bool) -> Switches:
             fix = f"{stop_command(home)}, then {start_command(home)} {option}"
             raise NetworkRunning(f"the network under {home} is up {state} them", field="containers", fix=fix)
     if asked.door and not was_up:
-        asked.door.check()
+        check_door(asked.door)
     elif asked.door and asked.door != load_config(home / "node" / "config.json").door:
         fix = f"{stop_command(home)}, then the same command again"
         raise NetworkRunning(f"the network under {home} is up without this setting", field="door", fix=fix)
@@ -90,7 +91,7 @@ def configure(home: Path, switches: Switches) -> list[NodeConfig]:
     configs = [replace(config, home=str(home), **changed) for config in placed]
     configs = [replace(config, door=door) if door and config.name == "node" else config for config in configs]
     for config in configs:
-        config.door.check()
+        check_door(config.door)
     for config in configs:
         save_config(config)
     return configs

@@ -28,8 +28,7 @@ class Extras:
 
     def check(self, role: str) -> None:
         """Tries each, before anything is made or an invitation is spent."""
-        if self.door:
-            self.door.check()
+        check_door(self.door)
         if self.ray:
             from quorate.execute.cluster.engine import require_cluster
 
@@ -52,6 +51,14 @@ class Extras:
 
 
 NO_EXTRAS = Extras()
+
+
+def check_door(door: TcpDoor | None) -> None:
+    """Raises what the node would raise when it opens this door."""
+    if door and door.address:
+        from quorate.node.site.tcp_door import open_tcp_door
+
+        open_tcp_door(door).listener.close()
 
 
 def extras_of(bucket: str, ray: str = "", door: TcpDoor | None = None) -> Extras:

@@ -13,10 +13,11 @@ from typing import NamedTuple
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from quorate.adapters.files import replace_file
 from quorate.errors import ContradictoryOptions, InvalidField, PortTaken
 from quorate.model.endpoints import Endpoint, parse_endpoint
 from quorate.node.addresses import bound, is_loopback
-from quorate.node.config import TcpDoor
+from quorate.node.config import DOOR_URL, TcpDoor, door_url
 
 BACKLOG = 4_096
 TLS_OPTIONS = "--door-certificate FILE and --door-key FILE"
@@ -34,6 +35,10 @@ class OpenDoor(NamedTuple):
     @property
     def url(self) -> str:
         return f"{'https' if self.tls else 'http'}://{self.endpoint}"
+
+    def note_in(self, folder: Path) -> None:
+        if self.url != door_url(folder):  # a node must start on a full disk too
+            replace_file(folder / DOOR_URL, f"{self.url}\n".encode())
 
 
 def open_tcp_door(door: TcpDoor, last_url: str = "") -> OpenDoor:
