@@ -16,7 +16,7 @@ import pytest
 from tests.support import plan_vectors, published_receipts, typescript
 from tests.support.documents import blocks, run_document
 from tests.support.guests import GUESTS, REVERSE, TALKER, private, talk
-from tests.support.long_mode import FRESH, FULL, full_run_only, long_mode_only
+from tests.support.long_mode import FRESH, full_run_only, long_mode_only
 from tests.support.network import Network, running, until
 from tests.support.repository import ROOT, repository_files
 from tests.support.runtimes import runtimes_visible
@@ -36,7 +36,7 @@ from quorate.node.config import TcpDoor, door_url
 from quorate.node.site.configs import Switches
 from quorate.receipt.verify import check_json
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.timeout(900), full_run_only]
 VECTOR = json.loads((ROOT / "tests/vectors/sealed_job.json").read_text())
 PROGRAM = REVERSE.read_bytes().hex()
 Given = dict[str, Any]
@@ -44,8 +44,8 @@ Given = dict[str, Any]
 
 @pytest.fixture(scope="module", autouse=True)
 def built() -> None:
-    if not shutil.which("npm") or not (FULL or TOOLS.exists()):
-        pytest.skip("needs Node 20.19 or newer, and `npm ci` in sdk/typescript")
+    if not shutil.which("npm"):
+        pytest.skip("needs Node 20.19 or newer")
     typescript.build()
 
 
@@ -75,13 +75,17 @@ def owner(network: Network) -> Given:
     return with_a_job(network.home)
 
 
+def joined(network: Network, name: str, *quotas: str) -> Path:
+    """The home of a person in a new tenant."""
+    command(network.home, "tenant", "add", name, *quotas)
+    invited = command(network.home, "tenant", "invite", name, "--role", "submitter")
+    command(network.home / name, "tenant", "join", invited["invitation"])
+    return network.home / name
+
+
 @pytest.fixture(scope="module")
 def tenant(network: Network) -> Given:
-    home = network.home / "ann"
-    command(network.home, "tenant", "add", "research")
-    invited = command(network.home, "tenant", "invite", "research", "--role", "submitter")
-    command(home, "tenant", "join", invited["invitation"])
-    return with_a_job(home)
+    return with_a_job(joined(network, "research"))
 
 
 def at_the_door(network: Network, given: Given) -> Given:
@@ -107,7 +111,7 @@ def test_node_seals_the_bytes_of_python() -> None:
     require_the_bytes_of_python(in_node("anywhere", "replay", VECTOR))
 
 
-@pytest.mark.parametrize("who", ["owner", pytest.param("tenant", marks=full_run_only)])
+@pytest.mark.parametrize("who", ["owner", "tenant"])
 def test_a_job_from_python_opens_in_node_and_back(who: str, request: pytest.FixtureRequest) -> None:
     given = request.getfixturevalue(who)
     told = in_node("stories", "thereAndBack", given)
@@ -117,21 +121,18 @@ def test_a_job_from_python_opens_in_node_and_back(who: str, request: pytest.Fixt
         assert check_json(told["receipt"].encode(), network=value_digest(client.genesis)).outcome == "valid"
 
 
-@full_run_only
 def test_arrays_arguments_the_live_log_and_cancelling(network: Network) -> None:
     programs = {"totals": (GUESTS / "csv_total.wasm").read_bytes().hex(), "talker": TALKER.hex()}
     told = in_node("stories", "commands", {"home": network.home, "endless": talk(b"hello").hex(), **programs})
     assert told == {"sums": ["4;6\n", "5;6\n"], "live": "hello"}
 
 
-@full_run_only
 def test_a_contract_is_deployed_and_called(network: Network) -> None:
     counter = assemble((ROOT / "examples/contracts/counter.mha").read_text())
     contract = in_node("stories", "contracts", {"home": network.home, "counter": counter.hex()})
     assert network.client().contract(contract).head.balance_micro == 100
 
 
-@full_run_only
 def test_both_kinds_of_contracts_declare_the_same_as_in_python() -> None:
     codes = (CALLED, CALLED_WASM)
     assert in_node("stories", "declared", [code.hex() for code in codes]) == [
@@ -139,7 +140,6 @@ def test_both_kinds_of_contracts_declare_the_same_as_in_python() -> None:
     ]
 
 
-@full_run_only
 def test_a_grant_and_an_older_vault_open_a_job(owner: Given, tenant: Given) -> None:
     with pytest.raises(AssertionError, match="UnknownJob"):
         in_node("stories", "opens", {"home": tenant["home"], "id": owner["other"]})
@@ -150,23 +150,23 @@ def test_a_grant_and_an_older_vault_open_a_job(owner: Given, tenant: Given) -> N
         assert in_node("stories", "opens", {"home": who["home"], "id": owner["other"]}) == "from Python"
 
 
-@full_run_only
 def test_a_node_that_lies_gets_no_key_and_passes_off_no_result(network: Network, tenant: Given) -> None:
     in_node("stories", "lyingNode", at_the_door(network, tenant))
 
 
-@full_run_only
 def test_lost_answers_make_no_second_job(network: Network, tenant: Given) -> None:
     in_node("stories", "badLine", at_the_door(network, {"home": tenant["home"], "program": PROGRAM}))
 
 
-@full_run_only
+def test_a_client_pauses_when_the_node_asks_for_it(network: Network) -> None:
+    assert in_node("stories", "tooFast", {"home": joined(network, "slow", "--rate", "5")}) == []
+
+
 def test_a_token_reads_and_opens_nothing(network: Network, owner: Given) -> None:
     made = command(network.home, "token", "new", "reader", "--scope", "jobs:read", "--scope", "results:read")
     assert in_node("stories", "withToken", at_the_door(network, owner | made)) == "completed"
 
 
-@full_run_only
 def test_chromium_seals_the_same_bytes_verifies_and_runs_a_job(network: Network, tenant: Given, origin: str) -> None:
     pytest.importorskip("playwright", reason="needs `make guests`")
     if not shutil.which("chromium"):
@@ -190,7 +190,6 @@ def test_chromium_seals_the_same_bytes_verifies_and_runs_a_job(network: Network,
         assert client.wait(told["id"]).decrypt() == b"from a page"
 
 
-@full_run_only
 def test_a_client_goes_on_when_the_node_is_back(network: Network, tenant: Given, tmp_path: Path) -> None:
     """It signs in at the socket, because the TCP door comes back at another port."""
     address = shutil.copytree(tenant["home"] / "client", tmp_path / "client") / "door.json"
@@ -204,13 +203,20 @@ def test_a_client_goes_on_when_the_node_is_back(network: Network, tenant: Given,
         assert told.result() == ["completed", "again"]
 
 
-@full_run_only
-def test_a_python_script_with_files_and_a_log() -> None:
-    with runtimes_visible("python-small"), running(1) as network:
-        assert in_node("stories", "script", {"home": network.home}) == ["123", "done\n", True]
+def test_a_python_script_with_files_and_a_log_over_tls(tmp_path: Path) -> None:
+    key, certificate = str(tmp_path / "key.pem"), str(tmp_path / "door.pem")
+    names = ("-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1")
+    run("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", *names, "-keyout", key, "-out", certificate)
+    switches = Switches(door=TcpDoor("127.0.0.1:0", certificate, key))
+    with runtimes_visible("python-small"), running(1, switches=switches) as network:
+        home = joined(network, "remote")
+        assert in_node("stories", "script", {"home": home}) == ["123", "done\n", True]
+        address = home / "client" / "door.json"
+        address.write_text(json.dumps(json.loads(address.read_text()) | {"authority": ""}))
+        with pytest.raises(AssertionError, match=r"NoNetwork.*self.signed"):
+            in_node("stories", "script", {"home": home})
 
 
-@full_run_only
 def test_the_readme_word_for_word_with_the_packed_package(monkeypatch: pytest.MonkeyPatch) -> None:
     """npm keeps its settings and its cache, although the home is new."""
     for name in ("userconfig", "cache"):
@@ -234,7 +240,6 @@ def test_the_readme_word_for_word_with_the_packed_package(monkeypatch: pytest.Mo
         run(*down.split())
 
 
-@full_run_only
 def test_style() -> None:
     run("npm", "run", "style")
     written = [path for path in repository_files() if path.suffix == ".ts" and "generated" not in path.parts]

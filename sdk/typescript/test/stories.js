@@ -157,3 +157,13 @@ export async function restart({ home, program, pid }) {
 }
 
 export const declared = (codes) => codes.map((code) => hex(encode(contractOf(bytes(code)))));
+
+/** Asks until the node wants a pause. A client that may wait then gets its answer. */
+export async function tooFast({ home }) {
+  const [patient, hasty] = [await connect({ home, retryMs: 120_000 }), await connect({ home, retryMs: 0 })];
+  const flood = async () => {
+    for (let asked = 0; asked < 10_000; asked++) await hasty.list();
+  };
+  await assert.rejects(flood, (error) => error instanceof quorate.TooFast && error.retryAfterS > 0);
+  return (await patient.list()).jobs;
+}

@@ -1,4 +1,4 @@
-/** A receipt while it is being checked. Each part is decoded at its first use, so a fault shows in the step that needs it. */
+/** A receipt being checked. Each part is decoded at its first use, so a fault shows in the step that needs it. */
 import { Verifier, bodyOf } from "../crypto/batch.js";
 import { checkProven, erasOf } from "../crypto/checkpoints.js";
 import { digest, valueDigest } from "../crypto/digests.js";
