@@ -182,9 +182,9 @@ class Client(Membership, Watching):
         view = None
         while view is None or not view.settled:
             try:
-                async for change in self._courier.changes(verbs.events, verbs.JobEventPlace(_named(job).job)):
-                    if view := change.job:
-                        yield view
+                changes = self._courier.changes(verbs.events, verbs.JobEventPlace(_named(job).job))
+                async for view in (change.job async for change in changes if change.job):
+                    yield view
             except NoNetwork:
                 await self._courier.wait_for_return()
 
