@@ -7,13 +7,18 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"encoding/pem"
 	"errors"
 	"io"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"quorate/fault"
 	"quorate/internal/must"
@@ -150,6 +155,24 @@ func TestContracts(t *testing.T) {
 	refused(t, fault.WrongArguments)(c.run(Call(head, "add", "five")))
 	refused(t, fault.UnknownFunction)(c.run(Call(head, "take")))
 	refused(t, fault.ContradictoryOptions)(c.run(Call(head, "read").Replicas(3)))
+	head = must.Get(c.Contract(ctx, must.Get(c.Deploy(ctx, given("counter.wasm"), nil, Quorum(3, 0)))))
+	equal(t, must.Get(must.Get(c.run(Call(head, "add", -2))).Call()).Results[0], -2)
+}
+
+func TestTLSAndTheRate(t *testing.T) {
+	node := must.Get(url.Parse(os.Getenv("URL")))
+	front := httptest.NewTLSServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(node) }})
+	defer front.Close()
+	options := Options{Door: Address{URL: front.URL}, Token: os.Getenv("SLOW")}
+	refused(t, fault.WrongNetwork)(Connect(ctx, options))
+	options.Door.Authority = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: front.Certificate().Raw}))
+	c, err := Connect(ctx, options)
+	for must.Get(c, err).door.patience = 0; err == nil; {
+		_, err = c.List(ctx, nil)
+	}
+	refused(t, fault.TooFast)(nil, err)
+	c.door.patience = time.Minute
+	must.Get(c.List(ctx, nil))
 }
 
 func TestALostAnswerMakesNoSecondJob(t *testing.T) {

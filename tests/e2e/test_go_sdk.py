@@ -22,7 +22,10 @@ from tests.support.sites import homes
 from quorate.client.joining import join_tenant
 from quorate.client.keyring import Keyring
 from quorate.client.pseudonyms import new_pseudonym
+from quorate.execute.contract_wasm.from_bytecode.module import contract_module
 from quorate.language.assembler import assemble
+from quorate.language.verify import load
+from quorate.model.access_views import Quotas
 from quorate.node.config import TcpDoor, door_url
 from quorate.node.site.configs import Switches
 from quorate.receipt.verify import check_json
@@ -55,6 +58,7 @@ def test_at_a_real_node(tmp_path: Path) -> None:
         "spin.wasm": guests.spin(1).build().module,
         "counter.mhb": assemble((ROOT / "examples/contracts/counter.mha").read_text()),
     }
+    files["counter.wasm"] = contract_module(load(files["counter.mhb"]))
     for name, content in files.items():
         (tmp_path / name).write_bytes(content)
     switches = Switches(door=TcpDoor("127.0.0.1:0"))
@@ -68,6 +72,8 @@ def test_at_a_real_node(tmp_path: Path) -> None:
         keyring = Keyring(home / "client")
         keyring.rotate(os.urandom)
         given = {"JOB": job, "TOKEN": client.access.new_token("reader", ["jobs:read"]).token, "FILES": str(tmp_path)}
+        client.access.add_tenant("slow", Quotas(rate=10))
+        given["SLOW"] = client.access.new_token("slow", ["jobs:read"], tenant="slow").token
         run("go test -count=1 -tags live .", QUORATE_HOME=str(home), URL=door_url(home / "node"), **given)
         report = check_json((tmp_path / "receipt.json").read_bytes(), network=client.parties.network)
         (keyring.folder / "vault.key").unlink()  # Go has sealed with the newest

@@ -291,7 +291,7 @@ class Client(Membership, Watching):
             return Result(found, fault)
 
     async def _keys(self, view: JobView) -> JobKeys | None:
-        return None if view.is_public else await self._submitter.keys.of(_id(view.job))
+        return await self._submitter.keys.unless_public(_id(view.job))
 
     async def logs(self, job: str) -> bytes:
         """What the program wrote to standard error; for an array, the text of all runs in order. It is sealed like the

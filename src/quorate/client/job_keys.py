@@ -22,7 +22,7 @@ from quorate.model.submission import JobSecrets
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.privacy.tier import JobKeys
 
-RECENT_MAX = 1_024
+RECENT_MAX = 4_096
 
 
 class KeyFinder:
@@ -32,20 +32,31 @@ class KeyFinder:
         self._identity = identity
         self._keyring = keyring
         self._courier = courier
-        self._recent: OrderedDict[JobId, JobKeys] = OrderedDict()
+        self._recent: OrderedDict[JobId, JobKeys | None] = OrderedDict()
 
-    def remember(self, fresh: Iterable[tuple[JobId, JobKeys]]) -> None:
+    def remember(self, fresh: Iterable[tuple[JobId, JobKeys | None]]) -> None:
         self._recent.update(fresh)
         while len(self._recent) > RECENT_MAX:
             self._recent.popitem(last=False)
 
     async def of(self, job: JobId) -> JobKeys:
-        """Raises MissingKey, or WrongKey for a damaged file."""
-        if known := self._recent.get(job) or self._keyring.old_keys(job):
+        """The keys of a job that must be private."""
+        if (keys := await self.unless_public(job)) is None:
+            raise MissingKey("a public job has no keys", field="job")
+        return keys
+
+    async def unless_public(self, job: JobId) -> JobKeys | None:
+        """The job itself says whether it is public. Otherwise a node could pass off any bytes as its result. Raises
+        MissingKey, or WrongKey for a damaged file."""
+        if job in self._recent:
+            return self._recent[job]
+        if known := self._keyring.old_keys(job):
             return known
         secrets = await self._courier.ask(verbs.job_secrets, verbs.JobName(job.hex()))
         if body_digest("job", secrets.body) != job:
             raise BadCommitment("the node answered with another job", field="job", fix="check your node")
+        if not decode(secrets.body, Job).private:
+            return None
         found = self._own(job, secrets) or self._granted(secrets)
         if found is None:
             fix = "copy the vault that sealed it, name its pseudonym with --as, or ask its owner for a grant"

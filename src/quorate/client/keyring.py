@@ -148,6 +148,12 @@ class Keyring:
     def folder(self) -> Path:
         return self._folder
 
+    def begin(self, identity: Identity, vault: Vault) -> None:
+        """Writes the keys of a new folder. A vault that an interrupted try has left stays."""
+        if not self.vault_files():
+            write_secret(self._folder / "vault.key", vault.to_bytes())
+        write_secret(self._folder / "identity.key", identity.to_bytes())
+
     def vault_files(self) -> dict[int, Path]:
         """By their numbers, the newest first."""
         names = os.listdir(self._folder) if self._folder.is_dir() else ()

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import msgspec
 
-from quorate.adapters.keys import write_secrets
 from quorate.client.address import address_in
 from quorate.client.client import aconnect
 from quorate.client.courier import Courier
@@ -55,9 +54,7 @@ def new_pseudonym(purpose: str, home: str | Path = "") -> IdentityView:
     first.identity()  # a provider's machine has no user, and must not get one here
     if (folder / "identity.key").exists():
         raise NameTaken(f"you have a pseudonym {purpose}", field="name", fix=f"use it with --as {purpose}")
-    identity, vault = first.vault(secrets.token_bytes).pseudonym(network, purpose)
-    files = {"vault.key": vault.to_bytes(), "identity.key": identity.to_bytes()}
-    write_secrets(folder, {name: data for name, data in files.items() if not (folder / name).exists()})
+    Keyring(folder).begin(*first.vault(secrets.token_bytes).pseudonym(network, purpose))
     return _view(site, purpose)
 
 

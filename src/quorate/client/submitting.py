@@ -197,7 +197,7 @@ class Submitter:
             raise
         if accepted.jobs != tuple(job.job_id for job in sealed):
             raise QuorateError("the node answered with other job ids", fix="use one version on both sides")
-        self.keys.remember((job.job_id, job.keys) for job in sealed if job.keys)
+        self.keys.remember((job.job_id, job.keys) for job in sealed)
         self._there.update(digest for draft in drafts for digest in draft.modules)
         self._finish(job.job_id for job in sealed if job.keys is None)
         return accepted

@@ -51,6 +51,16 @@ async def test_a_node_cannot_swap_the_secrets_of_two_jobs(
             await opened(home, first.job_id.hex())
 
 
+async def test_a_node_cannot_pass_off_a_public_result_as_a_private_one(
+    client: Client, home: Path, desk: BoxedDesk, private_draft: Draft, public_draft: Draft
+) -> None:
+    private, public = map(bytes.fromhex, await client.submit_many([private_draft, public_draft]))
+    desk.jobs[private] = replace(desk.jobs[public], job_id=private)
+    desk.results[private] = replace(desk.results[public], job=private)
+    with pytest.raises(BadCommitment):
+        await opened(home, private.hex())
+
+
 async def test_a_repeated_nonce_does_not_repeat_the_content_key(client: Client, private_draft: Draft) -> None:
     def sealed() -> tuple[bytes, bytes]:
         nonce = iter([b"n" * 32])
