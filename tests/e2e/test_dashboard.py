@@ -30,6 +30,7 @@ from quorate.dashboard.opening import checked
 from quorate.errors import BadCommitment
 from quorate.language.assembler import assemble
 
+pytestmark = full_run_only
 WINDOWS = QUICK_REFUNDS
 MARKUP = '"><img src=x onerror=alert(1)>'
 SCRIPT = "</pre><script>alert(1)</script>"
@@ -153,7 +154,6 @@ def test_what_a_guest_wrote_is_text(board: Dashboard, client: Quorate, jobs: dic
         assert (saved.headers["x-content-type-options"], saved.headers["cache-control"]) == ("nosniff", "no-store")
 
 
-@full_run_only
 def test_a_job_on_shares_says_what_two_operators_can_do(board: Dashboard, client: Quorate, on_shares: str) -> None:
     page = board.read(f"/jobs/{on_shares}")
     assert "two operators together can read everything" in page
@@ -224,7 +224,6 @@ def test_a_receipt_is_checked_step_by_step(board: Dashboard, jobs: dict[str, str
     assert said(receipt[:-9]).startswith("Step 0 does not hold")
 
 
-@full_run_only
 def test_a_job_whose_sender_has_died_gets_its_key(board: Dashboard, client: Quorate) -> None:
     draft = Job.builder().wasm(guests.REVERSE).private_input(b"abc").with_ownership_proof()
     job = submitted_without_wraps(client, draft.timeouts(transfer_ms=1000 * PATIENCE_S).build())
@@ -259,12 +258,12 @@ def test_drain_and_resume(board: Dashboard, client: Quorate) -> None:
     assert "a local network has no backup" in board.press("/node/backup")
 
 
-@full_run_only
 def test_the_backup_of_a_node() -> None:
     with homes() as folder:
         answer(folder / "a", "network", "create", "--listen", unused_address())
         answer(folder / "p", "node", "join", invitation(folder / "a"), "--role", "provider")
         with dashboard(folder / "p") as board:
+            assert all(board.http.get(f"/{entry}").status_code < 500 for entry in MENU)
             assert "not encrypted" in board.press("/node/backup")
             (name,) = hidden_fields(board.http.get("/").text).values()
             assert "The backup is whole" in board.press("/node/backup/check", name=name)
@@ -280,7 +279,6 @@ def test_a_token_is_shown_once_and_revoked(board: Dashboard, client: Quorate) ->
     assert "ci" not in [one.name for one in client.access.tokens()]
 
 
-@full_run_only
 def test_a_viewer_sees_only_its_tenant_and_presses_nothing(
     board: Dashboard, client: Quorate, jobs: dict[str, str]
 ) -> None:
@@ -351,7 +349,6 @@ async def examine(tab: Any, name: str) -> None:
         assert await tab.evaluate("document.querySelector('nav').offsetHeight") < 60, "the menu has one line"
 
 
-@full_run_only
 async def test_every_page_is_accessible(
     board: Dashboard, jobs: dict[str, str], on_shares: str, counter: tuple[str, str], tab: Any
 ) -> None:
@@ -364,7 +361,6 @@ async def test_every_page_is_accessible(
         await examine(tab, name)
 
 
-@full_run_only
 async def test_the_price_follows_the_dials_and_the_job_goes_on_by_itself(board: Dashboard, tab: Any) -> None:
     await tab.goto(f"{board.url}/submit")
     await tab.set_input_files("[name=input]", {"name": "in.txt", "mimeType": "text/plain", "buffer": b"drawer"})
@@ -381,7 +377,6 @@ async def test_the_price_follows_the_dials_and_the_job_goes_on_by_itself(board: 
     await tab.wait_for_selector("#receipt")
 
 
-@full_run_only
 async def test_a_list_changes_under_the_keyboard(board: Dashboard, client: Quorate, tab: Any) -> None:
     job = await asyncio.to_thread(endless, client)
     await tab.goto(f"{board.url}/jobs/{job}")
@@ -399,7 +394,6 @@ async def test_a_list_changes_under_the_keyboard(board: Dashboard, client: Quora
     await tab.wait_for_selector(f"#j{job}:has-text('cancelled')")
 
 
-@full_run_only
 async def test_a_page_outlasts_its_node(board: Dashboard, network: Network, jobs: dict[str, str], tab: Any) -> None:
     await tab.goto(f"{board.url}/jobs/{jobs['done']}")
     shown = await tab.inner_text("#output")
@@ -414,7 +408,6 @@ async def test_a_page_outlasts_its_node(board: Dashboard, network: Network, jobs
     await tab.wait_for_selector("body:not(.stale)")
 
 
-@full_run_only
 def test_a_silent_provider_is_the_first_sentence(board: Dashboard, network: Network) -> None:
     until(lambda: board.read("/").startswith("The network is healthy"), PATIENCE_S, 0.5)
     network.kill("provider-4")

@@ -43,7 +43,17 @@ def dashboard(*, port: int = PORT, output: OutputOptions = PLAIN) -> int:
     """
     if not 0 <= port <= PORT_MAX:
         raise errors.InvalidField(str(port), field="port", limit=f"0 to {PORT_MAX}", fix="0 takes a free one")
-    return foreground.with_client(lambda client: _serve(client, port, output))
+    return foreground.run(lambda: _as_user(port, output))
+
+
+async def _as_user(port: int, output: OutputOptions) -> int:
+    """A provider's machine has no user. Its owner sees the node's own page, with drain and backup."""
+    from quorate.client.client import aconnect
+    from quorate.client.keyring import USER
+    from quorate.node.config import home_folder
+
+    async with await aconnect(user=USER if (home_folder() / USER).exists() else "node") as client:
+        return await _serve(client, port, output)
 
 
 async def _serve(client: Client, port: int, output: OutputOptions) -> int:

@@ -11,6 +11,7 @@ from quorate.dashboard.jinja_pages import html_of
 from quorate.dashboard.opening import TEXT_BYTES_MAX, end_of, excerpt
 from quorate.dashboard.page import Headline, Page
 from quorate.errors import NotSignedIn
+from quorate.model.views import LedgerView, ValidatorView
 from quorate.model.watch_views import ProviderView
 
 
@@ -45,3 +46,12 @@ def test_a_simulated_provider_is_marked() -> None:
     one = ProviderView(state="ready", privacy=(), capabilities=(), simulated=("sim-<b>",), **rest)
     page = html_of(Page("providers", Headline("good", ""), {"providers": [one]}))
     assert "simulated: sim-<b>" in words(page.decode())
+
+
+def test_a_ledger_of_validators_names_the_one_that_is_missing() -> None:
+    seats = (ValidatorView("ab" * 32, "", "north", 1_000, False),)
+    facts = {"ledger": LedgerView("validators", 2, seats, 0, "", "", 0), "account": None, "paid": ()}
+    facts["network"] = {"name": "n", "network": "", "ledger_height": 7}
+    facts["counts"] = {"escrow_micro": 0, "total": {"paid_micro": 0}}
+    page = html_of(Page("ledger", Headline("bad", ""), facts)).decode()
+    assert words(page, "validators").endswith("abababababab north not reached 1,000")
