@@ -32,7 +32,7 @@ from quorate.client.draws import Notary
 from quorate.client.grants import Granting
 from quorate.client.keyring import USER, Keyring, keyring_of
 from quorate.client.live import Live, LiveReader
-from quorate.client.membership import Membership
+from quorate.client.membership import MemberVerbs
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
 from quorate.client.sealing import Parties
@@ -114,7 +114,7 @@ async def _node_behind(courier: Courier, genesis: Genesis) -> NodeId:
     return NodeId(digest_named(overview.node, "node"))
 
 
-class Client(Membership, Watching):
+class Client(MemberVerbs, Watching):
     """One user at one node. Name a job by its id in hexadecimal, or by the beginning of it."""
 
     def __init__(self, parties: Parties, notary: Notary, keyring: Keyring, courier: Courier) -> None:

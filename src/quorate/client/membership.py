@@ -16,7 +16,7 @@ from quorate.model.admission_views import (
 from quorate.model.leaving import DepartureView, ServiceView
 
 
-class Membership:
+class MemberVerbs:
     _courier: Courier
 
     async def invite(

@@ -22,16 +22,16 @@ from quorate.client.client import Client
 from quorate.crypto.digests import blob_digest
 from quorate.dashboard.entry import Doorkeeper
 from quorate.dashboard.jinja_pages import html_of
-from quorate.dashboard.page import Asking, Download, Elsewhere, Headline, Page, Shown
+from quorate.dashboard.page import Asking, Download, Elsewhere, Headline, Page, PageAnswer
 from quorate.dashboard.pages import access, contracts, job, jobs, ledger, market, network, submit, verify
 from quorate.doors.problems import problem_of
 from quorate.doors.sites import SameSite
 from quorate.errors import InvalidField, NoNetwork, NotSignedIn, QuorateError, TooLarge, UnknownJob
 from quorate.model.job import INPUT_BYTES_MAX
 
-Handler = Callable[[Asking], Awaitable[Shown]]
+PageMaker = Callable[[Asking], Awaitable[PageAnswer]]
 
-PAGES: Mapping[str, Handler] = {
+PAGES: Mapping[str, PageMaker] = {
     "/": network.show,
     "/network": network.show,
     "/jobs": jobs.show,
@@ -47,7 +47,7 @@ PAGES: Mapping[str, Handler] = {
     "/verify": verify.show,
     "/access": access.show,
 }
-BUTTONS: Mapping[str, Handler] = {
+BUTTONS: Mapping[str, PageMaker] = {
     "/jobs/cancel": jobs.cancel,
     "/jobs/{job}/key": job.give_key,
     "/submit/quote": submit.quote,
@@ -103,7 +103,7 @@ class _Site:
         response.set_cookie(_cookie_name(request), cookie, httponly=True, samesite="strict")
         return response
 
-    async def answer(self, handler: Handler, request: Request) -> Response:
+    async def answer(self, handler: PageMaker, request: Request) -> Response:
         form_key = request.headers.get("quorate-form", "") if request.method == "POST" else None
         self._keeper.require(request.cookies.get(_cookie_name(request), ""), form_key)
         try:
@@ -129,7 +129,7 @@ async def _form(request: Request) -> Iterable[tuple[str, str | UploadFile]]:
         raise InvalidField(f"cannot be read: {fault}", field="form", fix="send it from its page") from None
 
 
-def _response(request: Request, shown: Shown, status: int = 200) -> Response:
+def _response(request: Request, shown: PageAnswer, status: int = 200) -> Response:
     if isinstance(shown, Elsewhere):
         return Response(status_code=201, headers={**HEADERS, "location": shown.path})
     if isinstance(shown, Download):

@@ -71,7 +71,8 @@ def _ended(job: JobView, caps: JobLimits) -> tuple[str, str]:
 def steps(timeline: Timeline) -> list[StepView]:
     """For the node, a program that fails has been executed well. Its user sees that step fail."""
     job = timeline.job
-    sent = "public" if job.is_public else "sealed" if job.private else "split into shares"
+    tier = tier_called(job.privacy)
+    sent = "split into shares" if tier.is_joint else "sealed" if tier.wraps_keys else "public"
     details = {"submit": sent, "settle": f"{job.paid_micro:,} paid" if job.settled else ""}
     return [
         replace(step, state="failed", detail=job.outcome.replace("_", " "))

@@ -33,7 +33,7 @@ FAULTS = (UserError, PeerError, JobError, MissingExtra)
 """These spoil one card of the page. A node that is gone spoils the whole page."""
 
 
-class Excerpt(NamedTuple):
+class Preview(NamedTuple):
     """`remark` says what is left out."""
 
     text: str = ""
@@ -44,8 +44,8 @@ class Excerpt(NamedTuple):
 class OpenedJob:
     """A fault says why the result or the receipt is missing. `wrong` are operators whose shares did not fit."""
 
-    output: Excerpt | None = None
-    log: Excerpt = field(default_factory=Excerpt)
+    output: Preview | None = None
+    log: Preview = field(default_factory=Preview)
     files: dict[str, int] = field(default_factory=dict)
     files_left_out: int = 0
     runs_failed: int = 0
@@ -113,7 +113,7 @@ def files_of(result: Result) -> dict[str, bytes]:
     return {f"{run.place}/{path}" if len(runs) > 1 else path: data for run in runs for path, data in run.files.items()}
 
 
-def excerpt(data: bytes) -> Excerpt:
+def excerpt(data: bytes) -> Preview:
     if len(data) <= INDENTED_BYTES_MAX and data.startswith(b"{") and b"[" not in data:
         with contextlib.suppress(msgspec.DecodeError):
             data = msgspec.json.format(data)  # changes only white space
@@ -122,18 +122,18 @@ def excerpt(data: bytes) -> Excerpt:
         text = codecs.getincrementaldecoder("utf-8")().decode(data[:TEXT_BYTES_MAX], final=whole)
     except UnicodeDecodeError:
         return _binary(data)
-    return Excerpt(text, "" if whole else f"The beginning of {file_size(len(data))}.")
+    return Preview(text, "" if whole else f"The beginning of {file_size(len(data))}.")
 
 
-def _binary(data: bytes) -> Excerpt:
+def _binary(data: bytes) -> Preview:
     try:
         call = decode(data, CallOutcome)
     except FAULTS:
-        return Excerpt(data[:HEX_BYTES_MAX].hex(" "), f"No text: the first of {file_size(len(data))}, in hexadecimal.")
+        return Preview(data[:HEX_BYTES_MAX].hex(" "), f"No text: the first of {file_size(len(data))}, in hexadecimal.")
     lines = (f"{call.trap or call.status}, {call.cycles:,} cycles", *map(str, call.results), *map(readable, call.logs))
-    return Excerpt("\n".join(lines)[:TEXT_BYTES_MAX], "Read as the outcome of a call of a contract.")
+    return Preview("\n".join(lines)[:TEXT_BYTES_MAX], "Read as the outcome of a call of a contract.")
 
 
-def end_of(log: bytes) -> Excerpt:
+def end_of(log: bytes) -> Preview:
     remark = f"The end of {file_size(len(log))}." if len(log) > TEXT_BYTES_MAX else ""
-    return Excerpt(log[-TEXT_BYTES_MAX:].decode(errors="backslashreplace"), remark)
+    return Preview(log[-TEXT_BYTES_MAX:].decode(errors="backslashreplace"), remark)

@@ -59,7 +59,7 @@ class Elsewhere(NamedTuple):
     path: str
 
 
-Shown = Page | Download | Elsewhere
+PageAnswer = Page | Download | Elsewhere
 
 
 @dataclass(frozen=True)
