@@ -59,7 +59,7 @@ def test_the_node_cannot_answer_with_zeros(monkeypatch: pytest.MonkeyPatch) -> N
     async def story(world: World) -> None:
         client = world.customers[0]
         outcome = (await client.run(product())).outcome
-        keys, blobs, copies = client._keyring.load(outcome.job), {}, []
+        keys, blobs, copies = await client._submitter.keys.of(outcome.job), {}, []
         zeros = encode(Output(status="success", exit_code=0, stdout=bytes(32 + COST.result_bytes), files=()))
         for copy in outcome.delivered:
             info = output_info(keys.job, outcome.agreement, copy.member, "result")
@@ -122,7 +122,7 @@ def test_unchecked_shares_of_a_false_product_are_never_used(monkeypatch: pytest.
         bodies = {slot.member: slot.opening.body for slot in state.current.slots}
         await world.nodes[0].node.fetcher.bring([one.result_digest for one in bodies.values()], tuple(bodies), ())
         copies = tuple(Delivered(member, one.result_digest, one.log_digest) for member, one in bodies.items())
-        forged = replace(good, delivered=copies), client._keyring.load(state.job_id), client._courier.get
+        forged = replace(good, delivered=copies), await client._submitter.keys.of(state.job_id), client._courier.get
         with pytest.raises(SessionFailed):
             await client.shares.result(*forged)
         claims = await client.shares._claims(state.job_id)

@@ -53,7 +53,7 @@ class KeyFinder:
         if known := self._keyring.old_keys(job):
             return known
         secrets = await self._courier.ask(verbs.job_secrets, verbs.JobName(job.hex()))
-        if body_digest("job", secrets.body) != job:
+        if JobId(body_digest("job", secrets.body)) != job:
             raise BadCommitment("the node answered with another job", field="job", fix="check your node")
         if not decode(secrets.body, Job).private:
             return None

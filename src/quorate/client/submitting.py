@@ -295,7 +295,7 @@ class Submitter:
         if any(draw.job not in asked for draw in answer.draws):
             raise QuorateError("a draw that was not asked for", field="draws")
         jobs = [JobId(draw.job) for draw in answer.draws]
-        known = {job: self._fresh.pop(job, None) or await self._loaded(job) for job in jobs}
+        known = {job: self._fresh.pop(job) if job in self._fresh else await self._loaded(job) for job in jobs}
         wraps, faults = await asyncio.to_thread(self._wrap_all, answer, known)
         for job in faults:
             await self._give_up(job)
