@@ -222,6 +222,10 @@ def test_a_timeline_has_the_times_the_votes_and_the_money() -> None:
         line = await client.timeline(job)
         assert [step.state for step in line.steps[3:]] == ["failed", "skipped", "done", "skipped"]
         assert {(place.round, place.vote) for place in line.places} == {(1, "none"), (0, "none")}
+        too_long = await client.wait_settled(await world.submit(world.draft(b"long 99")))
+        assert [step.name for step in (await client.timeline(too_long.job)).steps if step.state == "failed"] == [
+            "execute"
+        ]
 
     play(story, providers=4, nodes=1, members={"wrong_byte": 1})
 

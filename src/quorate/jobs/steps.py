@@ -29,11 +29,12 @@ def _marks(state: JobState) -> list[tuple[StepName, int, str]]:
     answered = sum(slot.commit is not None for slot in last.live)
     agreed = last.tally.agreed if last.tally and last.tally.outcome == "accepted" else ()
     decided = max((slot.opened_ms or last.closed_ms for slot in last.slots if slot.member in agreed), default=0)
+    could_not_run = last.tally and last.tally.failed and not agreed
     return [
         ("submit", state.submitted_ms, ""),
         ("match", state.escrow_ms, f"{len(state.roster.entries)} could run it" if state.roster else ""),
         ("distribute", min(starts, default=0), f"{last.drawn} drawn" if state.rounds else ""),
-        ("execute", last.closed_ms, f"{answered} of {last.width} answered"),
+        ("execute", 0 if could_not_run else last.closed_ms, f"{answered} of {last.width} answered"),
         ("verify", decided, f"{len(agreed)} of {last.width} agree" if agreed else ""),
         ("return", state.ended_ms if state.accepted else 0, ""),
     ]
