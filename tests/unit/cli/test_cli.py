@@ -84,6 +84,7 @@ def test_every_example_parses(path: tuple[str, ...]) -> None:
         tokens = shlex.split(line)
         assert tokens[0] == "quorate"
         rest = tokens[3:] if tokens[1:2] == ["--home"] else tokens[1:]
+        rest = rest[:-2] if rest[-2:-1] == ["--as"] else rest  # the root reads it, like --home
         command, *_ = cli_tree.app.parse_args(rest, exit_on_error=False, print_error=False)
         assert callable(command)
 
