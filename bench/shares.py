@@ -4,6 +4,7 @@ Times run from shared inputs to shared outputs, at the slowest party, and the be
 the check of the client's shares, the tags of the result and the check of all products. `sockets` is the party on plain
 TCP. `session` is the party in a real provider: its warm jailed worker, sealed frames, the mesh. `job` is all from the
 client's arrays to its answer, beside MPyC with input and output. Every answer is compared with numpy's.
+Only `job` includes the greetings. Bytes are those of the messages, without the heads and seals of frames.
 
 Scoring has secret rows and secret weights. The sigmoid is the client's work and is left out on both sides. MPyC
 uses its fixed-point type, which truncates each score; our plan keeps all places. `integer_matrix` is the same work with

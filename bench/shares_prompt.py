@@ -3,6 +3,7 @@
 `private` is a compiled module that reads the same file at three replicas. It only folds the bytes, so no ordinary job
 with this table is faster. `empty` is such a job without any input. All commands take turns on one network, with their
 warm processes. Times are medians of the wall clock, and each answer is compared with numpy's.
+Mean and variance send only their one column. Regression and `private` send all ten.
 """
 
 from __future__ import annotations

@@ -14,6 +14,7 @@ pytest.importorskip("numpy", reason="shares need the extra [shares]")
 from msgspec.structs import replace
 from tests.support.sessions import ATTEMPTS, lying, number_of
 from tests.support.share_liars import once, to_one, wrong_result
+from tests.world.cheats import NeverAcknowledges
 from tests.world.share_jobs import ANSWER, DATA, PLAN, earned, product, state_of
 from tests.world.test_sessions import ROGUE, meddle, paid_for, played
 from tests.world.test_share_terms import delivers_after, gives_wrong_shares
@@ -22,7 +23,7 @@ from tests.world.world import World
 from quorate.client.shares.jobs import draft_of
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.sealing import seal_to
-from quorate.errors import SessionFailed, VerifyTimeout
+from quorate.errors import BadCommitment, SessionFailed, VerifyTimeout
 from quorate.model.codec import encode
 from quorate.model.outcome import Delivered
 from quorate.model.output import Output
@@ -106,6 +107,25 @@ def test_two_faces_do_not_split_a_plan_without_rounds(lie: Any, paid: int, monke
     played(story)
 
 
+def test_the_node_waits_for_a_victim_whose_part_came_late(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story(world: World) -> None:
+        victim, _, liar = sorted(world.town.providers, key=lambda name: world.computers[name].node_id)
+        draft, engine = draft_of(SUM, DATA), world.computers[victim].role.engine
+        run = engine.run
+
+        async def late(task: Any) -> Any:
+            await asyncio.sleep(draft.timeouts.transfer_ms / 2000)
+            return await run(task)
+
+        engine.run = late
+        gives_wrong_shares(world, liar)
+        greets(world, monkeypatch, liar, victim, stage="queued")
+        result = await world.customers[0].run(draft, attempts=1)
+        assert (result.decrypt(), earned(world, result.job)) == (b"[191]\n", ["price"] * 2)
+
+    played(story)
+
+
 def test_unchecked_shares_of_a_false_product_are_never_used(monkeypatch: pytest.MonkeyPatch) -> None:
     """The liar claims success, and the node says that the job is complete."""
 
@@ -143,6 +163,31 @@ def test_a_liar_cannot_force_the_price_of_a_job_that_it_made_fail() -> None:
             await world.customers[0].wait(job)
 
     played(story)
+
+
+def test_the_claims_of_another_job_unlock_no_unchecked_share(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story(world: World) -> None:
+        client = world.customers[0]
+        other, own = [await client.run(product()) for _ in range(2)]
+        receipt, keys = await client.receipt(other.job), client._keyring.load(own.outcome.job)
+        with monkeypatch.context() as patch:
+            patch.setattr(client._courier, "ask", lambda verb, name: asyncio.sleep(0, receipt))
+            with pytest.raises(BadCommitment, match="does not prove this job"):
+                await client.shares.result(replace(own.outcome, delivered=()), keys, client._courier.get)
+
+    played(story)
+
+
+def test_posted_results_earn_no_price_in_a_round_that_was_never_closed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(NeverAcknowledges, "ignored", ("commit",))
+    jobs = []
+
+    async def story(world: World) -> None:
+        draft = product()
+        short = replace(draft.timeouts, transfer_ms=10_000, verify_ms=10_000)
+        jobs.append(await world.customers[0].submit(dataclasses.replace(draft, timeouts=short)))
+
+    assert earned(played(story, requesters={"never_acknowledges": 1}), jobs[0]) == ["attempt"] * 3
 
 
 def test_a_member_refuses_a_result_above_the_limit_of_the_job() -> None:

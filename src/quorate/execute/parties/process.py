@@ -22,6 +22,7 @@ from quorate.execute import frames, jail
 from quorate.execute.parties.task import PartyEnded, PartyRound, PartySetup, RunParty
 from quorate.model.codec import decode
 from quorate.model.plan import Plan
+from quorate.mpc.faults import Abort
 
 
 def attempt(order: RunParty, talk: Callable[[PartyRound], PartyRound]) -> PartyEnded:
@@ -37,6 +38,8 @@ def attempt(order: RunParty, talk: Callable[[PartyRound], PartyRound]) -> PartyE
 
     try:
         finished = party.run(decode(order.plan, Plan), order.place, order.part, order.secrets, exchange, kept.append)
+    except Abort as fault:
+        return PartyEnded(aborted=fault.reason)
     except PeerError:
         return PartyEnded()
     return PartyEnded(finished.result, finished.opened)

@@ -8,6 +8,7 @@ from typing import Protocol, TypeAlias
 
 from quorate.execute.engine import Task
 from quorate.execute.frames import Frame
+from quorate.mpc.faults import AbortReason
 from quorate.mpc.frames import Trio
 
 RUNS_PLANS = "plan:pure"
@@ -57,6 +58,7 @@ class PartyEnded(Frame, frozen=True):
     cpu_ms: int = 0
     memory_peak_bytes: int = 0
     layers: tuple[str, ...] = ()
+    aborted: AbortReason | None = None
 
 
 AskParty: TypeAlias = Callable[[RunParty | PartyRound], Awaitable[PartyRound | PartyEnded]]

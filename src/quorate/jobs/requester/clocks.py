@@ -73,6 +73,9 @@ def _round_deadline(state: JobState) -> Millis:
     last to start."""
     live = state.current.live
     waiting = [slot.assigned_ms for slot in live if not slot.started_ms]
+    if waiting and state.terms.is_joint:
+        # A liar can keep the last member greeting. That member's own clock began only when it had its part.
+        waiting.append(state.current.enough_ms)
     if waiting:
         return Millis(max(waiting) + state.value.core.timeouts.transfer_ms)
     last = max((slot.started_ms for slot in live), default=state.stage_ms)

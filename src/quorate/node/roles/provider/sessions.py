@@ -14,6 +14,7 @@ from quorate.model.codec import encode
 from quorate.model.offer import Offer
 from quorate.model.trap import RunStatus
 from quorate.model.units import DIGEST_BYTES, NodeId
+from quorate.mpc.faults import SENTENCES
 from quorate.mpc.session import TICK_MS, SlotHeld, Worked
 from quorate.node.roles.provider.conversation import Conversation
 from quorate.node.roles.provider.offered_memory import OfferedMemory
@@ -153,7 +154,8 @@ async def _without_rounds(task: PartyTask, talk: Conversation, ask: AskParty) ->
 def _execution(task: PartyTask, talk: Conversation, ended: PartyEnded) -> Execution:
     record = talk.record(bool(ended.opened))
     if record.fault:
-        log.info("session of %s failed: %s, place %d", task.id.hex()[:8], record.fault, record.peer)
+        detail = SENTENCES[ended.aborted] if ended.aborted else f"place {record.peer}"
+        log.info("session of %s failed: %s, %s", task.id.hex()[:8], record.fault, detail)
     return Execution(
         status=RunStatus.SUCCESS if ended.opened else RunStatus.SESSION_FAILED,
         output=ended.result or talk.unchecked,
