@@ -162,6 +162,10 @@ def test_a_client_pauses_when_the_node_asks_for_it(network: Network) -> None:
     assert in_node("stories", "tooFast", {"home": joined(network, "slow", "--rate", "5")}) == []
 
 
+def test_a_key_without_a_role_is_told_so(network: Network, owner: Given) -> None:
+    in_node("stories", "withoutRole", at_the_door(network, owner))
+
+
 def test_a_token_reads_and_opens_nothing(network: Network, owner: Given) -> None:
     made = command(network.home, "token", "new", "reader", "--scope", "jobs:read", "--scope", "results:read")
     assert in_node("stories", "withToken", at_the_door(network, owner | made)) == "completed"

@@ -13,6 +13,7 @@ from tests.world.verb_rows import CONTRACT
 from tests.world.world import World, play
 
 from quorate import Job, errors
+from quorate.cli.naming import job_named
 from quorate.client.courier import Courier
 from quorate.crypto.digests import blob_digest
 from quorate.doors import verbs
@@ -50,6 +51,18 @@ def test_a_newcomer_pays_a_private_job_with_credits_from_the_pool() -> None:
             await join(world, key_of(world, "late"), unused.invitation)
         with pytest.raises(errors.AlreadyJoined):
             await person(world, "ann", "research")
+
+    play(story, providers=3)
+
+
+def test_your_newest_job_is_never_that_of_a_colleague_or_a_tenant() -> None:
+    async def story(world: World) -> None:
+        ann, ben = await person(world, "ann", "research"), await person(world, "ben", "research")
+        sent = [(one.client, await one.client.submit(world.draft(b"abc", private=True))) for one in (ann, ben)]
+        for client, job in sent:
+            assert (await job_named(client, None)).job == job
+        with pytest.raises(errors.UnknownJob, match="other keys"):
+            await job_named(world.customers[0], None)
 
     play(story, providers=3)
 

@@ -137,6 +137,10 @@ export async function badLine({ program, ...options }) {
   assert.equal(await q.send(prepared), prepared.id);
 }
 
+export async function withoutRole({ url, home, node }) {
+  await assert.rejects(connect({ url, home, node }), /this key has no role here/);
+}
+
 export async function withToken({ url, token, other }) {
   const q = await connect({ url, token });
   await assert.rejects(q.wait(other), quorate.MissingKey);

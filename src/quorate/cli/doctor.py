@@ -17,7 +17,7 @@ from quorate.cli import render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.doors.problems import exit_code
-from quorate.node.home import DOOR, start_command
+from quorate.node.home import DOOR, is_of_tenant, start_command
 
 if TYPE_CHECKING:
     from quorate.node.roles.provider.selftest import Passed
@@ -215,7 +215,7 @@ def _running(found: dict[str, Any]) -> str:
     """How many processes of the network run, and whether a supervisor restarts those that end."""
     processes = found["processes"]
     if not processes:
-        return "not running"
+        return "uses the node of a tenant" if is_of_tenant(str(found["home"])) else "not running"
     alive = sum(process["alive"] for process in processes)
     watch = "supervised" if found["supervised"] else f"no supervisor: {start_command(found['home'])} starts one"
     return f"{alive} of {render.plural(len(processes), 'process')} running, {watch}"

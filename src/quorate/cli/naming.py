@@ -18,7 +18,7 @@ JobArgument = Annotated[str | None, Parameter(help="The job id, or its beginning
 PRIVACY_HELP = "Only jobs of this tier: none, sealed or shares. On shares, two operators together can read everything."
 OfPrivacy = Annotated[str | None, Parameter(help=PRIVACY_HELP)]
 SEARCHED = 1000
-"""So many of the newest jobs are searched for those of a tier."""
+"""So many of the newest jobs are searched for those of a tier, or for your own."""
 
 
 async def newest_jobs(client: Client, limit: int, privacy: str | None, cursor: str = "", **wanted: Any) -> JobList:
@@ -42,15 +42,25 @@ def is_joint(view: JobView) -> bool:
     return _tier(view.privacy).is_joint
 
 
+async def _own_newest(client: Client, privacy: str | None) -> str:
+    """A list also has the jobs of colleagues, tenants and pseudonyms. A bare `quorate cancel` must not hit those."""
+    tier, cursor = None if privacy is None else _tier(privacy), ""
+    for limit in (1, *[100] * (SEARCHED // 100)):
+        page = await client.page(limit, cursor=cursor)
+        for view in page.jobs:
+            if view.requester == client.parties.requester.hex() and (tier is None or _tier(view.privacy) is tier):
+                return view.job
+        if not (cursor := page.next):
+            break
+    if page.jobs and not privacy:
+        raise UnknownJob("the newest jobs were all sent with other keys", field="job", fix="name one of quorate list")
+    said = f"none of your newest jobs has the privacy {privacy}" if privacy else "you have no jobs yet"
+    raise UnknownJob(said, field="job", fix="quorate run --help shows how to run one")
+
+
 async def job_named(client: Client, job: str | None, privacy: str | None = None) -> JobView:
     """The state of that job. An empty word is refused: `quorate cancel "$JOB"` must not hit another job."""
-    if job is None:
-        newest = (await newest_jobs(client, 1, privacy)).jobs
-        if not newest:
-            said = f"none of your newest jobs has the privacy {privacy}" if privacy else "you have no jobs yet"
-            raise UnknownJob(said, field="job", fix="quorate run --help shows how to run one")
-        job = newest[0].job
-    view = await client.status(job)
+    view = await client.status(await _own_newest(client, privacy) if job is None else job)
     if privacy is not None and _tier(privacy) is not _tier(view.privacy):
         said = f"its privacy is {view.privacy}, not {privacy}"
         raise InvalidField(said, field="job", fix=f"quorate list --privacy {privacy}")

@@ -9,10 +9,10 @@ import msgspec
 from quorate.client.courier import Courier, DoorKey
 from quorate.client.keyring import USER, keyring_of
 from quorate.crypto.digests import value_digest
-from quorate.errors import InvalidField
+from quorate.errors import InvalidField, NoNetwork
 from quorate.model.access import DoorAddress
 from quorate.node.config import load_genesis
-from quorate.node.home import DOOR
+from quorate.node.home import DOOR, is_of_tenant
 
 ADDRESS_FILE = "door.json"
 
@@ -30,5 +30,10 @@ def address_in(folder: Path) -> DoorAddress | None:
 def courier_for(home: Path, user: str = USER) -> Courier:
     keyring = keyring_of(home, user)
     if (address := address_in(keyring.folder)) is None:
+        if is_of_tenant(str(home)):
+            name = keyring.folder.name
+            raise NoNetwork(
+                f"{name} has joined no tenant", field="as", fix=f"quorate tenant join INVITATION --as {name}"
+            )
         return Courier(home / DOOR)
     return Courier(address, DoorKey(keyring.identity(), value_digest(load_genesis(home)), address.node))

@@ -27,6 +27,11 @@ def spans_machines(home: str) -> bool:
     return os.path.exists(os.path.join(home, "network.cbor")) and not is_local(home)
 
 
+def is_of_tenant(home: str) -> bool:
+    """Whether `quorate tenant join` has made this home: it has keys and the address of a door, but no node."""
+    return os.path.exists(os.path.join(home, "client", "door.json")) and not os.path.isdir(os.path.join(home, "node"))
+
+
 def start_command(home: object) -> str:
     """The command that starts the site under `home`, for the fix of an error."""
     return "quorate node start" if spans_machines(str(home)) else "quorate localnet up"

@@ -80,6 +80,8 @@ export class Door {
         const data = await whole(this.#exchange(verb, question, signal));
         return (verb.gives?.as === "status" ? data[0] === 1 : answerOf(verb.gives, data)) as never;
       } catch (fault) {
+        // A challenge holds once. A second try with it would only hide why the first was refused.
+        if (fault instanceof NotSignedIn && verb.scope === "public") throw fault;
         await recover(fault);
       }
     }

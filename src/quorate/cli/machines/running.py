@@ -42,6 +42,7 @@ start_app = App(
         errors.NetworkRunning,
         errors.PortTaken,
         errors.NotAMember,
+        errors.PolicyRefused,
         errors.WorldError,
     ),
 )
@@ -51,6 +52,7 @@ status_app = App(
         "quorate node status",
         errors.NoNetwork,
         errors.NotAMember,
+        errors.PolicyRefused,
         errors.WorldError,
         done="the node runs and lacks nothing",
     ),
@@ -72,7 +74,6 @@ def start(*, foreground: bool = False, kept: KeptOptions = NONE_GIVEN, output: O
     foreground
         Stay here and print the logs. Ctrl-C or SIGTERM stops the node.
     """
-    from quorate.node.config import home_folder
     from quorate.node.site import control
     from quorate.node.site.configs import Switches
 
@@ -84,7 +85,7 @@ def start(*, foreground: bool = False, kept: KeptOptions = NONE_GIVEN, output: O
     os.environ.pop(INVITATION_VARIABLE, None)
     if kept.containers:
         require_containers()
-    home, switches = home_folder(), Switches(keep_days=kept.keep, containers=kept.containers, door=kept.tcp_door())
+    home, switches = _own_site(), Switches(keep_days=kept.keep, containers=kept.containers, door=kept.tcp_door())
     if foreground:
         control.serve_here(home, switches)
     on_interruption("interrupted; the processes that were started are stopped again")
@@ -98,10 +99,10 @@ def start(*, foreground: bool = False, kept: KeptOptions = NONE_GIVEN, output: O
 @status_app.default
 def status(*, output: OutputOptions = PLAIN) -> int:
     """Show who this machine is in its network, whether it does its work, and its processes."""
-    from quorate.node.config import home_folder, load_genesis
+    from quorate.node.config import load_genesis
     from quorate.node.site import control
 
-    home = home_folder()
+    home = _own_site()
     load_genesis(home)
     if not control.is_up(home):
         raise errors.NoNetwork(f"the node under {home} is not running", field="QUORATE_HOME", fix="quorate node start")
@@ -130,14 +131,21 @@ def stop(*, purge: bool = False, yes: bool = False, output: OutputOptions = PLAI
     yes
         Do not ask before a purge ends the network.
     """
-    from quorate.node.config import home_folder
-
-    home = home_folder()
+    home = _own_site()
     if purge and not yes:
         _confirm_end(home)
     on_interruption("interrupted; run quorate node stop again")
     farewell = f"removed keys and stores under {home}" if purge else "quorate node start starts it again"
     return stop_site(home, farewell, purge=purge, as_json=output.json)
+
+
+def _own_site() -> Path:
+    from quorate.node.config import home_folder
+    from quorate.node.site.localnet import require_no_tenant
+
+    home = home_folder()
+    require_no_tenant(home)
+    return home
 
 
 def _confirm_end(home: Path) -> None:

@@ -17,7 +17,7 @@ from quorate.errors import (
 )
 from quorate.model.units import Digest
 from quorate.node.config import check_socket_path, load_genesis
-from quorate.node.home import DOOR, spans_machines
+from quorate.node.home import DOOR, is_of_tenant, spans_machines
 from quorate.node.site.configs import AS_BEFORE, Switches, checked_switches, process_names
 from quorate.node.site.control import (
     alone,
@@ -71,8 +71,16 @@ def up(
     return LocalNet(value_digest(load_genesis(home)), recorded(home), home / DOOR, was_up)
 
 
+def require_no_tenant(home: Path) -> None:
+    """A person of a tenant has no process to start or stop, and keys that no purge should take."""
+    if is_of_tenant(str(home)):
+        fix = "quorate list asks that node; for a node of your own, choose another QUORATE_HOME"
+        raise PolicyRefused(f"{home} uses the node of a tenant, and has none itself", field="QUORATE_HOME", fix=fix)
+
+
 def require_local(home: Path, instead: str) -> None:
     """Keeps the commands for a local network away from keys and stores on which other machines depend."""
+    require_no_tenant(home)
     if spans_machines(str(home)):
         fix = f"{instead}, or choose another QUORATE_HOME"
         raise PolicyRefused(f"{home} belongs to a network of several machines", field="QUORATE_HOME", fix=fix)
