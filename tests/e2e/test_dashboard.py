@@ -116,11 +116,12 @@ def test_the_numbers_are_those_of_the_api(board: Dashboard, client: Quorate, job
     line, path = client.timeline(jobs["done"]), f"/jobs/{jobs['done'][:12]}"
     paid, held, back = line.job.paid_micro, line.escrow_micro, line.refunded_micro
     assert board.read(path).startswith("The result is ready · salaries")
-    assert board.read(path, "cost").endswith(f"providers {paid:,} Was held in escrow {held:,} Returned to you {back:,}")
+    assert board.read(path, "cost").endswith(f"providers {paid:,} Was held in escrow {held:,} Returned {back:,}")
     assert client.result(jobs["done"]).decrypt().decode().strip() in board.read(path, "result").replace(" ", "")
     assert "15 of 15 checks hold" in board.read(path, "receipt")
     assert board.read(path, "places").count("agrees") == line.job.agreed
     assert "asked to run it reads it reads it reads it" in board.read(path, "sees")
+    assert "script and its arguments count as input" in board.read(path, "sees")
     total = client.counts(per="minute", last=60).total
     assert f"Jobs in the last hour {total.jobs} " in board.read("/")
     assert f"Paid for them {total.paid_micro:,} micro-credits" in board.read("/")
