@@ -137,8 +137,8 @@ export async function badLine({ program, ...options }) {
   assert.equal(await q.send(prepared), prepared.id);
 }
 
-export async function withoutRole({ url, home, node }) {
-  await assert.rejects(connect({ url, home, node }), /this key has no role here/);
+export async function withoutRole({ url, home }) {
+  await assert.rejects(connect({ url, identity: await readIdentity({ home }) }), /this key has no role here/);
 }
 
 export async function withToken({ url, token, other }) {
