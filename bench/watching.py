@@ -28,6 +28,7 @@ import quorate
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.client.draft import Draft
 from quorate.jobs.requester.state import JobState
+from quorate.node.access.gate import WITHOUT_TENANT
 from quorate.node.home import DOOR
 from quorate.node.roles.requester.history import final_listing
 from quorate.node.roles.requester.watching import QUIET_S
@@ -88,8 +89,11 @@ def lists(home: Path) -> Figures:
 
 
 def watchers(running: Network, job: str) -> Figures:
-    """Each stream sends one sign of life while it is measured."""
+    """Each stream sends one sign of life while it is measured. It has a token, which costs the node more than a stream
+    of the socket's owner."""
     pid = running.pids["node"]
+    with quorate.connect(running.home) as client:
+        headers = {"Authorization": f"Bearer {client.access.new_token('watcher', ['jobs:read']).token}"}
 
     def percent(seconds: float) -> float:
         before = processor_s(pid)
@@ -99,8 +103,9 @@ def watchers(running: Network, job: str) -> Figures:
     idle, before_kib = percent(5), control.memory_kib(pid)
     with contextlib.ExitStack() as streams:
         for _ in range(WATCHERS):
+            time.sleep(1 / WITHOUT_TENANT.rate)
             connection = streams.enter_context(contextlib.closing(connected(running.home)))
-            connection.request("GET", f"/v1/jobs/{job}/events")
+            connection.request("GET", f"/v1/jobs/{job}/events", headers=headers)
             assert connection.getresponse().status == 200
         watched, after_kib = percent(QUIET_S + 0.2), control.memory_kib(pid)
         with quorate.connect(running.home) as client:
@@ -122,7 +127,8 @@ def send(home: Path, make: Callable[[int], list[Draft]], at_once: int, sent: Syn
 
 
 def status_reads(home: Path, job: str) -> Figures:
-    """Another process sends the next job, or the next batch, as soon as the last one is settled."""
+    """Another process sends the next job, or the next batch, as soon as the last one is settled. One reader waits for
+    each answer, so a stall of the node counts as one slow read, however long it lasts."""
 
     def p99_ms() -> float:
         return statistics.quantiles(reads_ms(home, f"/v1/jobs/{job}", READS), n=100)[-1]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import runpy
+import tomllib
 
 from tests.support.repository import ROOT, name_of
 from tests.support.typescript import SDK
@@ -24,3 +25,10 @@ def test_the_lock_of_npm_has_hashes_and_no_addresses() -> None:
 
 def test_the_example_has_the_guest_of_the_repository() -> None:
     assert (SDK / "example/reverse.wasm").read_bytes() == (ROOT / "examples/guests/reverse.wasm").read_bytes()
+
+
+def test_every_package_has_the_licence() -> None:
+    for folder in (SDK, ROOT / "sdk/go"):
+        assert (folder / "LICENSE").read_bytes() == (ROOT / "LICENSE").read_bytes()
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    assert project["license"] == json.loads((SDK / "package.json").read_text())["license"] == "Apache-2.0"

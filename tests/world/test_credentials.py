@@ -38,6 +38,9 @@ def test_a_sign_in_counts_once_at_one_node_for_a_key_with_a_role() -> None:
             assert (await raw(door, access.sign_in, bad)).status == 401
         with later(world, CHALLENGE_MS):
             assert (await raw(door, access.sign_in, ann.key.answer(fresh))).status == 401
+            await door.ask(access.sign_in, ann.key.answer(await door.ask(access.challenge, None)))
+        # That sign-in has made the node forget the used challenge, and now its clock is set back.
+        assert (await raw(door, access.sign_in, ann.key.answer(used))).status == 401
         with later(world, SESSION_MS):
             assert (await raw(ann.door, verbs.network, None)).status == 401
         await restart(world)

@@ -13,6 +13,7 @@ from tests.world.verb_rows import CONTRACT
 from tests.world.world import World, play
 
 from quorate import Job, errors
+from quorate.access.limits import BURST_S
 from quorate.cli.naming import job_named
 from quorate.client.courier import Courier
 from quorate.crypto.digests import blob_digest
@@ -211,5 +212,8 @@ def test_a_fast_caller_is_slowed_down_alone() -> None:
         assert (await raw(ben.door, verbs.network, None)).status == 200
         await ann.door.ask(verbs.network, None)  # the client waits, and asks again
         assert [line.outcome for line in (await world.customers[0].access.log()).lines].count("TooFast") == 1
+        await asyncio.sleep(BURST_S)
+        heavier = [await raw(ann.door, access.who_calls, None) for _ in range(3)]
+        assert [answer.status for answer in heavier] == [200, 200, 429]
 
     play(story, providers=1)

@@ -24,6 +24,8 @@ def test_a_code_lasts_a_minute_and_until_the_next_one() -> None:
         with pytest.raises(NotSignedIn):
             keeper.admit(wrong)
     keeper.require(*keeper.admit(code))
+    with pytest.raises(NotSignedIn):
+        keeper.admit(code)
     late, now[0] = keeper.new_code(), 120.1
     with pytest.raises(NotSignedIn, match="60 s"):
         keeper.admit(late)
