@@ -1,4 +1,4 @@
-"""The messages between a client and the requester's node. They go through a Unix socket that only one user can open.
+"""The messages between a client and the requester's node. They go through a door, which knows who calls.
 Everything that others must believe is signed."""
 
 from __future__ import annotations

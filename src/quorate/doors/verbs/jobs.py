@@ -139,7 +139,10 @@ async def receipt(desk: JobDesk, caller: Caller, ask: JobName) -> Receipt:
 
 
 def find_job(desk: JobDesk, caller: Caller, name: JobName) -> JobState:
-    """The caller's job of this name. Raises UnknownJob, or InvalidField if several ids begin so."""
+    """The job of this name. Raises UnknownJob, or InvalidField if several ids begin so.
+
+    A whole id finds anybody's job. The guard of `JobName` in `owning.py` keeps other tenants away.
+    """
     require_job_id(name.job)
     if len(name.job) == 2 * DIGEST_BYTES:
         return desk.state(JobId(bytes.fromhex(name.job)))

@@ -1,0 +1,19 @@
+"""A verb without a guard runs for every tenant that has its scope. So a guard must not be missing by mistake."""
+
+from __future__ import annotations
+
+from quorate.doors.verbs import VERBS
+from quorate.doors.verbs.table import Scope
+
+DESK_CHECKS_THE_CALLER = {
+    "listing", "changes", "counts", "check_chunk", "put_chunk", "get_block", "release_data", "remove_grant",
+    "add_tenant", "set_tenant", "remove_tenant", "invite_person", "remove_person", "new_token", "revoke_token",
+    "access_log",
+}  # fmt: skip
+ABOUT_ANY_ACCOUNT = {"account", "grantee"}
+
+
+def test_each_question_of_a_tenant_has_a_guard_or_a_reason() -> None:
+    for_tenants = [verb for verb in VERBS if verb.scope not in (Scope.PUBLIC, Scope.NODE_OPERATE)]
+    unguarded = {verb.name for verb in for_tenants if verb.takes is not type(None) and verb.guard is None}
+    assert unguarded - DESK_CHECKS_THE_CALLER - ABOUT_ANY_ACCOUNT == set(), "write a guard in doors/verbs/owning.py"
