@@ -44,6 +44,7 @@ class Access:
 
     def __init__(self, courier: Courier, account: NodeId, send: Callable[[int, str], Awaitable[object]]) -> None:
         self._ask = courier.ask
+        self._is_owner = not courier.signs_in
         self._account = account
         self._send = send
 
@@ -75,9 +76,10 @@ class Access:
         return await self._ask(access.set_tenant, in_range(order))
 
     async def invite(self, tenant: str, role: RoleName, days: int = INVITATION_DAYS) -> TenantInvitation:
-        """If the tenant's pool cannot pay one more newcomer, this first sends it the difference from your account."""
+        """If the tenant's pool cannot pay one more newcomer, the owner of the node first sends it the difference.
+        A manager gets TooFewCredits, because somebody else's node could name any amount and any account."""
         order, view = in_range(TenantInvitationOrder(tenant, role, days)), await self.tenant(tenant)
-        if is_paid(role) and view.credits_micro:
+        if self._is_owner and is_paid(role) and view.credits_micro:
             try:
                 return await self._ask(access.invite_person, order)
             except TooFewCredits:
@@ -91,7 +93,7 @@ class Access:
             await self._send(lacks_micro, tenant.pool)
         except TooFewCredits as poor:
             said = f"needs {lacks_micro:,} for the newcomer, which is more than you have"
-            fix = f"ask the owner for: quorate account send {lacks_micro} --to {tenant.pool}"
+            fix = f"lower --credits, or ask somebody for: quorate account send {lacks_micro} --to {tenant.pool}"
             raise TooFewCredits(said, field="pool", limit=poor.limit, fix=fix) from None
 
     async def remove_person(self, tenant: str, account: str) -> TenantView:

@@ -20,6 +20,7 @@ from types import TracebackType
 
 from quorate.client.access import Access
 from quorate.client.address import courier_for
+from quorate.client.answers import head_of, require_job, status_of
 from quorate.client.courier import Courier
 from quorate.client.datasets import AddedData, DataProgress, DataSets, DataView
 from quorate.client.deploying import call_before_deployment, deployment_of, usual_proof
@@ -174,7 +175,7 @@ class Client(MemberVerbs, Watching):
         return self._keyring.name_of(_id(job))
 
     async def status(self, job: str) -> JobView:
-        return await self._courier.ask(verbs.status, _named(job))
+        return await status_of(self._courier, _named(job).job)
 
     async def watch(self, job: str) -> AsyncIterator[JobView]:
         """Yields the state at each change, until the job is settled. If the node restarts meanwhile, this goes on with
@@ -231,6 +232,7 @@ class Client(MemberVerbs, Watching):
         while True:
             listing = await self._listing(Await(jobs=(job_id,), wait_ms=max(0, left_ms), final=final, results=results))
             (view,) = listing.jobs
+            require_job(view.job, job_id.hex())
             if view.settled or (view.ended and not final):
                 return listing
             if view.needs_wraps and await self._submitter.keys.can_wrap(job_id):
@@ -273,6 +275,7 @@ class Client(MemberVerbs, Watching):
             found = decode(ready[0].result, Outcome)
         else:
             found = await self._courier.ask(verbs.result, JobName(view.job))
+        require_job(found.job.hex(), view.job)
         copies = {copy.result_digest: entry.copy for entry in ready if entry.copy for copy in found.delivered[:1]}
 
         async def fetch(digest: Digest) -> bytes:
@@ -314,7 +317,9 @@ class Client(MemberVerbs, Watching):
         return await self._courier.ask(verbs.cancel, _named(job))
 
     async def receipt(self, job: str) -> Receipt:
-        return await self._courier.ask(verbs.receipt, _named(job))
+        receipt = await self._courier.ask(verbs.receipt, named := _named(job))
+        require_job(body_digest("job", receipt.job.body).hex(), named.job)
+        return receipt
 
     async def add_data(
         self, path: Named, name: str = "", *, fresh: bool = False, progress: DataProgress | None = None
@@ -340,7 +345,7 @@ class Client(MemberVerbs, Watching):
         ask = AskContract(
             network=self.parties.network, contract=digest_named(contract, "contract"), accounts=tuple(accounts)
         )
-        return await self._courier.ask(verbs.contract, ask)
+        return await head_of(self._courier, ask)
 
     async def contract_state(self, contract: str) -> dict[bytes, bytes]:
         """The entries of the contract's state, by key."""

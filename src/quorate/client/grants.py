@@ -8,6 +8,7 @@ from typing import Any, get_args
 
 from quorate.access.grants import check_grantee
 from quorate.client.access import Blocking
+from quorate.client.answers import status_of
 from quorate.client.courier import Courier
 from quorate.client.drafting.calls import function_named
 from quorate.client.job_keys import KeyFinder, grantee_of, wrapped_for
@@ -40,6 +41,7 @@ class Granting:
     ) -> None:
         self._parties = parties
         self._identity = identity
+        self._courier = courier
         self._ask = courier.ask
         self._keys = keys
         self._draw = draw
@@ -66,8 +68,7 @@ class Granting:
             if (await self._ask(verbs.missing_blobs, Ids((what,)))).digests:
                 raise UnknownBlob("no such bytes here", field="digest", fix="send them first")
         else:
-            verbs.require_job_id(what)
-            view = await self._ask(verbs.status, verbs.JobName(what))
+            view = await status_of(self._courier, what)
             thing = verbs.digest_named(view.job)
             if kind == "result" and not view.is_public:
                 sealed = await self._wrapped(JobId(thing), recipient, public)

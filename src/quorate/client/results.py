@@ -47,7 +47,8 @@ class Result:
     def __init__(self, outcome: Outcome, opened: Output | ArrayOutcome | QuorateError) -> None:
         self.outcome = outcome
         self.job = outcome.job.hex()
-        self.status = outcome.accepted.status
+        # The tag covers the status in the output. The one in the vote is the node's word.
+        self.status = opened.status if isinstance(opened, Output) else outcome.accepted.status
         self._opened = opened
 
     @property

@@ -10,8 +10,9 @@ import asyncio
 import importlib
 import logging
 import re
-from collections.abc import Awaitable, Callable
-from contextlib import ExitStack, nullcontext
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack, contextmanager, nullcontext
 from functools import cache, partial
 from http import HTTPStatus
 from typing import Any, TypeAlias
@@ -33,7 +34,7 @@ from quorate.doors.parameters import read_parameters
 from quorate.doors.refusals import refusal
 from quorate.doors.verbs import VERBS, Caller, Verb, put_blob
 from quorate.doors.verbs.table import ACCESS, EVERY_NODE, Desks
-from quorate.errors import InvalidField, MissingExtra, NotSignedIn, QuorateError, UserError
+from quorate.errors import InvalidField, MissingExtra, NotSignedIn, QuorateError, TooFast, UserError
 from quorate.model.codec import Value
 from quorate.model.dataset import SEALED_CHUNK_BYTES
 from quorate.model.units import MIB
@@ -44,6 +45,8 @@ SMALL_BODY_MAX = MIB
 BODIES_BYTES_MAX = 256 * MIB
 UPLOADS_BYTES_MAX = 4_096 * MIB
 BLOBS_READ_AT_ONCE = 4
+TENANT_QUESTIONS_MAX = 512
+"""In progress at once. A question that waits keeps its connection, and a tenant must not get all of them."""
 _CREDENTIAL = re.compile(rb"q[ts]1_")
 
 _Handler: TypeAlias = Callable[[Request, Caller, ExitStack], Awaitable[Response]]
@@ -60,6 +63,7 @@ class Door:
         self._answers = bodies.SharedBytes(max(BODIES_BYTES_MAX, 2 * self._blob_bytes_max), "answers")
         self._uploads = bodies.SharedBytes(UPLOADS_BYTES_MAX, "uploads")
         self._reading = asyncio.Semaphore(BLOBS_READ_AT_ONCE)
+        self._asking = Counter[bytes]()
         self._repeats = repeats.Repeats()
         self._queries: Any = None
         paths: dict[str, dict[str, _Handler]] = {
@@ -105,13 +109,26 @@ class Door:
         caller = gate.identify(request.headers.get("authorization", ""), address)
         if caller.credential and request.method != "GET":
             self._answers.require_share(caller.space, 0)
-        answer = await methods[request.method](request, caller, held)
+        with self._in_progress(caller):
+            answer = await methods[request.method](request, caller, held)
         if len(answer.body) > bodies.SENT_BYTES and caller.credential:
             # Another method may have changed something by now. Its answer is sent, and the next question has to wait.
             (self._answers.take if request.method == "GET" else self._answers.note)(
                 caller.space, len(answer.body), held
             )
         return answer
+
+    @contextmanager
+    def _in_progress(self, caller: Caller) -> Iterator[None]:
+        if caller.space and self._asking[caller.space] >= TENANT_QUESTIONS_MAX:
+            limit, fix = f"{TENANT_QUESTIONS_MAX} for each tenant", "wait for many jobs in one question"
+            error = TooFast("too many at once", field="questions", limit=limit, fix=fix).after(1)
+            raise self._desks[ACCESS].turn_away(caller, "", error)
+        self._asking[caller.space] += 1
+        try:
+            yield
+        finally:
+            self._asking[caller.space] -= 1
 
     def _place(self, path: str) -> tuple[dict[str, _Handler], dict[str, str]]:
         if path in self._fixed:

@@ -48,7 +48,7 @@ class TenantOptions:
     rate: Number = None
     """Points a second for each person and token; reading a status takes one (at first: 1,000)."""
     credits: Number = None
-    """Micro-credits for each newcomer who may submit. Whoever invites pays them (at first: 500,000,000)."""
+    """Micro-credits for each newcomer who may submit. The tenant's pool pays them (at first: 500,000,000)."""
 
     @property
     def quotas(self) -> dict[str, int]:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
+from quorate.client.answers import status_of
 from quorate.client.courier import Courier
 from quorate.client.job_keys import KeyFinder
 from quorate.client.keyring import Keyring
@@ -121,8 +122,7 @@ class OwnSessions:
 
     async def evidence(self, job: str) -> SessionEvidence:
         """Raises NotFinished while the job runs, and InvalidField if it is not a job on shares."""
-        verbs.require_job_id(job)
-        view = await self._courier.ask(verbs.status, verbs.JobName(job))
+        view = await status_of(self._courier, job)
         job_id, get = JobId(bytes.fromhex(view.job)), self._courier.get
         keys = None if view.is_public else await self._keys.of(job_id)
         if keys is None or not keys.job.parts:

@@ -29,6 +29,8 @@ ACCESS, REGISTRY = "access", "registry"
 TENANTS, GRANTS = "tenants", "grants"
 """Only a requester's node has tenants and grants."""
 HEX = re.compile(r"[0-9a-f]+")
+JOBS_PER_POINT = 4
+"""A question that names many jobs costs more, because the node reads each of them."""
 _READING = (Scope.JOBS_READ, Scope.RESULTS_READ)
 _NAMING = ("job", "jobs", "digest", "contract", "account", "name", "tenant", "grant", "object")
 _LOGGED = re.compile(r"[A-Za-z0-9._-]{1,64}")
@@ -88,7 +90,7 @@ class Verb(Generic[Q, A]):
         and writes a line to the access log."""
         gate: Gatekeeper = desks[ACCESS]
         self.permit(desks, caller)
-        gate.charge(caller, self.name, self.weight)
+        gate.charge(caller, self.name, self.weight + len(getattr(ask, "jobs", ())) // JOBS_PER_POINT)
         try:
             answer = await self._guarded(desks, caller, ask)
             if caller.credential and isinstance(answer, AsyncGeneratorType):

@@ -7,7 +7,7 @@ from functools import cache, cached_property, partial
 from msgspec.structs import replace
 
 from quorate.access import tenants as rules
-from quorate.access.caller import GIVEN, ROLES, Caller
+from quorate.access.caller import GIVEN, ROLES, Caller, Scope
 from quorate.access.credentials import Challenges
 from quorate.access.invitations import InvitationLine
 from quorate.access.tenants import SavedInvitation, Tenant
@@ -88,6 +88,8 @@ class TenantDesk:
     async def remove(self, caller: Caller, name: str, refund: NodeId | None) -> None:
         """Access ends first, also if the ledger is away. The tenant stays in the list until its pool is empty."""
         _require_above_tenants(caller)
+        if refund:
+            caller.require(Scope.OWNER, "choose who gets the pool")
         space = self._registry.named(caller, name).space
         await self._shut(space, removed=False)
         await self._pool(space).pay_all(refund or self._node.node_id)
@@ -125,7 +127,8 @@ class TenantDesk:
         self._gate.require_valid(caller)
         tenant, now_ms = self._registry.named(caller, order.tenant), self._now_ms()
         if owed_micro and (lacks := tenant.promised_micro(now_ms) + owed_micro - has_micro) > 0:
-            limit, fix = f"{owed_micro:,} micro-credits for each", f"send {lacks} to the account {pool.account.hex()}"
+            limit = f"{owed_micro:,} micro-credits for each"
+            fix = f"quorate account send {lacks} --to {pool.account.hex()}"
             raise TooFewCredits("cannot pay one more newcomer", field="pool", limit=limit, fix=fix)
         node, door = self._node, self._gate.address
         secret, expires_ms = node.ports.entropy.draw(DIGEST_BYTES), now_ms + order.days * DAY_MS
