@@ -24,10 +24,11 @@ VIEWS = 5
 def measured(address: str, paths: dict[str, str], pid: int) -> dict[str, Any]:
     url, code = address.split("/#")
     browser = build_opener(ProxyHandler({}), HTTPCookieProcessor())
-    browser.open(Request(f"{url}/enter", b"", {"quorate-code": code})).close()
+    with browser.open(Request(f"{url}/enter", b"", {"quorate-code": code})) as entered:
+        key = {"quorate-form": entered.read().decode()}
 
-    def sent(path: str) -> bytes:
-        with browser.open(Request(url + path, headers={"accept-encoding": "gzip"})) as answer:
+    def sent(path: str, headers: dict[str, str] = key) -> bytes:
+        with browser.open(Request(url + path, headers={"accept-encoding": "gzip", **headers})) as answer:
             return bytes(answer.read())
 
     sizes, elsewhere = {}, 0
@@ -35,7 +36,8 @@ def measured(address: str, paths: dict[str, str], pid: int) -> dict[str, Any]:
         page = sent(path)
         named = set(re.findall(r'(?:<link [^>]*href|src)="([^"]*)"', gzip.decompress(page).decode()))
         own = [file for file in named if re.match(r"/\w", file)]
-        sizes[f"{name}_kb"] = round((len(page) + sum(len(sent(file)) for file in own)) / 1000, 1)
+        frame = sent(path, {}) if path.startswith("/jobs/") else b""  # a browser gets this first
+        sizes[f"{name}_kb"] = round((len(frame + page) + sum(len(sent(file)) for file in own)) / 1000, 1)
         elsewhere += len(named) - len(own)
     before_s = processor_s(pid)
     for path in [*paths.values()] * VIEWS:

@@ -98,6 +98,10 @@ def test_only_the_browser_with_the_code_gets_in(board: Dashboard, jobs: dict[str
         assert {stranger.get(path.format(job=jobs["done"])).status_code for path in PAGES} == {401}
         stranger.cookies = board.http.cookies  # as a server on another port gets them
         assert {stranger.post(path.format(job=jobs["done"])).status_code for path in BUTTONS} == {401}
+        page = f"/jobs/{jobs['done']}"
+        assert ['id="output"' in one.get(page).text for one in (board.http, stranger)] == [True, False]
+        assert stranger.get(page, headers={"quorate-form": ""}).status_code == 401
+        assert {stranger.get(f"{page}/{file}").status_code for file in ("result", "log", "receipt")} == {401}
 
 
 def test_other_sites_are_refused(board: Dashboard, client: Quorate) -> None:
@@ -359,6 +363,7 @@ async def test_every_page_is_accessible(
     paths |= {f"job-{name}": f"jobs/{job}" for name, job in {**jobs, "shares": on_shares}.items()}
     for name, path in paths.items():
         assert (await tab.goto(f"{board.url}/{path}")).ok
+        await tab.wait_for_selector("main:not([data-page=frame])")
         await examine(tab, name)
 
 
@@ -376,6 +381,9 @@ async def test_the_price_follows_the_dials_and_the_job_goes_on_by_itself(board: 
     await tab.press("#send", "Enter")
     assert await tab.inner_text("#output") == "reward"
     await tab.wait_for_selector("#receipt")
+    async with tab.expect_download() as saving:
+        await tab.get_by_role("link", name="Save result").press("Enter")
+    assert (await (await saving.value).path()).read_bytes() == b"reward"
 
 
 async def test_a_list_changes_under_the_keyboard(board: Dashboard, client: Quorate, tab: Any) -> None:

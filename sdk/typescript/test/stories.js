@@ -114,6 +114,7 @@ export async function lyingNode({ program, other, ...options }) {
   const identity = { ...(await readIdentity(options)), network: "0".repeat(64) };
   await assert.rejects(connect({ ...options, identity }), { name: "WrongNetwork", field: "network" });
   await assert.rejects(connect({ ...options, node: "0".repeat(64) }), { name: "WrongNetwork", field: "node" });
+  await assert.rejects(connect({ ...options, url: "http://127.0.0.1:1" }), { name: "InvalidField", field: "url" });
 }
 
 export async function badLine({ program, ...options }) {

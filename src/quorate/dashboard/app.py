@@ -64,6 +64,9 @@ BUTTONS: Mapping[str, PageMaker] = {
     "/access/tokens/revoke": access.revoke_token,
     "/access/grants/end": access.end_grant,
 }
+DOWNLOADS = (job.save_result, job.save_log, job.save_receipt)
+OPENING = Page("frame", Headline("busy", "Opening the job"))
+"""What the cookie alone gets for a job. The script then asks again with the form key."""
 STATIC = {"style.css": "text/css", "live.js": "text/javascript", "icon.svg": "image/svg+xml"}
 HEADERS = {
     "content-security-policy": "default-src 'none'; script-src 'self'; connect-src 'self'; style-src 'self'; "
@@ -104,10 +107,13 @@ class _Site:
         return response
 
     async def answer(self, handler: PageMaker, request: Request) -> Response:
-        form_key = request.headers.get("quorate-form", "") if request.method == "POST" else None
+        is_form = request.method == "POST"
+        form_key = request.headers.get("quorate-form", "" if is_form or handler in DOWNLOADS else None)
         self._keeper.require(request.cookies.get(_cookie_name(request), ""), form_key)
+        if form_key is None and handler is job.show:
+            return _response(request, OPENING)
         try:
-            given = request.query_params.multi_items() if form_key is None else await _form(request)
+            given = await _form(request) if is_form else request.query_params.multi_items()
             fields = ImmutableMultiDict[str, str | UploadFile]([*given, *request.path_params.items()])
             return _response(request, await handler(Asking(self._client, fields, self._opened)))
         finally:

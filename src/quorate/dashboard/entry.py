@@ -1,7 +1,7 @@
 """Who may see the dashboard: the browser that brought the printed code.
 
-That browser gets two secrets. The cookie shows pages. A browser sends its cookies to every port of a host, so a form
-also needs the form key. The page keeps that one in the storage of its own port.
+That browser gets two secrets. The cookie shows pages. A browser sends its cookies to every port of a host, so forms,
+results and logs also need the form key. The page keeps that one in the storage of its own port.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Doorkeeper:
         return self._cookie, self._form_key
 
     def require(self, cookie: str, form_key: str | None) -> None:
-        """`form_key` is None for a request that changes nothing. Raises NotSignedIn."""
+        """`form_key` is None for a request that changes nothing and opens nothing. Raises NotSignedIn."""
         if not _same(cookie, self._cookie) or not (form_key is None or _same(form_key, self._form_key)):
             raise NotSignedIn("this browser has not brought the code", field="code", fix=AGAIN)
 

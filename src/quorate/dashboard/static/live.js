@@ -5,6 +5,7 @@ const HIDDEN_AGAIN_S = 30;
 const TYPING_MS = 400;
 const byId = (id) => document.getElementById(id);
 const main = byId("main");
+const keyed = () => ({ "quorate-form": localStorage.formKey ?? "" });
 const parsed = (html) => new DOMParser().parseFromString(html, "text/html");
 
 // Changes only what differs, so that focus, selection, open details and typed text stay.
@@ -60,7 +61,7 @@ async function refresh() {
   const turn = ++newest;
   clearTimeout(timer);
   timer = setTimeout(showTrouble, PATIENCE_MS, "Your node is slow to answer.");
-  const [answer, page] = await ask(location.href, { headers: { "if-none-match": shownTag } });
+  const [answer, page] = await ask(location.href, { headers: { ...keyed(), "if-none-match": shownTag } });
   if (turn !== newest) return;
   const headline = page?.getElementById("answer");
   const mayPass = answer?.status >= 500 || answer?.status === 429;
@@ -98,8 +99,7 @@ async function send(form, address) {
   const body = new FormData(form);
   if (form.id === "choice") for (const job of chosen) body.append("job", job);
   form.ariaBusy = "true";
-  const headers = { "quorate-form": localStorage.formKey ?? "" };
-  const [answer, page] = await ask(address, { method: "POST", body, headers });
+  const [answer, page] = await ask(address, { method: "POST", body, headers: keyed() });
   form.ariaBusy = null;
   if (answer?.status === 201) return location.assign(answer.headers.get("location"));
   if (page?.getElementById("main")) {
@@ -150,6 +150,23 @@ document.addEventListener("click", async ({ target }) => {
   }
 });
 
+// A link cannot bring the form key, so the script fetches the file.
+document.addEventListener("click", async (event) => {
+  const link = event.target.closest("a");
+  if (!/^\/jobs\/\w+\/\w+$/.test(link?.pathname)) return;
+  event.preventDefault();
+  try {
+    const answer = await fetch(link.href, { headers: keyed() });
+    if (!answer.ok) return byId("outcome").replaceChildren(parsed(await answer.text()).querySelector(".answer p"));
+    const download = decodeURIComponent(answer.headers.get("content-disposition").split("''")[1]);
+    const href = URL.createObjectURL(await answer.blob());
+    Object.assign(document.createElement("a"), { href, download }).click();
+    setTimeout(URL.revokeObjectURL, PATIENCE_MS, href);
+  } catch {
+    byId("outcome").replaceChildren("The file did not come. Try again.");
+  }
+});
+
 // The jobs that are ticked stay so across pages and filters.
 
 const chosen = new Set(JSON.parse(sessionStorage.chosen ?? "[]"));
@@ -178,5 +195,6 @@ document.addEventListener("visibilitychange", () => document.hidden || refresh()
 document.querySelector("nav").scrollLeft = (document.querySelector("[aria-current]")?.offsetLeft ?? 0) - innerWidth / 2;
 setInterval(showAge, 1000);
 showChosen();
-refreshLater();
+if (location.pathname.startsWith("/jobs/")) refresh();
+else refreshLater();
 enter();
