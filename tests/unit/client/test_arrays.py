@@ -303,5 +303,9 @@ def test_limits_and_the_clock_of_the_array(module: Path, inputs: Path, monkeypat
 def test_every_field_of_a_view_has_its_words() -> None:
     from quorate.doors.openapi import document
 
-    assert document()["components"]["schemas"]["JobView"]["properties"]["elements"] == {"type": "integer"}
+    assert document()["components"]["schemas"]["JobView"]["properties"]["elements"] == {
+        "type": "integer",
+        "minimum": 0,
+        "maximum": 2**31 - 1,
+    }
     assert "elements" in {field.name for field in msgspec.structs.fields(JobView)}
