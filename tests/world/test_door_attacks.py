@@ -142,3 +142,17 @@ def test_no_changed_question_of_a_tenant_makes_the_door_fail() -> None:
         assert (await door._answer("GET", "/v1/caller", None, 60)).status == 200
 
     play(story, providers=4, roles=WITH_AUTHORITY)
+
+
+def test_a_manager_cannot_revoke_a_token_with_more_rights() -> None:
+    async def story(world: World) -> None:
+        owner = world.customers[0].access
+        door = InnerDoor(world.nodes[0], token=(await owner.new_token("ci", ["tenant:manage"])).token, tcp=True)
+        await owner.new_token("more", ["node:operate"])
+        await owner.new_token("equal", ["tenant:manage"])
+        with pytest.raises(errors.NotAllowed):
+            await door.ask(access.revoke_token, access.TokenName("more"))
+        await door.ask(access.revoke_token, access.TokenName("equal"))
+        await owner.revoke_token("more")
+
+    play(story, providers=1)

@@ -82,7 +82,7 @@ class Scene:
         return access.PersonName("research", (await person(self.world, "spare", "research", "viewer")).account)
 
     async def spare_token(self) -> access.TokenName:
-        made = await self.owner.new_token(self.name(), ["jobs:read"], tenant="research")
+        made = await self.owner.new_token(self.name(), ["tenant:manage"], tenant="research")
         self.ids.append(made.id)
         return access.TokenName(made.id)
 

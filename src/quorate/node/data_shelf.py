@@ -27,7 +27,7 @@ log = logging.getLogger("quorate.node")
 
 FETCHED_DAYS = 7
 SETS_MAX = 1_024
-_SET, _DIGESTS, _HOLDER = "data_set", "data_chunks", "data_holder"
+_SET, _DIGESTS, _HOLDER, _SENT = "data_set", "data_chunks", "data_holder", "data_sent"
 _FIX = "remove a data set with `quorate data remove NAME`, free some space, or raise data_bytes_max of the node"
 
 
@@ -48,6 +48,7 @@ class DataShelf:
         self.sets = {Digest(key): unpack(row, ShelvedSet) for key, row in store.scan(_SET)}
         self.held = {holder: Digest(row) for holder, row in store.scan(_HOLDER)}
         self._here = {data: chunks.numbers(data) for data in self.sets}
+        self._sent = {key: int.from_bytes(row) for key, row in store.scan(_SENT)}  # a bit for each chunk
         self._store = store
         self._clock = clock
         self._fetched_ms = max(FETCHED_DAYS, keep_days) * DAY_MS
@@ -55,10 +56,15 @@ class DataShelf:
 
     # What is here
 
-    def missing(self, use: DataUse) -> list[int]:
-        """The numbers of the chunks that are not on the disk."""
+    def missing(self, use: DataUse, space: bytes = b"") -> list[int]:
+        """The numbers of the chunks that are not on the disk, or that this tenant has not sent."""
         here = self.chunks.numbers(use.digest)
-        return [number for number in range(chunk_count(use.size_bytes)) if number not in here]
+        shown = {number for number in here if self.shows(space, use.digest, number)}
+        return [number for number in range(chunk_count(use.size_bytes)) if number not in shown]
+
+    def shows(self, space: bytes, data: Digest, number: int) -> bool:
+        """A tenant sees only the chunks that it has sent, because anybody may know a list of digests."""
+        return not space or bool(self._sent.get(data + space, 0) >> number & 1)
 
     def chunk_digest(self, data: Digest, number: int) -> Digest:
         """The digest of a chunk of a held set. Empty if there is no such chunk."""
@@ -118,7 +124,7 @@ class DataShelf:
         self.sets[data] = shelved
         self._here.setdefault(data, set())
 
-    async def put(self, data: Digest, number: int, chunk: bytes) -> None:
+    async def put(self, data: Digest, number: int, chunk: bytes, space: bytes = b"") -> None:
         """Stores a chunk that the caller has checked, and removes idle sets if it needs their room. Raises DiskFull or
         WorldError."""
         async with self._changing:
@@ -130,6 +136,10 @@ class DataShelf:
                 await self._remove(idle[0])
             await asyncio.to_thread(self.chunks.put, data, number, chunk)
             self._here[data].add(number)
+            if not self.shows(space, data, number):
+                sent = self._sent.get(data + space, 0) | 1 << number
+                await self._store.save([Row(_SENT, data + space, sent.to_bytes(sent.bit_length() // 8 + 1))])
+                self._sent[data + space] = sent
 
     def _room(self) -> int:
         return min(self.chunks.free_bytes(), self.chunks.bytes_max - sum(map(self._bytes_of, self.sets)))
@@ -171,6 +181,9 @@ class DataShelf:
     async def _remove(self, data: Digest, *rows: Row) -> None:
         await asyncio.to_thread(self.chunks.remove, data)
         del self.sets[data], self._here[data]
+        for key in [key for key in self._sent if key.startswith(data)]:
+            del self._sent[key]
+            rows += (Row(_SENT, key, None),)
         await self._store.save([Row(_SET, data, None), Row(_DIGESTS, data, None), *rows])
 
 

@@ -62,6 +62,26 @@ class Fetcher:
         came = await asyncio.gather(*(self._shared(digest, sources, in_order, wanted, absence_s) for digest in lacking))
         return tuple(digest for digest, here in zip(lacking, came, strict=True) if not here)
 
+    async def is_sent_by(self, digest: Digest, source: NodeId) -> bool:
+        """Whether the source sends all bytes of a blob that is already here."""
+        if (data := await self.shelf.get(digest)) is None:
+            return False
+        for offset in range(0, len(data), RANGE_BYTES):
+            if await self._range_of(source, digest, offset) != data[offset : offset + RANGE_BYTES]:
+                return False
+        return True
+
+    async def _range_of(self, source: NodeId, digest: Digest, offset: int) -> bytes | None:
+        now = asyncio.get_running_loop().time
+        ends = now() + ABSENCE_S_MAX
+        while now() < ends:
+            try:
+                async with self.places_of_sources.of(source):
+                    return await self.ranges.fetch(source, digest, offset, RANGE_BYTES)
+            except QuorateError:
+                await asyncio.sleep(PAUSE_S)
+        return None
+
     async def _shared(
         self,
         digest: Digest,

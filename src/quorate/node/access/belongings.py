@@ -44,6 +44,7 @@ class Belongings:
         self._signer = lru_cache(maxsize=4_096)(self._load_signer)
         for key, row in self._rows.store.scan(_JOB):
             self._unsettled[key[:DIGEST_BYTES]][key[DIGEST_BYTES:]] = int.from_bytes(row)
+        requester.is_of_tenant = lambda job: any(job in jobs for jobs in self._unsettled.values())
 
     # Whose
 

@@ -123,6 +123,7 @@ class Registry:
         if len(found) != 1:
             said = "several tokens have this name" if found else "no such token here"
             raise UnknownAccess(said, field="token", fix="give an id from quorate token list")
+        caller.require_all(self._tokens[found[0].id].scopes, "revoke a token with a scope that you lack")
         self.end_tokens(lambda token: token.id == found[0].id)
         await self.saved()
         return found[0]

@@ -24,17 +24,22 @@ def job_ageing(trade: Trade) -> Ageing[JobState]:
     return Ageing(days=RESULT_DAYS, needs=_needs, remains=_remains, remains_need=partial(_receipt_needs, trade))
 
 
+def delivered(state: JobState) -> tuple[Digest, ...]:
+    """The results and logs whose bytes have come."""
+    return tuple(digest for one in state.arrivals if one.stored for digest in (one.result_digest, one.log_digest))
+
+
 def outputs_of(state: JobState) -> tuple[Digest, ...]:
     """The results and logs that members have handed over."""
-    copies = (digest for arrival in state.arrivals for digest in (arrival.result_digest, arrival.log_digest))
     slots = state.current.slots if state.rounds and state.terms.is_joint else ()
     logs = (slot.opening.body.log_digest for slot in slots if slot.opening)
-    return (*copies, *logs)
+    return (*delivered(state), *logs)
 
 
 def _needs(state: JobState) -> Needs:
     given = (digest for _, digest in blobs_of(state.value))
-    return Needs((*given, *outputs_of(state)), state.cancel_acks)
+    named = (digest for arrival in state.arrivals for digest in (arrival.result_digest, arrival.log_digest))
+    return Needs((*given, *named, *outputs_of(state)), state.cancel_acks)
 
 
 def _receipt_needs(trade: Trade, state: JobState) -> Needs:

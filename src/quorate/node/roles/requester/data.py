@@ -41,23 +41,24 @@ class DataDesk:
 
     def listing(self, space: bytes) -> list[HeldData]:
         uses = map(self._use, sorted(self._sets_of(space)))
-        return [HeldData(use.digest.hex(), use.size_bytes, len(self._shelf.missing(use))) for use in uses]
+        return [HeldData(use.digest.hex(), use.size_bytes, len(self._shelf.missing(use, space))) for use in uses]
 
     async def check(self, space: bytes, data: Digest, number: int) -> bool:
-        return await self._shelf.is_sound(data, number, self._chunk_digest(space, data, number))
+        listed = self._chunk_digest(space, data, number)
+        return self._shelf.shows(space, data, number) and await self._shelf.is_sound(data, number, listed)
 
     async def put(self, space: bytes, data: Digest, number: int, chunk: bytes) -> None:
         listed = self._chunk_digest(space, data, number)
         size = sealed_chunk_bytes(self._use(data).size_bytes, number)
         if len(chunk) != size or await asyncio.to_thread(blob_digest, chunk) != listed:
             raise InvalidField(f"these bytes are not chunk {number} of the data set", field="data", fix=ADD_AGAIN)
-        await self._shelf.put(data, number, chunk)
+        await self._shelf.put(data, number, chunk, space)
 
     def block(self, space: bytes, data: Digest, block: int) -> bytes:
         number, place = divmod(block, CHUNK_BLOCKS)
         self._chunk_digest(space, data, number)
         sealed = self._shelf.chunks.read(data, number, place * SEALED_BLOCK_BYTES, SEALED_BLOCK_BYTES)
-        if not sealed:
+        if not sealed or not self._shelf.shows(space, data, number):
             raise UnknownData(f"chunk {number} of the data set is missing", field="data", fix=ADD_AGAIN)
         return sealed
 
@@ -66,7 +67,7 @@ class DataDesk:
         for use in dict.fromkeys(uses):
             if use.digest not in self._sets_of(space) or self._use(use.digest) != use:
                 raise _unknown(use.digest)
-            if missing := self._shelf.missing(use):
+            if missing := self._shelf.missing(use, space):
                 what = f"chunk {missing[0]} of data set {use.digest.hex()[:16]} is missing at the node"
                 raise UnknownData(what, field="data", fix=ADD_AGAIN)
 

@@ -7,7 +7,7 @@ for comes through `desk.py`.
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
@@ -43,7 +43,7 @@ from quorate.model.units import Digest, JobId, NodeId
 from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after
 from quorate.node.role import LetterReader, Role, RoleCondition
-from quorate.node.roles.requester.ageing import job_ageing
+from quorate.node.roles.requester.ageing import delivered, job_ageing
 from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
 from quorate.node.roles.requester.history import JobHistory, listing
@@ -83,6 +83,8 @@ class Requester(Role):
         self.waiting = Waiting()
         self.chronicle = Chronicle(node)
         self.live = LiveJobs()
+        self.is_of_tenant: Callable[[bytes], bool] = lambda job: False
+        self._proving: set[tuple[JobId, NodeId]] = set()
         self._parcels = Parcels(node.ports.blobs)
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self.history = JobHistory(self.jobs, node.ports.store)
@@ -217,6 +219,8 @@ class Requester(Role):
                 # The turn saves its blobs before its rows or with them, so it can already use the blobs that it
                 # brought.
                 self.jobs.step(key, Stored(effect.digests), turn)
+            elif isinstance(effect, Fetch) and self.is_of_tenant(key):
+                turn.after.append(partial(self._bring_for_tenant, job_id, effect, kept))
             elif isinstance(effect, Fetch):
                 turn.after.append(partial(self._bring, job_id, effect))
 
@@ -242,6 +246,23 @@ class Requester(Role):
         wanted = tuple(digest for digest in wish.digests if digest != EMPTY_BLOB)
         missing = await self.node.fetcher.bring(wanted, wish.sources)
         self._stored(job_id, tuple(digest for digest in wish.digests if digest not in missing))
+
+    async def _bring_for_tenant(self, job_id: JobId, wish: Fetch, kept: set[Digest]) -> None:
+        """A member has to send even bytes that the node has. It could otherwise name those of another tenant."""
+        fetcher, (member,) = self.node.fetcher, wish.sources
+        wanted = [digest for digest in wish.digests if digest not in kept]
+        known = [digest for digest in wanted if digest in fetcher.under_way or await fetcher.shelf.has(digest)]
+        if await fetcher.bring(wanted, wish.sources) or (job_id, member) in self._proving:
+            return
+        self._proving.add((job_id, member))  # a member repeats its delivery while it waits
+        try:
+            for digest in known:
+                state = self.jobs.live.get(job_id)
+                if not state or not (digest in delivered(state) or await fetcher.is_sent_by(digest, member)):
+                    return
+        finally:
+            self._proving.discard((job_id, member))
+        self._stored(job_id, wish.digests)
 
     def _stored(self, job_id: JobId, digests: tuple[Digest, ...]) -> None:
         self.node.put(lambda turn: self.jobs.step(job_id, Stored(digests), turn))
