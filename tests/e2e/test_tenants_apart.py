@@ -66,8 +66,10 @@ def test_a_provider_keeps_two_requesters_apart(network: Network, tmp_path: Path)
 
     with quorate.connect(tmp_path / "research") as ann, quorate.connect(tmp_path / "clinic") as ben:
         untouched = look(ben)
+        before = set(network.workers("provider-1"))
         hers = look(ann, SECRET="diagnosis")
-        for _ in network.workers("provider-1"):  # so Ben meets Ann's worker, also if they take turns
+        assert set(network.workers("provider-1")) - before, "Ann's job ran in Ben's worker"
+        for _ in network.workers("provider-1"):
             his = look(ben)
             assert [place for place in hers if hers[place] == his[place]] == []
             assert his | {"next name": ""} == untouched | {"next name": ""}

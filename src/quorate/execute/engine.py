@@ -83,7 +83,8 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     means the default of the profile (`run` or `_start`). `given` says which of clock, environment, files and random
     numbers a command may use. `dependencies` has all modules that the module imports from, directly
     or through other dependencies. For a contract call, `stdin` is an encoded `CallArguments`, `world` an encoded
-    `CallWorld`, and the output an encoded `CallOutcome`.
+    `CallWorld`, and the output an encoded `CallOutcome`. A worker serves only one `requester`. The tasks of the
+    machine itself have none, and leave their worker unused.
     """
 
     id: bytes
@@ -100,6 +101,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     workspace: Workspace = NO_WORKSPACE
     started_ms: int = 0
     blocks: BlockSource | None = None
+    requester: bytes = b""
 
     @property
     def modules(self) -> tuple[Module, ...]:

@@ -26,6 +26,8 @@ from quorate.mpc.frames import Trio
 
 SELF_TEST_LIMITS = Limits(memory_bytes=MIB, fuel=10**6, run_ms=30_000)
 """The time is generous, because the machine may be busy while a provider starts."""
+ALL_CALLERS = b"callers"
+"""Calls of contracts are public, so they share workers among themselves. No id of a requester is this short."""
 
 
 class KnownProgram(NamedTuple):
@@ -162,6 +164,7 @@ class ProgramKind(ABC):
             blocks=guest.blocks,
             started_ms=core.started_ms,
             given=core.program.given,
+            requester=core.requester if core.call is None else ALL_CALLERS,
         )
         return Batch(**msgspec.structs.asdict(task), inputs=guest.inputs) if core.is_array else task
 

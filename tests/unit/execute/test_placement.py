@@ -25,7 +25,9 @@ def child(steps=(), modules=(), ready=True):
         for digest, needs in ((step, [step]) if isinstance(step, bytes) else (step[-1], step) for step in steps)
     )
     sizes = OrderedDict((digest, 1) for digest in modules)
-    return SimpleNamespace(steps=queue, modules=sizes, ready=ready, prepared=frozenset(), idle=ready and not queue)
+    return SimpleNamespace(
+        steps=queue, modules=sizes, ready=ready, prepared=frozenset(), requester=b"", idle=ready and not queue
+    )
 
 
 def speeds():

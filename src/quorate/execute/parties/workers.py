@@ -34,7 +34,8 @@ WARM_S = 600.0
 
 
 class _Worker:
-    def __init__(self, settings: PoolSettings, compiled: bool) -> None:
+    def __init__(self, settings: PoolSettings, compiled: bool, requester: bytes) -> None:
+        self.requester = requester
         self.setup = PartySetup(os.getpid(), settings.memory_bytes_max + LIBRARY_BYTES, settings.niceness, compiled)
         self.is_idle = False
         self._socket, theirs = socket.socketpair()
@@ -89,7 +90,7 @@ class JailedParties:
     async def worker(self, task: PartyTask) -> AsyncIterator[AskParty]:
         compiled = task.sent_bytes >= COMPILED_FROM_BYTES
         try:
-            worker = self._warm(compiled) or _Worker(self._settings, compiled)
+            worker = self._warm(compiled, task.requester) or _Worker(self._settings, compiled, task.requester)
         except OSError as fault:
             raise WorldError(f"it cannot be started: {fault}", field="worker") from None
         try:
@@ -105,8 +106,12 @@ class JailedParties:
     async def close(self) -> None:
         await asyncio.gather(*map(self._retire, list(self._idle)))
 
-    def _warm(self, compiled: bool) -> _Worker | None:
-        for worker in reversed(list(self._idle)):
+    def _warm(self, compiled: bool, requester: bytes) -> _Worker | None:
+        """An idle worker of this requester. Without one, the oldest of the others makes room for a new one."""
+        own = [worker for worker in self._idle if worker.requester == requester]
+        if self._idle and not own:
+            self._retire(next(iter(self._idle)))
+        for worker in reversed(own):
             if worker.process.poll() is None and worker.setup.compiled >= compiled:
                 self._idle.pop(worker).cancel()
                 return worker

@@ -107,6 +107,7 @@ class Child:
         self.feeding: asyncio.Task[None] | None = None
         self.halted = False
         self.runs_sent = 0
+        self.requester = b""  # empty while the worker is unused
         self.timer: asyncio.TimerHandle | None = None
         self.timer_due = 0.0
         self.gone = asyncio.Event()
@@ -133,7 +134,8 @@ class Child:
         return self._porthole.glimpse(self.steps[0].number, 1000 * ticks_of(self.pid) // os.sysconf("SC_CLK_TCK"))
 
     def can_run(self, ticket: Ticket) -> bool:
-        return self.verdict is None and self.prepared.issuperset(ticket.prepared)
+        may_serve = self.requester in (b"", ticket.task.requester)
+        return may_serve and self.verdict is None and self.prepared.issuperset(ticket.prepared)
 
     @property
     def pid(self) -> int:

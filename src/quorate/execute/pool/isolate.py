@@ -9,6 +9,7 @@ the guests do.
 * If a worker is halted from outside, it is killed, and its task is started once more.
 * A task with a large program joins the queue once that is prepared. It runs on a worker that was started with the
   program's files. If all slots are taken, an idle worker ends to make room for such a one.
+* A worker that got a task of one requester never gets a task of another. Room is made in the same way.
 """
 
 from __future__ import annotations
@@ -259,6 +260,8 @@ class WorkerPool:
 
     def _assign(self, child: Child, ticket: Ticket) -> None:
         task = ticket.task
+        if child.requester != task.requester:
+            self._dedicate(child, task.requester)
         behind = bool(child.steps)
         orders = self._loading.orders(child, ticket)
         step = WorkerStep(self._next(), ticket, task.digest, answers.limit_s(task))
@@ -269,6 +272,12 @@ class WorkerPool:
             self._clocks.start(child)
         else:
             self._look_again_soon()
+
+    def _dedicate(self, child: Child, requester: bytes) -> None:
+        child.requester = requester
+        for other in self._children:
+            if other.idle and other.requester not in (b"", requester):
+                self._clocks.arm(other)  # or the warm worker would stay that of the first requester for ever
 
     def _take_back_from_slow(self) -> None:
         """If a guest turns out to be slow, withdraws the tasks behind it, so that other workers can take them."""

@@ -75,7 +75,7 @@ def pick(children: Iterable[Child], task: Task, speeds: Speeds, settings: PoolSe
         if task.digest in child.modules:
             return child
     if idle:
-        return min(idle, key=lambda child: len(child.prepared))
+        return min(idle, key=lambda child: (len(child.prepared), not child.requester))
     if not speeds.is_quick(task) or _input_bytes(task) > settings.prefetch_bytes:
         return None
     able = [
@@ -90,7 +90,7 @@ def pick(children: Iterable[Child], task: Task, speeds: Speeds, settings: PoolSe
 
 def shortfall(children: Sequence[Child], tickets: Iterable[Ticket], slots: int) -> tuple[list[Ticket], list[Child]]:
     """The waiting tasks for which a worker is to be started, and the idle workers that must end first, because a task
-    needs one that is prepared for it."""
+    needs one that is prepared for it, or that has served no other requester."""
     unclaimed = [child for child in children if child.idle or (not child.ever_ready and child.verdict is None)]
     unserved = []
     for ticket in tickets:

@@ -26,7 +26,7 @@ class WorkerClocks:
 
     def start(self, child: Child) -> None:
         child.head_since = asyncio.get_running_loop().time()
-        self._arm(child)
+        self.arm(child)
 
     def _due(self, child: Child) -> float | None:
         """When the pool must check `child` again: at the deadline of its start, of its step, or of its idle time."""
@@ -36,7 +36,7 @@ class WorkerClocks:
             return child.head_since + child.steps[0].limit_s
         return child.head_since + self._settings.idle_s if len(self._children) > self._warm else None
 
-    def _arm(self, child: Child) -> None:
+    def arm(self, child: Child) -> None:
         """Sets the timer of a worker. Each worker has one, which is changed only to an earlier time, because most tasks
         end long before it."""
         due = self._due(child)
@@ -55,7 +55,7 @@ class WorkerClocks:
         if due is None or child.verdict is not None:
             return
         if asyncio.get_running_loop().time() < due:
-            self._arm(child)
+            self.arm(child)
         elif not child.ready:
             child.fault = WorldError("a worker process did not get ready in time", field="worker")
             child.kill(RunStatus.WORKER_DEATH)
