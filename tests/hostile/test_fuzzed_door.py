@@ -82,9 +82,9 @@ def test_no_question_finds_the_door_at_a_loss(seed: int, monkeypatch: pytest.Mon
         asker = Asker(world, Random(seed))
         ask = customers._ask
 
-        async def heard(app: object, method: str, target: str, body: bytes) -> HttpAnswer:
+        async def heard(app: object, method: str, target: str, body: bytes, *rest: object) -> HttpAnswer:
             asker.hear(method, target, body)
-            return await ask(app, method, target, body)  # type: ignore[arg-type]
+            return await ask(app, method, target, body, *rest)  # type: ignore[arg-type]
 
         with monkeypatch.context() as patched:
             patched.setattr(customers, "_ask", heard)

@@ -169,7 +169,7 @@ def test_the_claims_of_another_job_unlock_no_unchecked_share(monkeypatch: pytest
     async def story(world: World) -> None:
         client = world.customers[0]
         other, own = [await client.run(product()) for _ in range(2)]
-        receipt, keys = await client.receipt(other.job), client._keyring.load(own.outcome.job)
+        receipt, keys = await client.receipt(other.job), await client.shares._keys.of(own.outcome.job)
         with monkeypatch.context() as patch:
             patch.setattr(client._courier, "ask", lambda verb, name: asyncio.sleep(0, receipt))
             with pytest.raises(BadCommitment, match="does not prove this job"):

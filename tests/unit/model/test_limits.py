@@ -13,7 +13,7 @@ from quorate.model.codec import Part
 
 CONTENTS = frozenset({
     "ArrayInput", "ArrayLog", "CallArgument", "CallOutcome", "CallWorld", "DeployOrder", "ElementOutcome",
-    "JobKeys", "Log", "Output", "RunFile", "RunInput", "StateChange", "Submission",
+    "JobKeyFile", "JobSecrets", "Log", "Output", "RunFile", "RunInput", "StateChange", "Submission",
 })  # fmt: skip
 """What is in blobs and submissions. These are limited as a whole, and never quoted."""
 
