@@ -76,7 +76,10 @@ Traps of guests and refusals of the ledger are values, not exceptions.
 from __future__ import annotations
 
 import errno
-from typing import Self
+
+TYPE_CHECKING = False  # every command loads this file, and `typing` is slow to load
+if TYPE_CHECKING:
+    from typing import Self
 
 
 class QuorateError(Exception):

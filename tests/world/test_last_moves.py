@@ -16,6 +16,7 @@ from tests.support.sessions import ATTEMPTS, lying, number_of
 from tests.support.share_liars import once, to_one, wrong_result
 from tests.world.cheats import NeverAcknowledges
 from tests.world.share_jobs import ANSWER, DATA, PLAN, earned, product, state_of
+from tests.world.tenants import person
 from tests.world.test_sessions import ROGUE, meddle, paid_for, played
 from tests.world.test_share_terms import delivers_after, gives_wrong_shares
 from tests.world.world import World
@@ -90,6 +91,18 @@ def test_a_liar_that_lets_only_one_peer_finish_is_found_out(way: str, monkeypatc
         result = await world.customers[0].run(product(), attempts=1)
         assert (result.decrypt(), result.wrong, earned(world, result.job)) == (ANSWER, (ROGUE,), ["price"] * 2)
         assert ROGUE in (await world.customers[0].blame(result.job)).operators
+
+    played(story)
+
+
+def test_a_tenant_gets_the_third_share_and_the_records_too() -> None:
+    async def story(world: World) -> None:
+        client = (await person(world, "ann", "research")).client
+        assert (await client.run(product())).decrypt() == ANSWER
+        spoils_the_last_round(world)
+        result = await client.run(product(), attempts=1)
+        assert (result.decrypt(), result.wrong) == (ANSWER, (ROGUE,))
+        assert ROGUE in (await client.blame(result.job)).operators
 
     played(story)
 
@@ -169,7 +182,7 @@ def test_the_claims_of_another_job_unlock_no_unchecked_share(monkeypatch: pytest
     async def story(world: World) -> None:
         client = world.customers[0]
         other, own = [await client.run(product()) for _ in range(2)]
-        receipt, keys = await client.receipt(other.job), await client.shares._keys.of(own.outcome.job)
+        receipt, keys = await client.receipt(other.job), await client._submitter.keys.of(own.outcome.job)
         with monkeypatch.context() as patch:
             patch.setattr(client._courier, "ask", lambda verb, name: asyncio.sleep(0, receipt))
             with pytest.raises(BadCommitment, match="does not prove this job"):
