@@ -51,7 +51,7 @@ def uploads(net: Network, port: int, token: str) -> dict[str, float]:
         "uploads_mib": most,
         "uploads_goal_max_mib": GOAL_MIB,
         "uploads_to_goal": round(most / GOAL_MIB, 2),
-        "uploads_on_disk_mib": stored,
+        "on_disk_mib": stored,
     }
 
 

@@ -21,6 +21,7 @@ from _machine import facts, use_cores
 
 ROOT = Path(__file__).resolve().parent.parent
 OLDER = "c45a923"
+FORMER_DEPENDENCY = "fastapi==0.165.0"
 PROGRAM = ROOT / "bench" / "peers" / "private_jobs.py"
 CORES = 2
 RUNS = 10
@@ -45,7 +46,10 @@ def interpreter(source: Path, folder: Path) -> str:
     venv.create(folder, symlinks=True)
     (packages,) = folder.glob("lib/python*/site-packages")
     (packages / "quorate.pth").write_text(f"{source}\n{sysconfig.get_path('purelib')}\n")
-    return str(folder / "bin" / "python")
+    python = str(folder / "bin" / "python")
+    if source != ROOT / "src":
+        subprocess.run([python, "-m", "pip", "install", "--quiet", FORMER_DEPENDENCY], check=True)
+    return python
 
 
 class Side:

@@ -84,7 +84,7 @@ def lists(home: Path) -> Figures:
         stored += run + copied
         figures[f"list_{stored}_ms"] = statistics.median(reads_ms(home, "/v1/jobs?limit=20", 200))
     figures["search_of_100000_ms"] = statistics.median(reads_ms(home, "/v1/jobs?text=nowhere", 3))
-    ratios = {f"list_{jobs}_ratio": figures[f"list_{jobs}_ms"] / figures["list_200_ms"] for jobs in (3_000, stored)}
+    ratios = {f"list_ratio_{jobs}": figures[f"list_{jobs}_ms"] / figures["list_200_ms"] for jobs in (3_000, stored)}
     return figures | ratios | {"list_ratio_goal_max": 1.5}
 
 
@@ -147,7 +147,7 @@ def status_reads(home: Path, job: str) -> Figures:
         began, before, took_ms = time.monotonic(), sent.value, p99_ms()
         assert sender.is_alive()
         figures[f"{name}_jobs_per_s"] = (sent.value - before) / (time.monotonic() - began)
-        figures |= {f"p99_{name}_ms": took_ms, f"p99_{name}_ratio": took_ms / figures["p99_idle_ms"]}
+        figures |= {f"p99_{name}_ms": took_ms, f"p99_ratio_{name}": took_ms / figures["p99_idle_ms"]}
         sender.kill()
         sender.join()
     return figures
