@@ -228,7 +228,7 @@ def status(*, output: OutputOptions = PLAIN) -> int:
     seen = control.overview(home / DOOR)
     alive = all(process.alive for process in processes)
     supervised = control.is_supervised(home)
-    ids = _node_ids(home)
+    ids = control.node_ids(home)
     warm = [{"pid": process.pid, "memory_kib": control.memory_kib(process.pid)} for process in warm_processes(home)]
     if output.json:
         overview = {**_overview(home, seen), "alive": alive, "supervised": supervised}
@@ -330,16 +330,6 @@ def plain_process(process: ProcessStatus) -> dict[str, Any]:
     from msgspec import structs
 
     return {**process._asdict(), "last_end": structs.asdict(process.last_end) if process.last_end else None}
-
-
-def _node_ids(home: Path) -> dict[str, str]:
-    """The id of each process on the ledger. `quorate explain` shows its beginning."""
-    from quorate.crypto.digests import value_digest
-    from quorate.node.config import load_genesis
-
-    genesis = load_genesis(home)
-    names = {account.name: value_digest(account.bundle).hex() for account in genesis.accounts}
-    return {**names, "sequencer": value_digest(genesis.ledger[0]).hex()}
 
 
 def process_row(process: ProcessStatus) -> tuple[object, ...]:

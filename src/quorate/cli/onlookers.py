@@ -10,12 +10,11 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from quorate.crypto.digests import value_digest
 from quorate.model.assignment import Assignment
 from quorate.model.codec import decode
 from quorate.model.outcome import Receipt
 from quorate.model.units import NodeId
-from quorate.node.config import load_genesis
+from quorate.node.site.control import node_ids
 
 WINDOW_BYTES = 8
 
@@ -33,8 +32,8 @@ class Onlooker:
 
 def onlookers(home: Path, receipt: Receipt, pieces: frozenset[bytes]) -> list[Onlooker]:
     """Every party of the local network under `home`."""
-    members = executors(receipt)
-    drawn = {account.name for account in load_genesis(home).accounts if NodeId(value_digest(account.bundle)) in members}
+    members = {member.hex() for member in executors(receipt)}
+    drawn = {name for name, node in node_ids(home).items() if node in members}
     providers = sorted(home.glob("provider-*"), key=lambda path: int(path.name.rpartition("-")[2]))
     folders = (home / "client", home / "node", home / "sequencer", *providers)
     return [Onlooker(folder.name, folder.name in drawn, *search(folder, pieces)) for folder in folders]

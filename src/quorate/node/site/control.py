@@ -19,6 +19,7 @@ from typing import Any, NamedTuple, NoReturn
 
 import msgspec
 
+from quorate.crypto.digests import value_digest
 from quorate.errors import (
     DISK_FULL_CODES,
     ClockSkew,
@@ -359,3 +360,10 @@ def disk_errors(home: Path) -> Iterator[None]:
         raise kind(
             f"{home}: {fault.strerror}", field="QUORATE_HOME", fix="choose a folder that you may write to"
         ) from None
+
+
+def node_ids(home: Path) -> dict[str, str]:
+    """The id of each process of a local network, by its name. `quorate explain` shows its beginning."""
+    genesis = load_genesis(home)
+    names = {account.name: value_digest(account.bundle).hex() for account in genesis.accounts}
+    return {**names, "sequencer": value_digest(genesis.ledger[0]).hex()}
