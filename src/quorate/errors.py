@@ -21,6 +21,10 @@
     │   ├── MissingPackage        a script needs a package that the runtime lacks and that cannot travel along
     │   ├── BadContract           a contract's bytes are refused: `fault` names why, `at` the place in its code
     │   ├── CompileError          a contract, Go or Rust does not compile: names file, line and column
+    │   ├── NotAModel             the file is no ONNX model that onnxruntime can load
+    │   ├── UnsupportedOperator   a model has an operator that providers lack: names it
+    │   ├── ExternalWeights       a model has weights in other files
+    │   ├── WrongTensor           an array of another name, shape or type than the model takes
     │   ├── BadPlan               a plan for shares is refused: names the step, or the line that made it
     │   │   └── CouldOverflow         a value may need more bits than shares have: names the range
     │   ├── SecretInPython        `if`, `float()` or `print` on a secret value: names the line
@@ -56,6 +60,7 @@
     │   ├── MalformedBytes        not the one canonical form, over size, wrong version, unknown field
     │   ├── BadSignature          a signature, path or key that does not verify
     │   ├── BadCommitment         an opening that does not match its commitment
+    │   ├── WrongResult           the client has run the model again, and got other numbers
     │   └── BadSeal               a ciphertext that does not open or is not committed to its key
     ├── JobError              the job ended without a result; the receipt says why
     │   ├── JobFailed  SessionFailed  JobRejected  JobCancelled
@@ -186,6 +191,22 @@ class BadContract(UserError):
 
 
 class CompileError(UserError):
+    pass
+
+
+class NotAModel(UserError):
+    pass
+
+
+class UnsupportedOperator(UserError):
+    pass
+
+
+class ExternalWeights(UserError):
+    pass
+
+
+class WrongTensor(UserError):
     pass
 
 
@@ -354,6 +375,10 @@ class BadSignature(PeerError):
 
 
 class BadCommitment(PeerError):
+    pass
+
+
+class WrongResult(PeerError):
     pass
 
 

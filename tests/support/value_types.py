@@ -31,6 +31,7 @@ from quorate.model.network import Genesis
 from quorate.model.program import Program
 from quorate.model.signature import Signature
 from quorate.model.units import MicroCredits
+from quorate.model.tensors import Tensor
 from quorate.model.workspace import RunFile, Workspace
 
 Path = tuple[str | int, ...]
@@ -283,6 +284,11 @@ def _of_workspace(made: dict[str, Any], place: str, full: bool) -> dict[str, Any
     return {"environment": ("LANG=C", "WORD=é") if full else (), "files": files}
 
 
+def _of_tensor(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
+    shape = (2, 3) if full else (0,)
+    return {"name": place, "dtype": "int16", "shape": shape, "data": bytes(range(12)) if full else b""}
+
+
 def _of_chunk_list(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
     return {"size_bytes": len(made["chunks"]) * CHUNK_BYTES}
 
@@ -310,6 +316,7 @@ BOUND: dict[type, Any] = {
     Job: _unbound,
     KeyBundle: _of_bundle,
     Signature: _of_signature,
+    Tensor: _of_tensor,
     Workspace: _of_workspace,
 }
 

@@ -20,6 +20,7 @@ const (
 	CouldOverflow        Kind = "CouldOverflow"
 	DependencyCycle      Kind = "DependencyCycle"
 	DiskFull             Kind = "DiskFull"
+	ExternalWeights      Kind = "ExternalWeights"
 	FailedTests          Kind = "FailedTests"
 	ForbiddenImport      Kind = "ForbiddenImport"
 	IdempotencyConflict  Kind = "IdempotencyConflict"
@@ -46,6 +47,7 @@ const (
 	NetworkRunning       Kind = "NetworkRunning"
 	NoNetwork            Kind = "NoNetwork"
 	NotAMember           Kind = "NotAMember"
+	NotAModel            Kind = "NotAModel"
 	NotAllowed           Kind = "NotAllowed"
 	NotFinished          Kind = "NotFinished"
 	NotOnShares          Kind = "NotOnShares"
@@ -83,6 +85,7 @@ const (
 	UnlinkedImport       Kind = "UnlinkedImport"
 	UnreadableFile       Kind = "UnreadableFile"
 	UnsupportedMachine   Kind = "UnsupportedMachine"
+	UnsupportedOperator  Kind = "UnsupportedOperator"
 	UnusedDependency     Kind = "UnusedDependency"
 	UserError            Kind = "UserError"
 	VerifyTimeout        Kind = "VerifyTimeout"
@@ -90,6 +93,8 @@ const (
 	WrongArguments       Kind = "WrongArguments"
 	WrongKey             Kind = "WrongKey"
 	WrongNetwork         Kind = "WrongNetwork"
+	WrongResult          Kind = "WrongResult"
+	WrongTensor          Kind = "WrongTensor"
 )
 
 var families = map[Kind]Kind{
@@ -110,6 +115,7 @@ var families = map[Kind]Kind{
 	CouldOverflow:        BadPlan,
 	DependencyCycle:      UserError,
 	DiskFull:             WorldError,
+	ExternalWeights:      UserError,
 	FailedTests:          UserError,
 	ForbiddenImport:      UserError,
 	IdempotencyConflict:  UserError,
@@ -136,6 +142,7 @@ var families = map[Kind]Kind{
 	NetworkRunning:       WorldError,
 	NoNetwork:            WorldError,
 	NotAMember:           UserError,
+	NotAModel:            UserError,
 	NotAllowed:           UserError,
 	NotFinished:          UserError,
 	NotOnShares:          UserError,
@@ -172,6 +179,7 @@ var families = map[Kind]Kind{
 	UnlinkedImport:       UserError,
 	UnreadableFile:       UserError,
 	UnsupportedMachine:   WorldError,
+	UnsupportedOperator:  UserError,
 	UnusedDependency:     UserError,
 	UserError:            QuorateError,
 	VerifyTimeout:        JobError,
@@ -179,4 +187,6 @@ var families = map[Kind]Kind{
 	WrongArguments:       UserError,
 	WrongKey:             UserError,
 	WrongNetwork:         UserError,
+	WrongResult:          PeerError,
+	WrongTensor:          UserError,
 }

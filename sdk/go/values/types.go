@@ -1894,6 +1894,21 @@ type Tally struct {
 	Silent    []Digest `json:"silent"`
 }
 
+// `data` has the numbers in little-endian order, row by row. `dtype` is named as in numpy.
+type Tensor struct {
+	Name  string  `json:"name"`
+	Dtype string  `json:"dtype"`
+	Shape []int64 `json:"shape"`
+	Data  []byte  `json:"data"`
+}
+
+// The input of a job whose program is a model, and its output. The outputs are in the order of the model.
+type Tensors struct {
+	Tensors []Tensor `json:"tensors"`
+}
+
+func (Tensors) ValueNoun() string { return "tensors" }
+
 // A word of `privacy` that the provider serves. Such a job costs `per_mille` thousandths of its prices.
 type TierPrice struct {
 	Name     string `json:"name"`
@@ -2838,6 +2853,7 @@ var Nouns = map[string]func() Value{
 	"submitted":         func() Value { return new(Submitted) },
 	"take_seat":         func() Value { return new(TakeSeat) },
 	"take_stake":        func() Value { return new(TakeStake) },
+	"tensors":           func() Value { return new(Tensors) },
 	"transfer":          func() Value { return new(TransferCredits) },
 	"validator_pulse":   func() Value { return new(ValidatorPulse) },
 	"validator_set":     func() Value { return new(ValidatorSet) },

@@ -96,6 +96,10 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.JobsUnderWay: ErrorCodes(110, 409),
     errors.BadBackup: ErrorCodes(111, 422),
     errors.TooSlow: ErrorCodes(112, 408),
+    errors.NotAModel: ErrorCodes(113, 422),
+    errors.UnsupportedOperator: ErrorCodes(114, 422),
+    errors.WrongTensor: ErrorCodes(115, 422),
+    errors.ExternalWeights: ErrorCodes(245, 422),
     errors.BadPlan: ErrorCodes(106, 422),
     errors.CouldOverflow: ErrorCodes(107, 422),
     errors.SecretInPython: ErrorCodes(108, 422),
@@ -133,6 +137,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.MalformedBytes: ErrorCodes(81, 400),
     errors.BadSignature: ErrorCodes(82, 422),
     errors.BadCommitment: ErrorCodes(83, 422),
+    errors.WrongResult: ErrorCodes(85, 422),
     errors.BadSeal: ErrorCodes(84, 422),
 }
 

@@ -177,6 +177,8 @@ export const DESCRIBED: unknown = {
   "TakeSeat": {"noun":"take_seat","size_max":4194304,"fields":{"network":{"form":"bytes","length_min":32,"length_max":32},"keys":{"form":"map","type":"SeatKeys"}}},
   "TakeStake": {"noun":"take_stake","size_max":4194304,"fields":{"network":{"form":"bytes","length_min":32,"length_max":32},"amount_micro":{"form":"integer","least":"0","most":"9223372036854775807"},"expires_ms":{"form":"integer","least":"0","most":"9223372036854775807"},"nonce":{"form":"bytes","length_min":32,"length_max":32}}},
   "Tally": {"fields":{"round":{"form":"integer","least":"0","most":"9223372036854775807"},"outcome":{"form":"word","words":["accepted","short","split"]},"agreed":{"form":"list","length_min":0,"length_max":64,"of":{"form":"bytes","length_min":32,"length_max":32}},"dissented":{"form":"list","length_min":0,"length_max":64,"of":{"form":"bytes","length_min":32,"length_max":32}},"failed":{"form":"list","length_min":0,"length_max":64,"of":{"form":"bytes","length_min":32,"length_max":32}},"silent":{"form":"list","length_min":0,"length_max":64,"of":{"form":"bytes","length_min":32,"length_max":32}}}},
+  "Tensor": {"fields":{"name":{"form":"text","length_min":0,"length_max":512},"dtype":{"form":"word","words":["bool","float16","float32","float64","int16","int32","int64","int8","uint16","uint32","uint64","uint8"]},"shape":{"form":"list","length_min":0,"length_max":16,"of":{"form":"integer","least":"0","most":"2147483647"}},"data":{"form":"bytes","length_min":0,"length_max":null}}},
+  "Tensors": {"noun":"tensors","size_max":67108864,"fields":{"tensors":{"form":"list","length_min":0,"length_max":256,"of":{"form":"map","type":"Tensor"}}}},
   "TierPrice": {"fields":{"name":{"form":"text","length_min":0,"length_max":128},"per_mille":{"form":"integer","least":"1","most":"1000000"}}},
   "Timeouts": {"fields":{"match_ms":{"form":"integer","least":"0","most":"9223372036854775807"},"transfer_ms":{"form":"integer","least":"0","most":"9223372036854775807"},"run_ms":{"form":"integer","least":"0","most":"9223372036854775807"},"verify_ms":{"form":"integer","least":"0","most":"9223372036854775807"}}},
   "TransferCredits": {"noun":"transfer","size_max":4194304,"fields":{"network":{"form":"bytes","length_min":32,"length_max":32},"to":{"form":"bytes","length_min":32,"length_max":32},"amount_micro":{"form":"integer","least":"0","most":"9223372036854775807"},"expires_ms":{"form":"integer","least":"0","most":"9223372036854775807"},"nonce":{"form":"bytes","length_min":32,"length_max":32}}},
@@ -390,6 +392,7 @@ export const DESCRIBED: unknown = {
   "BadSignature": {"status":422,"exit_code":82},
   "BadCommitment": {"status":422,"exit_code":83},
   "BadSeal": {"status":422,"exit_code":84},
+  "WrongResult": {"status":422,"exit_code":85},
   "ResultGone": {"status":410,"exit_code":90},
   "InvitationRefused": {"status":403,"exit_code":91},
   "NameTaken": {"status":409,"exit_code":92},
@@ -413,9 +416,13 @@ export const DESCRIBED: unknown = {
   "JobsUnderWay": {"status":409,"exit_code":110},
   "BadBackup": {"status":422,"exit_code":111},
   "TooSlow": {"status":408,"exit_code":112},
+  "NotAModel": {"status":422,"exit_code":113},
+  "UnsupportedOperator": {"status":422,"exit_code":114},
+  "WrongTensor": {"status":422,"exit_code":115},
   "MissingEngine": {"status":422,"exit_code":116},
   "UnknownAccount": {"status":404,"exit_code":120},
   "TooFewCredits": {"status":402,"exit_code":121},
-  "StakeLocked": {"status":409,"exit_code":122}
+  "StakeLocked": {"status":409,"exit_code":122},
+  "ExternalWeights": {"status":422,"exit_code":245}
  }
 };

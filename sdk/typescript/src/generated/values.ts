@@ -2105,6 +2105,24 @@ export interface Tally {
 }
 
 /**
+ * `data` has the numbers in little-endian order, row by row. `dtype` is named as in numpy.
+ */
+export interface Tensor {
+  readonly name: string;
+  readonly dtype: "bool" | "float16" | "float32" | "float64" | "int16" | "int32" | "int64" | "int8" | "uint16" | "uint32" | "uint64" | "uint8";
+  readonly shape: ReadonlyArray<number>;
+  readonly data: Uint8Array;
+}
+
+/**
+ * The input of a job whose program is a model, and its output. The outputs are in the order of the model.
+ */
+export interface Tensors {
+  readonly type: "tensors";
+  readonly tensors: ReadonlyArray<Tensor>;
+}
+
+/**
  * A word of `privacy` that the provider serves. Such a job costs `per_mille` thousandths of its prices.
  */
 export interface TierPrice {
@@ -3188,6 +3206,7 @@ export interface Nouns {
   submitted: Submitted;
   take_seat: TakeSeat;
   take_stake: TakeStake;
+  tensors: Tensors;
   transfer: TransferCredits;
   validator_pulse: ValidatorPulse;
   validator_set: ValidatorSet;

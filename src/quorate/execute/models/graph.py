@@ -1,0 +1,110 @@
+"""Reads an ONNX file with the package `onnx`, and refuses what no job may have: weights in other files, and operators
+from outside the standard."""
+
+from __future__ import annotations
+
+import runpy
+from collections.abc import Iterator
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+from google.protobuf.message import DecodeError, Message
+
+from quorate.errors import ExternalWeights, MissingExtra, NotAModel, UnsupportedOperator
+from quorate.execute.models.outline import ModelOutline, ModelPort
+from quorate.model.tensors import NUMBER_BYTES, TENSORS_MAX
+
+DOMAINS = ("", "ai.onnx", "ai.onnx.ml")
+RANDOM = ("Bernoulli", "Multinomial", "RandomNormal", "RandomNormalLike", "RandomUniform", "RandomUniformLike")
+EXPORT_AGAIN = "export the model again, with standard operators only"
+
+
+def _schema() -> dict[str, Any]:
+    """The message types of ONNX. Their file is run alone, because the whole package takes a second to load."""
+    package = find_spec("onnx")
+    if package is None or package.origin is None:
+        raise MissingExtra("onnx", "models")
+    return runpy.run_path(str(Path(package.origin).with_name("onnx_ml_pb2.py")))
+
+
+_SCHEMA = _schema()
+_DTYPES = {
+    getattr(_SCHEMA["TensorProto"], {"float32": "FLOAT", "float64": "DOUBLE"}.get(name, name.upper())): name
+    for name in NUMBER_BYTES
+}
+
+
+def parsed_model(data: bytes) -> Any:
+    """The `ModelProto`. It reads no other file. Raises NotAModel."""
+    model = _SCHEMA["ModelProto"]()
+    try:
+        model.ParseFromString(data)
+    except (DecodeError, UnicodeDecodeError):
+        model.Clear()
+    if not (model.ir_version and model.graph.output):
+        raise NotAModel("the file is no ONNX model, or it is cut off", field="model", fix="export it as .onnx")
+    return model
+
+
+def outline_of_model(model: Any) -> ModelOutline:
+    """Raises ExternalWeights, UnsupportedOperator or NotAModel."""
+    own = {(function.domain, function.name) for function in model.functions}
+    is_random = False
+    for kind, part in _parts(model):
+        if kind == "TensorProto" and (part.external_data or part.data_location):
+            fix = "if you trust the file, make one of it: onnx.save(onnx.load('in.onnx'), 'whole.onnx')"
+            raise ExternalWeights(f"the weights {part.name[:80]!r} lie in another file", field="model", fix=fix)
+        if kind == "NodeProto" and (part.domain, part.op_type) not in own:
+            _require_standard(_text(part.domain), _text(part.op_type))
+            is_random |= part.op_type in RANDOM
+    weights = {tensor.name for tensor in model.graph.initializer}
+    return ModelOutline(
+        inputs=_ports([value for value in model.graph.input if value.name not in weights]),
+        outputs=_ports(model.graph.output),
+        metadata={_text(entry.key): _text(entry.value) for entry in model.metadata_props},
+        is_random=is_random,
+    )
+
+
+def _parts(message: Any) -> Iterator[tuple[str, Any]]:
+    """Every message inside, with its type. Tensors and nodes can stand in subgraphs, attributes and functions."""
+    kind = message.DESCRIPTOR.name
+    yield kind, message
+    for field, inner in () if kind in ("TensorProto", "ValueInfoProto") else message.ListFields():
+        if field.message_type is not None:
+            for one in (inner,) if isinstance(inner, Message) else inner:
+                yield from _parts(one)
+
+
+def _text(value: str | bytes) -> str:
+    """Protobuf gives bytes for a text that is not UTF-8."""
+    if isinstance(value, bytes):
+        raise NotAModel("a name in it is not UTF-8", field="model", fix="export it again")
+    return value
+
+
+def _require_standard(domain: str, name: str) -> None:
+    if domain not in DOMAINS:
+        shown = f"{domain}.{name}"[:80]
+        raise UnsupportedOperator(
+            f"the operator {shown!r} is not in the ONNX standard", field="model", fix=EXPORT_AGAIN
+        )
+
+
+def _ports(values: Any) -> tuple[ModelPort, ...]:
+    if len(values) > TENSORS_MAX:
+        raise NotAModel(f"it has {len(values)} inputs or outputs", field="model", limit=str(TENSORS_MAX))
+    return tuple(map(_port, values))
+
+
+def _port(value: Any) -> ModelPort:
+    tensor = value.type.tensor_type
+    if tensor.elem_type not in _DTYPES:
+        fix = "export it with arrays of numbers as inputs and outputs (skl2onnx: zipmap=False)"
+        raise NotAModel(f"{value.name[:80]!r} is no array of plain numbers", field="model", fix=fix)
+    shape = tuple(
+        axis.dim_value if axis.HasField("dim_value") and axis.dim_value >= 0 else _text(axis.dim_param) or "?"
+        for axis in tensor.shape.dim
+    )
+    return ModelPort(_text(value.name), _DTYPES[tensor.elem_type], shape if tensor.HasField("shape") else None)

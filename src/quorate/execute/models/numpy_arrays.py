@@ -1,0 +1,52 @@
+"""Converts named numpy arrays to `Tensors`, and back."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, TypeAlias
+
+import numpy as np
+
+from quorate.errors import TooLarge, WrongTensor
+from quorate.model.codec import decode, encode
+from quorate.model.tensors import AXES_MAX, NAME_MAX, NUMBER_BYTES, TENSORS_MAX, Tensor, Tensors
+
+NamedArrays: TypeAlias = Mapping[str, Any]
+_FRAME_BYTES = 4 * NAME_MAX + 5 * AXES_MAX + 128
+"""The most that the encoding adds to the numbers of one tensor."""
+
+
+def tensors_of(arrays: NamedArrays) -> Tensors:
+    """Raises WrongTensor or TooLarge."""
+    named = {name: np.asarray(array) for name, array in arrays.items()}
+    size = sum(array.nbytes + _FRAME_BYTES for array in named.values())
+    if size > Tensors.size_max or len(named) > TENSORS_MAX:
+        limit = f"{Tensors.size_max} bytes in {TENSORS_MAX} arrays"
+        raise TooLarge(f"{size} bytes in {len(named)} arrays", field="input", limit=limit, fix="send fewer rows")
+    return Tensors(tuple(_tensor(name, array) for name, array in named.items()))
+
+
+def _tensor(name: str, array: Any) -> Tensor:
+    if array.dtype.name not in NUMBER_BYTES or array.ndim > AXES_MAX or len(name) > NAME_MAX:
+        limit = f"plain numbers in up to {AXES_MAX} axes, under a name of up to {NAME_MAX} characters"
+        raise WrongTensor(f"{name[:80]} is {array.dtype.name} in {array.ndim} axes", field="input", limit=limit)
+    little = array.astype(array.dtype.newbyteorder("<"), copy=False)
+    return Tensor(name, array.dtype.name, array.shape, little.tobytes())
+
+
+def arrays_of(tensors: Tensors) -> dict[str, Any]:
+    """The arrays share the bytes of the tensors, so they cannot be written to."""
+    return {
+        tensor.name: np.frombuffer(tensor.data, np.dtype(tensor.dtype).newbyteorder("<")).reshape(tensor.shape)
+        for tensor in tensors.tensors
+    }
+
+
+def packed_arrays(arrays: NamedArrays) -> bytes:
+    """The input of a job, or its output."""
+    return encode(tensors_of(arrays))
+
+
+def unpacked_arrays(data: bytes) -> dict[str, Any]:
+    """Raises MalformedBytes."""
+    return arrays_of(decode(data, Tensors))

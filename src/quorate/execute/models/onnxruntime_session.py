@@ -1,0 +1,71 @@
+"""Runs a model with onnxruntime, on the calling thread. No other file may import that package.
+
+From version 1.29 on, its import starts a thread that reports to its vendor, and writes a device id and a database into
+the home folder. Only a variable that is set before the import stops this.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from typing import Any
+
+from quorate.errors import NotAModel, UnsupportedOperator, WrongTensor
+from quorate.execute.models.graph import EXPORT_AGAIN, outline_of_model, parsed_model
+from quorate.execute.models.numpy_arrays import NamedArrays
+
+os.environ["ORT_DISABLE_TELEMETRY"] = "1"
+
+import onnxruntime
+
+VERSION = f"onnxruntime {onnxruntime.__version__}"
+_SILENT = 4
+_NO_KERNEL = re.compile(r"Could not find an implementation for (\w+)|No Op registered for (\w+)")
+_NO_MEMORY = re.compile("bad_alloc|Failed to allocate|bad_array_new_length|Integer overflow|size overflow")
+_SOURCE_PLACE = re.compile(r"\[ONNXRuntimeError\] : \d+ : \w+ : |/\S+\.(?:cc|h):\d+ (?:[^(]*\(.*?\)(?: const)? )?")
+
+
+class ModelSession:
+    """A loaded model. It has no limits of its own, so a stranger's model belongs in a jailed process.
+
+    Raises NotAModel, ExternalWeights, UnsupportedOperator or MemoryError.
+    """
+
+    def __init__(self, model: bytes) -> None:
+        self.outline = outline_of_model(parsed_model(model))
+        try:
+            self._session = onnxruntime.InferenceSession(
+                model, _options(), providers=["CPUExecutionProvider"], enable_fallback=False
+            )
+        except Exception as fault:  # its errors have no common class
+            said = _said(fault)
+            if found := _NO_KERNEL.search(str(fault)):
+                lack = f"{VERSION} lacks the operator {found[1] or found[2]!r} in this version, or for these numbers"
+                raise UnsupportedOperator(lack, field="model", fix=EXPORT_AGAIN) from None
+            raise NotAModel(f"{VERSION} cannot load it: {said}", field="model", fix="export it again") from None
+
+    def run(self, inputs: NamedArrays) -> dict[str, Any]:
+        """All outputs, in the order of the model. Raises WrongTensor or MemoryError."""
+        names = [port.name for port in self.outline.outputs]
+        try:
+            return dict(zip(names, self._session.run(names, dict(inputs)), strict=True))
+        except Exception as fault:
+            raise WrongTensor(f"the model fails on it: {_said(fault)}", field="input") from None
+
+
+def _options() -> Any:
+    onnxruntime.set_default_logger_severity(_SILENT)
+    options = onnxruntime.SessionOptions()
+    options.intra_op_num_threads = options.inter_op_num_threads = 1
+    options.execution_mode = onnxruntime.ExecutionMode.ORT_SEQUENTIAL
+    options.log_severity_level = _SILENT
+    options.enable_cpu_mem_arena = False  # an arena doubles, and would reach a memory limit at half of it
+    options.add_session_config_entry("session.load_model_format", "ONNX")  # the format that `graph` has checked
+    return options
+
+
+def _said(fault: Exception) -> str:
+    """The message in one line, without places in the source. Raises MemoryError if that is what it means."""
+    if isinstance(fault, MemoryError) or _NO_MEMORY.search(str(fault)):
+        raise MemoryError from None
+    return " ".join(_SOURCE_PLACE.sub("", str(fault)[:2000]).split())[:300]
