@@ -30,8 +30,8 @@ from quorate.model.job import ARRAY_FUEL_MAX, ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_M
 from quorate.model.network import Genesis
 from quorate.model.program import Program
 from quorate.model.signature import Signature
-from quorate.model.units import MicroCredits
 from quorate.model.tensors import Tensor
+from quorate.model.units import MicroCredits
 from quorate.model.workspace import RunFile, Workspace
 
 Path = tuple[str | int, ...]
