@@ -1,0 +1,135 @@
+"""Makes the program and the input of a job with a model. What every provider would refuse is refused here."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import msgspec
+
+from quorate.client.draft import ModelTerms, ResourceLimits
+from quorate.client.drafting.sources import Source, content_of
+from quorate.client.models.own_worker import MEMORY_BYTES, with_worker
+from quorate.crypto.digests import blob_digest
+from quorate.errors import InvalidField, NotAModel, TooLarge
+from quorate.execute.engine import PURE
+from quorate.execute.models.outline import ModelOutline
+from quorate.execute.models.task import MODEL, InputForm, InputRead, ReadInput
+from quorate.execute.models.workers import LOAD_S, ModelWorker, WorkerStopped, require_packages
+from quorate.execute.wasm.guard import DEFAULT as GUARD
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.program import Program
+from quorate.model.trap import RunStatus
+from quorate.model.units import MIB
+
+TOKENIZER, CONFIG = COMPANIONS = ("tokenizer.json", "config.json")
+"""The files that belong to a model, as Hugging Face names them. They stay with the client."""
+COMPANION_BYTES_MAX = 32 * MIB
+ONE_IN = 20
+ONE_IN_MAX = 10**6
+
+
+class ModelStart(NamedTuple):
+    """`tensors` fit the model. `is_cut` says that they lack the end of a text."""
+
+    program: Program
+    model: bytes
+    outline: ModelOutline
+    tensors: bytes
+    is_cut: bool
+    terms: ModelTerms
+
+    @property
+    def limits(self) -> ResourceLimits:
+        """Enough for a usual model: loading takes four times its size."""
+        needed = 128 * MIB + 4 * (len(self.model) + len(self.tensors))
+        return ResourceLimits(memory_bytes=1 << (needed - 1).bit_length(), fuel=2 * 10**11, output_bytes=16 * MIB)
+
+
+def model_start(
+    source: Source, given: Any, *, one_in: int = ONE_IN, companions: Mapping[str, bytes] = {}, memory_bytes: int = 0
+) -> ModelStart:
+    """`given` is as for `Builder.model`. `companions` replace the files beside the model. Raises a UserError or
+    MissingExtra."""
+    require_packages()
+    if type(one_in) is not int or not 0 <= one_in <= ONE_IN_MAX:
+        raise InvalidField(repr(one_in), field="one-in", limit=f"1 to {ONE_IN_MAX}, or 0 for never")
+    source = Path(source) if isinstance(source, str) else source
+    try:
+        model = content_of(source, "model", GUARD.module_bytes)
+    except TooLarge as fault:
+        raise TooLarge(fault.message, field="model", limit=fault.limit, fix="quantise it to 8 bits") from None
+    beside = {**(_beside(Path(source)) if isinstance(source, os.PathLike) else {}), **companions}
+    program = model_program(model)
+    outline, read = _read(program, model, ReadInput(*_form_of(given), beside.get(TOKENIZER, b"")), memory_bytes)
+    terms = ModelTerms(labels_of(outline, beside.get(CONFIG, b"")), 0 if outline.is_random else one_in)
+    return ModelStart(program, model, outline, read.tensors, read.is_cut, terms)
+
+
+def model_program(model: bytes) -> Program:
+    return Program(
+        kind=MODEL,
+        digest=blob_digest(model),
+        size_bytes=len(model),
+        profile=PURE,
+        entry="run",
+        wasm_tier="none",
+        dependencies=(),
+        given=(),
+    )
+
+
+def _beside(model: Path) -> dict[str, bytes]:
+    """On Hugging Face the models lie in a folder `onnx`, and their companions above it."""
+    folder = model.absolute().parent
+    paths = [place / name for place in (*folder.parents[: folder.name == "onnx"], folder) for name in COMPANIONS]
+    return {path.name: content_of(path, path.name, COMPANION_BYTES_MAX) for path in paths if path.is_file()}
+
+
+def _form_of(given: Any) -> tuple[bytes, InputForm]:
+    if isinstance(given, str):
+        return content_of(given.encode(errors="replace"), "input", INPUT_BYTES_MAX), "text"
+    if isinstance(given, bytes | bytearray | os.PathLike):
+        return content_of(given, "input", INPUT_BYTES_MAX), "file"
+    from quorate.execute.models.numpy_arrays import packed_arrays
+
+    return packed_arrays(given if isinstance(given, Mapping) else {"": given}), "tensors"
+
+
+def _read(program: Program, model: bytes, order: ReadInput, memory_bytes: int) -> tuple[ModelOutline, InputRead]:
+    def work(worker: ModelWorker) -> tuple[ModelOutline, InputRead]:
+        try:
+            return worker.loaded(model), worker.ask(order, InputRead, LOAD_S)
+        except WorkerStopped as stop:
+            what = "reading the input for it" if worker.outline else "loading it"
+            if stop.status is RunStatus.MEMORY_LIMIT:
+                limit = f"{max(MEMORY_BYTES, memory_bytes) // MIB} MiB"
+                raise TooLarge(f"{what} needs more memory", field="model", limit=limit, fix="--memory-mib") from None
+            how = f"took over {LOAD_S:g} s" if stop.status is RunStatus.WALL_CLOCK else "crashed the worker"
+            raise NotAModel(f"{what} {how}", field="model", fix="export it again") from None
+
+    answer = with_worker(program.digest, memory_bytes, work)
+    try:
+        return answer.result()
+    finally:
+        answer.cancel()  # after Ctrl-C
+
+
+def labels_of(outline: ModelOutline, config: bytes = b"") -> tuple[str, ...]:
+    """The names of the classes: the entry `labels` of the metadata, as a JSON list or with commas, or else `id2label`
+    of a config.json."""
+    if written := outline.metadata.get("labels"):
+        with contextlib.suppress(msgspec.MsgspecError):
+            return msgspec.json.decode(written, type=tuple[str, ...])
+        return tuple(label.strip() for label in written.split(","))
+    with contextlib.suppress(msgspec.MsgspecError, UnicodeDecodeError, RecursionError, KeyError):
+        named = msgspec.json.decode(config, type=_Config).id2label
+        return tuple(named[number] for number in range(len(named)))
+    return ()
+
+
+class _Config(msgspec.Struct):
+    id2label: dict[int, str]

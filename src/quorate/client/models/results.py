@@ -1,0 +1,137 @@
+"""The result of a job with a model: its arrays, and the client's own check of them.
+
+Providers cannot vote on floating-point numbers. But the client has the model, so it runs some jobs again itself. It
+draws which ones when it submits them, and tells nobody.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any
+
+import msgspec
+
+from quorate.client.keyring import KeptModel, Keyring
+from quorate.client.results import FetchBlob, Result
+from quorate.crypto.digests import blob_digest
+from quorate.errors import JobFailed, MissingExtra, MissingKey, QuorateError, WrongResult
+from quorate.execute.engine import Execution, Limits, Task
+from quorate.model.outcome import Outcome
+from quorate.model.output import Output
+from quorate.model.trap import RunStatus
+from quorate.model.units import JobId
+
+TOLERANCE = {"float16": 2e-2, "float32": 1e-3, "float64": 1e-3}
+"""How far a number may be off, as a share of the largest number of its output. Whole numbers must be equal."""
+SMALLEST = 1e-3
+"""An output that is all zeros in theory holds only rounding errors. So its largest number counts as at least this."""
+
+
+class ModelResult(Result):
+    """`labels` name the classes of the model. `is_checked` says that this machine got the same numbers, and
+    `check_line` says in words whether it did."""
+
+    def __init__(self, outcome: Outcome, opened: Output | QuorateError, kept: KeptModel | None) -> None:
+        super().__init__(outcome, opened)
+        self.labels = kept.terms.labels if kept else ()
+        self.is_checked = False
+        one_in = kept.terms.one_in if kept else 0
+        self.check_line = "not checked" + (f" (this machine runs 1 job in {one_in} again)" if one_in > 1 else "")
+
+    def value(self) -> dict[str, Any]:
+        """The outputs of the model as numpy arrays, by their names. Raises JobFailed, WrongResult, and the errors of
+        `decrypt`."""
+        output = self.decrypt()
+        if not self.ok:
+            raise JobFailed(f"the model ended with {self.status.replace('_', ' ')}", field="job", fix="read its logs")
+        return arrays_in(output)
+
+    def arrays(self) -> tuple[Any, ...]:
+        """The same, in the order of the model."""
+        return tuple(self.value().values())
+
+
+def arrays_in(output: bytes) -> dict[str, Any]:
+    try:
+        from quorate.execute.models.numpy_arrays import unpacked_arrays
+    except ImportError:
+        raise MissingExtra("numpy", "models") from None
+    return unpacked_arrays(output)
+
+
+async def model_result(outcome: Outcome, output: Output, keyring: Keyring, fetch: FetchBlob) -> ModelResult:
+    """If the job was drawn for a check, it is run here the first time that its result is opened."""
+    job = JobId(outcome.job)
+    try:
+        kept = keyring.model(job)
+    except MissingKey:  # another device has submitted it
+        return ModelResult(outcome, output, None)
+    result = ModelResult(outcome, output, kept)
+    if not result.ok or not (kept.tensors or kept.passed):
+        return result
+    if kept.tensors:
+        try:
+            own = await _run_again(kept, fetch)
+        except QuorateError as fault:
+            result.check_line = f"not checked, because the run on this machine failed ({fault.message})"
+            return result
+        if wrong := difference(output.stdout, own):
+            return _refused(outcome, kept, wrong)
+        keyring.replace_model(job, msgspec.structs.replace(kept, tensors=b"", passed=blob_digest(output.stdout)))
+    elif kept.passed != blob_digest(output.stdout):
+        return _refused(outcome, kept, "it is another one than before")
+    result.is_checked, result.check_line = True, "checked by a second run on this machine"
+    return result
+
+
+def _refused(outcome: Outcome, kept: KeptModel, wrong: str) -> ModelResult:
+    fix = f"do not use it; quorate explain {outcome.job.hex()[:12]} names the provider, and --operators avoids it"
+    fault = WrongResult(f"this machine has run the model again, and {wrong}", field="result", fix=fix)
+    return ModelResult(outcome, fault, kept)
+
+
+async def _run_again(kept: KeptModel, fetch: FetchBlob) -> Execution:
+    from quorate.client.models.own_worker import with_worker
+    from quorate.execute.models.engine import execution_of
+
+    limits = Limits(run_ms=kept.limits.run_ms, output_bytes=kept.limits.output_bytes)
+    task = Task(id=b"", module=await fetch(kept.digest), digest=kept.digest, stdin=kept.tensors, limits=limits)
+    running = with_worker(kept.digest, kept.limits.memory_bytes, lambda worker: execution_of(worker, task))
+    own = await asyncio.wrap_future(running)
+    if own.status not in (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT, RunStatus.OUTPUT_LIMIT):
+        raise JobFailed(own.status.replace("_", " "))
+    return own
+
+
+def difference(output: bytes, own: Execution) -> str:
+    """How the provider's output differs from the client's own. Empty if it is within the tolerance."""
+    if own.status is not RunStatus.SUCCESS:
+        return "it gives no result for this input"
+    expected = arrays_in(own.output)
+    try:
+        given = arrays_in(output)
+    except QuorateError:
+        given = {}
+    if _forms(given) != _forms(expected):
+        return "the provider's arrays have other names, shapes or types"
+    return next(filter(None, (_off(name, given[name], array) for name, array in expected.items())), "")
+
+
+def _forms(arrays: Mapping[str, Any]) -> list[object]:
+    return [(name, array.dtype, array.shape) for name, array in arrays.items()]
+
+
+def _off(name: str, given: Any, expected: Any) -> str:
+    import numpy as np
+
+    if tolerance := TOLERANCE.get(expected.dtype.name):
+        largest = float(np.abs(expected[np.isfinite(expected)]).max(initial=SMALLEST))
+        with np.errstate(all="ignore"):
+            wrong = ~np.isclose(given, expected, rtol=0, atol=tolerance * largest, equal_nan=True)
+    else:
+        wrong = given != expected
+    if not wrong.any():
+        return ""
+    first = f"{given[wrong][0]:.6g} instead of {expected[wrong][0]:.6g}"
+    return f"{wrong.sum():,} of {wrong.size:,} numbers of {name[:80]!r} differ, such as {first}"

@@ -1,0 +1,59 @@
+"""Models: the program is an ONNX graph, and its input and output are `Tensors`. `execute/models/` runs them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+import msgspec
+
+from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.execute.engine import PURE, Task
+from quorate.execute.kind import Guest, KnownProgram, ProgramKind
+from quorate.execute.models.task import MODEL, ModelTask
+from quorate.model.job import JobCore
+from quorate.model.program import Program
+from quorate.model.tensors import TENSORS
+
+OPEN = "The program is a model. It is not sealed: your node and the providers that are asked can keep its weights."
+TIME = "A model is billed by the processor time that its provider reports."
+
+
+class ModelKind(ProgramKind):
+    word = MODEL
+    suffix = ".onnx"
+    profiles = (PURE,)
+    any_engine = True
+    other_engines = "A model may give other last digits on another processor, or with another version of onnxruntime."
+    caveats = (OPEN, TIME)
+    differs = "computes with floating-point numbers, whose last digits depend on the processor"
+    instead_of_votes = "leave out --proof and --replication; --one-in N lets this machine check one job in N"
+
+    def self_tests(self) -> tuple[KnownProgram, ...]:
+        """None for the pool: see `execute/models/probe.py`."""
+        return ()
+
+    def admit(self, core: JobCore) -> None:
+        self.require_options(core)
+
+    def require_options(self, core: JobCore) -> None:
+        for field, asked, why in (
+            ("array", core.is_array, "takes many inputs as the rows of one array"),
+            ("arguments", core.arguments, "has no arguments"),
+            ("dependencies", core.program.dependencies, "links no modules"),
+            ("tier", core.program.wasm_tier != "none", "has no tier"),
+        ):
+            if asked:
+                raise ContradictoryOptions(f"a model {why}", field=field, fix="leave the option out")
+        for field, media in (("input-type", core.input_media), ("output-type", core.output_media)):
+            if media != TENSORS:
+                raise InvalidField(f"{media or 'none'} for a model", field=field, limit=TENSORS)
+
+    def is_repeatable(self, program: Program) -> bool:
+        return False
+
+    def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
+        return "no provider runs models; fix: pip install 'quorate[models]' at the providers, and restart them"
+
+    def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
+        self.require_options(core)  # the requester's node may have left this out
+        return ModelTask(**msgspec.structs.asdict(super().task(key, core, guest)))

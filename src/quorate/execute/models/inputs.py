@@ -1,0 +1,71 @@
+"""Turns what a user gives into the tensors of a model. The model may be a stranger's, so this runs in its worker."""
+
+from __future__ import annotations
+
+import encodings.cp437  # noqa: F401  # zipfile loads it late, and a jailed process can load nothing
+import io
+import zipfile
+from typing import Any
+
+import numpy as np
+
+from quorate.errors import TooLarge, WrongTensor
+from quorate.execute.models.numpy_arrays import tensors_of, unpacked_arrays
+from quorate.execute.models.outline import ModelOutline
+from quorate.execute.models.task import InputRead, ReadInput
+from quorate.execute.models.text import TextReader
+from quorate.model.codec import encode
+from quorate.model.tensors import Tensors
+
+NPY, NPZ = b"\x93NUMPY", b"PK\3\4"
+ONLY = ""
+"""The name of an array that has none. It is for the only input of the model."""
+
+
+def input_read(order: ReadInput, outline: ModelOutline) -> InputRead:
+    """Raises WrongTensor, TooLarge, or NotAModel for a bad tokenizer."""
+    given, is_cut = order.given, False
+    if order.form == "tensors":
+        arrays = unpacked_arrays(given)
+    elif order.form == "file" and (not given or given.startswith((NPY, NPZ))):
+        arrays = _saved_arrays(given) if given else {}
+    else:
+        tokenizer = outline.metadata.get("tokenizer") or order.tokenizer.decode(errors="replace")
+        text = _text(given, bool(tokenizer))
+        arrays, is_cut = TextReader(tokenizer).tokens(text, outline.inputs)
+    if len(outline.inputs) == 1 and list(arrays) in ([ONLY], ["arr_0"]):
+        arrays = {outline.inputs[0].name: next(iter(arrays.values()))}
+    tensors = tensors_of(arrays)
+    outline.require_inputs(tensors.tensors)
+    return InputRead(encode(tensors), is_cut)
+
+
+def _saved_arrays(data: bytes) -> dict[str, Any]:
+    try:
+        if data.startswith(NPY):
+            return {ONLY: np.lib.format.read_array(io.BytesIO(data), allow_pickle=False)}
+        with zipfile.ZipFile(io.BytesIO(data)) as archive:
+            if (size := sum(entry.file_size for entry in archive.infolist())) > Tensors.size_max:
+                limit = f"{Tensors.size_max} bytes"
+                raise TooLarge(f"{size} bytes when unpacked", field="input", limit=limit, fix="send fewer rows")
+            return {
+                name.removesuffix(".npy"): np.lib.format.read_array(archive.open(name), allow_pickle=False)
+                for name in archive.namelist()
+            }
+    except TooLarge:
+        raise
+    except Exception:  # numpy and zipfile raise a dozen classes for damaged files
+        fix = "save arrays of numbers with numpy.save or numpy.savez"
+        raise WrongTensor("it is damaged, or holds Python objects", field="input", fix=fix) from None
+
+
+def _text(data: bytes, has_tokenizer: bool) -> str:
+    try:
+        text = data.decode().removeprefix("\ufeff")
+    except UnicodeDecodeError:
+        fix = "turn a picture or a sound into the array that the model takes, and numpy.save it"
+        raise WrongTensor("it is no .npy, .npz or UTF-8 text", field="input", fix=fix) from None
+    if not has_tokenizer:
+        fix = "put its tokenizer.json beside the model, or give a .npy or .npz file"
+        raise WrongTensor("it is a text, and the model has no tokenizer", field="input", fix=fix)
+    return text
