@@ -57,6 +57,9 @@ func (c *Client) known(ctx context.Context, name string) (known knownJob, _ erro
 		return known, cmp.Or(err, another("job"))
 	}
 	job, err := values.Decode[values.Job](secrets.Body)
+	if job.Core.Split != nil {
+		return known, fault.MissingTail.In("result", "it holds activations, not the answer").WithFix("open it where the job was sent")
+	}
 	if len(job.Core.Privacy) > 0 {
 		return known, fault.PolicyRefused.In("privacy", "this SDK opens no job on %v", job.Core.Privacy).WithFix("use Python")
 	}

@@ -30,6 +30,13 @@
     │   ├── SecretInPython        `if`, `float()` or `print` on a secret value: names the line
     │   ├── NotOnShares           a function that shares do not have: names the nearest one
     │   ├── BadTable              a cell is missing, no number or out of its range: names row and column
+    │   ├── BadCut                a model cannot be cut there: names the place, and those where it can
+    │   ├── BadEpsilon            an epsilon of 0 or less, or above the whole budget
+    │   ├── BudgetSpent           the jobs on a model have used up its budget of epsilon
+    │   ├── ReadableActivations   the inversion test has recovered too much of the input
+    │   ├── WideBottleneck        noise is asked for at a cut with more than 16 values
+    │   ├── ConsumerTooSmall      the device class of the user's node is too low for the privacy tier
+    │   ├── MissingTail           the result is activations, and the last layers are not on this device
     │   ├── UnknownFunction       the contract has no callable function of that name
     │   ├── WrongArguments        arguments of another count, kind or size than the function declares
     │   ├── FailedTests           tests of a contract that failed
@@ -227,6 +234,34 @@ class NotOnShares(UserError):
 
 
 class BadTable(UserError):
+    pass
+
+
+class BadCut(UserError):
+    pass
+
+
+class BadEpsilon(UserError):
+    pass
+
+
+class BudgetSpent(UserError):
+    pass
+
+
+class ReadableActivations(UserError):
+    pass
+
+
+class WideBottleneck(UserError):
+    pass
+
+
+class ConsumerTooSmall(UserError):
+    pass
+
+
+class MissingTail(UserError):
     pass
 
 

@@ -30,6 +30,7 @@ from quorate.model.job import ARRAY_FUEL_MAX, ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_M
 from quorate.model.network import Genesis
 from quorate.model.program import Program
 from quorate.model.signature import Signature
+from quorate.model.split import SplitTerms
 from quorate.model.tensors import Tensor
 from quorate.model.units import MicroCredits
 from quorate.model.workspace import RunFile, Workspace
@@ -218,13 +219,17 @@ def _of_proof(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
 
 def _of_core(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
     if not full:
-        return {"privacy": (), "privacy_level": "public", "input_media": "", "output_media": ""}
+        return {"split": None, "privacy": (), "privacy_level": "public", "input_media": "", "output_media": ""}
     each = {"fuel": ARRAY_FUEL_MAX // ELEMENTS_MAX, "output_bytes": ARRAY_OUTPUT_BYTES_MAX // ELEMENTS_MAX}
     limits = msgspec.structs.replace(made["limits"], **each)
     program = msgspec.structs.replace(made["program"], profile="command")
     limits_and_call = {"limits": limits, "program": program, "call": None}
     media = {"input_media": "application/vnd.example+json", "output_media": "application/vnd.example+json"}
     return {"privacy": ("enclave", "shares", "split"), "privacy_level": "private"} | limits_and_call | media
+
+
+def _of_split(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
+    return {"mode": "bottleneck" if made["epsilon_milli"] else "obfuscate", "follows": filler(place, 32 * full)}
 
 
 def _of_bundle(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
@@ -312,6 +317,7 @@ BOUND: dict[type, Any] = {
     Program: _of_program,
     Proof: _of_proof,
     JobCore: _of_core,
+    SplitTerms: _of_split,
     Genesis: _of_genesis,
     Job: _unbound,
     KeyBundle: _of_bundle,

@@ -8,14 +8,18 @@ const (
 	BadBackup            Kind = "BadBackup"
 	BadCommitment        Kind = "BadCommitment"
 	BadContract          Kind = "BadContract"
+	BadCut               Kind = "BadCut"
+	BadEpsilon           Kind = "BadEpsilon"
 	BadPlan              Kind = "BadPlan"
 	BadScript            Kind = "BadScript"
 	BadSeal              Kind = "BadSeal"
 	BadSignature         Kind = "BadSignature"
 	BadTable             Kind = "BadTable"
+	BudgetSpent          Kind = "BudgetSpent"
 	ClockSkew            Kind = "ClockSkew"
 	CohortTooLarge       Kind = "CohortTooLarge"
 	CompileError         Kind = "CompileError"
+	ConsumerTooSmall     Kind = "ConsumerTooSmall"
 	ContradictoryOptions Kind = "ContradictoryOptions"
 	CouldOverflow        Kind = "CouldOverflow"
 	DependencyCycle      Kind = "DependencyCycle"
@@ -43,6 +47,7 @@ const (
 	MissingExtra         Kind = "MissingExtra"
 	MissingKey           Kind = "MissingKey"
 	MissingPackage       Kind = "MissingPackage"
+	MissingTail          Kind = "MissingTail"
 	NameTaken            Kind = "NameTaken"
 	NetworkRunning       Kind = "NetworkRunning"
 	NoNetwork            Kind = "NoNetwork"
@@ -61,6 +66,7 @@ const (
 	PortTaken            Kind = "PortTaken"
 	QuorateError         Kind = "QuorateError"
 	QuotaReached         Kind = "QuotaReached"
+	ReadableActivations  Kind = "ReadableActivations"
 	ResultGone           Kind = "ResultGone"
 	RunTimeout           Kind = "RunTimeout"
 	SecretInPython       Kind = "SecretInPython"
@@ -89,6 +95,7 @@ const (
 	UnusedDependency     Kind = "UnusedDependency"
 	UserError            Kind = "UserError"
 	VerifyTimeout        Kind = "VerifyTimeout"
+	WideBottleneck       Kind = "WideBottleneck"
 	WorldError           Kind = "WorldError"
 	WrongArguments       Kind = "WrongArguments"
 	WrongKey             Kind = "WrongKey"
@@ -103,14 +110,18 @@ var families = map[Kind]Kind{
 	BadBackup:            UserError,
 	BadCommitment:        PeerError,
 	BadContract:          UserError,
+	BadCut:               UserError,
+	BadEpsilon:           UserError,
 	BadPlan:              UserError,
 	BadScript:            UserError,
 	BadSeal:              PeerError,
 	BadSignature:         PeerError,
 	BadTable:             UserError,
+	BudgetSpent:          UserError,
 	ClockSkew:            WorldError,
 	CohortTooLarge:       UserError,
 	CompileError:         UserError,
+	ConsumerTooSmall:     UserError,
 	ContradictoryOptions: UserError,
 	CouldOverflow:        BadPlan,
 	DependencyCycle:      UserError,
@@ -138,6 +149,7 @@ var families = map[Kind]Kind{
 	MissingExtra:         QuorateError,
 	MissingKey:           UserError,
 	MissingPackage:       UserError,
+	MissingTail:          UserError,
 	NameTaken:            UserError,
 	NetworkRunning:       WorldError,
 	NoNetwork:            WorldError,
@@ -155,6 +167,7 @@ var families = map[Kind]Kind{
 	PolicyRefused:        UserError,
 	PortTaken:            WorldError,
 	QuotaReached:         UserError,
+	ReadableActivations:  UserError,
 	ResultGone:           UserError,
 	RunTimeout:           JobError,
 	SecretInPython:       UserError,
@@ -183,6 +196,7 @@ var families = map[Kind]Kind{
 	UnusedDependency:     UserError,
 	UserError:            QuorateError,
 	VerifyTimeout:        JobError,
+	WideBottleneck:       UserError,
 	WorldError:           QuorateError,
 	WrongArguments:       UserError,
 	WrongKey:             UserError,

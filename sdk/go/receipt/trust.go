@@ -29,8 +29,7 @@ func (e *exam) checkTrust() {
 	engine := fmt.Sprintf("All members say that they ran %s. If this engine has a fault, all of them have it.", e.agreed.Engine)
 	runtime := fmt.Sprintf("The runtime %s (%.16s) computes as it should. All members ran the same one.",
 		pythonASCII(fmt.Sprintf("%.40s", core.Program.Entry)), core.Program.Digest)
-	lines := slices.Concat([]string{e.ledgerTrusted()}, e.sessionLines(), []string{
-		tier.WhoSees,
+	lines := slices.Concat([]string{e.ledgerTrusted()}, e.sessionLines(), []string{tier.WhoSees}, splitLines(core.Split), []string{
 		counts.Replace(tier.Asked),
 		e.method.Trusted(e.Verdict.Reexecuted),
 		tier.Dispute,
@@ -96,6 +95,24 @@ func (e *exam) clusters() string {
 	onRay := func(member id) bool { return slices.Contains(e.offers[member].Capabilities, terms.OnRay) }
 	count := len(lists.Filter(e.members, onRay))
 	return when(count > 0, fmt.Sprintf("Guests of %d of the providers run on a Ray cluster. %s", count, sentence("ray_weakens")))
+}
+
+func splitLines(split *values.SplitTerms) []string {
+	if split == nil {
+		return nil
+	}
+	epsilon := fmt.Sprintf("%d.%03d", split.EpsilonMilli/1000, split.EpsilonMilli%1000)
+	places := strings.NewReplacer(
+		"{first}", fmt.Sprint(split.First), "{second}", fmt.Sprint(split.Second), "{layers}", fmt.Sprint(split.Layers),
+		"{samples}", fmt.Sprint(split.Samples), "{recovered}", fmt.Sprint(split.RecoveredPercent),
+		"{epsilon}", strings.TrimSuffix(strings.TrimRight(epsilon, "0"), "."), "{delta}", fmt.Sprint(split.DeltaPpb),
+		"{follows}", fmt.Sprintf("%x", []byte(split.Follows)),
+	)
+	names := []string{"cut", cmp.Or(when(split.Samples > 0, "tested"), "untested"), split.Mode}
+	if len(split.Follows) > 0 {
+		names = append(names, "follows")
+	}
+	return lists.Map(names, func(name string) string { return places.Replace(sentence("split_" + name)) })
 }
 
 func dataSets(uses []values.DataUse) string {

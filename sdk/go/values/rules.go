@@ -50,6 +50,7 @@ func (c *JobCore) rules() {
 	rule(mediaType.MatchString(c.InputMedia), "input_media", "no media type")
 	rule(mediaType.MatchString(c.OutputMedia), "output_media", "no media type")
 	rule(lists.Rising(c.Privacy, strings.Compare), "privacy", "not a sorted set")
+	rule((c.Split != nil) == slices.Contains(c.Privacy, "split"), "split", "needed by privacy split and by no other")
 	rule(len(c.ResultKey) > 0 == c.Private(), "result_key", "needed by a private job and by no other")
 	rule(len(c.OwnershipKey) > 0 == c.Private(), "ownership_key", "needed by a private job and by no other")
 	rule((c.Call != nil) == (c.Program.Profile == "contract"), "call", "given by a call of a contract and by no other")
@@ -65,6 +66,12 @@ func (j *Job) rules() {
 	for _, part := range [][]byte{j.Pedersen, j.Salted, j.KeyCommitment, j.OutKeyCommitment, j.OwnershipProof} {
 		rule(len(part) > 0 == j.Core.Private(), "job", "only a private job has commitments, and it has all")
 	}
+}
+
+func (s *SplitTerms) rules() {
+	noised := s.Mode == "bottleneck"
+	rule(s.EpsilonMilli > 0 == noised && s.DeltaPpb > 0 == noised, "epsilon_milli", "needed by a bottleneck and by no other")
+	rule(len(s.Follows) == 0 || len(s.Follows) == 32, "follows", "neither 0 nor 32 bytes")
 }
 
 func (l *JobLimits) rules() {

@@ -987,6 +987,7 @@ type JobCore struct {
 	OwnershipKey      []byte        `json:"ownership_key"`
 	Privacy           []string      `json:"privacy"`
 	PrivacyLevel      string        `json:"privacy_level"`
+	Split             *SplitTerms   `json:"split"`
 	Proof             Proof         `json:"proof"`
 	BudgetMicro       int64         `json:"budget_micro"`
 	Timeouts          Timeouts      `json:"timeouts"`
@@ -1799,6 +1800,21 @@ type Slashed struct {
 
 func (Slashed) ValueNoun() string { return "slashed" }
 
+// What the requester says about a split. Of the model's `layers`, those up to `first` ran before the job, and those
+// after `second` run after it. An attack on `samples` inputs has recovered `recovered_percent`; 0 samples mean that it
+// was too weak to tell. `follows` is empty, or the job on shares that ran the first layers.
+type SplitTerms struct {
+	Mode             string `json:"mode"`
+	First            int64  `json:"first"`
+	Second           int64  `json:"second"`
+	Layers           int64  `json:"layers"`
+	Samples          int64  `json:"samples"`
+	RecoveredPercent int64  `json:"recovered_percent"`
+	EpsilonMilli     int64  `json:"epsilon_milli"`
+	DeltaPpb         int64  `json:"delta_ppb"`
+	Follows          []byte `json:"follows"`
+}
+
 // `signer` has signed network, signer, suite, size and root. `suite` must be the one of the signer's key bundle.
 type Stamp struct {
 	Network   Digest `json:"network"`
@@ -2254,40 +2270,41 @@ type JobList struct {
 // `privacy` names the tier. `private` means that each member reads the sealed input, so a job on shares is not
 // private: there, any two operators together could read it.
 type JobView struct {
-	Job            string     `json:"job"`
-	State          string     `json:"state"`
-	Outcome        string     `json:"outcome"`
-	Doing          string     `json:"doing"`
-	Round          int64      `json:"round"`
-	RoundsMax      int64      `json:"rounds_max"`
-	Replied        int64      `json:"replied"`
-	Replicas       int64      `json:"replicas"`
-	Elements       int64      `json:"elements"`
-	ElapsedMs      int64      `json:"elapsed_ms"`
-	SubmittedMs    int64      `json:"submitted_ms"`
-	EndedMs        int64      `json:"ended_ms"`
-	Clock          string     `json:"clock"`
-	Error          string     `json:"error"`
-	Detail         string     `json:"detail"`
-	Private        bool       `json:"private"`
-	Privacy        string     `json:"privacy"`
-	Proof          string     `json:"proof"`
-	Program        string     `json:"program"`
-	InputMedia     string     `json:"input_media"`
-	OutputMedia    string     `json:"output_media"`
-	FuelMax        int64      `json:"fuel_max"`
-	RunMsMax       int64      `json:"run_ms_max"`
-	MemoryBytesMax int64      `json:"memory_bytes_max"`
-	OutputBytesMax int64      `json:"output_bytes_max"`
-	PriceMaxMicro  int64      `json:"price_max_micro"`
-	PaidMicro      int64      `json:"paid_micro"`
-	Settled        bool       `json:"settled"`
-	NeedsWraps     bool       `json:"needs_wraps"`
-	Agreed         int64      `json:"agreed"`
-	Setbacks       []string   `json:"setbacks"`
-	Notes          []NoteView `json:"notes"`
-	Name           string     `json:"name"`
-	Requester      string     `json:"requester"`
+	Job            string      `json:"job"`
+	State          string      `json:"state"`
+	Outcome        string      `json:"outcome"`
+	Doing          string      `json:"doing"`
+	Round          int64       `json:"round"`
+	RoundsMax      int64       `json:"rounds_max"`
+	Replied        int64       `json:"replied"`
+	Replicas       int64       `json:"replicas"`
+	Elements       int64       `json:"elements"`
+	ElapsedMs      int64       `json:"elapsed_ms"`
+	SubmittedMs    int64       `json:"submitted_ms"`
+	EndedMs        int64       `json:"ended_ms"`
+	Clock          string      `json:"clock"`
+	Error          string      `json:"error"`
+	Detail         string      `json:"detail"`
+	Private        bool        `json:"private"`
+	Privacy        string      `json:"privacy"`
+	Proof          string      `json:"proof"`
+	Program        string      `json:"program"`
+	InputMedia     string      `json:"input_media"`
+	OutputMedia    string      `json:"output_media"`
+	FuelMax        int64       `json:"fuel_max"`
+	RunMsMax       int64       `json:"run_ms_max"`
+	MemoryBytesMax int64       `json:"memory_bytes_max"`
+	OutputBytesMax int64       `json:"output_bytes_max"`
+	PriceMaxMicro  int64       `json:"price_max_micro"`
+	PaidMicro      int64       `json:"paid_micro"`
+	Settled        bool        `json:"settled"`
+	NeedsWraps     bool        `json:"needs_wraps"`
+	Agreed         int64       `json:"agreed"`
+	Setbacks       []string    `json:"setbacks"`
+	Notes          []NoteView  `json:"notes"`
+	Name           string      `json:"name"`
+	Requester      string      `json:"requester"`
+	Split          *SplitTerms `json:"split"`
 }
 
 // Stake that can be slashed until `due_ms`, and is free from then on.

@@ -20,6 +20,7 @@ from quorate.model.demands import Demands, Proof, Timeouts
 from quorate.model.listing import checked_name
 from quorate.model.program import Program
 from quorate.model.resources import Resources
+from quorate.model.split import SplitTerms
 from quorate.model.units import AMOUNT_MAX, Digest, Fuel, MicroCredits, Millis
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_named
@@ -56,6 +57,19 @@ class ResourceLimits(msgspec.Struct, frozen=True, kw_only=True):
 
 
 @dataclass(frozen=True, kw_only=True)
+class SplitEnds:
+    """What stays with the client when a job is the middle of a model. `model` names the budget that the job draws on.
+    `tail` has the last layers, and `rest` what else they need. `fingerprint` stands for the input before its noise."""
+
+    terms: SplitTerms
+    model: Digest
+    tail: bytes = field(repr=False)
+    tail_digest: Digest
+    rest: bytes = field(repr=False)
+    fingerprint: Digest = field(repr=False)
+
+
+@dataclass(frozen=True, kw_only=True)
 class Draft:
     """A job before it is sealed. `dependencies` are the modules that the program lists, in its order. `input` holds the
     packed inputs if there are several `elements`. A private input has all three `protections`, or the draft is
@@ -89,13 +103,16 @@ class Draft:
     """The name under which the node lists the job. The node and all who may see the job can read it."""
     finish: bytes = field(default=b"", repr=False)
     """What the client does with the outputs of a plan. It stays beside the job's keys."""
+    split: SplitEnds | None = None
     data: tuple[DataUse, ...] = ()
     choices: tuple[tuple[Program, bytes], ...] = field(default=(), repr=False)
 
     def __post_init__(self) -> None:
         self.require_protections()
         checked_name(self.listed_name)
-        _ = self.tier  # refuses a tier that is not built
+        if self.tier.is_split != (self.split is not None):  # `tier` refuses one that is not built
+            fix = "name an .onnx file; in Python, use quorate.Split(model).draft(input)"
+            raise ContradictoryOptions("only a model that was cut can be split", field="privacy", fix=fix)
         if self.data:
             kind_of(self.program).require_data_use(self.program, private=self.private)
 
@@ -144,4 +161,5 @@ class Draft:
         rest["program"] = self.variants[0].program
         limits = msgspec.structs.asdict(self.limits)
         rest["limits"] = {name: amount for name, amount in limits.items() if name not in self.left_open}
-        return digest("draft", msgspec.json.encode(rest, order="deterministic"), blob_digest(self.input))
+        given = rest.pop("split").fingerprint if self.split else blob_digest(self.input)
+        return digest("draft", msgspec.json.encode(rest, order="deterministic"), given)

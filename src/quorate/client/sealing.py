@@ -63,6 +63,7 @@ def _core(draft: Draft, parties: Parties, now_ms: Millis, keys: CoreKeys, nonce:
         ownership_key=keys.ownership_key,
         privacy=tier.privacy,
         privacy_level=tier.level,
+        split=draft.split.terms if draft.split else None,
         proof=draft.proof,
         budget_micro=draft.budget_micro,
         timeouts=draft.timeouts,

@@ -13,6 +13,7 @@ from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import value_digest
 from quorate.errors import (
     AboveCap,
+    ConsumerTooSmall,
     ContradictoryOptions,
     InvalidField,
     PolicyRefused,
@@ -23,6 +24,7 @@ from quorate.model.demands import OWN_SEQUENCER, operators_named
 from quorate.model.identity import POST_QUANTUM
 from quorate.model.job import NO_PRIORITY, Job, JobCore
 from quorate.model.network import TERM_MS_MAX, Genesis, check_caps
+from quorate.model.offer import DEVICE_CLASSES
 from quorate.model.program import TIER_LIMITS
 from quorate.model.units import ROUNDS_MAX, Digest, Millis
 from quorate.privacy.tiers import tier_of
@@ -96,6 +98,15 @@ def _options(job: Job, genesis: Genesis, now_ms: Millis) -> None:
         kind.require_data_use(core.program, private=job.private)
     kind.require_use(core.resources, job.stored_bytes_most)
     _demands(job, genesis)
+
+
+def require_consumer(core: JobCore, device_class: str) -> None:
+    """`device_class` is what the configuration of the requester's node states."""
+    tier = tier_of(core)
+    if DEVICE_CLASSES.index(device_class) < DEVICE_CLASSES.index(tier.consumer_class):
+        said = f"your node is of class {device_class}, and privacy {tier.name} leaves a part of the work to your side"
+        fix = "use a larger machine, or run the whole model sealed"
+        raise ConsumerTooSmall(said, field="device_class", limit=f"{tier.consumer_class} or above", fix=fix)
 
 
 def require_honoured(core: JobCore) -> None:

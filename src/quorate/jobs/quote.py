@@ -19,6 +19,7 @@ from quorate.model.agreement import RosterEntry
 from quorate.model.demands import Proof
 from quorate.model.job import JobCore
 from quorate.model.offer import Offer
+from quorate.model.split import split_lines
 from quorate.model.units import NodeId
 from quorate.model.views import OfferLine, Quote, Risk, Setting
 from quorate.model.workspace import RUN_INPUT
@@ -163,7 +164,7 @@ def _who_sees(core: JobCore) -> tuple[str, ...]:
     words = tier_of(core).words
     unsealed = PLAN_SEEN if tier_of(core).is_joint else PROGRAM_SEEN
     program = SCRIPT_IS_INPUT if core.input_media == RUN_INPUT else unsealed
-    return tuple(filter(None, (words.who_sees, *words.others_see, program, data_sets(core))))
+    return tuple(filter(None, (words.who_sees, *split_lines(core.split), *words.others_see, program, data_sets(core))))
 
 
 def _sentences(core: JobCore) -> tuple[str, ...]:

@@ -19,6 +19,7 @@ from quorate.model.demands import Demands, Level, Proof, Timeouts
 from quorate.model.media import Media, require_media
 from quorate.model.program import Program
 from quorate.model.resources import PLAIN, Resources
+from quorate.model.split import SplitTerms
 from quorate.model.units import (
     LOG_BYTES_MAX,
     MIB,
@@ -132,6 +133,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
     ownership_key: KeyBytes
     privacy: Annotated[tuple[PrivacyWord, ...], msgspec.Meta(max_length=3)]
     privacy_level: Level
+    split: SplitTerms | None
     proof: Proof
     budget_micro: Micro
     timeouts: Timeouts
@@ -148,11 +150,14 @@ class JobCore(Value, frozen=True, tag="job_core"):
         """A media type is empty, or `type/subtype` in lower case. `privacy` is a sorted set. A private job has
         `result_key` and `ownership_key`; no other job has either. `call` is given for the profile `contract`, and only
         then. A call is public, with one element and without `privacy` or `arguments`. The limits of all elements of an
-        array add up to at most 2^62 fuel and 64 MiB of output."""
+        array add up to at most 2^62 fuel and 64 MiB of output. `split` is given if `privacy` has that word, and only
+        then."""
         require_media(self.input_media, "input_media")
         require_media(self.output_media, "output_media")
         if tuple(sorted(set(self.privacy))) != self.privacy:
             raise InvalidField("not a sorted set", field="privacy")
+        if (self.split is not None) != ("split" in self.privacy):
+            raise InvalidField("needed by a job with privacy split and by no other", field="split")
         if bool(self.result_key) != (self.privacy_level == "private"):
             raise InvalidField("needed by a private job and by no other", field="result_key")
         if bool(self.ownership_key) != (self.privacy_level == "private"):

@@ -11,6 +11,7 @@ import msgspec
 
 from quorate.model.live import StreamName
 from quorate.model.outcome import ENDINGS
+from quorate.model.split import SplitTerms
 from quorate.model.units import Small
 
 VERIFYING = "verifying"
@@ -69,6 +70,7 @@ class JobView(msgspec.Struct, frozen=True):
     notes: tuple[NoteView, ...] = ()
     name: str = ""
     requester: str = ""
+    split: SplitTerms | None = None
 
     @property
     def ended(self) -> bool:

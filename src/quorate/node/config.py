@@ -21,6 +21,7 @@ import msgspec
 from quorate.errors import InvalidField, NoNetwork, PathTooLong
 from quorate.model.endpoints import LinkKind
 from quorate.model.network import Genesis, read_genesis
+from quorate.model.offer import DeviceClass
 from quorate.model.units import MIB, Count
 from quorate.node.home import home_path, spans_machines
 
@@ -67,7 +68,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     listen_is_chosen: bool = False
     """Whether a joined node chooses `listen` at each start: on its route to the desk, with the last port if free."""
     region: str = "local"
-    device_class: str = "Gateway"
+    device_class: DeviceClass = "Gateway"
     slots: int = 2
     providers_here: int = 1
     guest_memory_bytes_max: Count = 4096 * MIB
@@ -77,7 +78,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     per_mega_fuel_micro: int = 10
     attempt_micro: int = 20
     tier_per_mille: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)] = 1000
-    """A job on shares costs so many thousandths of these prices."""
+    """A job on shares, or of another named privacy tier, costs so many thousandths of these prices."""
     free_bytes_min: Count = 64 * MIB
     data_bytes_max: Count = 128 * 1024 * MIB
     keep_days: Count = 0

@@ -235,6 +235,10 @@ class Tier(NamedTuple):
     words: TierWords
     results: int = 1
     capability: str = ""
+    consumer_class: str = "Minimal"
+    """The least device class of a node that takes such a job from its user."""
+    is_split: bool = False
+    """Whether the job is the middle of a model."""
 
     @property
     def is_joint(self) -> bool:

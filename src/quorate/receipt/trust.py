@@ -16,6 +16,7 @@ from quorate.model.network import Genesis
 from quorate.model.offer import ON_RAY, RAY_WEAKENS, Offer
 from quorate.model.outcome import Receipt
 from quorate.model.resources import PLAIN
+from quorate.model.split import split_lines
 from quorate.model.validators import ValidatorSet
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.exam import Exam, short
@@ -87,6 +88,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         ledger_trusted(core, receipt.genesis, exam.lineage.of(last_era([receipt.escrow]))),
         *session_lines(exam),
         words.who_sees,
+        *split_lines(core.split),
         words.asked.format(asked=len(exam.asked), drawn=len(exam.offers)),
         method_of(exam.agreement.proof).trusted(receipt.verdict),
         words.dispute,

@@ -1,7 +1,7 @@
 /** One person at one node. Keys stay here: the client seals jobs, verifies draws and opens results itself. */
 import { signAlone } from "../crypto/batch.js";
 import { blobDigest, digest, random, valueDigest } from "../crypto/digests.js";
-import { InvalidField, MissingKey, NotFinished, PolicyRefused, TooLarge } from "../generated/errors.js";
+import { InvalidField, MissingKey, NotFinished, MissingTail, PolicyRefused, TooLarge } from "../generated/errors.js";
 import type * as v from "../generated/values.js";
 import { type Bytes, hex, idOf, joined, same } from "../model/bytes.js";
 import { decode, decodeState } from "../model/codec.js";
@@ -279,6 +279,11 @@ export class Client {
     const secrets = await this.door.ask("job_secrets", { job: id }, signal);
     need(hex(digest("job", secrets.body)) === id, "the node sent another job");
     const job = decode("job", secrets.body);
+    if (job.core.split)
+      throw new MissingTail("it holds activations, not the answer", {
+        field: "result",
+        fix: "open it where the job was sent",
+      });
     if (job.core.privacy.length)
       throw new PolicyRefused(`this package opens no job on ${job.core.privacy}`, {
         field: "privacy",

@@ -247,7 +247,7 @@ export class Draft {
       regions: chosen.regions ?? [],
       demands: { ...NO_DEMANDS, ...chosen.demands },
       started_ms: nowMs, expires_ms: nowMs + lifeMs,
-      arguments: [], output_media: "", data: [], resources: PLAIN, privacy: [], priority: 0,
+      arguments: [], output_media: "", data: [], resources: PLAIN, privacy: [], split: null, priority: 0,
       wrap_authority: "client", dispute_disclosure: "none",
     };
     return { core, input, code, name: chosen.name ?? "" };

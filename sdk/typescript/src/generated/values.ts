@@ -1089,6 +1089,7 @@ export interface JobCore {
   readonly ownership_key: Uint8Array;
   readonly privacy: ReadonlyArray<"enclave" | "shares" | "split">;
   readonly privacy_level: "private" | "public";
+  readonly split: SplitTerms | null;
   readonly proof: Proof;
   readonly budget_micro: bigint;
   readonly timeouts: Timeouts;
@@ -1997,6 +1998,23 @@ export interface Slashed {
 }
 
 /**
+ * What the requester says about a split. Of the model's `layers`, those up to `first` ran before the job, and those
+ * after `second` run after it. An attack on `samples` inputs has recovered `recovered_percent`; 0 samples mean that it
+ * was too weak to tell. `follows` is empty, or the job on shares that ran the first layers.
+ */
+export interface SplitTerms {
+  readonly mode: "bottleneck" | "obfuscate";
+  readonly first: number;
+  readonly second: number;
+  readonly layers: number;
+  readonly samples: number;
+  readonly recovered_percent: number;
+  readonly epsilon_milli: number;
+  readonly delta_ppb: number;
+  readonly follows: Uint8Array;
+}
+
+/**
  * `signer` has signed network, signer, suite, size and root. `suite` must be the one of the signer's key bundle.
  */
 export interface Stamp {
@@ -2559,6 +2577,7 @@ export interface JobView {
   readonly notes: ReadonlyArray<NoteView>;
   readonly name: string;
   readonly requester: string;
+  readonly split: SplitTerms | null;
 }
 
 /**

@@ -12,7 +12,13 @@ export const WORDS = {
   "ray_weakens": "Programs, inputs and results cross the cluster unsealed. Whoever can use the cluster can read and change them, and can take the provider's keys, because Ray unpickles what it gets.",
   "ledger_says": "Only the ledger says that the call ran on the latest state of the contract, that no other call was settled first, and which epoch and balances the contract saw. The contract's state is public.",
   "pending": "not settled yet: the ledger has not confirmed who was paid",
-  "unpinned": "no network id was given: the receipt is consistent, but nothing confirms its ledger"
+  "unpinned": "no network id was given: the receipt is consistent, but nothing confirms its ledger",
+  "split_cut": "The requester states the terms of the split, and nobody has checked them: the model was cut after layers {first} and {second} of {layers}.",
+  "split_tested": "One attack, tried on {samples} samples, recovered {recovered} % of the input from what was sent. A better attack may recover more: a low figure proves nothing.",
+  "split_untested": "The attack was too weak to test this cut, so the input counts as readable.",
+  "split_obfuscate": "Mode obfuscate adds no noise and guarantees nothing. Who has the model can check any guess.",
+  "split_bottleneck": "Mode bottleneck sent at most 16 clipped values with Gaussian noise: epsilon {epsilon}, delta {delta} in 10^9, for this job alone. An epsilon above 10 is weak. Further jobs on the same input add to it.",
+  "split_follows": "The first layers ran on shares, in job {follows}. Any two of its operators together could read the input."
  },
  "votable": [
   "aborted",
@@ -75,6 +81,22 @@ export const WORDS = {
     "The Pedersen commitment and the ownership proof do not withstand quantum computers. The salted digest and the sealing do."
    ],
    "split": "Your data was split among {operators}. Any two of them together could have read it. One alone could not, and could not change the result unnoticed."
+  },
+  {
+   "name": "split",
+   "level": "private",
+   "privacy": [
+    "split"
+   ],
+   "wraps_keys": true,
+   "results": 1,
+   "who_sees": "The input and the result of this job are activations of a model, whose two ends stay with the requester. Activations can give away what went into the model and what comes out. Sealed jobs hide your input and result from the network, the ledger and the requester's node. The executors you selected see them in plaintext.",
+   "asked": "{drawn} drawn members could get the input key; {asked} were asked to run the job, and could read input and output, whether their claims counted or not.",
+   "dispute": "A wrong private result cannot be slashed, because the job shows its input to no jury (R12).",
+   "caveats": [
+    "The Pedersen commitment and the ownership proof do not withstand quantum computers. The salted digest and the sealing do."
+   ],
+   "split": ""
   }
  ],
  "kinds": [

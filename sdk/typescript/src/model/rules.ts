@@ -37,6 +37,7 @@ function ofCore(core: v.JobCore): Rule[] {
     ["input_media", MEDIA.test(core.input_media), "type/subtype in lower case"],
     ["output_media", MEDIA.test(core.output_media), "type/subtype in lower case"],
     ["privacy", isSortedSet(core.privacy), "a sorted set"],
+    ["split", !!core.split === core.privacy.includes("split"), "for privacy split and nothing else"],
     onlyIfPrivate(core, "result_key", core.result_key),
     onlyIfPrivate(core, "ownership_key", core.ownership_key),
     ["call", !!core.call === (core.program.profile === "contract"), "for a contract and nothing else"],
@@ -79,6 +80,14 @@ export const RULES: Record<string, ((item: never) => Rule[]) | undefined> = {
   JobLimits: positive,
   Timeouts: positive,
   JobCore: ofCore,
+  SplitTerms: ({ mode, epsilon_milli, delta_ppb, follows }: v.SplitTerms) => [
+    [
+      "epsilon_milli",
+      [epsilon_milli, delta_ppb].every((n) => n > 0 === (mode === "bottleneck")),
+      "for a bottleneck only",
+    ],
+    ["follows", [0, 32].includes(follows.length), "0 or 32 bytes"],
+  ],
   ContractCall: ofCall,
   Workspace: ofWorkspace,
   Job: (job: v.Job) =>

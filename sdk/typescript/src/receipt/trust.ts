@@ -4,7 +4,7 @@ import { isPostQuantum } from "../crypto/signing.js";
 import type { JobCore, KeyBundle, Program } from "../generated/values.js";
 import { WORDS } from "../generated/words.js";
 import { ascending } from "../model/amounts.js";
-import { among, compare, distinct, same, short } from "../model/bytes.js";
+import { among, compare, distinct, hex, same, short } from "../model/bytes.js";
 import { PLAIN } from "../model/rules.js";
 import { kindOf, methodOf, tierOf } from "../rules/dials.js";
 import { ON_RAY, OWN_SEQUENCER } from "../rules/fitting.js";
@@ -36,6 +36,7 @@ function trustList(exam: Exam): string[] {
       (core.demands.allow.includes(OWN_SEQUENCER) ? " It belongs to the requester's side, which the job allowed." : ""),
     ...sessionLines(exam),
     tier.who_sees,
+    ...splitLines(core),
     filled(tier.asked, { asked: exam.asked().length, drawn: exam.offers().length }),
     methodOf(proof).trusted(exam.receipt.verdict),
     tier.dispute,
@@ -56,6 +57,18 @@ function trustList(exam: Exam): string[] {
     ofProgram(core.program),
     SAID.keeper,
   ].filter(Boolean);
+}
+
+function splitLines({ split }: JobCore): string[] {
+  if (!split) return [];
+  const { first, second, layers, samples, recovered_percent: recovered, delta_ppb: delta } = split;
+  const places = { first, second, layers, samples, recovered, delta, epsilon: split.epsilon_milli / 1000 };
+  return [
+    SAID.split_cut,
+    samples ? SAID.split_tested : SAID.split_untested,
+    SAID[`split_${split.mode}`],
+    split.follows.length ? SAID.split_follows : "",
+  ].map((line) => filled(line, { ...places, follows: hex(split.follows) }));
 }
 
 function ledger(exam: Exam): string {

@@ -13,10 +13,10 @@ from quorate.privacy.tier import JobKeys, Tier
 from quorate.privacy.tiers.open import OPEN
 from quorate.privacy.tiers.sealed import SEALED
 from quorate.privacy.tiers.shares import SHARES
+from quorate.privacy.tiers.split import split_over
 
-TIERS = (OPEN, SEALED, SHARES)
+TIERS = (OPEN, SEALED, SHARES, split_over(SEALED))
 PLANNED = {
-    "split": "the provider would see activations of a part of a model",
     "enclave": "the data would be open inside attested hardware only",
 }
 """A quote lists these as not built, until they are in `TIERS`."""
@@ -39,9 +39,12 @@ def tier_of_keys(keys: JobKeys | None) -> Tier:
 
 
 def tier_called(word: str) -> Tier:
-    """The tier that a user names. `public` and `private` mean the two tiers that hide nothing from a provider."""
+    """The tier that a user names. `public` and `private` mean the two tiers that hide nothing from a provider. A
+    combination is a list with commas, in any order."""
     for tier in TIERS:
-        if word == tier.name or (word == tier.level and not tier.privacy):
+        if sorted(map(str.strip, word.split(","))) == sorted(tier.name.split(",")) or (
+            word == tier.level and not tier.privacy
+        ):
             return tier
     said = f"{word} is not built, and nothing weaker is used instead" if word in PLANNED else f"no tier {word[:40]!r}"
     raise PolicyRefused(said, field="privacy", fix=f"choose among {', '.join(tier.name for tier in TIERS)}")

@@ -101,7 +101,7 @@ async def measured_offer(
         capabilities=shown.capabilities,
         isolation=shown.layers,
         simulated=(),
-        device_class=config.device_class,  # type: ignore[arg-type]
+        device_class=config.device_class,
         region=config.region,
         memory_bytes_max=shown.memory_bytes,
         fuel_max=Fuel(FUEL_OFFERED),

@@ -11,7 +11,7 @@ from quorate.cohort.selection import wrapped_members
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.errors import ClockSkew, IdempotencyConflict, InvalidField, UnknownJob
 from quorate.execute.kinds import blobs_of
-from quorate.jobs.admission import admit
+from quorate.jobs.admission import admit, require_consumer
 from quorate.jobs.bodies import job_of
 from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
@@ -118,6 +118,7 @@ class JobDesk:
         if job.core.node != self.node_id:
             raise InvalidField("names another node", field="node", limit=self.node_id.hex()[:16])
         admit(job, self.genesis, self._node.ports.clock.now_ms())
+        require_consumer(job.core, self._requester.device_class)
         return job
 
     async def _require_blobs(self, jobs: Iterable[Job], fresh: set[Digest]) -> None:
@@ -259,6 +260,7 @@ class JobDesk:
         return outputs_of(self.state(job))
 
     def quote(self, request: QuoteRequest) -> Quote:
+        require_consumer(request.core, self._requester.device_class)
         call = request.core.call
         panel = self._requester.contracts.panel_prices(call.contract) if call else None
         now_ms = self._node.ports.clock.now_ms()

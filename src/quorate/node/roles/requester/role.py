@@ -66,8 +66,9 @@ class Requester(Role):
 
     name = "requester"
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Shell, device_class: str = "Gateway") -> None:
         self.node = node
+        self.device_class = device_class
         self.trade = Trade(
             node.genesis,
             node.network,

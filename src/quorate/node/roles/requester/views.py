@@ -192,6 +192,7 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
         notes=tuple(NoteView(line.time_ms, line.text) for line in state.notes) if notes else (),
         name=state.name,
         requester=state.job.signer.hex(),
+        split=job.core.split,
     )
 
 

@@ -1,0 +1,78 @@
+"""The terms of a job that is the middle of a model, and the sentences in which quotes and receipts state them."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+import msgspec
+
+from quorate.errors import InvalidField
+from quorate.model.codec import Part
+from quorate.model.units import DIGEST_BYTES, Small
+
+READABLE = "readable-activations"
+"""A job with this word in `demands.allow` may send activations from which the input can be recovered."""
+RECOVERED_PERCENT_MAX = 20
+BOTTLENECK_VALUES_MAX = 16
+WEAK_EPSILON_MILLI = 10_000
+
+SENTENCES = {
+    "split_cut": (
+        "The requester states the terms of the split, and nobody has checked them: the model was cut after layers "
+        "{first} and {second} of {layers}."
+    ),
+    "split_tested": (
+        "One attack, tried on {samples} samples, recovered {recovered} % of the input from what was sent. A better "
+        "attack may recover more: a low figure proves nothing."
+    ),
+    "split_untested": "The attack was too weak to test this cut, so the input counts as readable.",
+    "split_obfuscate": "Mode obfuscate adds no noise and guarantees nothing. Who has the model can check any guess.",
+    "split_bottleneck": (
+        "Mode bottleneck sent at most 16 clipped values with Gaussian noise: epsilon {epsilon}, delta {delta} in 10^9, "
+        "for this job alone. An epsilon above 10 is weak. Further jobs on the same input add to it."
+    ),
+    "split_follows": (
+        "The first layers ran on shares, in job {follows}. Any two of its operators together could read the input."
+    ),
+}
+
+
+class SplitTerms(Part, frozen=True):
+    """What the requester says about a split. Of the model's `layers`, those up to `first` ran before the job, and those
+    after `second` run after it. An attack on `samples` inputs has recovered `recovered_percent`; 0 samples mean that it
+    was too weak to tell. `follows` is empty, or the job on shares that ran the first layers."""
+
+    mode: Literal["obfuscate", "bottleneck"]
+    first: Small
+    second: Small
+    layers: Small
+    samples: Small
+    recovered_percent: Annotated[int, msgspec.Meta(ge=0, le=100)]
+    epsilon_milli: Small
+    delta_ppb: Small
+    follows: Annotated[bytes, msgspec.Meta(max_length=DIGEST_BYTES)]
+
+    def __post_init__(self) -> None:
+        """A bottleneck has an epsilon and a delta above 0; no other mode has either. `follows` has 0 or 32 bytes."""
+        if not bool(self.epsilon_milli) == bool(self.delta_ppb) == (self.mode == "bottleneck"):
+            raise InvalidField("needed by a bottleneck and by no other mode", field="epsilon_milli")
+        if len(self.follows) not in (0, DIGEST_BYTES):
+            raise InvalidField(f"{len(self.follows)} bytes", field="follows", limit=f"0 or {DIGEST_BYTES}")
+
+
+def epsilon_text(milli: int) -> str:
+    return f"{milli // 1000}.{milli % 1000:03d}".rstrip("0").rstrip(".")
+
+
+def split_lines(terms: SplitTerms | None) -> tuple[str, ...]:
+    """Empty for a job that is no split."""
+    if terms is None:
+        return ()
+    names = ("cut", "tested" if terms.samples else "untested", terms.mode, *(("follows",) if terms.follows else ()))
+    places = msgspec.structs.asdict(terms) | {
+        "recovered": terms.recovered_percent,
+        "epsilon": epsilon_text(terms.epsilon_milli),
+        "delta": terms.delta_ppb,
+        "follows": terms.follows.hex(),
+    }
+    return tuple(SENTENCES[f"split_{name}"].format(**places) for name in names)

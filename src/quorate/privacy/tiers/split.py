@@ -1,0 +1,55 @@
+"""Split: the client runs both ends of a model, and the job is its middle. This tier wraps another, which seals the
+activations like any input. `client/split/` cuts the model.
+
+No text about this tier may say that the provider cannot read the input. Often it can.
+"""
+
+from __future__ import annotations
+
+from typing import Any, cast
+
+from quorate.errors import ContradictoryOptions, ReadableActivations
+from quorate.model.job import JobCore
+from quorate.model.split import READABLE, RECOVERED_PERCENT_MAX
+from quorate.privacy.tier import PublicSide, Tier
+
+ACTIVATIONS = (
+    "The input and the result of this job are activations of a model, whose two ends stay with the requester. "
+    "Activations can give away what went into the model and what comes out."
+)
+
+
+class SplitPublic:
+    """Checks the terms of the split. The inner tier answers everything else."""
+
+    def __init__(self, inner: PublicSide) -> None:
+        self._inner = inner
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._inner, name)
+
+    def require_options(self, core: JobCore) -> None:
+        if core.program.kind != "model" or core.is_array or core.split is None:
+            raise ContradictoryOptions("only one run of a model can be split", field="privacy", fix="leave split out")
+        if core.split.recovered_percent > RECOVERED_PERCENT_MAX and READABLE not in core.demands.allow:
+            said = f"a provider could recover {core.split.recovered_percent} % of the input"
+            limit = f"{RECOVERED_PERCENT_MAX} %"
+            raise ReadableActivations(said, field="privacy", limit=limit, fix=f"--allow {READABLE}")
+        self._inner.require_options(core)
+
+
+def split_over(inner: Tier) -> Tier:
+    """The tier whose jobs are the middle of a model, and run as those of `inner`."""
+    summary = "the executors get the middle of a model, and activations that may give the input away"
+    return inner._replace(
+        name=",".join(("split", *inner.privacy)),
+        privacy=tuple(sorted(("split", *inner.privacy))),
+        public=cast(PublicSide, SplitPublic(inner.public)),
+        words=inner.words._replace(
+            summary=f"as split, and the middle runs as in {inner.name}" if inner.privacy else summary,
+            who_sees=f"{ACTIVATIONS} {inner.words.who_sees}",
+        ),
+        capability="" if inner.privacy else "model:pure",  # providers offer the words of a combination one by one
+        consumer_class="Gateway",
+        is_split=True,
+    )
