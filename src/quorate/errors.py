@@ -51,6 +51,24 @@
     │   ├── UnknownAccess         no such tenant, person or token here
     │   ├── QuotaReached  TooFast the tenant or the caller has used too much; `retry_after_s` says how long to wait
     │   ├── TooSlow               the head or the body of a request did not arrive in time
+    │   ├── EvidenceRefused       the evidence of an enclave is not accepted
+    │   │   ├── MalformedEvidence     it cannot be read, or is of an unknown version
+    │   │   ├── AlteredEvidence       a signature does not fit the bytes that it covers
+    │   │   ├── ForeignChain          its certificates lead to no trusted root, or belong to another chip
+    │   │   ├── ExpiredEvidence       a certificate has ended, or has not begun
+    │   │   ├── StaleEvidence         its collateral, or the evidence itself, is too old
+    │   │   ├── RevokedEvidence       the vendor has revoked a certificate or this firmware
+    │   │   ├── MissingCollateral     a certificate, or the vendor's collateral, is missing
+    │   │   ├── DebugEnclave          the host can read the enclave
+    │   │   ├── UnsafeEnclave         another setting takes the enclave's protection away
+    │   │   ├── MaskedChip            the host has hidden the id or the key of the chip
+    │   │   ├── OtherNonce            it answers another request
+    │   │   ├── OtherKey              it vouches for another key
+    │   │   ├── OtherProgram          it vouches for another program
+    │   │   ├── OtherMeasurement      the enclave was started with other code
+    │   │   ├── OldFirmware           the firmware is older than the policy or the vendor demands
+    │   │   ├── SimulatedEvidence     no hardware made it, and `sim-enclave` is not allowed
+    │   │   └── BrokenFamily          the policy refuses this family of hardware
     │   └── PolicyRefused         a policy forbids it (suite, ledger trust, simulated part)
     ├── PeerError             another party broke a rule; `evidence` holds the bytes that show it
     │   ├── MalformedBytes        not the one canonical form, over size, wrong version, unknown field
@@ -71,6 +89,8 @@
 
 Exit codes and HTTP statuses of every class are in `quorate.doors.problems`, one table.
 Traps of guests and refusals of the ledger are values, not exceptions.
+
+Longer than 500 lines because each error has a class of its own, and callers find all of them in one place.
 """
 
 from __future__ import annotations
@@ -334,6 +354,78 @@ class TooFast(UserError):
 
 
 class PolicyRefused(UserError):
+    pass
+
+
+class EvidenceRefused(UserError):
+    """The evidence of an enclave is not accepted."""
+
+
+class MalformedEvidence(EvidenceRefused):
+    pass
+
+
+class AlteredEvidence(EvidenceRefused):
+    pass
+
+
+class ForeignChain(EvidenceRefused):
+    pass
+
+
+class ExpiredEvidence(EvidenceRefused):
+    pass
+
+
+class StaleEvidence(EvidenceRefused):
+    pass
+
+
+class RevokedEvidence(EvidenceRefused):
+    pass
+
+
+class MissingCollateral(EvidenceRefused):
+    pass
+
+
+class DebugEnclave(EvidenceRefused):
+    pass
+
+
+class UnsafeEnclave(EvidenceRefused):
+    pass
+
+
+class MaskedChip(EvidenceRefused):
+    pass
+
+
+class OtherNonce(EvidenceRefused):
+    pass
+
+
+class OtherKey(EvidenceRefused):
+    pass
+
+
+class OtherProgram(EvidenceRefused):
+    pass
+
+
+class OtherMeasurement(EvidenceRefused):
+    pass
+
+
+class OldFirmware(EvidenceRefused):
+    pass
+
+
+class SimulatedEvidence(EvidenceRefused):
+    pass
+
+
+class BrokenFamily(EvidenceRefused):
     pass
 
 

@@ -5,6 +5,7 @@ package fault
 const (
 	AboveCap             Kind = "AboveCap"
 	AlreadyJoined        Kind = "AlreadyJoined"
+	AlteredEvidence      Kind = "AlteredEvidence"
 	BadBackup            Kind = "BadBackup"
 	BadCommitment        Kind = "BadCommitment"
 	BadContract          Kind = "BadContract"
@@ -13,15 +14,20 @@ const (
 	BadSeal              Kind = "BadSeal"
 	BadSignature         Kind = "BadSignature"
 	BadTable             Kind = "BadTable"
+	BrokenFamily         Kind = "BrokenFamily"
 	ClockSkew            Kind = "ClockSkew"
 	CohortTooLarge       Kind = "CohortTooLarge"
 	CompileError         Kind = "CompileError"
 	ContradictoryOptions Kind = "ContradictoryOptions"
 	CouldOverflow        Kind = "CouldOverflow"
+	DebugEnclave         Kind = "DebugEnclave"
 	DependencyCycle      Kind = "DependencyCycle"
 	DiskFull             Kind = "DiskFull"
+	EvidenceRefused      Kind = "EvidenceRefused"
+	ExpiredEvidence      Kind = "ExpiredEvidence"
 	FailedTests          Kind = "FailedTests"
 	ForbiddenImport      Kind = "ForbiddenImport"
+	ForeignChain         Kind = "ForeignChain"
 	IdempotencyConflict  Kind = "IdempotencyConflict"
 	Interrupted          Kind = "Interrupted"
 	InvalidField         Kind = "InvalidField"
@@ -33,8 +39,11 @@ const (
 	JobsUnderWay         Kind = "JobsUnderWay"
 	LedgerHalted         Kind = "LedgerHalted"
 	MalformedBytes       Kind = "MalformedBytes"
+	MalformedEvidence    Kind = "MalformedEvidence"
 	MalformedModule      Kind = "MalformedModule"
+	MaskedChip           Kind = "MaskedChip"
 	MatchTimeout         Kind = "MatchTimeout"
+	MissingCollateral    Kind = "MissingCollateral"
 	MissingCompiler      Kind = "MissingCompiler"
 	MissingDependency    Kind = "MissingDependency"
 	MissingEngine        Kind = "MissingEngine"
@@ -52,6 +61,11 @@ const (
 	NotServing           Kind = "NotServing"
 	NotSignedIn          Kind = "NotSignedIn"
 	NotWasm              Kind = "NotWasm"
+	OldFirmware          Kind = "OldFirmware"
+	OtherKey             Kind = "OtherKey"
+	OtherMeasurement     Kind = "OtherMeasurement"
+	OtherNonce           Kind = "OtherNonce"
+	OtherProgram         Kind = "OtherProgram"
 	OtherVersion         Kind = "OtherVersion"
 	PathTooLong          Kind = "PathTooLong"
 	PeerError            Kind = "PeerError"
@@ -60,10 +74,13 @@ const (
 	QuorateError         Kind = "QuorateError"
 	QuotaReached         Kind = "QuotaReached"
 	ResultGone           Kind = "ResultGone"
+	RevokedEvidence      Kind = "RevokedEvidence"
 	RunTimeout           Kind = "RunTimeout"
 	SecretInPython       Kind = "SecretInPython"
 	SessionFailed        Kind = "SessionFailed"
+	SimulatedEvidence    Kind = "SimulatedEvidence"
 	StakeLocked          Kind = "StakeLocked"
+	StaleEvidence        Kind = "StaleEvidence"
 	StateConflict        Kind = "StateConflict"
 	StateUnresolved      Kind = "StateUnresolved"
 	TooFast              Kind = "TooFast"
@@ -82,6 +99,7 @@ const (
 	UnknownJob           Kind = "UnknownJob"
 	UnlinkedImport       Kind = "UnlinkedImport"
 	UnreadableFile       Kind = "UnreadableFile"
+	UnsafeEnclave        Kind = "UnsafeEnclave"
 	UnsupportedMachine   Kind = "UnsupportedMachine"
 	UnusedDependency     Kind = "UnusedDependency"
 	UserError            Kind = "UserError"
@@ -95,6 +113,7 @@ const (
 var families = map[Kind]Kind{
 	AboveCap:             UserError,
 	AlreadyJoined:        UserError,
+	AlteredEvidence:      EvidenceRefused,
 	BadBackup:            UserError,
 	BadCommitment:        PeerError,
 	BadContract:          UserError,
@@ -103,15 +122,20 @@ var families = map[Kind]Kind{
 	BadSeal:              PeerError,
 	BadSignature:         PeerError,
 	BadTable:             UserError,
+	BrokenFamily:         EvidenceRefused,
 	ClockSkew:            WorldError,
 	CohortTooLarge:       UserError,
 	CompileError:         UserError,
 	ContradictoryOptions: UserError,
 	CouldOverflow:        BadPlan,
+	DebugEnclave:         EvidenceRefused,
 	DependencyCycle:      UserError,
 	DiskFull:             WorldError,
+	EvidenceRefused:      UserError,
+	ExpiredEvidence:      EvidenceRefused,
 	FailedTests:          UserError,
 	ForbiddenImport:      UserError,
+	ForeignChain:         EvidenceRefused,
 	IdempotencyConflict:  UserError,
 	Interrupted:          WorldError,
 	InvalidField:         UserError,
@@ -123,8 +147,11 @@ var families = map[Kind]Kind{
 	JobsUnderWay:         UserError,
 	LedgerHalted:         WorldError,
 	MalformedBytes:       PeerError,
+	MalformedEvidence:    EvidenceRefused,
 	MalformedModule:      UserError,
+	MaskedChip:           EvidenceRefused,
 	MatchTimeout:         JobError,
+	MissingCollateral:    EvidenceRefused,
 	MissingCompiler:      UserError,
 	MissingDependency:    UserError,
 	MissingEngine:        UserError,
@@ -142,6 +169,11 @@ var families = map[Kind]Kind{
 	NotServing:           WorldError,
 	NotSignedIn:          UserError,
 	NotWasm:              UserError,
+	OldFirmware:          EvidenceRefused,
+	OtherKey:             EvidenceRefused,
+	OtherMeasurement:     EvidenceRefused,
+	OtherNonce:           EvidenceRefused,
+	OtherProgram:         EvidenceRefused,
 	OtherVersion:         UserError,
 	PathTooLong:          WorldError,
 	PeerError:            QuorateError,
@@ -149,10 +181,13 @@ var families = map[Kind]Kind{
 	PortTaken:            WorldError,
 	QuotaReached:         UserError,
 	ResultGone:           UserError,
+	RevokedEvidence:      EvidenceRefused,
 	RunTimeout:           JobError,
 	SecretInPython:       UserError,
 	SessionFailed:        JobFailed,
+	SimulatedEvidence:    EvidenceRefused,
 	StakeLocked:          UserError,
+	StaleEvidence:        EvidenceRefused,
 	StateConflict:        JobError,
 	StateUnresolved:      WorldError,
 	TooFast:              UserError,
@@ -171,6 +206,7 @@ var families = map[Kind]Kind{
 	UnknownJob:           UserError,
 	UnlinkedImport:       UserError,
 	UnreadableFile:       UserError,
+	UnsafeEnclave:        EvidenceRefused,
 	UnsupportedMachine:   WorldError,
 	UnusedDependency:     UserError,
 	UserError:            QuorateError,

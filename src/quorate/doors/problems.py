@@ -14,6 +14,7 @@ Exit codes, in bands that say who is at fault:
     70       a bug in this program
     80-89    another party broke a rule
    130       interrupted by the user
+   200-249   the caller can fix it, or evidence was refused
 
 A code is never given to another class, even after its class is removed.
 """
@@ -104,6 +105,24 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.MissingPackage: ErrorCodes(96, 422),
     errors.MissingEngine: ErrorCodes(116, 422),
     errors.MissingCompiler: ErrorCodes(94, 422),
+    errors.EvidenceRefused: ErrorCodes(220, 422),
+    errors.MalformedEvidence: ErrorCodes(221, 422),
+    errors.AlteredEvidence: ErrorCodes(222, 422),
+    errors.ForeignChain: ErrorCodes(223, 422),
+    errors.ExpiredEvidence: ErrorCodes(224, 422),
+    errors.StaleEvidence: ErrorCodes(225, 422),
+    errors.RevokedEvidence: ErrorCodes(226, 422),
+    errors.MissingCollateral: ErrorCodes(227, 422),
+    errors.DebugEnclave: ErrorCodes(228, 422),
+    errors.UnsafeEnclave: ErrorCodes(229, 422),
+    errors.MaskedChip: ErrorCodes(230, 422),
+    errors.OtherNonce: ErrorCodes(231, 422),
+    errors.OtherKey: ErrorCodes(232, 422),
+    errors.OtherProgram: ErrorCodes(233, 422),
+    errors.OtherMeasurement: ErrorCodes(234, 422),
+    errors.OldFirmware: ErrorCodes(235, 422),
+    errors.SimulatedEvidence: ErrorCodes(236, 422),
+    errors.BrokenFamily: ErrorCodes(237, 422),
     errors.JobError: ErrorCodes(50, 410),
     errors.JobFailed: ErrorCodes(51, 410),
     errors.SessionFailed: ErrorCodes(13, 410),

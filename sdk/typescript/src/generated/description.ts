@@ -416,6 +416,24 @@ export const DESCRIBED: unknown = {
   "MissingEngine": {"status":422,"exit_code":116},
   "UnknownAccount": {"status":404,"exit_code":120},
   "TooFewCredits": {"status":402,"exit_code":121},
-  "StakeLocked": {"status":409,"exit_code":122}
+  "StakeLocked": {"status":409,"exit_code":122},
+  "EvidenceRefused": {"status":422,"exit_code":220},
+  "MalformedEvidence": {"status":422,"exit_code":221},
+  "AlteredEvidence": {"status":422,"exit_code":222},
+  "ForeignChain": {"status":422,"exit_code":223},
+  "ExpiredEvidence": {"status":422,"exit_code":224},
+  "StaleEvidence": {"status":422,"exit_code":225},
+  "RevokedEvidence": {"status":422,"exit_code":226},
+  "MissingCollateral": {"status":422,"exit_code":227},
+  "DebugEnclave": {"status":422,"exit_code":228},
+  "UnsafeEnclave": {"status":422,"exit_code":229},
+  "MaskedChip": {"status":422,"exit_code":230},
+  "OtherNonce": {"status":422,"exit_code":231},
+  "OtherKey": {"status":422,"exit_code":232},
+  "OtherProgram": {"status":422,"exit_code":233},
+  "OtherMeasurement": {"status":422,"exit_code":234},
+  "OldFirmware": {"status":422,"exit_code":235},
+  "SimulatedEvidence": {"status":422,"exit_code":236},
+  "BrokenFamily": {"status":422,"exit_code":237}
  }
 };
