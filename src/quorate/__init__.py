@@ -6,6 +6,7 @@ The parts, in the order in which a job passes them:
     ports.py      interfaces to the outside world
     model/        the values that parties exchange
     crypto/       digests, signatures, sealing, commitments
+    attestation/  verifies the evidence of enclaves
     language/     the language of contracts
     mpc/          three parties compute on shares
     execute/      a program under hard limits, in a jailed process

@@ -208,6 +208,17 @@ type Assignment struct {
 
 func (Assignment) ValueNoun() string { return "assignment" }
 
+// The evidence of one enclave. `certificates` are DER, in any order. `collateral` is what the vendor says about its
+// chips at present: Intel's JSON, or AMD's list of revoked certificates. It may be empty.
+type Attestation struct {
+	Family       string   `json:"family"`
+	Report       []byte   `json:"report"`
+	Certificates [][]byte `json:"certificates"`
+	Collateral   []byte   `json:"collateral"`
+}
+
+func (Attestation) ValueNoun() string { return "attestation" }
+
 // Asks for the states of jobs. The answer comes when all jobs have ended (with `final`: are settled), or after
 // `wait_ms`. With `results`, it includes the available results.
 type Await struct {
@@ -2733,6 +2744,7 @@ var Nouns = map[string]func() Value{
 	"ask_offer":         func() Value { return new(AskOffer) },
 	"ask_standing":      func() Value { return new(AskStanding) },
 	"assignment":        func() Value { return new(Assignment) },
+	"attestation":       func() Value { return new(Attestation) },
 	"await":             func() Value { return new(Await) },
 	"block":             func() Value { return new(Block) },
 	"block_entry":       func() Value { return new(BlockEntry) },

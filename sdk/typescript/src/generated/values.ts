@@ -220,6 +220,18 @@ export interface Assignment {
 }
 
 /**
+ * The evidence of one enclave. `certificates` are DER, in any order. `collateral` is what the vendor says about its
+ * chips at present: Intel's JSON, or AMD's list of revoked certificates. It may be empty.
+ */
+export interface Attestation {
+  readonly type: "attestation";
+  readonly family: "amd-snp" | "arm-cca" | "intel-sgx" | "intel-tdx" | "nvidia-h100" | "sim-enclave";
+  readonly report: Uint8Array;
+  readonly certificates: ReadonlyArray<Uint8Array>;
+  readonly collateral: Uint8Array;
+}
+
+/**
  * Asks for the states of jobs. The answer comes when all jobs have ended (with `final`: are settled), or after
  * `wait_ms`. With `results`, it includes the available results.
  */
@@ -3083,6 +3095,7 @@ export interface Nouns {
   ask_offer: AskOffer;
   ask_standing: AskStanding;
   assignment: Assignment;
+  attestation: Attestation;
   await: Await;
   block: Block;
   block_entry: BlockEntry;

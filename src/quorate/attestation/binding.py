@@ -1,0 +1,44 @@
+"""How a nonce, a key and a program stand in the 64 bytes that an enclave may put into its report.
+
+32 bytes   the nonce
+ 4 bytes   of a digest of the key: they only tell a wrong key from a wrong program
+28 bytes   of a digest of key and program: they bind both
+"""
+
+from __future__ import annotations
+
+import hmac
+from typing import NamedTuple
+
+from quorate.crypto.digests import digest
+from quorate.errors import InvalidField, OtherKey, OtherNonce, OtherProgram
+
+NONCE_BYTES = 32
+_HINT_END = 36
+
+
+class ReportBinding(NamedTuple):
+    """`key` is the public key of the enclave, and `program` a digest of what it is to run."""
+
+    nonce: bytes
+    key: bytes
+    program: bytes
+
+    def report_data(self) -> bytes:
+        if len(self.nonce) != NONCE_BYTES:
+            raise InvalidField(f"has {len(self.nonce)} bytes", field="nonce", limit=f"{NONCE_BYTES} bytes")
+        return self.nonce + digest("enclave key", self.key)[:4] + digest("enclave binding", self.key, self.program)[:28]
+
+    def check(self, report_data: bytes) -> None:
+        expected = self.report_data()
+        check_nonce(self.nonce, report_data[:NONCE_BYTES])
+        if not hmac.compare_digest(report_data[:_HINT_END], expected[:_HINT_END]):
+            raise OtherKey("the evidence vouches for another key", fix="seal nothing for this key")
+        if not hmac.compare_digest(report_data, expected):
+            raise OtherProgram("the evidence vouches for another program", fix="ask for evidence of this program")
+
+
+def check_nonce(nonce: bytes, report_data: bytes) -> None:
+    """A nonce that is shorter than the report data is filled with zeros, as the vendors' tools do."""
+    if not hmac.compare_digest(nonce.ljust(len(report_data), b"\0"), report_data):
+        raise OtherNonce("the evidence answers another nonce, so it may be a replay", fix="ask for new evidence")

@@ -1,0 +1,93 @@
+"""Reads DER (X.690), as far as certificates need it.
+
+AMD gives every certificate of a chip the serial number 0. `cryptography` warns of that, and has announced that it will
+refuse such certificates. So they are taken apart here, and the library only checks the signatures.
+"""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from quorate.errors import MalformedEvidence
+
+BOOLEAN, INTEGER, BITS, OCTETS, OID, UTC_TIME, LONG_TIME, SEQUENCE, SET = 1, 2, 3, 4, 6, 0x17, 0x18, 0x30, 0x31
+_TIME = re.compile(rb"(\d{4})(\d\d)(\d\d)(\d\d)(\d\d)(\d\d)Z")
+
+
+def unreadable() -> MalformedEvidence:
+    return MalformedEvidence(
+        "a certificate or a list of revocations cannot be read", fix="get it from the vendor again"
+    )
+
+
+class DerItem(NamedTuple):
+    """One item. `whole` has its tag and length too. Methods raise MalformedEvidence for an item of another form."""
+
+    tag: int
+    body: bytes
+    whole: bytes
+
+    def content(self, tag: int) -> bytes:
+        if self.tag != tag:
+            raise unreadable()
+        return self.body
+
+    def items(self, least: int = 0, most: int = 1 << 16, tag: int = SEQUENCE) -> list[DerItem]:
+        body, found, at = self.content(tag), [], 0
+        while at < len(body):
+            found.append(_item_at(body, at))
+            at += len(found[-1].whole)
+        if not least <= len(found) <= most:
+            raise unreadable()
+        return found
+
+    def number(self) -> int:
+        """A number that is not negative, and has at most four bytes."""
+        body = self.content(INTEGER)
+        if not 1 <= len(body) <= 4 or body[0] & 0x80:
+            raise unreadable()
+        return int.from_bytes(body)
+
+    def time_ms(self) -> int:
+        text = self.content(LONG_TIME) if self.tag != UTC_TIME else (b"20" if self.body < b"50" else b"19") + self.body
+        if not (found := _TIME.fullmatch(text)):
+            raise unreadable()
+        year, month, day, hour, minute, second = map(int, found.groups())
+        try:
+            return int(datetime(year, month, day, hour, minute, second, tzinfo=UTC).timestamp()) * 1000
+        except ValueError:
+            raise unreadable() from None
+
+
+def read(data: bytes) -> DerItem:
+    """The one item that fills `data`."""
+    item = _item_at(data, 0)
+    if len(item.whole) != len(data):
+        raise unreadable()
+    return item
+
+
+def oid(dotted: str) -> bytes:
+    """The content of an object identifier. Identifiers are compared in this form."""
+    first, second, *rest = map(int, dotted.split("."))
+    content = bytearray()
+    for arc in (40 * first + second, *rest):
+        content += bytes(0x80 | arc >> shift & 0x7F for shift in range((arc.bit_length() - 1) // 7 * 7, 0, -7))
+        content.append(arc & 0x7F)
+    return bytes(content)
+
+
+def _item_at(data: bytes, at: int) -> DerItem:
+    if at + 2 > len(data) or data[at] & 0x1F == 0x1F:
+        raise unreadable()
+    size, start = data[at + 1], at + 2
+    if size & 0x80:
+        digits = size & 0x7F
+        size, start = int.from_bytes(data[start : start + digits]), start + digits
+        if digits not in (1, 2) or size < (0x80 if digits == 1 else 0x100):
+            raise unreadable()
+    if start + size > len(data):
+        raise unreadable()
+    return DerItem(data[at], data[start : start + size], data[at : start + size])

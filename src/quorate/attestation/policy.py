@@ -1,0 +1,109 @@
+"""What genuine evidence says, and what its reader demands of it. The demands are the same for every family."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+import msgspec
+
+from quorate.attestation.binding import ReportBinding, check_nonce
+from quorate.errors import BrokenFamily, DebugEnclave, InvalidField, OldFirmware, OtherMeasurement, SimulatedEvidence
+from quorate.model.attestation import HardwareFamily
+
+SIMULATED: HardwareFamily = "sim-enclave"
+DEBUG = "debug"
+
+
+class Measured(msgspec.Struct, frozen=True, kw_only=True):
+    """What accepted evidence says. `root` names the root that vouches for it, and `root_key` is the SHA-256 of its key.
+    `measurement` is the digest of what the enclave was started with. `checked` and `unchecked` are for people."""
+
+    family: HardwareFamily
+    root: str
+    root_key: str
+    measurement: bytes
+    report_data: bytes
+    debug: bool
+    firmware: dict[str, int]
+    facts: dict[str, str]
+    checked: tuple[str, ...]
+    unchecked: tuple[str, ...] = ()
+    advisories: tuple[str, ...] = ()
+
+    @property
+    def simulated(self) -> bool:
+        return self.family == SIMULATED
+
+
+@dataclass(frozen=True, kw_only=True)
+class EvidencePolicy:
+    """The default accepts genuine hardware that is not in debug mode, whatever it runs.
+
+    allow          what is accepted although it is weak: `sim-enclave`, `debug`, or a TCB status of Intel
+    refused        families that are refused at once, each with the reason
+    binding        the nonce, key and program that the report data must bind
+    nonce          the whole report data, for evidence that was not made for Quorate
+    measurements   one of these must be the enclave's; none: any
+    firmware_min   for a family, the least version of each named part of its firmware
+    anchors        public keys of Arm CCA platforms, as DER
+    """
+
+    allow: frozenset[str] = frozenset()
+    refused: Mapping[HardwareFamily, str] = field(default_factory=dict)
+    binding: ReportBinding | None = None
+    nonce: bytes | None = None
+    measurements: frozenset[bytes] = frozenset()
+    firmware_min: Mapping[HardwareFamily, Mapping[str, int]] = field(default_factory=dict)
+    anchors: tuple[bytes, ...] = ()
+
+    def check_family(self, family: HardwareFamily) -> None:
+        """Needs no evidence, so a client can ask it about an offer."""
+        if family in self.refused:
+            raise BrokenFamily(f"{family} is refused: {self.refused[family]}", fix="use another family of hardware")
+        if family == SIMULATED and SIMULATED not in self.allow:
+            raise SimulatedEvidence(
+                "the enclave is SIMULATED: its operator can read everything", fix=f"--allow {SIMULATED}, for tests only"
+            )
+
+    def check_debug(self, debug: bool) -> None:
+        if debug and DEBUG not in self.allow:
+            raise DebugEnclave(
+                "the signatures are genuine, but the enclave is in debug mode: its host can read and change it",
+                fix="start the enclave without debug mode",
+            )
+
+    def accept(self, found: Measured) -> Measured:
+        """Applies the demands to evidence that is genuine, and notes which of them were made."""
+        self.check_family(found.family)
+        self.check_debug(found.debug)
+        self._check_firmware(found)
+        if self.nonce is not None:
+            check_nonce(self.nonce, found.report_data)
+        if self.binding is not None:
+            self.binding.check(found.report_data)
+        if self.measurements and found.measurement not in self.measurements:
+            raise OtherMeasurement(
+                f"the enclave was started with other code: {found.measurement.hex()}", fix="use another machine"
+            )
+        demands = {
+            "the nonce, which shows that it is fresh": self.nonce is not None or self.binding is not None,
+            "the key and the program": self.binding is not None,
+            "which code it runs": bool(self.measurements),
+            "a least version of the firmware": bool(self.firmware_min.get(found.family)),
+        }
+        return msgspec.structs.replace(
+            found,
+            checked=(*found.checked, *(what for what, made in demands.items() if made)),
+            unchecked=(*found.unchecked, *(what for what, made in demands.items() if not made)),
+        )
+
+    def _check_firmware(self, found: Measured) -> None:
+        for part, least in self.firmware_min.get(found.family, {}).items():
+            if part not in found.firmware:
+                parts = ", ".join(found.firmware) or "none"
+                raise InvalidField(f"this evidence has no part {part}", field="firmware", limit=parts)
+            if found.firmware[part] < least:
+                raise OldFirmware(
+                    f"{part} has version {found.firmware[part]}", limit=f"at least {least}", fix="update the firmware"
+                )

@@ -1,0 +1,31 @@
+"""What a chip says about the code that it runs, as its vendor wrote it. `attestation/` verifies it."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+import msgspec
+
+from quorate.model.codec import Value
+from quorate.model.units import KIB
+
+HardwareFamily = Literal["amd-snp", "intel-tdx", "intel-sgx", "nvidia-h100", "arm-cca", "sim-enclave"]
+REPORT_BYTES_MAX = 16 * KIB
+CERTIFICATE_BYTES_MAX = 4 * KIB
+CERTIFICATES_MAX = 8
+COLLATERAL_BYTES_MAX = 64 * KIB
+
+
+class Attestation(Value, frozen=True, tag="attestation"):
+    """The evidence of one enclave. `certificates` are DER, in any order. `collateral` is what the vendor says about its
+    chips at present: Intel's JSON, or AMD's list of revoked certificates. It may be empty."""
+
+    size_max = 128 * KIB
+
+    family: HardwareFamily
+    report: Annotated[bytes, msgspec.Meta(max_length=REPORT_BYTES_MAX)]
+    certificates: Annotated[
+        tuple[Annotated[bytes, msgspec.Meta(max_length=CERTIFICATE_BYTES_MAX)], ...],
+        msgspec.Meta(max_length=CERTIFICATES_MAX),
+    ]
+    collateral: Annotated[bytes, msgspec.Meta(max_length=COLLATERAL_BYTES_MAX)]
