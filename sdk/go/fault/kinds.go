@@ -25,6 +25,7 @@ const (
 	DiskFull             Kind = "DiskFull"
 	EvidenceRefused      Kind = "EvidenceRefused"
 	ExpiredEvidence      Kind = "ExpiredEvidence"
+	ExternalWeights      Kind = "ExternalWeights"
 	FailedTests          Kind = "FailedTests"
 	ForbiddenImport      Kind = "ForbiddenImport"
 	ForeignChain         Kind = "ForeignChain"
@@ -55,6 +56,7 @@ const (
 	NetworkRunning       Kind = "NetworkRunning"
 	NoNetwork            Kind = "NoNetwork"
 	NotAMember           Kind = "NotAMember"
+	NotAModel            Kind = "NotAModel"
 	NotAllowed           Kind = "NotAllowed"
 	NotFinished          Kind = "NotFinished"
 	NotOnShares          Kind = "NotOnShares"
@@ -101,6 +103,7 @@ const (
 	UnreadableFile       Kind = "UnreadableFile"
 	UnsafeEnclave        Kind = "UnsafeEnclave"
 	UnsupportedMachine   Kind = "UnsupportedMachine"
+	UnsupportedOperator  Kind = "UnsupportedOperator"
 	UnusedDependency     Kind = "UnusedDependency"
 	UserError            Kind = "UserError"
 	VerifyTimeout        Kind = "VerifyTimeout"
@@ -108,6 +111,8 @@ const (
 	WrongArguments       Kind = "WrongArguments"
 	WrongKey             Kind = "WrongKey"
 	WrongNetwork         Kind = "WrongNetwork"
+	WrongResult          Kind = "WrongResult"
+	WrongTensor          Kind = "WrongTensor"
 )
 
 var families = map[Kind]Kind{
@@ -133,6 +138,7 @@ var families = map[Kind]Kind{
 	DiskFull:             WorldError,
 	EvidenceRefused:      UserError,
 	ExpiredEvidence:      EvidenceRefused,
+	ExternalWeights:      UserError,
 	FailedTests:          UserError,
 	ForbiddenImport:      UserError,
 	ForeignChain:         EvidenceRefused,
@@ -163,6 +169,7 @@ var families = map[Kind]Kind{
 	NetworkRunning:       WorldError,
 	NoNetwork:            WorldError,
 	NotAMember:           UserError,
+	NotAModel:            UserError,
 	NotAllowed:           UserError,
 	NotFinished:          UserError,
 	NotOnShares:          UserError,
@@ -208,6 +215,7 @@ var families = map[Kind]Kind{
 	UnreadableFile:       UserError,
 	UnsafeEnclave:        EvidenceRefused,
 	UnsupportedMachine:   WorldError,
+	UnsupportedOperator:  UserError,
 	UnusedDependency:     UserError,
 	UserError:            QuorateError,
 	VerifyTimeout:        JobError,
@@ -215,4 +223,6 @@ var families = map[Kind]Kind{
 	WrongArguments:       UserError,
 	WrongKey:             UserError,
 	WrongNetwork:         UserError,
+	WrongResult:          PeerError,
+	WrongTensor:          UserError,
 }
