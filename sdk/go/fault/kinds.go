@@ -9,15 +9,19 @@ const (
 	BadBackup            Kind = "BadBackup"
 	BadCommitment        Kind = "BadCommitment"
 	BadContract          Kind = "BadContract"
+	BadCut               Kind = "BadCut"
+	BadEpsilon           Kind = "BadEpsilon"
 	BadPlan              Kind = "BadPlan"
 	BadScript            Kind = "BadScript"
 	BadSeal              Kind = "BadSeal"
 	BadSignature         Kind = "BadSignature"
 	BadTable             Kind = "BadTable"
 	BrokenFamily         Kind = "BrokenFamily"
+	BudgetSpent          Kind = "BudgetSpent"
 	ClockSkew            Kind = "ClockSkew"
 	CohortTooLarge       Kind = "CohortTooLarge"
 	CompileError         Kind = "CompileError"
+	ConsumerTooSmall     Kind = "ConsumerTooSmall"
 	ContradictoryOptions Kind = "ContradictoryOptions"
 	CouldOverflow        Kind = "CouldOverflow"
 	DebugEnclave         Kind = "DebugEnclave"
@@ -52,6 +56,7 @@ const (
 	MissingExtra         Kind = "MissingExtra"
 	MissingKey           Kind = "MissingKey"
 	MissingPackage       Kind = "MissingPackage"
+	MissingTail          Kind = "MissingTail"
 	NameTaken            Kind = "NameTaken"
 	NetworkRunning       Kind = "NetworkRunning"
 	NoNetwork            Kind = "NoNetwork"
@@ -75,6 +80,7 @@ const (
 	PortTaken            Kind = "PortTaken"
 	QuorateError         Kind = "QuorateError"
 	QuotaReached         Kind = "QuotaReached"
+	ReadableActivations  Kind = "ReadableActivations"
 	ResultGone           Kind = "ResultGone"
 	RevokedEvidence      Kind = "RevokedEvidence"
 	RunTimeout           Kind = "RunTimeout"
@@ -107,6 +113,7 @@ const (
 	UnusedDependency     Kind = "UnusedDependency"
 	UserError            Kind = "UserError"
 	VerifyTimeout        Kind = "VerifyTimeout"
+	WideBottleneck       Kind = "WideBottleneck"
 	WorldError           Kind = "WorldError"
 	WrongArguments       Kind = "WrongArguments"
 	WrongKey             Kind = "WrongKey"
@@ -122,15 +129,19 @@ var families = map[Kind]Kind{
 	BadBackup:            UserError,
 	BadCommitment:        PeerError,
 	BadContract:          UserError,
+	BadCut:               UserError,
+	BadEpsilon:           UserError,
 	BadPlan:              UserError,
 	BadScript:            UserError,
 	BadSeal:              PeerError,
 	BadSignature:         PeerError,
 	BadTable:             UserError,
 	BrokenFamily:         EvidenceRefused,
+	BudgetSpent:          UserError,
 	ClockSkew:            WorldError,
 	CohortTooLarge:       UserError,
 	CompileError:         UserError,
+	ConsumerTooSmall:     UserError,
 	ContradictoryOptions: UserError,
 	CouldOverflow:        BadPlan,
 	DebugEnclave:         EvidenceRefused,
@@ -165,6 +176,7 @@ var families = map[Kind]Kind{
 	MissingExtra:         QuorateError,
 	MissingKey:           UserError,
 	MissingPackage:       UserError,
+	MissingTail:          UserError,
 	NameTaken:            UserError,
 	NetworkRunning:       WorldError,
 	NoNetwork:            WorldError,
@@ -187,6 +199,7 @@ var families = map[Kind]Kind{
 	PolicyRefused:        UserError,
 	PortTaken:            WorldError,
 	QuotaReached:         UserError,
+	ReadableActivations:  UserError,
 	ResultGone:           UserError,
 	RevokedEvidence:      EvidenceRefused,
 	RunTimeout:           JobError,
@@ -219,6 +232,7 @@ var families = map[Kind]Kind{
 	UnusedDependency:     UserError,
 	UserError:            QuorateError,
 	VerifyTimeout:        JobError,
+	WideBottleneck:       UserError,
 	WorldError:           QuorateError,
 	WrongArguments:       UserError,
 	WrongKey:             UserError,

@@ -115,7 +115,7 @@ def test_an_unknown_kind_of_program_is_refused_with_the_list_of_those_that_exist
     ("change", "field"),
     [
         ({"privacy": ("enclave",)}, "privacy"),
-        ({"privacy": ("shares", "split")}, "privacy"),
+        ({"privacy": ("enclave", "shares")}, "privacy"),
         ({"wrap_authority": "node"}, "wrap_authority"),
         ({"dispute_disclosure": "jury"}, "dispute_disclosure"),
         ({"priority": 9}, "priority"),

@@ -93,7 +93,7 @@ def test_both_dials_are_shown_whole(town: Town) -> None:
     assert {row.name: row.state for row in found.privacy} == {
         "none": "available",
         "sealed": "chosen",
-        "split": "not built",
+        "split": "available",
         "shares": "available",
         "enclave": "not built",
     }
