@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 MESSAGE, _REQUEST, _FOUND, _ABSENT, _FAILED = (bytes([kind]) for kind in range(5))
 _RANGE = struct.Struct(">Q32sQI")
-_TICKET = struct.Struct(">Q")
+_NONCE = struct.Struct(">Q")
 
 _Reply = asyncio.Future[tuple[bytes, bytes]]
 
@@ -30,7 +30,7 @@ class WireEnd:
         self._inbox: HandlerQueue | None = None
         self._blobs: BlobSource | None = None
         self._replies: dict[int, _Reply] = {}
-        self._tickets = 0
+        self._nonces = 0
         self.frames: FrameHandler = lambda sender, frame: None
         self._members: frozenset[NodeId] | None = None
         self._serving: set[asyncio.Task[None]] = set()
@@ -60,18 +60,18 @@ class WireEnd:
         check_range(peer, digest, offset, size, timeout_ms)
         if not self.admits(peer):
             raise WorldError("no such peer is connected", field="peer", fix="ask another peer")
-        self._tickets += 1
-        ticket = self._tickets
+        self._nonces += 1
+        nonce = self._nonces
         reply: _Reply = asyncio.get_running_loop().create_future()
-        self._replies[ticket] = reply
-        self._wire.send(self._node, peer, _REQUEST + _RANGE.pack(ticket, digest, offset, size))
+        self._replies[nonce] = reply
+        self._wire.send(self._node, peer, _REQUEST + _RANGE.pack(nonce, digest, offset, size))
         self._wire.arm(timeout_ms, reply)
         try:
             kind, data = await reply
         except TimeoutError:
             raise WorldError(f"the peer did not answer within {timeout_ms} ms", field="peer", fix="try again") from None
         finally:
-            del self._replies[ticket]
+            del self._replies[nonce]
         if kind == _FAILED:
             raise WorldError("the peer could not read the blob", field="peer", fix="ask another peer")
         return data if kind == _FOUND else None
@@ -113,21 +113,21 @@ class WireEnd:
             task = asyncio.get_running_loop().create_task(self._serve(sender, body), name="simulated-blob")
             self._serving.add(task)
             task.add_done_callback(self._serving.discard)
-        elif kind in (_FOUND, _ABSENT, _FAILED) and len(body) >= _TICKET.size:
-            reply = self._replies.get(_TICKET.unpack_from(body)[0])
+        elif kind in (_FOUND, _ABSENT, _FAILED) and len(body) >= _NONCE.size:
+            reply = self._replies.get(_NONCE.unpack_from(body)[0])
             if reply is not None and not reply.done():  # a copy of an answer finds nobody waiting
-                reply.set_result((kind, body[_TICKET.size :]))
+                reply.set_result((kind, body[_NONCE.size :]))
 
     async def _serve(self, sender: NodeId, body: bytes) -> None:
         assert self._blobs is not None
-        ticket, digest, offset, size = _RANGE.unpack(body)
+        nonce, digest, offset, size = _RANGE.unpack(body)
         try:
             data = await self._blobs(Digest(digest), offset, size)
         except (QuorateError, OSError):
             kind, data = _FAILED, b""
         else:
             kind = _ABSENT if data is None else _FOUND
-        self._wire.send(self._node, sender, kind + _TICKET.pack(ticket) + (data or b""))
+        self._wire.send(self._node, sender, kind + _NONCE.pack(nonce) + (data or b""))
 
     def _require_open(self) -> None:
         if not self._wire.has(self._node, self):

@@ -23,7 +23,7 @@ GROUP_BYTES_MAX = 8 << 20
 """The largest size of a group, so that the first item of a long queue does not wait for the last."""
 
 
-class _Ticket(NamedTuple):
+class _Entry(NamedTuple):
     item: Any
     size: int
     loop: asyncio.AbstractEventLoop
@@ -46,7 +46,7 @@ class GroupWriter(Generic[Item, Result]):
         self._name = name
         self._commit = commit
         self._rest = rest
-        self._queue: SimpleQueue[_Ticket | None] = SimpleQueue()
+        self._queue: SimpleQueue[_Entry | None] = SimpleQueue()
         self._closed = False
         self._order = threading.Lock()  # an item that is queued after the end would never get an answer
         # A daemon thread, so that an interpreter that exits without `close` does not hang. Unacknowledged items may be
@@ -60,7 +60,7 @@ class GroupWriter(Generic[Item, Result]):
         with self._order:
             if self._closed:
                 raise WorldError(f"the {self._name} is closed", field="store")
-            self._queue.put(_Ticket(item, size, loop, done))
+            self._queue.put(_Entry(item, size, loop, done))
         return await done
 
     async def close(self) -> None:
@@ -80,33 +80,33 @@ class GroupWriter(Generic[Item, Result]):
                     self._rest()
                 group.clear()  # otherwise the bytes of this group stay in memory until the next group
 
-    def _next_group(self) -> tuple[list[_Ticket], bool]:
-        """The tickets that are waiting now (at least one), and whether more may follow."""
-        ticket = self._queue.get()
-        group: list[_Ticket] = []
+    def _next_group(self) -> tuple[list[_Entry], bool]:
+        """The entries that are waiting now (at least one), and whether more may follow."""
+        entry = self._queue.get()
+        group: list[_Entry] = []
         size = 0
-        while ticket is not None:
-            group.append(ticket)
-            size += ticket.size
+        while entry is not None:
+            group.append(entry)
+            size += entry.size
             if len(group) >= GROUP_ITEMS_MAX or size >= GROUP_BYTES_MAX:
                 return group, True
             try:
-                ticket = self._queue.get_nowait()
+                entry = self._queue.get_nowait()
             except Empty:
                 return group, True
         return group, False
 
-    def _results(self, group: list[_Ticket]) -> Sequence[Result | QuorateError]:
+    def _results(self, group: list[_Entry]) -> Sequence[Result | QuorateError]:
         try:
-            return self._commit([ticket.item for ticket in group])
+            return self._commit([entry.item for entry in group])
         except Exception as fault:  # every error must reach the callers, or they would wait for ever
             return [WorldError(f"the {self._name} failed: {fault}", field="store") for _ in group]
 
 
-def _answer(group: Sequence[_Ticket], results: Sequence[Any]) -> None:
+def _answer(group: Sequence[_Entry], results: Sequence[Any]) -> None:
     by_loop: dict[asyncio.AbstractEventLoop, list[tuple[asyncio.Future[Any], Any]]] = {}
-    for ticket, result in zip(group, results, strict=True):
-        by_loop.setdefault(ticket.loop, []).append((ticket.done, result))
+    for entry, result in zip(group, results, strict=True):
+        by_loop.setdefault(entry.loop, []).append((entry.done, result))
     for loop, answers in by_loop.items():
         with contextlib.suppress(RuntimeError):  # the loop is closed, so nobody waits any more
             loop.call_soon_threadsafe(_settle, answers)

@@ -15,7 +15,7 @@ from quorate.crypto.coin import Coin, Complaint, Holders, public_key
 from quorate.crypto.digests import digest, value_digest
 from quorate.errors import BadSignature, PeerError
 from quorate.ledger.council import Council
-from quorate.ledger.tickets import tickets_for
+from quorate.ledger.lots import lots_for
 from quorate.model.codec import decode, encode
 from quorate.model.consensus import Extension
 from quorate.model.units import Digest, NodeId
@@ -56,7 +56,7 @@ class VotedBlock:
         seats, known = self._validators.seats, dict(council.keys)
         keys = tuple(known[seat.account].draw for seat in seats)
         context = digest("coin of an era", network, value_digest(self._validators), *keys)
-        self.holders = Holders(context, keys, *tickets_for(tuple(seat.power for seat in seats)))
+        self.holders = Holders(context, keys, *lots_for(tuple(seat.power for seat in seats)))
 
     def share(self, seed: bytes) -> bytes:
         """What a validator adds to its vote."""

@@ -21,7 +21,7 @@ def task(digest=QUICK, stdin=b""):
 def child(steps=(), modules=(), ready=True):
     """The part of a worker that placement looks at."""
     queue = deque(
-        SimpleNamespace(ticket=SimpleNamespace(task=task(digest)), loads=False, needs=frozenset(needs))
+        SimpleNamespace(booking=SimpleNamespace(task=task(digest)), loads=False, needs=frozenset(needs))
         for digest, needs in ((step, [step]) if isinstance(step, bytes) else (step[-1], step) for step in steps)
     )
     sizes = OrderedDict((digest, 1) for digest in modules)

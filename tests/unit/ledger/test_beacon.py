@@ -15,7 +15,7 @@ from quorate.crypto.equal_logs import GENERATOR, PROOF_BYTES
 from quorate.errors import BadSignature, PeerError
 from quorate.ledger.beacon import COMPLAINT, DealtCoin, Tossed, VotedBlock
 from quorate.ledger.council import Council, vote_address
-from quorate.ledger.tickets import tickets_for
+from quorate.ledger.lots import lots_for
 from quorate.model.codec import encode
 from quorate.model.consensus import Extension
 from quorate.model.units import Digest, Millis, NodeId
@@ -51,7 +51,7 @@ def crooked(holders: Holders, seed: bytes, dealing: bytes, *victims: int) -> byt
     """The dealing with wrong shares for `victims`, well signed."""
     body = bytearray(dealing[: -3 * PROOF_BYTES])
     for victim in victims:
-        body[32 * (holders.threshold + holders.tickets_of(victim)[0])] ^= 1
+        body[32 * (holders.threshold + holders.lots_of(victim)[0])] ^= 1
     return holders.signed(seed, bytes(body))
 
 
@@ -75,7 +75,7 @@ def test_a_proposer_has_one_draw_whichever_votes_it_shows(powers: tuple[int, ...
         shown(other, votes)
 
 
-def test_the_coin_needs_the_secret_of_each_dealer_and_all_tickets_of_the_threshold() -> None:
+def test_the_coin_needs_the_secret_of_each_dealer_and_all_lots_of_the_threshold() -> None:
     holders, dealings = voted(EQUAL).holders, dealt(EQUAL).dealings
     assert [len(dealt((1,) * count).dealings) for count in (1, 2, 4, 7)] == [1, 2, 2, 3]
     coin = Coin(holders, dealings)
@@ -88,17 +88,17 @@ def test_the_coin_needs_the_secret_of_each_dealer_and_all_tickets_of_the_thresho
     assert ristretto.base_times(ristretto.scalar(1)) == GENERATOR
 
 
-def test_over_two_thirds_of_the_power_have_enough_tickets_and_a_third_never_has() -> None:
+def test_over_two_thirds_of_the_power_have_enough_lots_and_a_third_never_has() -> None:
     dice = Random(1)
     for _ in range(150):
         powers = tuple(dice.randint(1, dice.choice((3, 100, 10**9))) for _ in range(dice.randint(1, 8)))
-        tickets, threshold = tickets_for(powers)
-        assert sum(tickets) <= 4 * len(powers)
+        lots, threshold = lots_for(powers)
+        assert sum(lots) <= 4 * len(powers)
         for group in groups(len(powers)):
             thrice = 3 * sum(powers[seat] for seat in group)
-            reaches = sum(tickets[seat] for seat in group) >= threshold
+            reaches = sum(lots[seat] for seat in group) >= threshold
             assert thrice > sum(powers) if reaches else thrice <= 2 * sum(powers)
-    assert tickets_for((5,) * 64) == ((1,) * 64, 43)
+    assert lots_for((5,) * 64) == ((1,) * 64, 43)
 
 
 def test_a_wrong_share_convicts_its_dealer_and_nobody_can_frame_an_honest_one() -> None:

@@ -15,7 +15,7 @@ from quorate.ports import BlobSource
 
 RANGE = struct.Struct(">32sQI")
 HEAD_BYTES = 9
-"""A kind, and a random ticket that the answer repeats."""
+"""A kind, and a random nonce that the answer repeats."""
 _LOG = logging.getLogger(__name__)
 _ASK, _FOUND, _ABSENT, _FAILED, _BUSY, _GONE = (bytes([kind]) for kind in range(16, 22))
 _REASONS = {
@@ -34,13 +34,13 @@ class Ranges:
         self._serving: set[asyncio.Task[None]] = set()
 
     async def fetch(self, peer: NodeId, digest: Digest, offset: int, size: int) -> bytes | None:
-        ticket = secrets.token_bytes(HEAD_BYTES - 1)
-        waiting = self._waiting[peer, ticket] = asyncio.get_running_loop().create_future()
+        nonce = secrets.token_bytes(HEAD_BYTES - 1)
+        waiting = self._waiting[peer, nonce] = asyncio.get_running_loop().create_future()
         try:
-            self._send(peer, _ASK + ticket + RANGE.pack(digest, offset, size))
+            self._send(peer, _ASK + nonce + RANGE.pack(digest, offset, size))
             answer: bytes = await waiting
         finally:
-            del self._waiting[peer, ticket]
+            del self._waiting[peer, nonce]
         if answer[:1] == _FOUND and len(answer) <= HEAD_BYTES + size:
             return answer[HEAD_BYTES:]
         if answer[:1] == _ABSENT:
@@ -49,9 +49,9 @@ class Ranges:
 
     def receive(self, peer: NodeId, message: bytes, *, congested: bool) -> None:
         """Raises ValueError for other bytes. `congested` says that the peer has not yet taken many earlier answers."""
-        kind, ticket = message[:1], message[1:HEAD_BYTES]
+        kind, nonce = message[:1], message[1:HEAD_BYTES]
         if kind in (_FOUND, _ABSENT, _FAILED, _BUSY):
-            waiting = self._waiting.get((peer, ticket))
+            waiting = self._waiting.get((peer, nonce))
             if waiting is not None and not waiting.done():
                 waiting.set_result(message)
             return
@@ -61,20 +61,20 @@ class Ranges:
         if size > BLOB_RANGE_BYTES_MAX or offset > BLOB_OFFSET_MAX:
             raise ValueError("no range")
         if congested or len(self._serving) >= _SERVED_AT_ONCE_MAX:
-            self._send(peer, _BUSY + ticket)
+            self._send(peer, _BUSY + nonce)
             return
-        task = asyncio.create_task(self._serve(peer, ticket, Digest(digest), offset, size), name="mesh-blob")
+        task = asyncio.create_task(self._serve(peer, nonce, Digest(digest), offset, size), name="mesh-blob")
         self._serving.add(task)
         task.add_done_callback(self._serving.discard)
 
-    async def _serve(self, peer: NodeId, ticket: bytes, digest: Digest, offset: int, size: int) -> None:
+    async def _serve(self, peer: NodeId, nonce: bytes, digest: Digest, offset: int, size: int) -> None:
         try:
             data = await self._blobs(digest, offset, size)
         except Exception as fault:  # the boundary between the world and the node
             _LOG.error("blob source failed: %s", type(fault).__name__)
-            self._send(peer, _FAILED + ticket)
+            self._send(peer, _FAILED + nonce)
         else:
-            self._send(peer, _ABSENT + ticket if data is None else _FOUND + ticket + data)
+            self._send(peer, _ABSENT + nonce if data is None else _FOUND + nonce + data)
 
     def give_up(self, is_gone: Callable[[NodeId], bool]) -> None:
         for (peer, _), waiting in self._waiting.items():

@@ -52,7 +52,7 @@ class ChildSettings(NamedTuple):
     prepared: Mapping[bytes, PreparedFiles] = {}
 
 
-class Ticket:
+class Booking:
     """One task in the pool. `outcome` gets its Execution, or the UserError if the task is refused."""
 
     __slots__ = ("data_blocks", "fault", "has_another_try", "outcome", "prepared", "preparing", "serial", "task")
@@ -72,19 +72,19 @@ class WorkerStep:
     """One thing that a worker was asked to do. Steps are done in order, and the clock of a step starts when it becomes
     the first.
 
-    `ticket` is None if the step was withdrawn, or if it is a compilation for which no task waits. `needs` has the
+    `booking` is None if the step was withdrawn, or if it is a compilation for which no task waits. `needs` has the
     modules that the worker must keep until this step is done.
     """
 
-    __slots__ = ("digest", "limit_s", "loads", "needs", "number", "ticket", "wants_artefact")
+    __slots__ = ("booking", "digest", "limit_s", "loads", "needs", "number", "wants_artefact")
 
-    def __init__(self, number: int, ticket: Ticket | None, digest: bytes, limit_s: float) -> None:
+    def __init__(self, number: int, booking: Booking | None, digest: bytes, limit_s: float) -> None:
         self.number = number
-        self.ticket = ticket
+        self.booking = booking
         self.digest = digest
         self.limit_s = limit_s
         self.loads = False
-        self.needs = frozenset((digest,) if ticket is None else (module.digest for module in ticket.task.modules))
+        self.needs = frozenset((digest,) if booking is None else (module.digest for module in booking.task.modules))
         self.wants_artefact = False
 
 
@@ -133,9 +133,9 @@ class Child:
         """What the guest of the present step has done so far."""
         return self._porthole.glimpse(self.steps[0].number, 1000 * ticks_of(self.pid) // os.sysconf("SC_CLK_TCK"))
 
-    def can_run(self, ticket: Ticket) -> bool:
-        may_serve = self.requester in (b"", ticket.task.requester)
-        return may_serve and self.verdict is None and self.prepared.issuperset(ticket.prepared)
+    def can_run(self, booking: Booking) -> bool:
+        may_serve = self.requester in (b"", booking.task.requester)
+        return may_serve and self.verdict is None and self.prepared.issuperset(booking.prepared)
 
     @property
     def pid(self) -> int:

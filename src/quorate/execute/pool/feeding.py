@@ -9,30 +9,30 @@ import asyncio
 from collections.abc import Awaitable
 
 from quorate.execute import frames
-from quorate.execute.pool.child import Child, Ticket
+from quorate.execute.pool.child import Booking, Child
 from quorate.model.trap import RunStatus
 
 
 def feed(child: Child, ask: frames.AskBlock) -> None:
     """Begins to answer, or kills a worker that may not ask this. That also ends a run that was withdrawn too late."""
     step = child.steps[0] if child.steps else None
-    ticket = step.ticket if step is not None and step.number == ask.number and not step.loads else None
+    booking = step.booking if step is not None and step.number == ask.number and not step.loads else None
     is_flooding = child.feeding is not None or child.unsent_bytes > frames.FRAME_BYTES_MAX
-    if ticket is None or ticket.task.blocks is None or is_flooding or not _exists(ticket, ask):
+    if booking is None or booking.task.blocks is None or is_flooding or not _exists(booking, ask):
         child.kill(RunStatus.WORKER_DEATH)
     else:
-        child.feeding = asyncio.create_task(_answer(child, ticket, ticket.task.blocks(ask.place, ask.block)))
+        child.feeding = asyncio.create_task(_answer(child, booking, booking.task.blocks(ask.place, ask.block)))
 
 
-def _exists(ticket: Ticket, ask: frames.AskBlock) -> bool:
-    return 0 <= ask.place < len(ticket.data_blocks) and 0 <= ask.block < ticket.data_blocks[ask.place]
+def _exists(booking: Booking, ask: frames.AskBlock) -> bool:
+    return 0 <= ask.place < len(booking.data_blocks) and 0 <= ask.block < booking.data_blocks[ask.place]
 
 
-async def _answer(child: Child, ticket: Ticket, reading: Awaitable[bytes]) -> None:
+async def _answer(child: Child, booking: Booking, reading: Awaitable[bytes]) -> None:
     try:
         plaintext = await reading
     except Exception as fault:
-        ticket.fault = fault
+        booking.fault = fault
         child.kill(RunStatus.WORKER_DEATH)
     else:
         child.feeding = None

@@ -26,7 +26,7 @@ from quorate.errors import AboveCap, InvalidField, UnsupportedMachine, WorldErro
 from quorate.execute import frames, jail
 from quorate.execute.engine import Execution, Glimpse, Module, Task
 from quorate.execute.pool import answers
-from quorate.execute.pool.child import Child, ChildSettings, Ticket, WorkerStep
+from quorate.execute.pool.child import Booking, Child, ChildSettings, WorkerStep
 from quorate.execute.pool.compiler import CompileFailed
 from quorate.execute.pool.feeding import feed
 from quorate.execute.pool.loading import ModuleLoading
@@ -68,8 +68,8 @@ class WorkerPool:
         self._warm = max(1, min(self._settings.warm, self.slots))
         self.layers: tuple[str, ...] = ()
         self.engine_version = ""
-        self._queue: deque[Ticket] = deque()
-        self._tickets: dict[bytes, Ticket] = {}
+        self._queue: deque[Booking] = deque()
+        self._bookings: dict[bytes, Booking] = {}
         self._children: list[Child] = []
         self._speeds = Speeds(self._settings.quick_us)
         self._number = 0
@@ -104,56 +104,56 @@ class WorkerPool:
         """
         large = self._preparations.needed_by(task)
         self._admit(task, large)
-        ticket = Ticket(task, self._next(), asyncio.get_running_loop().create_future())
-        self._tickets[task.id] = ticket
+        booking = Booking(task, self._next(), asyncio.get_running_loop().create_future())
+        self._bookings[task.id] = booking
         if large:
-            ticket.preparing = asyncio.create_task(self._prepare(ticket, large))
-            ticket.preparing.add_done_callback(partial(self._prepared, ticket))
+            booking.preparing = asyncio.create_task(self._prepare(booking, large))
+            booking.preparing.add_done_callback(partial(self._prepared, booking))
         else:
-            self._queue.append(ticket)
+            self._queue.append(booking)
             self._dispatch()
         try:
-            return await asyncio.shield(ticket.outcome)
+            return await asyncio.shield(booking.outcome)
         except asyncio.CancelledError:
             await self.cancel(task.id)
             raise
         finally:
-            self._tickets.pop(task.id, None)
+            self._bookings.pop(task.id, None)
 
     def is_running(self, task_id: bytes) -> bool:
         """Whether the guest has started. False while the task waits for a slot or for its module."""
-        ticket = self._tickets.get(task_id)
+        booking = self._bookings.get(task_id)
         heads = (child.steps[0] for child in self._children if child.steps)
-        return ticket is not None and any(step.ticket is ticket and not step.loads for step in heads)
+        return booking is not None and any(step.booking is booking and not step.loads for step in heads)
 
     def glimpse(self, task_id: bytes) -> Glimpse | None:
-        holder = self._holder_of(self._tickets[task_id]) if self.is_running(task_id) else None
+        holder = self._holder_of(self._bookings[task_id]) if self.is_running(task_id) else None
         return holder.glimpse() if holder else None
 
     def is_preparing(self, task_id: bytes) -> bool:
         """Whether the task waits for the machine code of a large program."""
-        ticket = self._tickets.get(task_id)
-        return ticket is not None and ticket.preparing is not None
+        booking = self._bookings.get(task_id)
+        return booking is not None and booking.preparing is not None
 
     async def cancel(self, task_id: bytes) -> bool:
         """Ends a task, and returns once its guest is gone. Returns False if there is no such task."""
-        ticket = self._tickets.get(task_id)
-        if ticket is None or ticket.outcome.done():
+        booking = self._bookings.get(task_id)
+        if booking is None or booking.outcome.done():
             return False
-        ticket.has_another_try = False
-        while not ticket.outcome.done():
-            holder = self._holder_of(ticket)
-            if ticket.preparing is not None:
-                if not ticket.preparing.cancelling():
-                    ticket.preparing.cancel()
-                await asyncio.wait([ticket.preparing])
-            elif ticket in self._queue:
-                self._queue.remove(ticket)
-                self._fail(ticket, RunStatus.CANCELLED)
-            elif holder is None or holder.steps[0].ticket is ticket:
+        booking.has_another_try = False
+        while not booking.outcome.done():
+            holder = self._holder_of(booking)
+            if booking.preparing is not None:
+                if not booking.preparing.cancelling():
+                    booking.preparing.cancel()
+                await asyncio.wait([booking.preparing])
+            elif booking in self._queue:
+                self._queue.remove(booking)
+                self._fail(booking, RunStatus.CANCELLED)
+            elif holder is None or holder.steps[0].booking is booking:
                 if holder is not None:
                     holder.kill(RunStatus.CANCELLED)
-                await asyncio.wait([ticket.outcome])
+                await asyncio.wait([booking.outcome])
             else:
                 # The task waits behind a quick guest. Within SLOW_AFTER_S it runs, is back in the queue, or is done.
                 await asyncio.sleep(SLOW_AFTER_S / 4)
@@ -165,7 +165,7 @@ class WorkerPool:
         self._clocks.close()
         if self._nudge is not None:
             self._nudge.cancel()
-        await asyncio.gather(*(self.cancel(name) for name in self._tickets if self.is_preparing(name)))
+        await asyncio.gather(*(self.cancel(name) for name in self._bookings if self.is_preparing(name)))
         self._preparations.close()
         while self._queue:
             self._fail(self._queue.popleft(), RunStatus.CANCELLED)
@@ -195,7 +195,7 @@ class WorkerPool:
     def _admit(self, task: Task, large: list[Module]) -> None:
         if self._closed or not self._is_started:
             raise WorldError("the worker pool is not running", field="worker")
-        if task.id in self._tickets:
+        if task.id in self._bookings:
             raise InvalidField("a task with this id is already running", field="id")
         memory_bytes_max = self._settings.memory_bytes_max
         if task.limits.memory_bytes > memory_bytes_max:
@@ -204,21 +204,21 @@ class WorkerPool:
             if module not in large:
                 self._loading.verify(module, "module" if module.digest == task.digest else "dependencies")
 
-    async def _prepare(self, ticket: Ticket, large: list[Module]) -> None:
+    async def _prepare(self, booking: Booking, large: list[Module]) -> None:
         for module in large:
-            ticket.prepared[module.digest] = await self._preparations.files_of(module)
+            booking.prepared[module.digest] = await self._preparations.files_of(module)
 
-    def _prepared(self, ticket: Ticket, preparing: asyncio.Task[None]) -> None:
-        ticket.preparing = None
+    def _prepared(self, booking: Booking, preparing: asyncio.Task[None]) -> None:
+        booking.preparing = None
         if preparing.cancelled():
-            return self._fail(ticket, RunStatus.CANCELLED)
+            return self._fail(booking, RunStatus.CANCELLED)
         fault = preparing.exception()
         if isinstance(fault, CompileFailed | OSError | WorldError):
-            log.warning("program %s is not prepared: %s", ticket.task.digest.hex()[:8], fault)
-            return self._fail(ticket, fault.status if isinstance(fault, CompileFailed) else RunStatus.WORKER_DEATH)
+            log.warning("program %s is not prepared: %s", booking.task.digest.hex()[:8], fault)
+            return self._fail(booking, fault.status if isinstance(fault, CompileFailed) else RunStatus.WORKER_DEATH)
         if fault is not None:
-            return ticket.outcome.set_exception(fault)
-        self._queue.append(ticket)
+            return booking.outcome.set_exception(fault)
+        self._queue.append(booking)
         return self._dispatch()
 
     def _dispatch(self) -> None:
@@ -242,8 +242,8 @@ class WorkerPool:
     def _start_workers(self) -> None:
         busy = sum(child.ready and not child.idle for child in self._children)
         unserved, spare = shortfall(self._children, islice(self._queue, self.slots - busy), self.slots)
-        for ticket in unserved:
-            self._spawn(ticket)
+        for booking in unserved:
+            self._spawn(booking)
         for child in spare:
             child.kill(RunStatus.CANCELLED)
 
@@ -258,13 +258,13 @@ class WorkerPool:
         each_us = self._speeds.expected_us(self._queue[0].task, self._settings.spawn_worth_us)
         return each_us * len(self._queue) >= self._settings.spawn_worth_us
 
-    def _assign(self, child: Child, ticket: Ticket) -> None:
-        task = ticket.task
+    def _assign(self, child: Child, booking: Booking) -> None:
+        task = booking.task
         if child.requester != task.requester:
             self._dedicate(child, task.requester)
         behind = bool(child.steps)
-        orders = self._loading.orders(child, ticket)
-        step = WorkerStep(self._next(), ticket, task.digest, answers.limit_s(task))
+        orders = self._loading.orders(child, booking)
+        step = WorkerStep(self._next(), booking, task.digest, answers.limit_s(task))
         child.steps.append(step)
         child.runs_sent += 1
         child.send(*orders, answers.order(step.number, task))
@@ -283,40 +283,40 @@ class WorkerPool:
         """If a guest turns out to be slow, withdraws the tasks behind it, so that other workers can take them."""
         self._nudge = None
         now = asyncio.get_running_loop().time()
-        taken: list[Ticket] = []
+        taken: list[Booking] = []
         for child in self._children:
             if len(child.steps) > 1 and not child.steps[0].loads and now - child.head_since >= SLOW_AFTER_S:
                 taken += self._void_waiting(child)
         self._requeue(taken)
-        if any(step.ticket for child in self._children for step in list(child.steps)[1:]):
+        if any(step.booking for child in self._children for step in list(child.steps)[1:]):
             self._look_again_soon()
         self._dispatch()
 
-    def _void_waiting(self, child: Child) -> list[Ticket]:
+    def _void_waiting(self, child: Child) -> list[Booking]:
         taken = []
         for step in list(child.steps)[1:]:
-            if step.ticket is not None:
+            if step.booking is not None:
                 if not step.loads:
                     child.send(frames.Withdraw(step.number))
-                    taken.append(step.ticket)
-                step.ticket = None
+                    taken.append(step.booking)
+                step.booking = None
         return taken
 
-    def _requeue(self, tickets: Iterable[Ticket]) -> None:
+    def _requeue(self, bookings: Iterable[Booking]) -> None:
         """Puts tasks back at the front of the queue, in their original order."""
-        for ticket in sorted(tickets, key=lambda item: item.serial, reverse=True):
-            self._queue.appendleft(ticket)
+        for booking in sorted(bookings, key=lambda item: item.serial, reverse=True):
+            self._queue.appendleft(booking)
 
-    def _holder_of(self, ticket: Ticket) -> Child | None:
+    def _holder_of(self, booking: Booking) -> Child | None:
         for child in self._children:
-            if any(step.ticket is ticket for step in child.steps):
+            if any(step.booking is booking for step in child.steps):
                 return child
         return None
 
     # ---- what workers say, and their end
 
-    def _spawn(self, ticket: Ticket | None = None) -> Child:
-        settings, prepared = self._settings, ticket.prepared if ticket is not None else {}
+    def _spawn(self, booking: Booking | None = None) -> Child:
+        settings, prepared = self._settings, booking.prepared if booking is not None else {}
         data_bytes = settings.memory_bytes_max + COMPILE_DATA_BYTES
         child = Child(
             ChildSettings(
@@ -367,7 +367,7 @@ class WorkerPool:
 
     def _drop_void(self, child: Child, number: int) -> None:
         for step in child.steps:
-            if step.number == number and step.ticket is None and not step.loads:
+            if step.number == number and step.booking is None and not step.loads:
                 was_head = child.steps[0] is step
                 child.steps.remove(step)
                 if was_head:
@@ -382,12 +382,12 @@ class WorkerPool:
         child.steps.popleft()
         if isinstance(frame, frames.Loaded):
             self._loading.loaded(child, step, frame)
-        elif step.ticket is not None and not step.ticket.outcome.done():
+        elif step.booking is not None and not step.booking.outcome.done():
             if isinstance(frame, frames.RefusedTask):
-                step.ticket.outcome.set_exception(answers.refusal(frame))
+                step.booking.outcome.set_exception(answers.refusal(frame))
             else:
                 self._speeds.record(step.digest, answers.each_us(frame))
-                step.ticket.outcome.set_result(answers.execution(frame, child, step.ticket.task))
+                step.booking.outcome.set_result(answers.execution(frame, child, step.booking.task))
         return self._next_step(child)
 
     def _next_step(self, child: Child) -> None:
@@ -399,15 +399,15 @@ class WorkerPool:
         self._children.remove(child)
         self._count_failed_start(child)
         if child.steps:
-            ended = child.steps[0].ticket
+            ended = child.steps[0].booking
             if ended is not None and child.halted and ended.has_another_try:
                 ended.has_another_try, ended = False, None
             if ended is not None:
                 self._fail(ended, self._verdict_of(child), child)
-            waiting = {step.ticket.serial: step.ticket for step in child.steps if step.ticket not in (None, ended)}
+            waiting = {step.booking.serial: step.booking for step in child.steps if step.booking not in (None, ended)}
             if self._closed:
-                for ticket in waiting.values():
-                    self._fail(ticket, RunStatus.CANCELLED)
+                for booking in waiting.values():
+                    self._fail(booking, RunStatus.CANCELLED)
             else:
                 self._requeue(waiting.values())
         if self._closed or not self._is_started:
@@ -441,18 +441,18 @@ class WorkerPool:
         log.warning("a prepared worker did not start: %s", child.fault or f"status {child.exit_status}")
         for digest in child.prepared if isinstance(child.fault, UnsupportedMachine) else ():
             self._preparations.discard(digest)
-        for ticket in [ticket for ticket in self._queue if child.prepared.issubset(ticket.prepared)]:
-            self._queue.remove(ticket)
-            self._fail(ticket, RunStatus.WORKER_DEATH)
+        for booking in [booking for booking in self._queue if child.prepared.issubset(booking.prepared)]:
+            self._queue.remove(booking)
+            self._fail(booking, RunStatus.WORKER_DEATH)
 
-    def _fail(self, ticket: Ticket, status: RunStatus, child: Child | None = None) -> None:
-        if ticket.outcome.done():
+    def _fail(self, booking: Booking, status: RunStatus, child: Child | None = None) -> None:
+        if booking.outcome.done():
             return
-        if ticket.fault is not None and status is RunStatus.WORKER_DEATH:
-            ticket.outcome.set_exception(ticket.fault)
+        if booking.fault is not None and status is RunStatus.WORKER_DEATH:
+            booking.outcome.set_exception(booking.fault)
             return
         ran_s = asyncio.get_running_loop().time() - child.head_since if child is not None else 0.0
-        ticket.outcome.set_result(
+        booking.outcome.set_result(
             Execution(status=status, wall_ms=int(ran_s * 1000), engine_version=self.engine_version, layers=self.layers)
         )
 
@@ -462,4 +462,4 @@ class WorkerPool:
 
 
 def _false(step: WorkerStep, frame: frames.Frame) -> bool:
-    return step.ticket is not None and not answers.is_answer(step.ticket.task, frame)
+    return step.booking is not None and not answers.is_answer(step.booking.task, frame)

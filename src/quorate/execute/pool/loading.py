@@ -12,7 +12,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, TooLarge
 from quorate.execute import frames
 from quorate.execute.engine import CONTRACT, MACHINE, Module, Task
-from quorate.execute.pool.child import Child, Ticket, WorkerStep
+from quorate.execute.pool.child import Booking, Child, WorkerStep
 from quorate.execute.pool.placement import MODULES_PER_WORKER, PoolSettings, to_forget
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.execute.wasm.guard import CONTRACTS
@@ -42,9 +42,9 @@ class ModuleLoading:
                 self._verified.clear()
             self._verified[module.digest] = module.code
 
-    def orders(self, child: Child, ticket: Ticket) -> list[frames.Frame]:
+    def orders(self, child: Child, booking: Booking) -> list[frames.Frame]:
         """The frames that give `child` the modules that it lacks. Adds a step for each compilation."""
-        task = ticket.task
+        task = booking.task
         orders: list[frames.Frame] = []
         for module in task.modules:
             if module.digest in child.prepared:
@@ -54,7 +54,7 @@ class ModuleLoading:
             elif self._loads_at_once(task):
                 orders += [*_held(child, module), frames.LoadModule(frames.UNANSWERED, *module, b"", False)]
             else:
-                orders += self._load_orders(child, ticket, module)
+                orders += self._load_orders(child, booking, module)
         return orders
 
     def _loads_at_once(self, task: Task) -> bool:
@@ -63,10 +63,10 @@ class ModuleLoading:
         interpreted = self._settings.contract_engine == MACHINE and task.module.startswith(MAGIC)
         return task.profile == CONTRACT and interpreted and not task.dependencies
 
-    def _load_orders(self, child: Child, ticket: Ticket, module: Module) -> list[frames.Frame]:
+    def _load_orders(self, child: Child, booking: Booking, module: Module) -> list[frames.Frame]:
         digest, code = module
         artefact = self._artefacts.read(digest, child.artefact_kind) if self._artefacts is not None else None
-        step = WorkerStep(self._next(), ticket, digest, self._settings.compile_s)
+        step = WorkerStep(self._next(), booking, digest, self._settings.compile_s)
         step.loads = True
         step.wants_artefact = self._artefacts is not None and artefact is None and child.runs_sent == 0
         child.steps.append(step)  # from now on, the worker keeps everything that the task needs
@@ -82,7 +82,7 @@ class ModuleLoading:
         """Counts the time of a compilation. All modules of a task share one compile clock."""
         spent_s = asyncio.get_running_loop().time() - child.head_since
         for later in child.steps:
-            if later.loads and step.ticket is not None and later.ticket is step.ticket:
+            if later.loads and step.booking is not None and later.booking is step.booking:
                 later.limit_s -= spent_s
 
 

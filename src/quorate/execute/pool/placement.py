@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from quorate.execute import jail
 from quorate.execute.engine import FULL, MACHINE, Batch, Task
-from quorate.execute.pool.child import COMMAND_DEFAULT, ENVIRONMENT_DEFAULT, Child, Ticket
+from quorate.execute.pool.child import COMMAND_DEFAULT, ENVIRONMENT_DEFAULT, Booking, Child
 from quorate.model.units import KIB, MIB
 
 MODULES_PER_WORKER = 32
@@ -83,20 +83,20 @@ def pick(children: Iterable[Child], task: Task, speeds: Speeds, settings: PoolSe
         for child in children
         if child.ready
         and len(child.steps) < settings.depth
-        and all(step.ticket and not step.loads and speeds.is_quick(step.ticket.task) for step in child.steps)
+        and all(step.booking and not step.loads and speeds.is_quick(step.booking.task) for step in child.steps)
     ]
     return min(able, key=lambda child: len(child.steps), default=None)
 
 
-def shortfall(children: Sequence[Child], tickets: Iterable[Ticket], slots: int) -> tuple[list[Ticket], list[Child]]:
+def shortfall(children: Sequence[Child], bookings: Iterable[Booking], slots: int) -> tuple[list[Booking], list[Child]]:
     """The waiting tasks for which a worker is to be started, and the idle workers that must end first, because a task
     needs one that is prepared for it, or that has served no other requester."""
     unclaimed = [child for child in children if child.idle or (not child.ever_ready and child.verdict is None)]
     unserved = []
-    for ticket in tickets:
-        able = next((child for child in unclaimed if child.can_run(ticket)), None)
+    for booking in bookings:
+        able = next((child for child in unclaimed if child.can_run(booking)), None)
         if able is None:
-            unserved.append(ticket)
+            unserved.append(booking)
         else:
             unclaimed.remove(able)
     free = slots - len(children)
