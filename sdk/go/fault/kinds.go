@@ -5,24 +5,34 @@ package fault
 const (
 	AboveCap             Kind = "AboveCap"
 	AlreadyJoined        Kind = "AlreadyJoined"
+	AlteredEvidence      Kind = "AlteredEvidence"
 	BadBackup            Kind = "BadBackup"
 	BadCommitment        Kind = "BadCommitment"
 	BadContract          Kind = "BadContract"
+	BadCut               Kind = "BadCut"
+	BadEpsilon           Kind = "BadEpsilon"
 	BadPlan              Kind = "BadPlan"
 	BadScript            Kind = "BadScript"
 	BadSeal              Kind = "BadSeal"
 	BadSignature         Kind = "BadSignature"
 	BadTable             Kind = "BadTable"
+	BrokenFamily         Kind = "BrokenFamily"
+	BudgetSpent          Kind = "BudgetSpent"
 	ClockSkew            Kind = "ClockSkew"
 	CohortTooLarge       Kind = "CohortTooLarge"
 	CompileError         Kind = "CompileError"
+	ConsumerTooSmall     Kind = "ConsumerTooSmall"
 	ContradictoryOptions Kind = "ContradictoryOptions"
 	CouldOverflow        Kind = "CouldOverflow"
+	DebugEnclave         Kind = "DebugEnclave"
 	DependencyCycle      Kind = "DependencyCycle"
 	DiskFull             Kind = "DiskFull"
+	EvidenceRefused      Kind = "EvidenceRefused"
+	ExpiredEvidence      Kind = "ExpiredEvidence"
 	ExternalWeights      Kind = "ExternalWeights"
 	FailedTests          Kind = "FailedTests"
 	ForbiddenImport      Kind = "ForbiddenImport"
+	ForeignChain         Kind = "ForeignChain"
 	IdempotencyConflict  Kind = "IdempotencyConflict"
 	Interrupted          Kind = "Interrupted"
 	InvalidField         Kind = "InvalidField"
@@ -34,8 +44,11 @@ const (
 	JobsUnderWay         Kind = "JobsUnderWay"
 	LedgerHalted         Kind = "LedgerHalted"
 	MalformedBytes       Kind = "MalformedBytes"
+	MalformedEvidence    Kind = "MalformedEvidence"
 	MalformedModule      Kind = "MalformedModule"
+	MaskedChip           Kind = "MaskedChip"
 	MatchTimeout         Kind = "MatchTimeout"
+	MissingCollateral    Kind = "MissingCollateral"
 	MissingCompiler      Kind = "MissingCompiler"
 	MissingDependency    Kind = "MissingDependency"
 	MissingEngine        Kind = "MissingEngine"
@@ -43,6 +56,7 @@ const (
 	MissingExtra         Kind = "MissingExtra"
 	MissingKey           Kind = "MissingKey"
 	MissingPackage       Kind = "MissingPackage"
+	MissingTail          Kind = "MissingTail"
 	NameTaken            Kind = "NameTaken"
 	NetworkRunning       Kind = "NetworkRunning"
 	NoNetwork            Kind = "NoNetwork"
@@ -54,6 +68,11 @@ const (
 	NotServing           Kind = "NotServing"
 	NotSignedIn          Kind = "NotSignedIn"
 	NotWasm              Kind = "NotWasm"
+	OldFirmware          Kind = "OldFirmware"
+	OtherKey             Kind = "OtherKey"
+	OtherMeasurement     Kind = "OtherMeasurement"
+	OtherNonce           Kind = "OtherNonce"
+	OtherProgram         Kind = "OtherProgram"
 	OtherVersion         Kind = "OtherVersion"
 	PathTooLong          Kind = "PathTooLong"
 	PeerError            Kind = "PeerError"
@@ -61,11 +80,15 @@ const (
 	PortTaken            Kind = "PortTaken"
 	QuorateError         Kind = "QuorateError"
 	QuotaReached         Kind = "QuotaReached"
+	ReadableActivations  Kind = "ReadableActivations"
 	ResultGone           Kind = "ResultGone"
+	RevokedEvidence      Kind = "RevokedEvidence"
 	RunTimeout           Kind = "RunTimeout"
 	SecretInPython       Kind = "SecretInPython"
 	SessionFailed        Kind = "SessionFailed"
+	SimulatedEvidence    Kind = "SimulatedEvidence"
 	StakeLocked          Kind = "StakeLocked"
+	StaleEvidence        Kind = "StaleEvidence"
 	StateConflict        Kind = "StateConflict"
 	StateUnresolved      Kind = "StateUnresolved"
 	TooFast              Kind = "TooFast"
@@ -84,11 +107,13 @@ const (
 	UnknownJob           Kind = "UnknownJob"
 	UnlinkedImport       Kind = "UnlinkedImport"
 	UnreadableFile       Kind = "UnreadableFile"
+	UnsafeEnclave        Kind = "UnsafeEnclave"
 	UnsupportedMachine   Kind = "UnsupportedMachine"
 	UnsupportedOperator  Kind = "UnsupportedOperator"
 	UnusedDependency     Kind = "UnusedDependency"
 	UserError            Kind = "UserError"
 	VerifyTimeout        Kind = "VerifyTimeout"
+	WideBottleneck       Kind = "WideBottleneck"
 	WorldError           Kind = "WorldError"
 	WrongArguments       Kind = "WrongArguments"
 	WrongKey             Kind = "WrongKey"
@@ -100,24 +125,34 @@ const (
 var families = map[Kind]Kind{
 	AboveCap:             UserError,
 	AlreadyJoined:        UserError,
+	AlteredEvidence:      EvidenceRefused,
 	BadBackup:            UserError,
 	BadCommitment:        PeerError,
 	BadContract:          UserError,
+	BadCut:               UserError,
+	BadEpsilon:           UserError,
 	BadPlan:              UserError,
 	BadScript:            UserError,
 	BadSeal:              PeerError,
 	BadSignature:         PeerError,
 	BadTable:             UserError,
+	BrokenFamily:         EvidenceRefused,
+	BudgetSpent:          UserError,
 	ClockSkew:            WorldError,
 	CohortTooLarge:       UserError,
 	CompileError:         UserError,
+	ConsumerTooSmall:     UserError,
 	ContradictoryOptions: UserError,
 	CouldOverflow:        BadPlan,
+	DebugEnclave:         EvidenceRefused,
 	DependencyCycle:      UserError,
 	DiskFull:             WorldError,
+	EvidenceRefused:      UserError,
+	ExpiredEvidence:      EvidenceRefused,
 	ExternalWeights:      UserError,
 	FailedTests:          UserError,
 	ForbiddenImport:      UserError,
+	ForeignChain:         EvidenceRefused,
 	IdempotencyConflict:  UserError,
 	Interrupted:          WorldError,
 	InvalidField:         UserError,
@@ -129,8 +164,11 @@ var families = map[Kind]Kind{
 	JobsUnderWay:         UserError,
 	LedgerHalted:         WorldError,
 	MalformedBytes:       PeerError,
+	MalformedEvidence:    EvidenceRefused,
 	MalformedModule:      UserError,
+	MaskedChip:           EvidenceRefused,
 	MatchTimeout:         JobError,
+	MissingCollateral:    EvidenceRefused,
 	MissingCompiler:      UserError,
 	MissingDependency:    UserError,
 	MissingEngine:        UserError,
@@ -138,6 +176,7 @@ var families = map[Kind]Kind{
 	MissingExtra:         QuorateError,
 	MissingKey:           UserError,
 	MissingPackage:       UserError,
+	MissingTail:          UserError,
 	NameTaken:            UserError,
 	NetworkRunning:       WorldError,
 	NoNetwork:            WorldError,
@@ -149,17 +188,26 @@ var families = map[Kind]Kind{
 	NotServing:           WorldError,
 	NotSignedIn:          UserError,
 	NotWasm:              UserError,
+	OldFirmware:          EvidenceRefused,
+	OtherKey:             EvidenceRefused,
+	OtherMeasurement:     EvidenceRefused,
+	OtherNonce:           EvidenceRefused,
+	OtherProgram:         EvidenceRefused,
 	OtherVersion:         UserError,
 	PathTooLong:          WorldError,
 	PeerError:            QuorateError,
 	PolicyRefused:        UserError,
 	PortTaken:            WorldError,
 	QuotaReached:         UserError,
+	ReadableActivations:  UserError,
 	ResultGone:           UserError,
+	RevokedEvidence:      EvidenceRefused,
 	RunTimeout:           JobError,
 	SecretInPython:       UserError,
 	SessionFailed:        JobFailed,
+	SimulatedEvidence:    EvidenceRefused,
 	StakeLocked:          UserError,
+	StaleEvidence:        EvidenceRefused,
 	StateConflict:        JobError,
 	StateUnresolved:      WorldError,
 	TooFast:              UserError,
@@ -178,11 +226,13 @@ var families = map[Kind]Kind{
 	UnknownJob:           UserError,
 	UnlinkedImport:       UserError,
 	UnreadableFile:       UserError,
+	UnsafeEnclave:        EvidenceRefused,
 	UnsupportedMachine:   WorldError,
 	UnsupportedOperator:  UserError,
 	UnusedDependency:     UserError,
 	UserError:            QuorateError,
 	VerifyTimeout:        JobError,
+	WideBottleneck:       UserError,
 	WorldError:           QuorateError,
 	WrongArguments:       UserError,
 	WrongKey:             UserError,
