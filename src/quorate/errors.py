@@ -613,5 +613,8 @@ class MissingExtra(QuorateError, ImportError):
     """An optional package is absent. `extra` is the name to install: `pip install quorate[extra]`."""
 
     def __init__(self, package: str, extra: str) -> None:
-        super().__init__(f"{package} is not installed", fix=f"pip install 'quorate[{extra}]'")
+        super().__init__(
+            f"{package} is not installed",
+            fix=f"pip install 'quorate[{extra}]', or in a checkout: .venv/bin/python -m pip install -e '.[{extra}]'",
+        )
         self.extra = extra

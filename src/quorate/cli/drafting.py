@@ -23,7 +23,7 @@ from quorate.cli.usage import WrongUsage
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits
-from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.drafting.run import RunRequest, builder_of, is_model
 from quorate.client.drafting.sources import content_of
 from quorate.client.elements import lines_of
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
@@ -63,7 +63,8 @@ def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
         builder.demands(demands_of(options.allow))
     if operators := operators_of(options.operators):
         builder.operators(*operators)
-    _give_proof(builder, options)
+    has_model = is_model(request.program)  # --one-in is then the client's own check
+    _give_proof(builder, dataclasses.replace(options, one_in=None) if has_model else options, has_model)
     return dataclasses.replace(_in_profile(builder.build(), options.profile), name=Path(request.program).name)
 
 
@@ -105,6 +106,7 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
         runtime=options.runtime,
         container=bool(options.container),
         repeatable=options.repeatable,
+        one_in=options.one_in,
         public=options.public,
         without=options.without,
         limits=limits_of(options),
@@ -255,16 +257,12 @@ def demands_of(allow: tuple[str, ...]) -> Demands:
     )
 
 
-def _give_proof(builder: Builder, options: JobOptions) -> None:
+def _give_proof(builder: Builder, options: JobOptions, has_model: bool = False) -> None:
     if options.threshold is not None and options.threshold < 1:
         fix = "leave it out for the threshold of the network"
         raise InvalidField(str(options.threshold), field="threshold", limit="1 to the number of replicas", fix=fix)
-    if options.container and (options.replication, options.proof, options.one_in, options.threshold) == (
-        1,
-        None,
-        None,
-        None,
-    ):
+    only_one = (options.replication, options.proof, options.one_in, options.threshold) == (1, None, None, None)
+    if only_one and (options.container or has_model):
         builder.replication(1)  # the builder knows whether a second provider could check it
         return
     replicas = None if options.replication == 1 else options.replication

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from base64 import b64encode
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -12,6 +13,7 @@ from quorate.cli import render, summary
 from quorate.cli.answers import operators_line, print_result
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.files_out import require_place, write_whole
+from quorate.client.models.results import ModelResult
 from quorate.client.result_files import SavedFile, save_files
 from quorate.client.wording.ends import RunTerms, limit_reached, program_error
 from quorate.doors.problems import exit_code
@@ -71,16 +73,21 @@ async def hand_out(
         print_result(found, output)
         return 0
     parts = found.elements()
-    plaintext = stdout_of(parts)
     log = await client.logs(view.job) if view.program_failed else b""
     error = bad_end(view, client.genesis.caps.limits, parts, log)
+    facts: dict[str, Any] = {}
+    check_line = ""
+    if isinstance(found, ModelResult):
+        parts, facts = shown_model(parts[0], found.labels, where)
+        facts["checked"], check_line = found.is_checked, found.check_line
+    plaintext = stdout_of(parts)
     # The files come first, because a reader such as `head` may end this command.
     saved = save_files(files_of(parts), where.folder)
     if where.stdout is not None:
         write_whole(where.stdout, plaintext, secret=True)
     if output.json:
         written = None if where.stdout is None else {"out": str(where.stdout), "bytes": len(plaintext)}
-        render.say_json(_opened(found, view, parts, written) | {"files": saved_as_data(saved)})
+        render.say_json(_opened(found, view, parts, written) | facts | {"files": saved_as_data(saved)})
         return 0 if error is None else exit_code(error)
     if where.stdout is not None:
         render.note_field("wrote", f"{where.stdout}, {render.file_size(len(plaintext))}")
@@ -91,12 +98,20 @@ async def hand_out(
     if where.folder is not None and not saved and error is None:
         render.note_field("note", "the program made no file for --out; > FILE saves its standard output")
     if ran and error is None:
-        render.note_field("done", summary.end_line(view, saved))
+        render.note_field("done", summary.end_line(view, saved, check_line))
     elif saved:
         render.note_field("saved", "; ".join(summary.files_parts(saved)))
     if error is not None:
         raise error
     return 0
+
+
+def shown_model(run: Element, labels: Sequence[str], where: Destination) -> tuple[tuple[Element, ...], dict[str, Any]]:
+    """The outputs of a model as lines and files, and as data for JSON. With --out, all of them are saved."""
+    from quorate.client.models.showing import shown_outputs
+
+    shown = shown_outputs(run, labels, save_all=where.folder is not None)
+    return (shown.element,), {"outputs": shown.facts}
 
 
 def stdout_of(parts: tuple[Element, ...]) -> bytes:

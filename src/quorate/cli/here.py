@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from quorate.cli import foreground, render, summary
 from quorate.cli.drafting import draft_of
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.files_out import write_whole
-from quorate.cli.handing_out import Destination, bad_end, ends_as_data, files_of, saved_as_data, stdout_of
+from quorate.cli.handing_out import Destination, bad_end, ends_as_data, files_of, saved_as_data, shown_model, stdout_of
 from quorate.cli.options import JobOptions
 from quorate.client.here import arun_here
 from quorate.client.result_files import save_files
@@ -48,12 +48,15 @@ def run_here(words: Sequence[str], options: JobOptions, key: str, where: Destina
     elapsed_ms, log, limits = int(1000 * (time.monotonic() - began)), b"".join(logs), draft.limits
     terms = _Terms(limits.memory_bytes, limits.fuel, limits.run_ms, limits.output_bytes, draft.output_media)
     error, text = bad_end(terms, LIMITS_MAX, parts, log), log.decode(errors="replace")
+    facts: dict[str, Any] = {}
+    if draft.model is not None:
+        parts, facts = shown_model(parts[0], draft.model.labels, where)
     saved = save_files(files_of(parts), where.folder)
     if where.stdout is not None:
         write_whole(where.stdout, stdout_of(parts), secret=True)
     if output.json:
         spent = {"elapsed_ms": elapsed_ms, "fuel": fuel, "log": text, "files": saved_as_data(saved)}
-        render.say_json({"state": "failed" if error else "completed", **ends_as_data(parts, None), **spent})
+        render.say_json({"state": "failed" if error else "completed", **ends_as_data(parts, None), **facts, **spent})
         return 0 if error is None else exit_code(error)
     if text:
         render.note(text.removesuffix("\n"))

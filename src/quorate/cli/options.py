@@ -96,7 +96,8 @@ class JobOptions(TableOptions):
     without: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
     """Withhold clock, environment, files or random from the program. Repeat it for each."""
     input: Annotated[Path | None, Parameter(group=WHAT, allow_leading_hyphen=True)] = None
-    """The program's standard input (default: what < or | gives to this command). With - it always waits for that."""
+    """The program's standard input (default: what < or | gives to this command). With - it always waits for that.
+    For a model: a .npy, a .npz or a text."""
     array: Annotated[Path | None, Parameter(group=WHAT, allow_leading_hyphen=True)] = None
     """Instead of --input: a file with the input of one run on each line, 1 to 4096 lines. All runs share one vote."""
     input_type: Annotated[str, Parameter(group=WHAT)] = ""
@@ -122,7 +123,7 @@ class JobOptions(TableOptions):
     """How many of the providers must agree (only with quorum; default: the network's share, usually 7 in 10, rounded
     up)."""
     one_in: Annotated[int | None, Parameter(group=CHECKED)] = None
-    """Run one job in N again on another provider (only with rerun; default 10)."""
+    """Run one job in N again: with rerun on another provider (default 10), for a model on this machine (default 20)."""
     allow: Annotated[tuple[str, ...], Parameter(group=CHECKED)] = ()
     """Accept a simulated part by its name (sim-...), or own-sequencer: a ledger that your own side orders. Repeat it
     for each name. By default none is accepted."""

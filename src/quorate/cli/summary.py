@@ -42,6 +42,8 @@ class FewNotes:
 def announce(draft: Draft, quote: Quote) -> None:
     """Says what is sent, who can read it, and what it may cost."""
     render.note_field("sealed" if draft.private else "public", sent_line(draft))
+    if draft.model is not None:
+        render.note_field("model", f"{render.file_size(len(draft.module))}, not sealed: the provider can keep it")
     render.note_field("price", price_line(quote))
 
 
@@ -92,9 +94,9 @@ def _some(names: Sequence[str]) -> str:
     return f"{', '.join(names[: NAMES_MAX - 1])} and {len(names) - NAMES_MAX + 1:,} more"
 
 
-def end_line(view: JobView, saved: Sequence[SavedFile]) -> str:
+def end_line(view: JobView, saved: Sequence[SavedFile], check_line: str = "") -> str:
     """Time, vote, price and files of a job that has a result."""
-    vote = view.vote_line if view.agreed > 1 else "1 provider, unchecked"
+    vote = view.vote_line if view.agreed > 1 else f"1 provider, {check_line or 'unchecked'}"
     paid = render.money(view.paid_micro) if view.settled else "not paid yet"
     return "; ".join((f"in {render.duration(view.elapsed_ms)}", vote, paid, *files_parts(saved)))
 

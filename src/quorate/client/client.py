@@ -34,6 +34,7 @@ from quorate.client.grants import Granting
 from quorate.client.keyring import USER, Keyring, keyring_of
 from quorate.client.live import Live, LiveReader
 from quorate.client.membership import MemberVerbs
+from quorate.client.models.results import model_result
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
 from quorate.client.sealing import Parties
@@ -59,6 +60,7 @@ from quorate.model.money import AccountView, Move
 from quorate.model.network import Genesis
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.submission import Await, DeployOrder
+from quorate.model.tensors import TENSORS
 from quorate.model.transaction import AskContract, ContractHead, DepositStake, TakeStake, TransferCredits
 from quorate.model.units import DIGEST_BYTES, Digest, JobId, NodeId
 from quorate.model.views import (
@@ -287,7 +289,10 @@ class Client(MemberVerbs, Watching):
                 return await self.shares.result(found, keys, fetch)
             if view.elements > 1:
                 return Result(found, await read_array(found, keys, fetch, view.elements))
-            return Result(found, await read_output(found, keys, fetch))
+            output = await read_output(found, keys, fetch)
+            if view.output_media == TENSORS:
+                return await model_result(found, output, self._keyring, self._courier.get)
+            return Result(found, output)
         except WorldError:
             raise
         except QuorateError as fault:

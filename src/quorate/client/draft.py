@@ -69,6 +69,14 @@ class SplitEnds:
     fingerprint: Digest = field(repr=False)
 
 
+class ModelTerms(msgspec.Struct, frozen=True):
+    """What only the client knows about a job with a model: the names of its classes, and that it runs one job in
+    `one_in` again itself. 0 means never."""
+
+    labels: tuple[str, ...] = ()
+    one_in: int = 0
+
+
 @dataclass(frozen=True, kw_only=True)
 class Draft:
     """A job before it is sealed. `dependencies` are the modules that the program lists, in its order. `input` holds the
@@ -104,6 +112,7 @@ class Draft:
     finish: bytes = field(default=b"", repr=False)
     """What the client does with the outputs of a plan. It stays beside the job's keys."""
     split: SplitEnds | None = None
+    model: ModelTerms | None = field(default=None, repr=False)
     data: tuple[DataUse, ...] = ()
     choices: tuple[tuple[Program, bytes], ...] = field(default=(), repr=False)
 

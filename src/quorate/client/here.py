@@ -23,6 +23,8 @@ from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import Engine, Execution, Module, RunEnd, Task
 from quorate.execute.kind import guest_of
 from quorate.execute.kinds import kind_of
+from quorate.execute.models.engine import WithModels
+from quorate.execute.models.task import ModelTask
 from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.slots import slots_default
@@ -97,7 +99,10 @@ def _runnable_here(draft: Draft) -> Draft:
 
 def _engine(task: Task, slots: int, stack: AsyncExitStack) -> Engine:
     memory = max(task.limits.memory_bytes, PoolSettings().memory_bytes_max)
-    pool = WorkerPool(PoolSettings(slots=slots, memory_bytes_max=memory, niceness=0), installed=RuntimeShelf().files)
+    settings = PoolSettings(slots=slots, memory_bytes_max=memory, niceness=0)
+    pool = WorkerPool(settings, installed=RuntimeShelf().files)
+    if isinstance(task, ModelTask):
+        return WithModels(pool, settings)
     if not isinstance(task, ContainerTask):
         return pool
     return WithContainers(pool, Containers(Path(stack.enter_context(TemporaryDirectory())) / "roots", slots))

@@ -26,8 +26,9 @@ from typing import Annotated, TypeVar
 
 import msgspec
 
-from quorate.adapters.files import ProcessLock, make_private_folder, sync_folder
+from quorate.adapters.files import ProcessLock, make_private_folder, replace_file, sync_folder
 from quorate.adapters.keys import read_secret, write_secret, write_secrets
+from quorate.client.draft import ModelTerms
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity, RandomBytes
 from quorate.crypto.vault import Vault
@@ -44,6 +45,7 @@ from quorate.errors import (
 )
 from quorate.model.codec import Value, decode, encode
 from quorate.model.dataset import DataSet
+from quorate.model.job import JobLimits
 from quorate.model.members import is_name
 from quorate.model.units import KIB, MIB, Bytes32, Digest, Hash, Job32, JobId, Node
 from quorate.privacy.tier import JobKeys
@@ -123,6 +125,17 @@ class KeptPlan(msgspec.Struct, frozen=True):
     finish: bytes
 
 
+class KeptModel(msgspec.Struct, frozen=True):
+    """`tensors` are the input of a job that this client will run again. They give way to the digest of the output that
+    has `passed`."""
+
+    terms: ModelTerms
+    digest: Digest
+    limits: JobLimits
+    tensors: bytes = b""
+    passed: bytes = b""
+
+
 class KeptPlaces(msgspec.Struct, frozen=True):
     """The members of a session and their operators, in the order of their places."""
 
@@ -131,7 +144,7 @@ class KeptPlaces(msgspec.Struct, frozen=True):
     operators: tuple[str, ...]
 
 
-_Kept = TypeVar("_Kept", KeptPlan, KeptPlaces)
+_Kept = TypeVar("_Kept", KeptModel, KeptPlan, KeptPlaces)
 
 
 class Keyring:
@@ -216,6 +229,16 @@ class Keyring:
     def plan(self, job: JobId) -> KeptPlan:
         return self._kept("plans", job, KeptPlan)
 
+    def save_model(self, job: JobId, kept: KeptModel) -> None:
+        write_secret(self._folder / "models" / job.hex(), msgspec.msgpack.encode(kept), KEPT_BYTES_MAX)
+
+    def replace_model(self, job: JobId, kept: KeptModel) -> None:
+        with contextlib.suppress(WorldError):  # the job is then checked once more
+            replace_file(self._folder / "models" / job.hex(), msgspec.msgpack.encode(kept))
+
+    def model(self, job: JobId) -> KeptModel:
+        return self._kept("models", job, KeptModel)
+
     def save_places(self, job: JobId, kept: KeptPlaces) -> None:
         """Raises PolicyRefused for a second draw of the job: in it, a member could get a second share."""
         try:
@@ -244,7 +267,7 @@ class Keyring:
 
     def drop(self, job: JobId) -> None:
         """Deletes the files of a job that was refused before anyone took it."""
-        for folder in ("names", "plans"):
+        for folder in ("names", "plans", "models"):
             (self._folder / folder / job.hex()).unlink(missing_ok=True)
 
     def claim(self, key: str) -> ProcessLock:

@@ -80,7 +80,7 @@ class Result:
         self._any_output()
         if self.status != "success":
             raise JobFailed(f"the program ended with {self.status.replace('_', ' ')}", field="job")
-        raise InvalidField("the job did not run on shares", field="result", fix="use decrypt()")
+        raise InvalidField("the job is no model and did not run on shares", field="result", fix="use decrypt()")
 
     def value(self) -> Any:
         """What the function of a job on shares has returned. Raises the errors of `arrays`."""

@@ -16,11 +16,11 @@ from dataclasses import replace
 import msgspec
 
 from quorate.client.courier import Courier
-from quorate.client.draft import Draft
+from quorate.client.draft import Draft, ModelTerms
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
 from quorate.client.draws import Drawn, Notary
 from quorate.client.job_keys import KeyFinder
-from quorate.client.keyring import KeptPlaces, KeptPlan, Keyring
+from quorate.client.keyring import KeptModel, KeptPlaces, KeptPlan, Keyring
 from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
 from quorate.doors import verbs
 from quorate.doors.problems import error_named
@@ -212,8 +212,15 @@ class Submitter:
         for each, draft in zip(sealed, drafts, strict=True):
             if each.job.parts:
                 self._keyring.save_plan(each.job_id, KeptPlan(draft.module, draft.finish))
+            if draft.model is not None:
+                self._keyring.save_model(each.job_id, self._kept_model(draft, draft.model))
         self._fresh |= fresh
         return sealed
+
+    def _kept_model(self, draft: Draft, terms: ModelTerms) -> KeptModel:
+        """Draws whether this client will run the job again. Nothing that is sent depends on the draw."""
+        is_drawn = terms.one_in > 0 and int.from_bytes(self._draw(8)) % terms.one_in == 0
+        return KeptModel(terms, draft.program.digest, draft.limits, draft.input if is_drawn else b"")
 
     def _clean_up(self, sealed: Sequence[SealedJob], key: str, fault: QuorateError) -> None:
         """Deletes the files of jobs that the node has refused. Keeps them if the node may have taken the jobs."""

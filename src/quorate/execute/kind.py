@@ -84,6 +84,10 @@ class ProgramKind(ABC):
     """What a receipt says if `any_engine` holds."""
     caveats: tuple[str, ...] = ()
     """What a requester has to know before paying. Quote and receipt say it."""
+    differs = ""
+    """Why a program is not `is_repeatable`. It continues "a container ..."."""
+    instead_of_votes = ""
+    """The fix for a job that asks for votes on such a program."""
 
     @abstractmethod
     def self_tests(self) -> tuple[KnownProgram, ...]:

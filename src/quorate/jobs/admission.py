@@ -117,10 +117,10 @@ def require_honoured(core: JobCore) -> None:
     kind.require_options(core)
     if method_of(core.proof).places > 1 and not kind.is_repeatable(core.program):
         raise ContradictoryOptions(
-            f"a {kind.word} sees the real clock and real random numbers, so honest providers may disagree",
+            f"{core.proof.method} compares providers, but a {kind.word} {kind.differs}, so honest ones may disagree",
             field="proof",
             limit="one provider",
-            fix="say --repeatable if every run writes the same bytes",
+            fix=kind.instead_of_votes,
         )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import re
 from collections.abc import Callable, Iterable, Mapping
@@ -32,6 +33,10 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import ContradictoryOptions, InvalidField, UnreadableFile
 from quorate.execute.containers.engine import Containers, WithContainers
 from quorate.execute.engine import FULL, Engine
+from quorate.execute.models.engine import WithModels
+from quorate.execute.models.probe import lack_of_models, note_of_self_test
+from quorate.execute.models.task import RUNS_MODELS
+from quorate.execute.parties.task import RUNS_PLANS
 from quorate.execute.parties.workers import JailedParties
 from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
@@ -54,6 +59,7 @@ from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer import Sequencer
 from quorate.node.shell import Ports, Shell
 from quorate.ports import Store
+from quorate.privacy.tiers import tier_prices
 
 
 def build(config: NodeConfig) -> Shell:
@@ -118,12 +124,17 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
     runtimes = RuntimeShelf()
     pool = WorkerPool(settings, artefacts, runtimes.files)
     containers = Containers(config.folder / "containers", config.slots)
-    engine = WithContainers(pool, containers) if config.containers else pool
+    engine = WithModels(WithContainers(pool, containers) if config.containers else pool, settings)
 
     async def measure(started: Engine) -> Offer:
         now_ms = node.ports.clock.now_ms()
         offer = await measured_offer(config, node.network, node.node_id, started, seal_key.public, now_ms)
-        return msgspec.structs.replace(offer, capabilities=offer.capabilities + containers.capabilities)
+        if lack := await asyncio.to_thread(lack_of_models, settings, note_of_self_test()):
+            logging.getLogger("quorate.node").info("models are not offered: %s", lack)
+        shown = (*offer.capabilities, *containers.capabilities, *(() if lack else (RUNS_MODELS,)))
+        return msgspec.structs.replace(
+            offer, capabilities=shown, tiers=tier_prices((*shown, RUNS_PLANS), config.tier_per_mille)
+        )
 
     return Provider(node, Duty(engine, seal_key, measure, runtimes, JailedParties(settings)))
 

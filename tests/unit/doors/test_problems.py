@@ -48,7 +48,8 @@ def test_an_error_survives_the_door(kind: type[QuorateError]) -> None:
 def test_a_missing_extra_survives_too() -> None:
     again = problems.error_of(msgspec.json.encode(problems.problem_of(MissingExtra("onnx", "ml"))), 501)
     assert isinstance(again, MissingExtra)
-    assert (again.extra, again.fix) == ("ml", "pip install 'quorate[ml]'")
+    assert again.extra == "ml"
+    assert again.fix == "pip install 'quorate[ml]', or in a checkout: .venv/bin/python -m pip install -e '.[ml]'"
 
 
 def test_a_class_that_is_not_in_the_table_is_its_nearest_parent() -> None:

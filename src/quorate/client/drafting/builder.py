@@ -3,13 +3,15 @@
 `build` returns a `Draft`, which is immutable and belongs to no network yet. `Client.submit` seals and signs it. The
 builder refuses every mistake that can be found without a network, and names the field. It never weakens a private job:
 without commitment, encryption and ownership proof there is no draft.
+
+Longer than 500 lines because `Builder` has one short method for each part of a job, and users read them as one list.
 """
 
 from __future__ import annotations
 
 import os
 from collections.abc import Iterable
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 import msgspec
 
@@ -30,15 +32,19 @@ from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.linking import import_name
 from quorate.model import job as model
 from quorate.model.demands import Demands, ProofMethod, Timeouts, operators_named
-from quorate.model.job import demand_on_members
+from quorate.model.job import JobLimits, demand_on_members
 from quorate.model.media import is_of_media, require_media
 from quorate.model.program import DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
 from quorate.model.resources import PLAIN, asked
+from quorate.model.tensors import TENSORS
 from quorate.model.transaction import ContractHead
 from quorate.model.units import MIB, Digest, MicroCredits, Millis
 from quorate.model.workspace import RUN_INPUT, Workspace
 from quorate.privacy.tiers import tier_named
 from quorate.verify.methods import chosen, method_of, require_options
+
+if TYPE_CHECKING:
+    from quorate.client.drafting.models import ModelStart
 
 MATCH_MS, TRANSFER_MS, VERIFY_MS = 30_000, 300_000, 60_000
 DATA_BYTES_PER_MS = 1_000
@@ -79,6 +85,7 @@ class Builder:
         self._called: Called | None = None
         self._protections: set[str] = set()
         self._limits: ResourceLimits | None = None
+        self._usual: ResourceLimits | None = None
         self._tier: Literal["none", "light", "full"] = "none"
         self._method: ProofMethod | None = None
         self._replicas: int | None = None
@@ -110,6 +117,21 @@ class Builder:
         """A program of another kind than WebAssembly. `module` is empty if the providers have it already."""
         self._program, self._module = program, module
         return self
+
+    def model(self, model: Source, given: Any, *, public: bool = False, one_in: int | None = None) -> Builder:
+        """An ONNX model and its input: an array, a dict of arrays, a text, or the path or bytes of a .npy, .npz or text
+        file. The input is sealed unless it is `public`; the model never is. This client runs one job in `one_in` again
+        (default 20; 0 for never)."""
+        from quorate.client.drafting.models import model_start
+
+        memory_bytes = self._limits.memory_bytes if self._limits else 0
+        return self.started_model(model_start(model, given, one_in=one_in, memory_bytes=memory_bytes), public=public)
+
+    def started_model(self, start: ModelStart, *, public: bool) -> Builder:
+        """A model that has been checked already, with its input."""
+        self._rest["model"], self._usual = start.terms, start.limits
+        self.program(start.program, start.model).media(input=TENSORS, output=TENSORS)
+        return self.public_input(start.tensors) if public else self.private_input(start.tensors).with_ownership_proof()
 
     def any_program(self, *choices: tuple[Program, bytes]) -> Builder:
         """Several programs that do the same work, the best first. `Client.fit` takes one that providers have."""
@@ -186,7 +208,7 @@ class Builder:
         self._protections.add("ownership_proof")
         return self
 
-    def limits(self, limits: ResourceLimits | model.JobLimits) -> Builder:
+    def limits(self, limits: ResourceLimits | JobLimits) -> Builder:
         self._limits = ResourceLimits(**msgspec.structs.asdict(limits))
         return self
 
@@ -425,13 +447,13 @@ class Builder:
                 fix="leave it out",
             )
 
-    def _limited(self, elements: int) -> model.JobLimits:
+    def _limited(self, elements: int) -> JobLimits:
         """The limits of the job. A tier sets those that were not given. Those that were given may not exceed the
         tier."""
         named = self._asked.named if self._asked else {}
         if self._tier == "none":
-            generous = self._workspace is not None or named.get("run_ms", 0) > model.DEFAULT_LIMITS.run_ms
-            usual = self._asked.filled(elements) if self._asked and generous else ResourceLimits(**named)
+            generous = self._workspace or self._usual or named.get("run_ms", 0) > model.DEFAULT_LIMITS.run_ms
+            usual = self._asked.filled(elements) if self._asked and generous else self._usual or ResourceLimits(**named)
             return (self._limits or usual).exact(elements)
         memory, fuel, run = TIER_LIMITS[self._tier]
         most = ResourceLimits(memory_bytes=memory, fuel=fuel, run_ms=run)
@@ -448,7 +470,7 @@ class Builder:
                 )
         return given.exact(elements)
 
-    def _clocks(self, limits: model.JobLimits, elements: int) -> Timeouts:
+    def _clocks(self, limits: JobLimits, elements: int) -> Timeouts:
         run_ms = max(limits.run_ms, min(elements * limits.run_ms, ARRAY_RUN_MS))
         clocks = {"match_ms": MATCH_MS, "transfer_ms": TRANSFER_MS, "run_ms": run_ms, "verify_ms": VERIFY_MS}
         clocks["transfer_ms"] += sum(use.size_bytes for use in self._rest.get("data", ())) // DATA_BYTES_PER_MS

@@ -12,7 +12,7 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
@@ -22,10 +22,13 @@ from quorate.client.drafting.python.script import Script, packed_script, script_
 from quorate.client.drafting.sources import module_of
 from quorate.client.drafting.toolchains import built
 from quorate.client.keyring import keyring_of
-from quorate.errors import InvalidField, NotWasm
+from quorate.errors import ContradictoryOptions, InvalidField, NotWasm
 from quorate.model.dataset import DataSet
 from quorate.model.workspace import RunFile, Workspace
 from quorate.node.config import home_folder
+
+if TYPE_CHECKING:
+    from quorate.client.drafting.models import ModelStart
 
 SLOW_BUILD_S = 3
 
@@ -48,6 +51,8 @@ class RunRequest:
     """Whether `program` is a saved image. `arguments` are then the whole command, or empty for the image's own."""
     repeatable: bool = False
     """Says that every run of the container writes the same bytes, so that providers can vote."""
+    one_in: int | None = None
+    """Of a model: the client runs one job in so many again itself."""
     public: bool = False
     without: Sequence[str] = ()
     limits: AskedLimits = field(default_factory=AskedLimits)
@@ -75,6 +80,8 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         raise InvalidField(
             "only a container needs it", field="repeatable", fix="leave it out: other programs always are"
         )
+    if runnable is None and is_model(request.program):
+        return model_builder(request, started(request))
     runnable = runnable or _runnable(request)
     builder, workspace = runnable.builder, _workspace(request, runnable)
     _note_unsent(request, workspace)
@@ -85,6 +92,42 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     else:
         builder.private_array(request.inputs).with_ownership_proof()
     return builder.arguments(*request.arguments).without(*request.without).everyday(request.limits)
+
+
+def is_model(program: str | os.PathLike[str]) -> bool:
+    return Path(program).suffix == MODEL_SUFFIX
+
+
+def started(request: RunRequest) -> ModelStart:
+    """Checks the model of the request, and reads its input."""
+    from quorate.client.drafting.models import COMPANIONS, model_start
+
+    files = {file.path: file.content for file in gathered(request.files, ())}
+    for name, given in (
+        ("file", files.keys() - COMPANIONS),
+        ("dir", request.folders),
+        ("data", request.data),
+        ("env", request.environment),
+        ("arguments", request.arguments),
+        ("array", len(request.inputs) != 1),
+        ("without", request.without),
+    ):
+        if given:
+            fix = "give its input with --input; several arrays go into one .npz"
+            raise ContradictoryOptions("a model has no use for it", field=name, fix=fix)
+    memory_bytes = request.limits.memory_bytes or 0
+    start = model_start(
+        request.program, request.inputs[0], one_in=request.one_in, companions=files, memory_bytes=memory_bytes
+    )
+    if start.is_cut:
+        request.note("the text is longer than the model takes, so its end is left out")
+    if start.outline.is_random:
+        request.note("the model draws random numbers, so this machine cannot check its results")
+    return start
+
+
+def model_builder(request: RunRequest, start: ModelStart) -> Builder:
+    return Builder().started_model(start, public=request.public).everyday(request.limits)
 
 
 def _workspace(request: RunRequest, runnable: Runnable) -> Workspace:
@@ -145,7 +188,7 @@ def _module(request: RunRequest) -> Runnable:
     module = module_of(path, "program")
     if path.suffix not in BY_SUFFIX and not module.startswith(b"\0asm"):
         fix = "name the program first; its data goes behind --file, and other programs need --container"
-        raise NotWasm(f"{path} is of no known kind", field="program", limit=", ".join(sorted(BY_SUFFIX)), fix=fix)
+        raise NotWasm(f"{path} is of no known kind", field="program", limit=", ".join(SUFFIXES), fix=fix)
     return Runnable(Builder().wasm(module), path.name, pure=not is_command(module))
 
 
@@ -168,3 +211,5 @@ BY_SUFFIX: Mapping[str, Callable[[RunRequest], Runnable]] = {
     ".py": python_runnable,
 }
 """How a file becomes a program. A file with another suffix is read as a module."""
+MODEL_SUFFIX = ".onnx"
+SUFFIXES = sorted((*BY_SUFFIX, MODEL_SUFFIX))

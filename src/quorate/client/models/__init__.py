@@ -1,2 +1,1 @@
-"""What a client does for a job with a model: `drafting` before it is sent, `results` afterwards. Both use the jailed
-worker of `own_worker`."""
+"""What a client does with the result of a model: `results` opens and checks it, and `showing` words it."""

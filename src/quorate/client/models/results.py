@@ -92,7 +92,7 @@ def _refused(outcome: Outcome, kept: KeptModel, wrong: str) -> ModelResult:
 
 
 async def _run_again(kept: KeptModel, fetch: FetchBlob) -> Execution:
-    from quorate.client.models.own_worker import with_worker
+    from quorate.client.model_worker import with_worker
     from quorate.execute.models.engine import execution_of
 
     limits = Limits(run_ms=kept.limits.run_ms, output_bytes=kept.limits.output_bytes)

@@ -28,6 +28,8 @@ class ContainerKind(ProgramKind):
     any_engine = True
     other_engines = "Members may have run different kernels."
     caveats = (KERNEL, TIME)
+    differs = "sees the real clock and real random numbers"
+    instead_of_votes = "say --repeatable if every run writes the same bytes"
 
     def self_tests(self) -> tuple[KnownProgram, ...]:
         """None for the pool. Where containers are turned on, their engine tests itself."""

@@ -25,7 +25,7 @@ class ModelKind(ProgramKind):
     any_engine = True
     other_engines = "A model may give other last digits on another processor, or with another version of onnxruntime."
     caveats = (OPEN, TIME)
-    differs = "computes with floating-point numbers, whose last digits depend on the processor"
+    differs = "gives last digits that depend on the processor"
     instead_of_votes = "leave out --proof and --replication; --one-in N lets this machine check one job in N"
 
     def self_tests(self) -> tuple[KnownProgram, ...]:

@@ -21,6 +21,7 @@ from quorate.execute.models.engine import execution_of
 from quorate.execute.models.task import ModelTask
 from quorate.execute.models.workers import PACKAGES, ModelWorker, WorkerKey, require_packages
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.runtimes.shelf import cache_folder
 from quorate.model.codec import encode
 from quorate.model.tensors import Tensor, Tensors
 
@@ -29,6 +30,11 @@ SQUARE = bytes.fromhex(
     "62130a0179120e0a0c080112080a0208020a02080242040a001011"
 )
 """y = MatMul(x, x), for 2 x 2 numbers."""
+
+
+def note_of_self_test() -> Path:
+    """One for each installation of Python."""
+    return cache_folder() / "models-tested" / blob_digest(os.fsencode(sys.prefix)).hex()[:16]
 
 
 def lack_of_models(settings: PoolSettings, note: Path | None = None) -> str:

@@ -1,4 +1,4 @@
-"""The client's own jailed workers. A model from the internet is read and run only there, never in the user's process."""
+"""The client's own jailed workers. A stranger's model is read and run only there, never in the user's process."""
 
 from __future__ import annotations
 

@@ -12,10 +12,9 @@ import msgspec
 
 from quorate.client.draft import ModelTerms, ResourceLimits
 from quorate.client.drafting.sources import Source, content_of
-from quorate.client.models.own_worker import MEMORY_BYTES, with_worker
+from quorate.client.model_worker import MEMORY_BYTES, with_worker
 from quorate.crypto.digests import blob_digest
-from quorate.errors import InvalidField, NotAModel, TooLarge
-from quorate.execute.engine import PURE
+from quorate.errors import ContradictoryOptions, InvalidField, NotAModel, TooLarge
 from quorate.execute.models.outline import ModelOutline
 from quorate.execute.models.task import MODEL, InputForm, InputRead, ReadInput
 from quorate.execute.models.workers import LOAD_S, ModelWorker, WorkerStopped, require_packages
@@ -50,12 +49,17 @@ class ModelStart(NamedTuple):
 
 
 def model_start(
-    source: Source, given: Any, *, one_in: int = ONE_IN, companions: Mapping[str, bytes] = {}, memory_bytes: int = 0
+    source: Source,
+    given: Any,
+    *,
+    one_in: int | None = None,
+    companions: Mapping[str, bytes] = {},
+    memory_bytes: int = 0,
 ) -> ModelStart:
     """`given` is as for `Builder.model`. `companions` replace the files beside the model. Raises a UserError or
     MissingExtra."""
     require_packages()
-    if type(one_in) is not int or not 0 <= one_in <= ONE_IN_MAX:
+    if one_in is not None and (type(one_in) is not int or not 0 <= one_in <= ONE_IN_MAX):
         raise InvalidField(repr(one_in), field="one-in", limit=f"1 to {ONE_IN_MAX}, or 0 for never")
     source = Path(source) if isinstance(source, str) else source
     try:
@@ -65,7 +69,12 @@ def model_start(
     beside = {**(_beside(Path(source)) if isinstance(source, os.PathLike) else {}), **companions}
     program = model_program(model)
     outline, read = _read(program, model, ReadInput(*_form_of(given), beside.get(TOKENIZER, b"")), memory_bytes)
-    terms = ModelTerms(labels_of(outline, beside.get(CONFIG, b"")), 0 if outline.is_random else one_in)
+    if outline.is_random and one_in:
+        raise ContradictoryOptions(
+            "the model draws random numbers, so two runs differ", field="one-in", fix="leave it out"
+        )
+    usual = 0 if outline.is_random else ONE_IN
+    terms = ModelTerms(labels_of(outline, beside.get(CONFIG, b"")), usual if one_in is None else one_in)
     return ModelStart(program, model, outline, read.tensors, read.is_cut, terms)
 
 
@@ -74,7 +83,7 @@ def model_program(model: bytes) -> Program:
         kind=MODEL,
         digest=blob_digest(model),
         size_bytes=len(model),
-        profile=PURE,
+        profile="pure",
         entry="run",
         wasm_tier="none",
         dependencies=(),
