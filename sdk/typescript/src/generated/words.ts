@@ -158,6 +158,18 @@ export const WORDS = {
    "any_engine": true,
    "other_engines": "A plan computes with whole numbers, so its result is the same on every machine.",
    "caveats": []
+  },
+  {
+   "word": "model",
+   "profiles": [
+    "pure"
+   ],
+   "any_engine": true,
+   "other_engines": "A model may give other last digits on another processor, or with another version of onnxruntime.",
+   "caveats": [
+    "The program is a model. It is not sealed: your node and the providers that are asked can keep its weights.",
+    "A model is billed by the processor time that its provider reports."
+   ]
   }
  ],
  "plan_cost": {
