@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from quorate.client.drafting.builder import NewJob as Job
     from quorate.client.functions.decorator import job
     from quorate.client.functions.returns import FunctionFailed
+    from quorate.client.hardware import verify_evidence
     from quorate.client.results import Result
     from quorate.errors import JobError, PeerError, QuorateError, UserError, WorldError
     from quorate.guest import progress
@@ -71,6 +72,7 @@ __all__ = [
     "connect",
     "job",
     "progress",
+    "verify_evidence",
 ]
 
 _PLACES = {
@@ -94,6 +96,7 @@ _PLACES = {
     "connect": "quorate.client.blocking",
     "job": "quorate.client.functions.decorator",
     "progress": "quorate.guest",
+    "verify_evidence": "quorate.client.hardware",
 }
 _CLASSES = {"Job": "NewJob"}
 """Inside the package, `Job` is the signed value. So the class behind the public `Job` has another name."""

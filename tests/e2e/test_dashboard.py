@@ -9,6 +9,7 @@ import asyncio
 import os
 import re
 import shutil
+import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
@@ -24,6 +25,7 @@ from tests.support.repository import ROOT
 from tests.support.sites import answer, homes, invitation, unused_address
 
 from quorate import Job, Quorate, ResourceLimits, aconnect, connect
+from quorate.attestation.simulated_chip import SimulatedChip
 from quorate.dashboard.app import BUTTONS, PAGES
 from quorate.dashboard.jinja_pages import MENU
 from quorate.dashboard.opening import checked
@@ -227,6 +229,20 @@ def test_a_receipt_is_checked_step_by_step(board: Dashboard, jobs: dict[str, str
     assert said(receipt).startswith("Valid ·")
     assert said(receipt, "ab" * 32).startswith("Step 1 does not hold")
     assert said(receipt[:-9]).startswith("Step 0 does not hold")
+
+
+def test_the_report_of_an_enclave_is_checked(board: Dashboard) -> None:
+    evidence = SimulatedChip(b"seed", time.time_ns() // 10**6).attest(b"m" * 48, bytes(64))
+    files = [("report", ("r", evidence.report)), *(("certificates", ("c", one)) for one in evidence.certificates)]
+
+    def said(**fields: str) -> str:
+        return words(board.http.post("/verify/report", data=fields, files=files).text)
+
+    assert said().startswith("Refused: SimulatedEvidence")
+    assert said(allow="sim-enclave", nonce="01").startswith("Refused: OtherNonce")
+    allowed = said(allow="sim-enclave", nonce="00", measurement="6d" * 48, firmware="snp=1")
+    assert allowed.startswith("Valid, but SIMULATED")
+    assert "6d" * 48 in allowed
 
 
 def test_a_job_whose_sender_has_died_gets_its_key(board: Dashboard, client: Quorate) -> None:

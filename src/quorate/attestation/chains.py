@@ -21,7 +21,7 @@ _RSA_PSS = der.oid("1.2.840.113549.1.1.10")
 _CONSTRAINTS, _KEY_USAGE = der.oid("2.5.29.19"), der.oid("2.5.29.15")
 _VERSION_3 = bytes.fromhex("a003020102")
 _EXTENSIONS_TAG = 0xA3
-_PEM = re.compile(rb"-----BEGIN (?:CERTIFICATE|X509 CRL)-----([A-Za-z0-9+/=\s]*)-----END ")
+_PEM = re.compile(rb"-----BEGIN (?:CERTIFICATE|X509 CRL|PUBLIC KEY)-----([A-Za-z0-9+/=\s]*)-----END ")
 
 
 @dataclass(frozen=True)
@@ -87,8 +87,8 @@ def fingerprint(key: bytes) -> str:
 
 
 def unwrapped(data: bytes) -> list[bytes]:
-    """The DER of each certificate or list in a file, which is PEM or DER."""
-    if data.startswith(b"\x30\x82") or not (blocks := _PEM.findall(data)):
+    """The DER of each certificate, list or key in a file, which is PEM or DER."""
+    if data[:2] in (b"\x30\x81", b"\x30\x82") or not (blocks := _PEM.findall(data)):
         return [data]
     try:
         return [binascii.a2b_base64(b"".join(block.split()), strict_mode=True) for block in blocks]
@@ -126,8 +126,7 @@ def chain_of(certificates: Iterable[bytes], roots: Roots, length: int) -> Vendor
     links = [one for one in pool if not one.is_authority]
     if len(links) != 1:
         raise MissingCollateral(
-            f"there are {len(links)} certificates of a chip",
-            limit="1",
+            "certificates of several chips are given" if links else "the certificate of the chip is missing",
             fix="give the chip's certificate and those of its vendor (--certificates, for each file)",
         )
     while len(links) < length:

@@ -8,16 +8,26 @@ from dataclasses import dataclass, field
 import msgspec
 
 from quorate.attestation.binding import ReportBinding, check_nonce
+from quorate.attestation.breaks import breaks_of
 from quorate.errors import BrokenFamily, DebugEnclave, InvalidField, OldFirmware, OtherMeasurement, SimulatedEvidence
 from quorate.model.attestation import HardwareFamily
 
 SIMULATED: HardwareFamily = "sim-enclave"
 DEBUG = "debug"
+WEAK_STATUSES = (
+    "SWHardeningNeeded",
+    "ConfigurationNeeded",
+    "ConfigurationAndSWHardeningNeeded",
+    "OutOfDate",
+    "OutOfDateConfigurationNeeded",
+)
+"""What Intel may say about firmware that it has not revoked."""
 
 
 class Measured(msgspec.Struct, frozen=True, kw_only=True):
     """What accepted evidence says. `root` names the root that vouches for it, and `root_key` is the SHA-256 of its key.
-    `measurement` is the digest of what the enclave was started with. `checked` and `unchecked` are for people."""
+    `measurement` is the digest of what the enclave was started with. `checked` and `unchecked` are for people.
+    `advisories` names those of the vendor for this firmware, and the known breaks of the family."""
 
     family: HardwareFamily
     root: str
@@ -87,15 +97,16 @@ class EvidencePolicy:
                 f"the enclave was started with other code: {found.measurement.hex()}", fix="use another machine"
             )
         demands = {
-            "the nonce, which shows that it is fresh": self.nonce is not None or self.binding is not None,
-            "the key and the program": self.binding is not None,
-            "which code it runs": bool(self.measurements),
-            "a least version of the firmware": bool(self.firmware_min.get(found.family)),
+            "freshness (a nonce)": self.nonce is not None or self.binding is not None,
+            "key and program": self.binding is not None,
+            "the measurement": bool(self.measurements),
+            "a least firmware": bool(self.firmware_min.get(found.family)),
         }
         return msgspec.structs.replace(
             found,
             checked=(*found.checked, *(what for what, made in demands.items() if made)),
             unchecked=(*found.unchecked, *(what for what, made in demands.items() if not made)),
+            advisories=(*found.advisories, *(known.name for known in breaks_of(found.family))),
         )
 
     def _check_firmware(self, found: Measured) -> None:

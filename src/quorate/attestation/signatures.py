@@ -21,6 +21,10 @@ def key_of_point(point: bytes) -> bytes:
     return _KEY_HEADS.get(len(point) * 4, b"") + b"\x04" + point
 
 
+def is_ecdsa_key(key: bytes) -> bool:
+    return any(key.startswith(head) and len(key) == len(head) + 1 + bits // 4 for bits, head in _KEY_HEADS.items())
+
+
 def ecdsa_fits(key: bytes, signature: bytes, signed: bytes, bits: int) -> bool:
     """`signature` is DER. `bits` is the size of both curve and hash."""
     if not key.startswith(_KEY_HEADS[bits]):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from quorate.attestation import der
 from quorate.attestation.chains import Roots, VendorCertificate, chain_of, check_revocations, fingerprint
+from quorate.attestation.cursor import little
 from quorate.attestation.policy import EvidencePolicy, Measured
 from quorate.attestation.signatures import pair_fits
 from quorate.errors import AlteredEvidence, ForeignChain, MalformedEvidence, MaskedChip, UnsafeEnclave
@@ -57,7 +58,7 @@ def verify(evidence: Attestation, policy: EvidencePolicy, now_ms: int, roots: Ro
     chain.check_dates(now_ms)
     if evidence.collateral:
         check_revocations(evidence.collateral, chain.root, chain.links[1:2], now_ms)
-    settings, level = _number(report[GUEST_POLICY]), _number(report[LEVEL])
+    settings, level = little(report[GUEST_POLICY]), little(report[LEVEL])
     if settings & MIGRATION_BIT:
         raise UnsafeEnclave("a migration agent may copy the enclave's memory", fix="start the enclave without one")
     if level > _LEVEL_MAX:
@@ -78,17 +79,13 @@ def verify(evidence: Attestation, policy: EvidencePolicy, now_ms: int, roots: Ro
     return policy.accept(found)
 
 
-def _number(field: bytes) -> int:
-    return int.from_bytes(field, "little")
-
-
 def _check_signature(report: bytes, leaf: VendorCertificate) -> None:
     if any(report[PADDING]) or not pair_fits(leaf.key, report[R][::-1] + report[S][::-1], report[SIGNED], 384):
         raise AlteredEvidence(
             "the signature of the report does not fit: it was changed, or the certificate is of another chip",
             fix="get report and certificate again",
         )
-    if _number(report[VERSION]) not in VERSIONS or _number(report[ALGORITHM]) != 1:
+    if little(report[VERSION]) not in VERSIONS or little(report[ALGORITHM]) != 1:
         raise MalformedEvidence("the report is of an unknown version", limit="versions 2 to 5", fix="update Quorate")
 
 

@@ -1,4 +1,4 @@
-"""`quorate verify`: checks a receipt offline. It needs only the receipt and the network id."""
+"""`quorate verify`: checks a receipt, or the report of an enclave, offline. It looks at the file to tell which."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.cli import render
 from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.hardware import NO_EVIDENCE, EvidenceOptions, is_report, print_check
 from quorate.cli.help_pages import epilogue
 from quorate.doors import problems
 from quorate.model.units import Millis
@@ -29,9 +30,10 @@ COLOURS = {"valid": "green", "valid_simulated": "yellow", "unauthenticated": "ye
 
 app = App(
     name="verify",
-    help="Verify a receipt offline.",
+    help="Verify a receipt or an enclave's report offline.",
     help_epilogue=epilogue(
-        "quorate verify receipt.json\nquorate verify receipt.json --network-id 4c1f...e0",
+        "quorate verify receipt.json\nquorate verify receipt.json --network-id 4c1f...e0\n"
+        "quorate verify report.bin --certificates chain.pem",
         errors.UnreadableFile,
         errors.TooLarge,
         errors.InvalidField,
@@ -40,7 +42,7 @@ app = App(
         others=(
             f"{problems.VALID_SIMULATED} valid, with simulated parts\n"
             f"{problems.UNAUTHENTICATED} consistent, but nothing pins the network\n"
-            f"{problems.INVALID} invalid"
+            f"{problems.INVALID} invalid; of a report, the first line names the error"
         ),
     ),
 )
@@ -48,22 +50,35 @@ app = App(
 
 @app.default
 def verify(
-    receipt: Annotated[Path, Parameter(show_default=False)], *, network_id: str = "", output: OutputOptions = PLAIN
+    file: Annotated[Path, Parameter(show_default=False)],
+    *,
+    network_id: str = "",
+    evidence: EvidenceOptions = NO_EVIDENCE,
+    output: OutputOptions = PLAIN,
 ) -> int:
     """Check a receipt: every signature, the draw, the votes, the verdict and the payment of the job.
 
     No node is asked. The network id proves that the receipt is from the network you mean. Without it, `verify` can only
     say that the receipt is consistent with itself.
 
+    The file may also be the report of an enclave: AMD SEV-SNP, Intel TDX or SGX, NVIDIA H100, Arm CCA.
+
     Parameters
     ----------
-    receipt
-        The file that `quorate receipt` wrote.
+    file
+        The file that `quorate receipt` wrote, or a report.
     network_id
         The id of the network, 64 hexadecimal characters (default: the network under QUORATE_HOME, if there is one).
     """
+    data = _read(file)
+    if is_report(data, evidence):
+        if network_id:
+            raise errors.ContradictoryOptions("a report belongs to no network", field="network-id", fix="leave it out")
+        check = evidence.question().check(data)
+        print_check(check, COLOURS[check.outcome], output)
+        return CODES[check.outcome]
     pinned, source = pinned_network(network_id)
-    report = check_file(receipt, pinned)
+    report = check_data(data, pinned)
     if output.json:
         render.say_json({**report.to_dict(), "pinned_by": source})
     else:
@@ -90,9 +105,13 @@ def pinned_network(given: str) -> tuple[Digest | None, str]:
 def check_file(path: Path, network: Digest | None) -> ReceiptCheck:
     """The report on the receipt in a file. A file that is not a receipt gives an invalid report. Raises
     UnreadableFile."""
+    return check_data(_read(path), network)
+
+
+def check_data(data: bytes, network: Digest | None) -> ReceiptCheck:
     from quorate.receipt.verify import check_json
 
-    return check_json(_read(path), network=network, now_ms=Millis(time.time_ns() // 1_000_000))
+    return check_json(data, network=network, now_ms=Millis(time.time_ns() // 1_000_000))
 
 
 def _read(path: Path) -> bytes:

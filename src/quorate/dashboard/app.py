@@ -53,6 +53,7 @@ BUTTONS: Mapping[str, PageMaker] = {
     "/submit/quote": submit.quote,
     "/submit": submit.send,
     "/verify": verify.check_file,
+    "/verify/report": verify.check_report,
     "/node/drain": network.drain,
     "/node/resume": network.resume,
     "/node/backup": network.back_up,

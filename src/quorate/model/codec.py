@@ -144,7 +144,7 @@ def _refuse_tag(*_: object) -> NoReturn:
     raise ValueError("a tag")
 
 
-_NO_TAGS = _NoTags()
+NO_TAGS = _NoTags()
 _PLACE = re.compile(r"(?P<text>.*?)(?: - at `\$\.?(?P<path>[\w.\[\]]*)`)?", re.DOTALL)
 _NAMED = re.compile(r"Object (?:missing required|contains unknown) field `(.*)`", re.DOTALL)
 _FIELD_CHARS_MAX = 64
@@ -173,7 +173,7 @@ def _loaded(data: bytes) -> Any:
     try:
         return cbor2.loads(
             data,
-            semantic_decoders=_NO_TAGS,
+            semantic_decoders=NO_TAGS,
             max_depth=DEPTH_MAX,
             allow_indefinite=False,
             allow_duplicate_keys=False,

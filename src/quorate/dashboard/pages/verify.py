@@ -1,9 +1,10 @@
-"""Checks a receipt step by step: one from a file, or that of a job."""
+"""Checks a receipt step by step: one from a file, or that of a job. Or checks the report of an enclave."""
 
 from __future__ import annotations
 
 import asyncio
 
+from quorate.client.hardware import FILE_BYTES_MAX, EvidenceQuestion
 from quorate.dashboard.opening import checked
 from quorate.dashboard.page import Asking, Headline, Page, sentence
 from quorate.doors.verbs import digest_named
@@ -26,9 +27,30 @@ async def check_file(asking: Asking) -> Page:
     return _page(asking, await asyncio.to_thread(check_json, await files[0].read(JSON_BYTES_MAX + 1), network=network))
 
 
+async def check_report(asking: Asking) -> Page:
+    report, certificates, collateral, anchors = [
+        [await file.read(FILE_BYTES_MAX + 1) for file in asking.files(name)]
+        for name in ("report", "certificates", "collateral", "anchor")
+    ]
+    if len(report) != 1 or len(collateral) > 1:
+        raise InvalidField("choose one report, and at most one file of collateral", field="report")
+    lists = (asking.text(name).split() for name in ("measurement", "firmware", "allow"))
+    question = EvidenceQuestion(
+        certificates, b"".join(collateral), anchors, asking.text("at"), asking.text("nonce"), *lists
+    )
+    check = await asyncio.to_thread(question.check, report[0])
+    said = check.line.partition(": ")[2]
+    headline = {
+        "valid": Headline("warn" if check.measured and check.measured.debug else "good", "Valid", sentence(said)),
+        "valid_simulated": Headline("warn", "Valid, but SIMULATED", sentence(said)),
+        "invalid": Headline("bad", f"Refused: {check.error}", sentence(said)),
+    }[check.outcome]
+    return Page("verify", headline, {**_page(asking, None).facts, "evidence": check}, again_s=0)
+
+
 def _page(asking: Asking, report: ReceiptCheck | None) -> Page:
     facts = {"report": report, "steps": [name for name, _ in STEPS], "network": asking.client.parties.network.hex()}
-    return Page("verify", _headline(report) if report else NOTHING_YET, facts, again_s=0)
+    return Page("verify", _headline(report) if report else NOTHING_YET, {**facts, "evidence": None}, again_s=0)
 
 
 def _headline(report: ReceiptCheck) -> Headline:

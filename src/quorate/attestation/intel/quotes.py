@@ -1,0 +1,123 @@
+"""Reads a quote of version 3, 4 or 5 (Intel's DCAP quote library), and checks its signatures.
+
+The chip's key (PCK) signs the report of Intel's quoting enclave. That report names an attestation key, which signs the
+report of the enclave itself.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from hashlib import sha256
+
+from quorate.attestation.chains import unwrapped
+from quorate.attestation.cursor import ReportCursor, little
+from quorate.attestation.signatures import key_of_point, pair_fits
+from quorate.errors import AlteredEvidence, MalformedEvidence, MissingCollateral
+from quorate.model.attestation import CERTIFICATES_MAX, HardwareFamily
+
+SGX_BYTES, TDX_BYTES = 384, 584
+_HEADER_BYTES = 48
+_ECDSA_P256, _PCK_CHAIN, _QUOTING_REPORT = 2, 5, 6
+_KINDS: dict[int, HardwareFamily] = {0: "intel-sgx", 0x81: "intel-tdx"}
+_BODIES = {"intel-sgx": {1: SGX_BYTES}, "intel-tdx": {2: TDX_BYTES, 3: 648, 4: 885}}
+"""The sizes of the bodies of version 5, by their type."""
+
+
+@dataclass(frozen=True)
+class SgxReport:
+    """The report of an SGX enclave. The quoting enclave is one, also under TDX."""
+
+    misc: bytes
+    attributes: bytes
+    measurement: bytes
+    signer: bytes
+    product: int
+    version: int
+    report_data: bytes
+
+    @classmethod
+    def of(cls, body: bytes) -> SgxReport:
+        numbers = little(body[256:258]), little(body[258:260])
+        return cls(body[16:20], body[48:64], body[64:96], body[128:160], *numbers, body[320:384])
+
+
+@dataclass(frozen=True)
+class TdxReport:
+    """The report of a trust domain. `registers` are MRTD and the four RTMRs. `helper` is the digest of the service
+    domains that may read this one."""
+
+    versions: bytes
+    module_signer: bytes
+    module_attributes: bytes
+    attributes: int
+    registers: tuple[bytes, ...]
+    report_data: bytes
+    helper: bytes
+
+    @classmethod
+    def of(cls, body: bytes) -> TdxReport:
+        registers = tuple(body[at : at + 48] for at in (136, 328, 376, 424, 472))
+        return cls(
+            body[:16], body[64:112], body[112:120], little(body[120:128]), registers, body[520:584], body[600:648]
+        )
+
+
+@dataclass(frozen=True)
+class IntelQuote:
+    signed: bytes
+    body: bytes
+    signature: bytes
+    key: bytes
+    quoting: bytes
+    quoting_signature: bytes
+    authentication: bytes
+    certificates: list[bytes]
+
+    def check_signatures(self, chip_key: bytes) -> None:
+        if not (
+            pair_fits(chip_key, self.quoting_signature, self.quoting, 256)
+            and SgxReport.of(self.quoting).report_data == sha256(self.key + self.authentication).digest() + bytes(32)
+            and pair_fits(key_of_point(self.key), self.signature, self.signed, 256)
+        ):
+            raise AlteredEvidence("a signature of the quote does not fit: it was changed", fix="get the quote again")
+
+
+def family_of(quote: bytes) -> HardwareFamily | None:
+    if len(quote) < _HEADER_BYTES or little(quote[:2]) not in (3, 4, 5) or little(quote[2:4]) != _ECDSA_P256:
+        return None
+    return _KINDS.get(little(quote[4:8]))
+
+
+def quote_of(data: bytes, family: HardwareFamily) -> IntelQuote:
+    if family_of(data) != family:
+        raise MalformedEvidence(f"this is no quote of {family}", limit="versions 3 to 5, with ECDSA")
+    whole = ReportCursor(data)
+    version = little(whole.take(_HEADER_BYTES)[:2])
+    if version == 5:
+        size = _BODIES[family].get(whole.number(2))
+        if size is None or size != whole.number(4):
+            raise MalformedEvidence("the quote has a body of an unknown type", fix="update Quorate")
+    else:
+        size = SGX_BYTES if family == "intel-sgx" else TDX_BYTES
+    body, signed = whole.take(size), data[: whole.at]
+    proof = _last(whole)
+    signature, key = proof.take(64), proof.take(64)
+    if version > 3:
+        _expect(proof, _QUOTING_REPORT)
+        proof = _last(proof)
+    quoting, quoting_signature, authentication = proof.take(SGX_BYTES), proof.take(64), proof.sized(2)
+    _expect(proof, _PCK_CHAIN)
+    certificates = unwrapped(proof.sized(4))[:CERTIFICATES_MAX]
+    proof.finish()
+    return IntelQuote(signed, body, signature, key, quoting, quoting_signature, authentication, certificates)
+
+
+def _last(outer: ReportCursor) -> ReportCursor:
+    inner = ReportCursor(outer.sized(4))
+    outer.finish()
+    return inner
+
+
+def _expect(proof: ReportCursor, kind: int) -> None:
+    if proof.number(2) != kind:
+        raise MissingCollateral("the quote does not carry the certificates of its chip", fix="get one with a PCK chain")

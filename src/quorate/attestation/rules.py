@@ -1,0 +1,55 @@
+"""Reads `enclaves.toml`, with which a user or an operator refuses hardware:
+
+refuse = ["intel-sgx", "TEE.fail"]    # families, or known breaks: each stands for the families that it hits
+[firmware.amd-snp]
+microcode = 219
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import tomllib
+from typing import get_args
+
+import msgspec
+
+from quorate.attestation.breaks import BREAKS
+from quorate.attestation.policy import EvidencePolicy
+from quorate.errors import InvalidField
+from quorate.model.attestation import HardwareFamily
+
+RULES_FILE = "enclaves.toml"
+RULES_BYTES_MAX = 1 << 16
+
+
+class _Rules(msgspec.Struct, forbid_unknown_fields=True):
+    refuse: list[str] = []
+    firmware: dict[HardwareFamily, dict[str, int]] = {}
+
+
+def tightened(policy: EvidencePolicy, text: bytes) -> EvidencePolicy:
+    """`policy` with the rules of the file. They only refuse more. A mistake in them is an error, never ignored."""
+    try:
+        rules = msgspec.convert(tomllib.loads(text.decode()), _Rules)
+    except (ValueError, RecursionError) as fault:
+        raise InvalidField(str(fault), field=RULES_FILE, fix="correct the file") from None
+    refused = dict(policy.refused)
+    for name in rules.refuse:
+        refused |= _refused_by(name)
+    firmware = {family: dict(parts) for family, parts in policy.firmware_min.items()}
+    for family, parts in rules.firmware.items():
+        known = firmware.setdefault(family, {})
+        known |= {part: max(least, known.get(part, 0)) for part, least in parts.items()}
+    return dataclasses.replace(policy, refused=refused, firmware_min=firmware)
+
+
+def _refused_by(name: str) -> dict[HardwareFamily, str]:
+    families: tuple[HardwareFamily, ...] = get_args(HardwareFamily)
+    for family in families:
+        if family == name:
+            return {family: f"{RULES_FILE} names it"}
+    for known in BREAKS:
+        if known.name.lower() == name.lower():
+            return dict.fromkeys(known.families, f"{RULES_FILE} names {known.name} ({known.source})")
+    names = ", ".join((*families, *(known.name for known in BREAKS)))
+    raise InvalidField(f"{name[:40]!r} is no family and no known break", field=RULES_FILE, limit=names)

@@ -1,0 +1,23 @@
+"""Reads the rules of this machine for enclaves. They are read at each use, so a change holds at once."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from quorate.attestation.policy import EvidencePolicy
+from quorate.attestation.rules import RULES_BYTES_MAX, RULES_FILE, tightened
+from quorate.errors import TooLarge, UnreadableFile
+
+
+def with_rules_of(home: Path, policy: EvidencePolicy) -> EvidencePolicy:
+    path = home / RULES_FILE
+    try:
+        with path.open("rb") as file:
+            text = file.read(RULES_BYTES_MAX + 1)
+    except FileNotFoundError:
+        return policy
+    except OSError as fault:
+        raise UnreadableFile(f"{path}: {fault.strerror}", field=RULES_FILE) from None
+    if len(text) > RULES_BYTES_MAX:
+        raise TooLarge(f"{path} is too large", field=RULES_FILE, limit=f"{RULES_BYTES_MAX} bytes")
+    return tightened(policy, text)
