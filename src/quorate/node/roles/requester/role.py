@@ -113,7 +113,8 @@ class Requester(Role):
         self.offers.restore()
 
     def met(self, peer: NodeId, turn: Turn) -> None:
-        if peer == self.node.ports.chain.address:
+        # A validator that has not noticed a restart of this node does not greet it.
+        if peer == self.node.ports.chain.address or peer in self.node.lineage.newest.accounts:
             self.offers.ask_soon()
         for job_id in list(self.jobs.live):
             self.node.attempt(job_id, partial(self.jobs.step, job_id, Returned(peer)), turn)
