@@ -349,6 +349,26 @@ class StakeLocked(UserError):
     """The stake is lent, or it backs an offer."""
 
 
+class TicketSpent(UserError):
+    """The ticket was redeemed before."""
+
+
+class TicketExpired(UserError):
+    """The ticket, or its key, is of an old epoch."""
+
+
+class UnknownTicketKey(UserError):
+    """No key on the ledger has signed the ticket."""
+
+
+class NoCrowd(UserError):
+    """Nobody else has bought such tickets at this node, so they would hide nobody."""
+
+
+class NoTicket(UserError):
+    """The user has no unused ticket."""
+
+
 class UnaffordableJob(UserError):
     pass
 

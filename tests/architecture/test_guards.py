@@ -11,9 +11,12 @@ DESK_CHECKS_THE_CALLER = {
     "access_log",
 }  # fmt: skip
 ABOUT_ANY_ACCOUNT = {"account", "grantee"}
+ABOUT_THE_NODE = {"open_ticket_sale", "set_ticket_terms"}
 
 
 def test_each_question_of_a_tenant_has_a_guard_or_a_reason() -> None:
     for_tenants = [verb for verb in VERBS if verb.scope not in (Scope.PUBLIC, Scope.NODE_OPERATE)]
     unguarded = {verb.name for verb in for_tenants if verb.takes is not type(None) and verb.guard is None}
-    assert unguarded - DESK_CHECKS_THE_CALLER - ABOUT_ANY_ACCOUNT == set(), "write a guard in doors/verbs/owning.py"
+    assert unguarded - DESK_CHECKS_THE_CALLER - ABOUT_ANY_ACCOUNT - ABOUT_THE_NODE == set(), (
+        "write a guard in doors/verbs/owning.py"
+    )

@@ -24,6 +24,7 @@ from quorate.client.courier import Courier, DoorKey
 from quorate.client.draws import Notary
 from quorate.client.keyring import Keyring
 from quorate.client.sealing import Parties
+from quorate.client.tickets import trading
 from quorate.crypto.signing import Identity
 from quorate.doors import routes
 from quorate.model.network import Genesis
@@ -40,6 +41,9 @@ class InnerDoor(Courier):
         self._authorization = token and f"Bearer {token}"
         self._tcp = tcp
         self._app: tuple[object, ASGIApp] = (None, None)  # type: ignore[assignment]
+
+    def apart(self, key: DoorKey | None = None) -> InnerDoor:
+        return type(self)(self._computer, key, tcp=self._tcp)
 
     async def _answer(
         self, method: str, path: str, body: bytes | None, patience_s: float, session: str = ""
@@ -107,6 +111,6 @@ def customer(
 def virtual_time() -> Iterator[None]:
     """Clients read the time of the loop."""
     with ExitStack() as patches:
-        for module in (client, grants, submitting):
+        for module in (client, grants, submitting, trading):
             patches.enter_context(patch.object(module, "time", VirtualTime))
         yield

@@ -103,7 +103,10 @@ class Promise(NamedTuple):
                 per_mega_fuel_micro=MicroCredits(3),
                 attempt_micro=MicroCredits(10 + self.number % 3),
             ),
-            tiers=(TierPrice("shares", 1500),),
+            tiers=(
+                TierPrice("padded", 1000),
+                TierPrice("shares", 1500),
+            ),
             seal_key=seal_key,
             engine=ENGINE,
             capabilities=("bytecode:contract", "wasm:pure", "wasm:command", "tier:light", "tier:full"),

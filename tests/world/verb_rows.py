@@ -27,6 +27,7 @@ from quorate.model.access_views import TenantInvitationOrder, TenantOrder, Token
 from quorate.model.admission_views import InvitationOrder, RemovalOrder
 from quorate.model.money import MoneyOrder
 from quorate.model.submission import Await, JobIds
+from quorate.model.ticket import TicketTerms
 from quorate.model.views import Ids
 
 CONTRACT = assemble(".memory 64\n.cycles 100\n.state 64\n.func one() -> 1\n PUSH 1\n RET\n")
@@ -50,6 +51,9 @@ class Scene:
             self.contract = await ann.deploy(CONTRACT)
             await ann.contract(self.contract)
             await ann.add_data(__file__)
+            await world.customers[0].send(2_000_000, self.ann.account)
+            await ann.tickets.buy()
+            await ann.tickets.refund()
             await ann.add_stake(1)
             await ann.grants.address()
             self.grant = await ann.grants.add(self.job, friend)
@@ -173,6 +177,12 @@ ROWS = {
     "add_grant": Row("grants:write", foreign="NotAllowed"),
     "list_grants": plain("jobs:read"),
     "remove_grant": Row("grants:write", lambda scene: {"name": scene.grant.id}, "UnknownAccess"),
+    "ticket_sales": plain("public"),
+    "open_ticket_sale": Row("jobs:submit"),
+    "buy_ticket": Row("jobs:submit", foreign="NotAllowed"),
+    "redeem_ticket": Row("public"),
+    "ticket_terms": plain("signed-in"),
+    "set_ticket_terms": Row("owner", lambda scene: TicketTerms()),
     "metrics": plain("metrics:read"),
     "invite": Row("node:operate", lambda scene: InvitationOrder()),
     "revoke_invitation": Row("node:operate", lambda scene: {"invitation": scene.invitation.id}),

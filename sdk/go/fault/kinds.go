@@ -59,7 +59,9 @@ const (
 	MissingTail          Kind = "MissingTail"
 	NameTaken            Kind = "NameTaken"
 	NetworkRunning       Kind = "NetworkRunning"
+	NoCrowd              Kind = "NoCrowd"
 	NoNetwork            Kind = "NoNetwork"
+	NoTicket             Kind = "NoTicket"
 	NotAMember           Kind = "NotAMember"
 	NotAModel            Kind = "NotAModel"
 	NotAllowed           Kind = "NotAllowed"
@@ -91,6 +93,8 @@ const (
 	StaleEvidence        Kind = "StaleEvidence"
 	StateConflict        Kind = "StateConflict"
 	StateUnresolved      Kind = "StateUnresolved"
+	TicketExpired        Kind = "TicketExpired"
+	TicketSpent          Kind = "TicketSpent"
 	TooFast              Kind = "TooFast"
 	TooFewCredits        Kind = "TooFewCredits"
 	TooLarge             Kind = "TooLarge"
@@ -105,6 +109,7 @@ const (
 	UnknownData          Kind = "UnknownData"
 	UnknownFunction      Kind = "UnknownFunction"
 	UnknownJob           Kind = "UnknownJob"
+	UnknownTicketKey     Kind = "UnknownTicketKey"
 	UnlinkedImport       Kind = "UnlinkedImport"
 	UnreadableFile       Kind = "UnreadableFile"
 	UnsafeEnclave        Kind = "UnsafeEnclave"
@@ -179,7 +184,9 @@ var families = map[Kind]Kind{
 	MissingTail:          UserError,
 	NameTaken:            UserError,
 	NetworkRunning:       WorldError,
+	NoCrowd:              UserError,
 	NoNetwork:            WorldError,
+	NoTicket:             UserError,
 	NotAMember:           UserError,
 	NotAModel:            UserError,
 	NotAllowed:           UserError,
@@ -210,6 +217,8 @@ var families = map[Kind]Kind{
 	StaleEvidence:        EvidenceRefused,
 	StateConflict:        JobError,
 	StateUnresolved:      WorldError,
+	TicketExpired:        UserError,
+	TicketSpent:          UserError,
 	TooFast:              UserError,
 	TooFewCredits:        UserError,
 	TooLarge:             UserError,
@@ -224,6 +233,7 @@ var families = map[Kind]Kind{
 	UnknownData:          UserError,
 	UnknownFunction:      UserError,
 	UnknownJob:           UserError,
+	UnknownTicketKey:     UserError,
 	UnlinkedImport:       UserError,
 	UnreadableFile:       UserError,
 	UnsafeEnclave:        EvidenceRefused,

@@ -58,7 +58,7 @@ func (e *exam) checkJob() {
 		crypto.VerifyOwnership(&e.job)
 	}
 	switch tier := terms.TierOf(core); tier.Name {
-	case "none", "sealed", "split":
+	case "none", "sealed", "padded", "split":
 		must.Hold(len(e.Program) == 0, "it shows a program that nothing checks")
 	case "shares":
 		e.checkSession()

@@ -195,6 +195,16 @@ type AskStanding struct {
 
 func (AskStanding) ValueNoun() string { return "ask_standing" }
 
+// A node asks the ledger for its own valid keys. The answer repeats `nonce`. `after` is a transaction of this node: a
+// validator that has not applied it yet stays silent.
+type AskTickets struct {
+	Network Digest  `json:"network"`
+	After   *Digest `json:"after"`
+	Nonce   Digest  `json:"nonce"`
+}
+
+func (AskTickets) ValueNoun() string { return "ask_tickets" }
+
 // Signed by the requester's node. `cohort` is a salted digest of the members that were drawn for the round. `wrap` is
 // the wrapped input key, and empty for a public job.
 type Assignment struct {
@@ -272,6 +282,18 @@ type Brief struct {
 }
 
 func (Brief) ValueNoun() string { return "brief" }
+
+// Pays the amount of `key` for a signature of `blinded`. It expires like a transfer. The money comes back with the end
+// of the key if the issuer has not signed.
+type BuyTicket struct {
+	Network   Digest `json:"network"`
+	Key       Digest `json:"key"`
+	Epoch     int64  `json:"epoch"`
+	Blinded   []byte `json:"blinded"`
+	ExpiresMs int64  `json:"expires_ms"`
+}
+
+func (BuyTicket) ValueNoun() string { return "buy_ticket" }
 
 // One argument: either a number or bytes.
 type CallArgument struct {
@@ -1186,7 +1208,7 @@ type MemberWrap struct {
 	Sealed []byte `json:"sealed"`
 }
 
-// A signed `transfer`, `deposit` or `take_stake`, with the stamp and keys of its signer.
+// A signed `transfer`, `deposit`, `take_stake` or `buy_ticket`, with the stamp and keys of its signer.
 type MoneyOrder struct {
 	Transaction Signed    `json:"transaction"`
 	Stamp       Stamp     `json:"stamp"`
@@ -1533,6 +1555,30 @@ type Receipt struct {
 
 func (Receipt) ValueNoun() string { return "receipt" }
 
+// Pays the amount of `key` to the signer. `signature` covers `prefix`, the key and the signer's own id, so the ticket
+// is worth nothing to anybody else. `nonce` tells a second redemption from a copy of the first.
+type RedeemTicket struct {
+	Network   Digest `json:"network"`
+	Key       Digest `json:"key"`
+	Epoch     int64  `json:"epoch"`
+	Prefix    Digest `json:"prefix"`
+	Signature []byte `json:"signature"`
+	Nonce     Digest `json:"nonce"`
+}
+
+func (RedeemTicket) ValueNoun() string { return "redeem_ticket" }
+
+// A fresh identity brings its `register` and its `redeem_ticket` under one stamp, and the solution of its puzzle.
+type Redemption struct {
+	Registration Signed    `json:"registration"`
+	Ticket       Signed    `json:"ticket"`
+	Stamp        Stamp     `json:"stamp"`
+	Bundle       KeyBundle `json:"bundle"`
+	Solution     int64     `json:"solution"`
+}
+
+func (Redemption) ValueNoun() string { return "redemption" }
+
 // Registers a key bundle as an account. `role` is provider, requester, node or validator. If the authority signs, the
 // account becomes a member with a unique `name`. `operator` runs it, and `neighbourhood` names the operators who may
 // work together. The `user` of a node gets an account too. Anybody may register itself without these four, but does
@@ -1774,6 +1820,16 @@ type SignInOrder struct {
 
 func (SignInOrder) ValueNoun() string { return "sign_in_order" }
 
+// The issuer's answer to the `buy_ticket` of `buyer` with the digest `purchase`. The ledger checks it.
+type SignTicket struct {
+	Network        Digest `json:"network"`
+	Buyer          Digest `json:"buyer"`
+	Purchase       Digest `json:"purchase"`
+	BlindSignature []byte `json:"blind_signature"`
+}
+
+func (SignTicket) ValueNoun() string { return "sign_ticket" }
+
 // Leaf `index` of the stamp. The salt hides other leaves: without it, somebody could guess a value and confirm the
 // guess by the digest in a path.
 type Signature struct {
@@ -1935,6 +1991,51 @@ type Tensors struct {
 }
 
 func (Tensors) ValueNoun() string { return "tensors" }
+
+// The RSA key with which a requester's node signs its tickets of one epoch and amount. The node posts it, and the
+// ledger takes only one. `sealed_prime` is for that node alone, which so keeps the key through any loss of its store.
+// The digest of this value names the key.
+type TicketKey struct {
+	Network     Digest `json:"network"`
+	Issuer      Digest `json:"issuer"`
+	Epoch       int64  `json:"epoch"`
+	AmountMicro int64  `json:"amount_micro"`
+	Modulus     []byte `json:"modulus"`
+	SealedPrime []byte `json:"sealed_prime"`
+}
+
+func (TicketKey) ValueNoun() string { return "ticket_key" }
+
+// The newest event of each key. Their proofs arrive as `Proven`.
+type TicketNews struct {
+	Network Digest        `json:"network"`
+	Nonce   Digest        `json:"nonce"`
+	Sales   []TicketsSold `json:"sales"`
+}
+
+func (TicketNews) ValueNoun() string { return "ticket_news" }
+
+// The valid keys of a node, each as its newest `tickets_sold` with all that proves it. `puzzle_bits` is the difficulty
+// of the puzzle for a redemption.
+type TicketSales struct {
+	Issuer     Digest     `json:"issuer"`
+	PuzzleBits int64      `json:"puzzle_bits"`
+	Events     []Proven   `json:"events"`
+	Handovers  []Handover `json:"handovers"`
+	Stamps     []Stamp    `json:"stamps"`
+}
+
+func (TicketSales) ValueNoun() string { return "ticket_sales" }
+
+// An event for each new key and each signed ticket. So many tickets were `sold` under `key`, to so many `buyers`.
+// Accounts that have redeemed a ticket do not count as buyers.
+type TicketsSold struct {
+	Key    TicketKey `json:"key"`
+	Sold   int64     `json:"sold"`
+	Buyers int64     `json:"buyers"`
+}
+
+func (TicketsSold) ValueNoun() string { return "tickets_sold" }
 
 // A word of `privacy` that the provider serves. Such a job costs `per_mille` thousandths of its prices.
 type TierPrice struct {
@@ -2715,6 +2816,18 @@ type TenantView struct {
 	PromisedMicro   int64        `json:"promised_micro"`
 }
 
+// The amount of a ticket.
+type TicketAmount struct {
+	AmountMicro int64 `json:"amount_micro"`
+}
+
+// Whether a node `sells` tickets, and the difficulty of its puzzle: one of 2^bits tries solves it. Tickets that it has
+// sold stay good.
+type TicketTerms struct {
+	Sells      bool  `json:"sells"`
+	PuzzleBits int64 `json:"puzzle_bits"`
+}
+
 // All about one job. Its history is in `job.notes`. `needed` votes must be equal. `deadline_ms` is when the running
 // clock ends. `trace` is the id of its trace on every node.
 type Timeline struct {
@@ -2775,12 +2888,14 @@ var Nouns = map[string]func() Value{
 	"ask_obligations":   func() Value { return new(AskObligations) },
 	"ask_offer":         func() Value { return new(AskOffer) },
 	"ask_standing":      func() Value { return new(AskStanding) },
+	"ask_tickets":       func() Value { return new(AskTickets) },
 	"assignment":        func() Value { return new(Assignment) },
 	"attestation":       func() Value { return new(Attestation) },
 	"await":             func() Value { return new(Await) },
 	"block":             func() Value { return new(Block) },
 	"block_entry":       func() Value { return new(BlockEntry) },
 	"brief":             func() Value { return new(Brief) },
+	"buy_ticket":        func() Value { return new(BuyTicket) },
 	"call_arguments":    func() Value { return new(CallArguments) },
 	"call_outcome":      func() Value { return new(CallOutcome) },
 	"call_roll":         func() Value { return new(CallRoll) },
@@ -2856,6 +2971,8 @@ var Nouns = map[string]func() Value{
 	"pulse":             func() Value { return new(Pulse) },
 	"quote_request":     func() Value { return new(QuoteRequest) },
 	"receipt":           func() Value { return new(Receipt) },
+	"redeem_ticket":     func() Value { return new(RedeemTicket) },
+	"redemption":        func() Value { return new(Redemption) },
 	"register":          func() Value { return new(Register) },
 	"registered":        func() Value { return new(Registered) },
 	"remove":            func() Value { return new(Remove) },
@@ -2872,6 +2989,7 @@ var Nouns = map[string]func() Value{
 	"settlement":        func() Value { return new(Settlement) },
 	"sign_in":           func() Value { return new(SignIn) },
 	"sign_in_order":     func() Value { return new(SignInOrder) },
+	"sign_ticket":       func() Value { return new(SignTicket) },
 	"signature":         func() Value { return new(Signature) },
 	"signed":            func() Value { return new(Signed) },
 	"slashed":           func() Value { return new(Slashed) },
@@ -2883,6 +3001,10 @@ var Nouns = map[string]func() Value{
 	"take_seat":         func() Value { return new(TakeSeat) },
 	"take_stake":        func() Value { return new(TakeStake) },
 	"tensors":           func() Value { return new(Tensors) },
+	"ticket_key":        func() Value { return new(TicketKey) },
+	"ticket_news":       func() Value { return new(TicketNews) },
+	"ticket_sales":      func() Value { return new(TicketSales) },
+	"tickets_sold":      func() Value { return new(TicketsSold) },
 	"transfer":          func() Value { return new(TransferCredits) },
 	"validator_pulse":   func() Value { return new(ValidatorPulse) },
 	"validator_set":     func() Value { return new(ValidatorSet) },

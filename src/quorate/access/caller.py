@@ -104,6 +104,12 @@ def stranger(address: str) -> Caller:
     return Caller(address, "stranger", frozenset({Scope.PUBLIC}), frozenset())
 
 
+def holder_of_ticket(account: NodeId, session: str) -> Caller:
+    """A key that has redeemed a ticket. It is alone in a space of its own, and belongs to no tenant."""
+    scopes = _SUBMITTER - {Scope.GRANTS_WRITE}
+    return Caller(account.hex()[:16], "session", scopes, frozenset({account}), "", account, account, session)
+
+
 def scopes_named(names: Iterable[str]) -> tuple[Scope, ...]:
     wanted = set(names)
     if (unknown := wanted - set(GIVEN)) or not wanted:

@@ -23,7 +23,7 @@ from quorate.cli.help_pages import ASKED, ENDED, FOUND, WORLD, epilogue
 from quorate.cli.job_verbs import JOB_VERBS
 from quorate.cli.live_log import LiveLog, work_line
 from quorate.cli.logs import LOGS_PAGE, logs
-from quorate.cli.naming import JobArgument, OfPrivacy, is_joint, job_named, newest_jobs
+from quorate.cli.naming import JobArgument, OfPrivacy, is_joint, job_named, newest_jobs, with_sender
 from quorate.cli.prepared import PreparedApp
 from quorate.cli.results import RECEIPT_PAGE, RESULT_PAGE, receipt, result
 from quorate.cli.run import QUOTE_PAGE, RUN_PAGE, SUBMIT_PAGE, quote, run, submit
@@ -88,7 +88,7 @@ def status(
         foreground.on_interruption(foreground.NOTHING_DONE)
         return 0
 
-    return with_client(work)
+    return with_sender(job, work)
 
 
 async def _at_work(client: Client, view: JobView) -> Live | None:
@@ -203,7 +203,7 @@ def cancel(job: JobArgument = None, *, privacy: OfPrivacy = None, output: Output
             raise errors.WorldError("its processes are still being stopped", field="job", fix="ask again")
         return 0
 
-    return with_client(work)
+    return with_sender(job, work)
 
 
 @app.command(help_epilogue=epilogue("quorate explain 3fa41b2c", *FOUND, *WORLD))
@@ -222,7 +222,7 @@ def explain(job: JobArgument = None, *, privacy: OfPrivacy = None, output: Outpu
             print_explanation(found, trust)
         return 0
 
-    return with_client(work)
+    return with_sender(job, work)
 
 
 _listing = App(name="list", help_epilogue=epilogue("quorate list --limit 20", errors.InvalidField, *WORLD))

@@ -57,6 +57,8 @@ def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
         builder.media(input=options.input_type, output=options.output_type)
     if budget := budget_of(options.budget):
         builder.budget(budget)
+    if (tier := tier_asked(options)).step_ms:
+        builder.privacy(*tier.privacy)
     if options.no_ray:
         builder.no_ray()
     if options.allow:
@@ -76,6 +78,11 @@ def tier_asked(options: JobOptions) -> Tier:
         name = "public" if options.public else "private"
         fix = f"give one of them: with --{name}, {plain.words.note.format(providers='the providers')}"
         raise ContradictoryOptions(f"given with --privacy {options.privacy}", field=name, fix=fix)
+    if options.metadata and (options.metadata != "plain") != bool(tier.step_ms):
+        if tier is not tier_named("private", ()):
+            fix = "only a sealed job can be padded; leave out one of them"
+            raise ContradictoryOptions(f"given with privacy {tier.name}", field="metadata", fix=fix)
+        tier = tier_called(options.metadata)
     for name in () if tier.is_joint else FOR_SHARES:
         if getattr(options, name):
             raise ContradictoryOptions("given without --privacy shares", field=name, fix="add that, or leave it out")

@@ -56,6 +56,9 @@ def add(
     """
 
     async def work(client: Client) -> int:
+        if kind in ("result", "job") and client.tickets.wallet.of_job(what):
+            said = "a ticket has paid this job, and a grant would link it to you"
+            raise errors.PolicyRefused(said, field="job", fix="send the result yourself")
         view = await client.grants.add(what, to, days=days, kind=kind)
         if output.json:
             render.say_json(view)

@@ -13,6 +13,7 @@ from quorate.cli import render, summary
 from quorate.cli.answers import operators_line, print_result
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.files_out import require_place, write_whole
+from quorate.cli.naming import crowd_as_data
 from quorate.client.models.results import ModelResult
 from quorate.client.result_files import SavedFile, save_files
 from quorate.client.wording.ends import RunTerms, limit_reached, program_error
@@ -87,7 +88,9 @@ async def hand_out(
         write_whole(where.stdout, plaintext, secret=True)
     if output.json:
         written = None if where.stdout is None else {"out": str(where.stdout), "bytes": len(plaintext)}
-        render.say_json(_opened(found, view, parts, written) | facts | {"files": saved_as_data(saved)})
+        render.say_json(
+            _opened(found, view, parts, written) | facts | {"files": saved_as_data(saved)} | crowd_as_data(client)
+        )
         return 0 if error is None else exit_code(error)
     if where.stdout is not None:
         render.note_field("wrote", f"{where.stdout}, {render.file_size(len(plaintext))}")

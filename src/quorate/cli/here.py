@@ -21,7 +21,7 @@ from quorate.model.network import LIMITS_MAX
 FOR_NETWORKS = (
     *("public", "replication", "proof", "threshold", "one_in", "allow", "budget", "region", "operators"),
     *("cpu_cores", "storage_mib", "bandwidth_kib", "gpu_units", "match_seconds", "transfer_seconds", "verify_seconds"),
-    *("no_ray", "name"),
+    *("no_ray", "name", "anonymous", "metadata"),
 )
 
 

@@ -9,10 +9,9 @@ from cyclopts import Parameter
 from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
-from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ENDED, FOUND, WORLD, epilogue
 from quorate.cli.live_log import LiveLog, harmless
-from quorate.cli.naming import JobArgument, OfPrivacy, job_named
+from quorate.cli.naming import JobArgument, OfPrivacy, job_named, with_sender
 from quorate.cli.watching import ending
 from quorate.doors.problems import exit_code
 
@@ -69,7 +68,7 @@ def logs(
             render.say_bytes(data if len(logs) == 1 or not data else data.removesuffix(b"\n") + b"\n")
         return 0
 
-    return with_client(work)
+    return with_sender(job, work)
 
 
 def _logs(logs: tuple[bytes, ...]) -> dict[str, Any]:

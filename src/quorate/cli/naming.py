@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import Parameter
 from msgspec.structs import replace
 
+from quorate.cli import foreground
 from quorate.errors import InvalidField, UnknownJob
 
 if TYPE_CHECKING:
@@ -65,3 +67,24 @@ async def job_named(client: Client, job: str | None, privacy: str | None = None)
         said = f"its privacy is {view.privacy}, not {privacy}"
         raise InvalidField(said, field="job", fix=f"quorate list --privacy {privacy}")
     return view
+
+
+def with_sender(job: str | None, work: Callable[[Client], Awaitable[int]]) -> int:
+    """Runs `work` with the client that may ask for this job. For an anonymous job, that is its own identity."""
+    from quorate.client.anonymous import client_of_job
+    from quorate.client.client import aconnect
+
+    async def inside() -> int:
+        async with client_of_job(job) or await aconnect() as client:
+            return await work(client)
+
+    return foreground.run(inside)
+
+
+def crowd_as_data(client: Client) -> dict[str, Any]:
+    """What `--json` says about an anonymous job. Empty for others."""
+    from quorate.client.anonymous import AnonymousClient
+
+    if not isinstance(client, AnonymousClient):
+        return {}
+    return {"anonymous": {"buyers": client.buyers, "bought_ms": client.bought_ms}}

@@ -112,6 +112,10 @@ class JobOptions(TableOptions):
     """Who can read your data. sealed (the default): the providers that run the job. shares: none of three operators
     alone, but any two of them together; PROGRAM is then a script with a @qs.program. none: everyone."""
     operators: Annotated[str | None, Parameter(group=CHECKED, help=OPERATORS_HELP)] = None
+    anonymous: Annotated[bool, Parameter(group=CHECKED)] = False
+    """Pay with a ticket, under a fresh identity. You hide among those who have bought tickets at your node."""
+    metadata: Annotated[Literal["plain", "padded"] | None, Parameter(group=CHECKED)] = None
+    """padded: input, result and log have fixed sizes, the job pays for all of its fuel, and it leaves with a batch."""
     public: Annotated[bool, Parameter(group=CHECKED)] = False
     """Seal nothing: everyone on the network may read script, files, input and result."""
     repeatable: Annotated[bool, Parameter(group=CHECKED)] = False

@@ -5,10 +5,13 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
+from msgspec.structs import asdict
+
 from quorate import errors
 from quorate.cli import render
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.explaining import print_quote, print_short_quote, refusal
+from quorate.cli.naming import crowd_as_data
 from quorate.doors.problems import exit_code
 
 if TYPE_CHECKING:
@@ -46,7 +49,7 @@ async def print_quote_of(client: Client, draft: Draft, share: int, details: bool
         fitted = (await client.fit(draft)).draft
     found = await client.quote(fitted, share)
     if output.json:
-        render.say_json(found)
+        render.say_json(asdict(found) | crowd_as_data(client))
     elif details:
         print_quote(found)
     else:

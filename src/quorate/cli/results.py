@@ -10,9 +10,8 @@ from cyclopts import Parameter
 from quorate import errors
 from quorate.cli import render
 from quorate.cli.everywhere import PLAIN, OutputOptions
-from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ENDED, FOUND, WORLD, epilogue
-from quorate.cli.naming import JobArgument, OfPrivacy, job_named
+from quorate.cli.naming import JobArgument, OfPrivacy, job_named, with_sender
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -73,7 +72,7 @@ def result(
             return await _print_sealed(view, output)
         return await hand_out(client, view, where, output)
 
-    return with_client(work)
+    return with_sender(job, work)
 
 
 async def _print_sealed(view: JobView, output: OutputOptions) -> int:
@@ -126,4 +125,4 @@ def receipt(
         render.note(f"next: quorate verify {out}")
         return 0
 
-    return with_client(work)
+    return with_sender(job, work)

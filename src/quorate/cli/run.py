@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import sys
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import Parameter
@@ -14,6 +15,7 @@ from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ASKED, ENDED, FILES, PAID, WORLD, epilogue
 from quorate.cli.live_log import LiveLog
+from quorate.cli.naming import crowd_as_data
 from quorate.cli.options import CLOCKS, WHAT, JobOptions, per_mille
 from quorate.cli.quoting import fitted_soon, print_quote_of
 from quorate.cli.results import Out
@@ -34,7 +36,7 @@ ProgramWords = Annotated[str, Parameter(name="PROGRAM", group=WHAT, help=PROGRAM
 Key = Annotated[str, Parameter(group=CLOCKS, help=KEY_HELP)]
 
 NO_OPTIONS = JobOptions()
-REFUSALS = (*FILES, *ASKED, *PAID, *WORLD)
+REFUSALS = (*FILES, *ASKED, *PAID, errors.NoCrowd, errors.NoTicket, errors.TicketSpent, *WORLD)
 RUN_PAGE = epilogue(
     "quorate run sales.py --file sales.csv\nquorate run words.wasm < book.txt > counts.txt\n"
     "quorate run main.go --dir notes --out results\nquorate run train.py --hours 6 -- --epochs 20\n"
@@ -90,7 +92,17 @@ def run(
         view = await finished(client, job, output, shown, log)
         return await hand_out(client, view, where, output, ran=True, live=log)
 
-    return with_client(work)
+    return _asking(work, draft, options, output, key)
+
+
+def _asking(
+    work: Callable[[Client], Awaitable[int]], draft: Draft, options: JobOptions, output: OutputOptions, key: str | None
+) -> int:
+    if not options.anonymous:
+        return with_client(work)
+    from quorate.cli.tickets import with_fresh_identity
+
+    return with_fresh_identity(work, draft, options, output, key)
 
 
 async def finished(client: Client, job: str, output: OutputOptions, shown: Teller, live: LiveLog) -> JobView:
@@ -119,13 +131,13 @@ def submit(*words: ProgramWords, options: JobOptions = NO_OPTIONS, key: Key = ""
     async def work(client: Client) -> int:
         job, sent = await submitted(client, draft, key, output)
         if output.json:
-            render.say_json(_taken(job, sent))
+            render.say_json(_taken(job, sent) | crowd_as_data(client))
             return 0
         render.note_field("next", f"quorate status {render.short(job)} --watch")
         render.say(job)
         return 0
 
-    return with_client(work)
+    return _asking(work, draft, options, output, key)
 
 
 async def submitted(client: Client, draft: Draft, key: str, output: OutputOptions) -> tuple[str, Draft]:
@@ -179,4 +191,4 @@ def quote(
 
         return verbs.quote(verbs.call_of(options, words), per_mille(colluders), details, output)
     share, draft = per_mille(colluders), draft_of(options, words)
-    return with_client(lambda client: print_quote_of(client, draft, share, details, output))
+    return _asking(lambda client: print_quote_of(client, draft, share, details, output), draft, options, output, None)

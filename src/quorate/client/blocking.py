@@ -10,7 +10,8 @@ from types import TracebackType
 from typing import Any, TypeVar
 
 from quorate.client.access import BlockingAccess
-from quorate.client.client import COLLUDERS_PER_MILLE, Home, aconnect
+from quorate.client.anonymous import aconnect_anonymously, client_of_job
+from quorate.client.client import COLLUDERS_PER_MILLE, Client, Home, aconnect
 from quorate.client.datasets import AddedData, DataProgress, DataView
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
@@ -21,6 +22,8 @@ from quorate.client.live import Live
 from quorate.client.results import Result
 from quorate.client.sealing import Parties
 from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted
+from quorate.client.tickets.trading import BlockingTickets
+from quorate.errors import UnknownJob
 from quorate.language.state import EMPTY_STATE
 from quorate.model.admission_views import (
     USUAL_MINUTES,
@@ -44,20 +47,29 @@ from quorate.mpc.blame import Blame
 T = TypeVar("T")
 
 
-def connect(home: Home = None, user: str = USER) -> Quorate:
-    """The same client for code without asyncio."""
-    return Quorate(Path(home) if home is not None else None, user)
+def connect(home: Home = None, user: str = USER, *, anonymous: bool | str = False) -> Quorate:
+    """The same client for code without asyncio. With `anonymous=True`, it is that of a fresh identity, which one of the
+    user's tickets pays. With the id of an anonymous job, it is the client that has sent that job."""
+    return Quorate(Path(home) if home is not None else None, user, anonymous)
+
+
+async def _connected(home: Home, user: str, anonymous: bool | str) -> Client:
+    if not isinstance(anonymous, str):
+        return await (aconnect_anonymously if anonymous else aconnect)(home, user)
+    if (client := client_of_job(anonymous, home, user)) is None:
+        raise UnknownJob("none of your tickets has paid it", field="anonymous", fix="quorate ticket list")
+    return client
 
 
 class Quorate:
     """`Client` without asyncio. Its methods run on a background thread, so they also work in a notebook."""
 
-    def __init__(self, home: Path | None, user: str = USER) -> None:
+    def __init__(self, home: Path | None, user: str = USER, anonymous: bool | str = False) -> None:
         self._loop = asyncio.new_event_loop()
         self._thread = Thread(target=self._loop.run_forever, name="quorate client", daemon=True)
         self._thread.start()
         try:
-            self._client = self._run(aconnect(home, user))
+            self._client = self._run(_connected(home, user, anonymous))
         except BaseException:
             self._stop()
             raise
@@ -99,6 +111,10 @@ class Quorate:
     @property
     def grants(self) -> BlockingGranting:
         return BlockingGranting(self._client.grants, self._run)
+
+    @property
+    def tickets(self) -> BlockingTickets:
+        return BlockingTickets(self._client.tickets, self._run)
 
     @property
     def genesis(self) -> Genesis:

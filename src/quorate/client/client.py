@@ -17,6 +17,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
 from os import PathLike
 from types import TracebackType
+from typing import Self
 
 from quorate.client.access import Access
 from quorate.client.address import courier_for
@@ -41,6 +42,7 @@ from quorate.client.sealing import Parties
 from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted, attempted
 from quorate.client.sessions.reading import OwnSessions
 from quorate.client.submitting import Submitter
+from quorate.client.tickets.trading import Tickets
 from quorate.client.watching import Watching
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.doors import verbs
@@ -131,9 +133,10 @@ class Client(MemberVerbs, Watching):
         self._submitter = Submitter(parties, notary, keyring, courier, self._draw)
         self.access = Access(courier, parties.requester, self.send)
         self.grants = Granting(parties, notary.identity, courier, self._submitter.keys, self._draw)
+        self.tickets = Tickets(notary, keyring, courier, self._draw)
         self.shares = OwnSessions(parties.network, keyring, courier, self._submitter.keys)
 
-    async def __aenter__(self) -> Client:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(

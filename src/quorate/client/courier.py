@@ -62,6 +62,7 @@ class Courier:
     """The connections of one client to one node."""
 
     def __init__(self, door: Path | DoorAddress, key: DoorKey | None = None) -> None:
+        self._address = door
         self._door = door if isinstance(door, Path) else place_of(door)
         if isinstance(self._door, Path):
             check_socket_path(self._door)
@@ -71,6 +72,16 @@ class Courier:
         self._signing = asyncio.Lock()
         self._idle: list[Connection] = []
         self._places = asyncio.Semaphore(CONNECTIONS_MAX)
+
+    def apart(self, key: DoorKey | None = None) -> Courier:
+        """A courier to the same door that shares no connection and no session with this one."""
+        return Courier(self._address, key)
+
+    async def __aenter__(self) -> Courier:
+        return self
+
+    async def __aexit__(self, *ended: object) -> None:
+        await self.close()
 
     async def close(self) -> None:
         self._drop_idle()

@@ -42,6 +42,7 @@ from quorate.model.network import Genesis
 from quorate.model.offer import Offer
 from quorate.model.signature import Stamp
 from quorate.model.submission import Draw, Draws
+from quorate.model.ticket import TicketSales, TicketsSold
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.verify.methods import method_of
 
@@ -102,6 +103,19 @@ class Notary:
             {body_digest("offer", signed.body): signed for signed in answer.offers},
             {},
         )
+
+    def sales(self, answer: TicketSales) -> list[TicketsSold]:
+        """The issuer's keys, as the ledger has proven them. Raises PeerError."""
+        self.evidence(Draws((), answer.handovers, (), (), (), answer.stamps))
+        with self._lock:
+            for bundle in self._lineage.keys.values():
+                self._postbox.directory.add(bundle)
+            for proven in answer.events:
+                self._postbox.check_proven(proven, self._lineage)
+        found = [decode(proven.event, TicketsSold) for proven in answer.events]
+        if any(one.key.issuer != answer.issuer for one in found):
+            raise BadCommitment("a key of another node", field="tickets", fix="check your node")
+        return found
 
     def check(self, draw: Draw, evidence: DrawEvidence, job: Job, job_id: JobId) -> Drawn:
         """The members of `draw`. If it raises PeerError or PolicyRefused, do not wrap the key."""

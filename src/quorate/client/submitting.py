@@ -175,6 +175,8 @@ class Submitter:
         for draft in drafts:
             if draft.tier.is_joint or draft.demands.operators:
                 await self._require_members(draft)
+        if step_ms := max(draft.tier.step_ms for draft in drafts):
+            await asyncio.sleep((-time.time_ns() // 1_000_000) % step_ms / 1000)  # the jobs of all clients go together
         sealed = await asyncio.to_thread(self._seal_all, drafts)
         if key:
             self._keyring.remember(key, sealed[0].job_id, drafts[0].fingerprint)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from quorate.doors.verbs.table import ACCESS, EVERY_NODE, GRANTS, LEAVING, PURSE, REGISTRY, TENANTS, Desks
+from quorate.doors.verbs.table import ACCESS, EVERY_NODE, GRANTS, ISSUER, LEAVING, PURSE, REGISTRY, TENANTS, Desks
 from quorate.node.access.desk import TenantDesk
 from quorate.node.access.gate import Gatekeeper
 from quorate.node.access.grants import GrantBook
 from quorate.node.access.registry import Registry
+from quorate.node.issuer import Issuer
 from quorate.node.leaving import LeavingDesk
 from quorate.node.purse import Purse
 from quorate.node.roles.requester.desk import JobDesk
@@ -23,7 +24,8 @@ def desks_of(node: Shell) -> Desks:
         if isinstance(role, Requester):
             desks[GRANTS] = grants = GrantBook(node, registry)
             desks[role.name] = JobDesk(role, grants.sealed)
-            desks[TENANTS] = TenantDesk(role, registry, purse)
+            desks[TENANTS] = tenants = TenantDesk(role, registry, purse)
+            desks[ISSUER] = Issuer(node, purse, registry, tenants.belongings)
     node.telemetry.read["quorate_door_refusals_total"] = lambda: gate.refusals
     return {
         EVERY_NODE: node,

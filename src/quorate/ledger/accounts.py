@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TypeVar
+
 from quorate.crypto.digests import body_digest
 from quorate.crypto.wrapping import check_seal_public
 from quorate.errors import PeerError
@@ -13,8 +15,8 @@ from quorate.ledger.state import (
     RETAIN_MS,
     State,
     credited,
+    freed,
     replace,
-    stake_freed,
     with_account,
     withdrawn,
 )
@@ -22,12 +24,14 @@ from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.codec import decode
 from quorate.model.money import Holdings
 from quorate.model.offer import Offer
+from quorate.model.ticket import BuyTicket
 from quorate.model.transaction import DepositStake, PostOffer, TakeStake, TransferCredits, WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS, MicroCredits, NodeId
 
 OFFERS_MAX = 16
 """The most valid offers of one account. An offer is binding until it expires; a newer one does not end it."""
 OFFER_TERM_MS_MAX = 30 * DAY_MS
+_Expiring = TypeVar("_Expiring", TransferCredits, DepositStake, TakeStake, BuyTicket)
 
 
 def transfer(state: State, call: Incoming[TransferCredits]) -> Done:
@@ -35,7 +39,7 @@ def transfer(state: State, call: Incoming[TransferCredits]) -> Done:
     refuse_if(amount == 0, Status.AMOUNT_ZERO)
     refuse_if(call.value.to == call.signer, Status.TO_ITSELF)
     refuse_if(call.value.to not in state.accounts, Status.ACCOUNT_UNKNOWN, call.value.to.hex())
-    _refuse_out_of_term(call)
+    refuse_out_of_term(call)
     refuse_if(state.accounts[call.signer].balance_micro < amount, Status.BALANCE_TOO_LOW)
     state = used(state, MOVES, call.signer)
     return Done(credited(credited(state, call.signer, -amount), call.value.to, amount))
@@ -45,7 +49,7 @@ def deposit(state: State, call: Incoming[DepositStake]) -> Done:
     """Moves money from the free balance to the stake. The stake backs all agreements of the account together."""
     amount, account = call.value.amount_micro, state.accounts[call.signer]
     refuse_if(amount == 0, Status.AMOUNT_ZERO)
-    _refuse_out_of_term(call)
+    refuse_out_of_term(call)
     refuse_if(account.balance_micro < amount, Status.BALANCE_TOO_LOW)
     state = used(state, MOVES, call.signer)
     balance, stake = account.balance_micro - amount, account.stake_micro + amount
@@ -57,7 +61,7 @@ def take_stake(state: State, call: Incoming[TakeStake]) -> Done:
     amount, account, bond = call.value.amount_micro, state.accounts[call.signer], state.genesis.bond_micro
     left = account.stake_micro - amount
     refuse_if(amount == 0, Status.AMOUNT_ZERO)
-    _refuse_out_of_term(call)
+    refuse_out_of_term(call)
     refuse_if(left < 0, Status.STAKE_TOO_LOW, f"stake {account.stake_micro}")
     refuse_if(left < account.lent_micro, Status.STAKE_LENT, f"lent {account.lent_micro}")
     stands = any(state.offers[offer].expires_ms > call.block.time_ms for offer in account.offers)
@@ -66,8 +70,8 @@ def take_stake(state: State, call: Incoming[TakeStake]) -> Done:
 
 
 def holdings_of(state: State, key: NodeId, now_ms: int) -> Holdings | None:
-    """The money that a transaction at `now_ms` would find. A quiet ledger makes no block when stake becomes free."""
-    account = (stake_freed(state, now_ms) if now_ms // HOUR_MS > state.swept_hour else state).accounts.get(key)
+    """The money that a transaction at `now_ms` would find. A quiet ledger makes no block when money becomes free."""
+    account = (freed(state, now_ms) if now_ms // HOUR_MS > state.swept_hour else state).accounts.get(key)
     if account is None:
         return None
     return Holdings(
@@ -84,7 +88,7 @@ def holdings_of(state: State, key: NodeId, now_ms: int) -> Holdings | None:
     )
 
 
-def _refuse_out_of_term(call: Incoming[TransferCredits] | Incoming[DepositStake] | Incoming[TakeStake]) -> None:
+def refuse_out_of_term(call: Incoming[_Expiring]) -> None:
     """Refuses a transaction that is valid for too long. The ledger keeps answers only for `RETAIN_MS`. After that, it
     could not tell that such a transaction was applied before."""
     expires, now = call.value.expires_ms, call.block.time_ms

@@ -15,7 +15,20 @@ from typing import Any, NamedTuple
 import msgspec
 
 from quorate.crypto.digests import digest
-from quorate.ledger import accounts, closing, contracts, drawing, escrow, force, panels, registry, roll, seats, slashing
+from quorate.ledger import (
+    accounts,
+    closing,
+    contracts,
+    drawing,
+    escrow,
+    force,
+    panels,
+    registry,
+    roll,
+    seats,
+    slashing,
+    tickets,
+)
 from quorate.ledger.ballots import Verify
 from quorate.ledger.call import AuthenticatedTx, BlockContext, Done, Incoming, Rule
 from quorate.ledger.quotas import REFUSALS, UNRUN_JOBS, given_back, used, used_up
@@ -24,6 +37,7 @@ from quorate.ledger.status import NOT_YET, Refusal, Status
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value, encode
 from quorate.model.settlement import Settlement
+from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
 from quorate.model.transaction import (
     CallRoll,
     Cancel,
@@ -71,8 +85,12 @@ RULES: dict[type[Value], Rule[Any]] = {
     Present: roll.present,
     TakeSeat: seats.take_seat,
     Endorse: seats.endorse,
+    TicketKey: tickets.post_key,
+    BuyTicket: tickets.buy,
+    SignTicket: tickets.sign,
+    RedeemTicket: tickets.redeem,
 }
-CLOSED_TO_REMOVED = (DepositStake, Deploy, PostOffer, OpenEscrow, DrawPanel, CallRoll)
+CLOSED_TO_REMOVED = (DepositStake, Deploy, PostOffer, OpenEscrow, DrawPanel, CallRoll, TicketKey)
 """A removed account begins nothing new. Through a member, it can still send its money away and end its jobs."""
 OPEN_TO_SEQUENCERS = (Expire, CloseForced)
 """The ledger's own keys may post these without an account, so that no escrow stays open because a party is gone."""

@@ -14,6 +14,7 @@ from quorate.ledger.status import Refusal, Status
 from quorate.model.codec import Value, decode, noun
 from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
+from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
 from quorate.model.transaction import (
     CallRoll,
     Cancel,
@@ -64,6 +65,10 @@ Transaction: TypeAlias = (
     | Present
     | TakeSeat
     | Endorse
+    | TicketKey
+    | BuyTicket
+    | SignTicket
+    | RedeemTicket
 )
 KINDS: dict[str, type[Transaction]] = {noun(kind): kind for kind in Transaction.__args__}
 

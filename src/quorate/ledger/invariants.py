@@ -6,6 +6,8 @@ right.
 
 from __future__ import annotations
 
+from collections import Counter
+
 from quorate.errors import InvalidField
 from quorate.ledger.reputation import SCORE_MAX
 from quorate.ledger.state import Escrow, State
@@ -13,12 +15,14 @@ from quorate.model.contract import ID_BYTES
 
 
 def held_micro(state: State) -> int:
-    """All money in balances, stakes, escrows and contracts."""
+    """All money in balances, stakes, escrows, contracts and tickets."""
     accounts = sum(item.balance_micro + item.stake_micro + item.leaving_micro for item in state.accounts.values())
     contracts = sum(record.balance_micro + record.storage_micro for record in state.contracts.values())
     escrows = sum(escrow.balance_micro + escrow.deposit_micro for escrow in state.escrows.values())
     undrawn = sum(undrawn.held_micro for undrawn in state.undrawn.values())
-    return accounts + contracts + escrows + undrawn + state.council.burnt_micro
+    unsigned = sum(state.ticket_funds[one.key].key.amount_micro for one in state.purchases.values() if one.blinded)
+    tickets = unsigned + sum(fund.left_micro for fund in state.ticket_funds.values())
+    return accounts + contracts + escrows + undrawn + tickets + state.council.burnt_micro
 
 
 def faults(state: State) -> list[str]:
@@ -33,7 +37,7 @@ def faults(state: State) -> list[str]:
             found.append(f"account {key.hex()[:16]}: score {account.score}")
         if any(offer not in state.offers for offer in account.offers):
             found.append(f"account {key.hex()[:16]}: an offer that does not stand")
-    found += _member_faults(state)
+    found += _member_faults(state) + _ticket_faults(state)
     for contract, record in state.contracts.items():
         if record.balance_micro < 0:
             found.append(f"contract {contract.hex()[:16]}: negative")
@@ -53,6 +57,16 @@ def _member_faults(state: State) -> list[str]:
         if any(part.amount_micro <= 0 or part.due_ms <= state.time_ms for part in account.leaving):
             found.append(f"account {key.hex()[:16]}: leaving stake that is empty or overdue")
     return found
+
+
+def _ticket_faults(state: State) -> list[str]:
+    sold = Counter(one.key for one in state.purchases.values() if not one.blinded)
+    spent = Counter(key for (key, _), _ in state.spent_tickets.items())
+    return [
+        f"tickets of key {key.hex()[:16]}: {spent[key]} spent of {sold[key]}"
+        for key, fund in state.ticket_funds.items()
+        if not spent[key] == fund.redeemed <= fund.sales.sold == sold[key]
+    ]
 
 
 def _escrow_faults(state: State, escrow: Escrow) -> list[str]:

@@ -5,6 +5,7 @@ Only accounts, their keys, the changes of members and the heads of contracts are
 they expire. Rosters are removed every hour, because an agreement can bring its roster again. Answers and settled
 escrows are removed after `RETAIN_MS`: equivocation can be punished until then, and no transfer or deposit is valid for
 longer, so a copy cannot move the money again. The mark that a job had its escrow is removed when the job expires.
+Purchases and spent tickets are removed when their key ends.
 
 `digest` is a running digest. It starts with the network id and covers every transaction with its signer, status and
 events. Since the ledger is deterministic, equal digests mean equal histories and equal states. A wrong replay gives
@@ -14,6 +15,7 @@ another digest.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import reduce
 from typing import Any, Literal, Protocol
 
 import msgspec
@@ -33,6 +35,7 @@ from quorate.model.money import LeavingStake
 from quorate.model.network import Genesis, require_spoken
 from quorate.model.offer import Offer, Prices
 from quorate.model.settlement import Settlement
+from quorate.model.ticket import TicketKey, TicketsSold, valid_until_ms
 from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, Digest, JobId, NodeId
 
 RETAIN_MS = DAY_MS
@@ -206,6 +209,30 @@ class KeptEvent(msgspec.Struct, frozen=True):
     place: int
 
 
+class TicketFund(msgspec.Struct, frozen=True):
+    """The tickets of one key. `sales` is its newest event, at `place` in the log."""
+
+    sales: TicketsSold
+    place: int
+    redeemed: int = 0
+
+    @property
+    def key(self) -> TicketKey:
+        return self.sales.key
+
+    @property
+    def left_micro(self) -> int:
+        return (self.sales.sold - self.redeemed) * self.key.amount_micro
+
+
+class Purchase(msgspec.Struct, frozen=True):
+    """A ticket that is paid. `blinded` is empty once it is signed; until then, its money is not in the fund."""
+
+    key: Digest
+    buyer: NodeId
+    blinded: bytes
+
+
 class Past(Protocol):
     """The archive of rows that are no longer in memory (`ledger.archive`)."""
 
@@ -242,6 +269,10 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     jobs: Table[JobId, Taken]
     answered: Table[bytes, Answered]
     used: Table[tuple[bytes, str], int]
+    ticket_funds: Table[Digest, TicketFund]
+    purchases: Table[bytes, Purchase]
+    ticket_buyers: Table[tuple[Digest, NodeId], bool]
+    spent_tickets: Table[tuple[Digest, bytes], bool]
     roll: KeptEvent | None
     council: Council
     events: int
@@ -333,6 +364,10 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
         jobs=Table(),
         answered=Table(),
         used=Table(),
+        ticket_funds=Table(),
+        purchases=Table(),
+        ticket_buyers=Table(),
+        spent_tickets=Table(),
         roll=None,
         council=first_council(genesis),
         events=0,
@@ -365,7 +400,7 @@ def _swept(state: State, hour: int) -> State:
         if offer.expires_ms < now:
             state = _without_offer(state, key, offer)
     return replace(
-        stake_freed(state, now),
+        freed(state, now),
         rosters=Table(),
         escrows=_without_old(state.escrows, now, lambda escrow: escrow.until_ms),
         jobs=_without_old(state.jobs, now, lambda taken: taken.until_ms),
@@ -373,6 +408,29 @@ def _swept(state: State, hour: int) -> State:
         used=Table(),
         swept_hour=hour,
     )
+
+
+def freed(state: State, now_ms: int) -> State:
+    """Pays out what only had to wait."""
+    ended = [key for key, fund in state.ticket_funds.items() if valid_until_ms(fund.key.epoch) <= now_ms]
+    return reduce(_tickets_ended, ended, stake_freed(state, now_ms))
+
+
+def _tickets_ended(state: State, key: Digest) -> State:
+    """An unsigned purchase is paid back. Nobody knows whose tickets were left, so all signed ones share the fund."""
+    fund = state.ticket_funds[key]
+    share, rest = divmod(fund.left_micro, fund.sales.sold or 1)
+    for name, purchase in sorted(item for item in state.purchases.items() if item[1].key == key):
+        amount, rest = (fund.key.amount_micro, rest) if purchase.blinded else (share + rest, 0)
+        state = replace(
+            credited(state, purchase.buyer, amount),
+            purchases=state.purchases.without(name),
+            ticket_buyers=state.ticket_buyers.without((key, purchase.buyer)),
+        )
+    spent = reduce(
+        Table.without, [name for name, _ in state.spent_tickets.items() if name[0] == key], state.spent_tickets
+    )
+    return replace(state, ticket_funds=state.ticket_funds.without(key), spent_tickets=spent)
 
 
 def stake_freed(state: State, now_ms: int) -> State:

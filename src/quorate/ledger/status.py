@@ -125,6 +125,14 @@ class Status(StrEnum):
     UNDECIDED = "undecided"
     NOT_DELIVERED = "not_delivered"
 
+    # tickets
+    TICKET_EXPIRED = "ticket_expired"
+    TICKET_KEY_TAKEN = "ticket_key_taken"
+    TICKET_KEY_UNKNOWN = "ticket_key_unknown"
+    TICKET_FORGED = "ticket_forged"
+    TICKET_SPENT = "ticket_spent"
+    TICKET_FUND_EMPTY = "ticket_fund_empty"
+
     # money, last
     BUDGET_TOO_LOW = "budget_too_low"
     BALANCE_TOO_LOW = "balance_too_low"
@@ -156,6 +164,8 @@ NOT_YET = frozenset(
         Status.NO_SEAT,
         Status.OPENING_UNLISTED,
         Status.BAD_SIGNATURE,
+        Status.TICKET_KEY_UNKNOWN,
+        Status.TICKET_FUND_EMPTY,
         Status.QUOTA_USED,
     }
 )

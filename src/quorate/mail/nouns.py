@@ -20,6 +20,7 @@ from quorate.model.live import AskLog, LogPart, Pulse
 from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
 from quorate.model.settlement import Settlement
+from quorate.model.ticket import AskTickets, TicketNews
 from quorate.model.transaction import Answer, AskContract, AskOffer, AskStanding, ContractHead, Standing
 from quorate.model.validators import AskEngine, AskHandovers, EngineAnswer, Handover, ValidatorPulse
 
@@ -49,6 +50,7 @@ _PLAIN: tuple[type[Value], ...] = (
     AskObligations,
     AskOffer,
     AskStanding,
+    AskTickets,
     Brief,
     ContractHead,
     Delivery,
@@ -63,13 +65,14 @@ _PLAIN: tuple[type[Value], ...] = (
     Pulse,
     Standing,
     Started,
+    TicketNews,
     AskHandovers,
     Handover,
     ValidatorPulse,
 )
 PLAIN: frozenset[str] = frozenset(noun(kind) for kind in _PLAIN)
 """The nouns of statements that are not signed."""
-_ANSWERS: tuple[type[Value], ...] = (AccountNews, Answer, ContractHead, Obligations, Standing)
+_ANSWERS: tuple[type[Value], ...] = (AccountNews, Answer, ContractHead, Obligations, Standing, TicketNews)
 LEDGER_ANSWERS: frozenset[str] = frozenset(noun(kind) for kind in _ANSWERS)
 """The nouns of what the ledger says without a proof. Enough validators must send the same bytes."""
 TRANSACTIONS: frozenset[str] = frozenset(KINDS)

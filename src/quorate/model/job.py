@@ -37,7 +37,7 @@ from quorate.model.units import (
     Word,
 )
 
-PrivacyWord = Literal["enclave", "shares", "split"]
+PrivacyWord = Literal["enclave", "padded", "shares", "split"]
 INPUT_BYTES_MAX = 64 * MIB
 PARTS = 3
 ELEMENTS_MAX = 4096

@@ -60,7 +60,7 @@ class AccountNews(Value, frozen=True, tag="account_news"):
 
 
 class MoneyOrder(Value, frozen=True, tag="money_order"):
-    """A signed `transfer`, `deposit` or `take_stake`, with the stamp and keys of its signer."""
+    """A signed `transfer`, `deposit`, `take_stake` or `buy_ticket`, with the stamp and keys of its signer."""
 
     transaction: Signed
     stamp: Stamp

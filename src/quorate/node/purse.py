@@ -59,7 +59,7 @@ class Purse:
         ask = AskAccount(
             network=node.network, account=account, after=after, nonce=node.ports.entropy.draw(DIGEST_BYTES)
         )
-        news = await self._ask(Outgoing(node.ports.chain.address, ask), ask.nonce, AccountNews)
+        news = await self.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, AccountNews)
         if news is None:
             done = "the money has moved, but now " if after else ""
             raise errors.NoNetwork(f"{done}the ledger does not answer", field="ledger", fix="quorate node status")
@@ -75,7 +75,7 @@ class Purse:
         self._verify(order)
         before = await self.holdings(tx.signer)  # so that nothing is left in doubt if the ledger is away
         letter = Outgoing(node.ports.chain.address, tx.value, signed=tx.signed)
-        answer = await self._ask(letter, tx.signer + tx.id, Answer)
+        answer = await self.ask(letter, tx.signer + tx.id, Answer)
         if answer is None:
             minutes = max(0, tx.value.expires_ms - node.ports.clock.now_ms()) // 60_000 + 1
             fix = f"look at quorate account in {minutes} minutes, before you try again"
@@ -93,20 +93,26 @@ class Purse:
         tx = read_transaction(order.transaction)
         if not isinstance(tx.value, Register) or node_id(tx.value.bundle) != tx.signer:
             raise errors.InvalidField(tx.signed.noun, field="transaction", limit="a register of the key that signs")
-        self._verify(order)
-        letter = Outgoing(self._node.ports.chain.address, tx.value, signed=tx.signed)
-        answer = await self._ask(letter, tx.signer + tx.id, Answer)
+        answer = await self.post(order)
         if answer is None:
             raise errors.NoNetwork("the ledger does not answer", field="ledger", fix="try again")
         if answer.status not in (Status.OK, Status.ALREADY_REGISTERED):
             raise errors.PolicyRefused(f"the ledger refused: {answer.status} {answer.detail}".rstrip(), field="account")
+
+    async def post(self, order: MoneyOrder) -> Answer | None:
+        """The ledger's answer to any transaction. None if it stays silent."""
+        self._verify(order)
+        tx = read_transaction(order.transaction)
+        letter = Outgoing(self._node.ports.chain.address, tx.value, signed=tx.signed)
+        return await self.ask(letter, tx.signer + tx.id, Answer)
 
     def _verify(self, order: MoneyOrder) -> None:
         self._node.postbox.directory.add(order.bundle)
         self._node.stamps.bring((order.stamp,), self._node.node_id)
         self._node.postbox.verify(order.transaction)
 
-    async def _ask(self, letter: Outgoing, key: bytes, kind: type[Said]) -> Said | None:
+    async def ask(self, letter: Outgoing, key: bytes, kind: type[Said]) -> Said | None:
+        """Repeats a letter until the ledger is `heard` under `key`."""
         fix = "copy the folder with your identity.key to a member that you trust; there: quorate account --of ./FOLDER"
         self._node.members.require_own(fix)
         waiting: asyncio.Future[Value] = asyncio.get_running_loop().create_future()
@@ -126,13 +132,13 @@ class Purse:
     def _answered(self, letter: Letter, turn: Turn) -> None:
         if self._waiting:
             answer = decode(letter.body, Answer)
-            self._heard(letter.sender, answer.account + answer.transaction, answer)
+            self.heard(letter.sender, answer.account + answer.transaction, answer)
 
     def _told(self, letter: Letter, turn: Turn) -> None:
         news = decode(letter.body, AccountNews)
-        self._heard(letter.sender, news.nonce, news)
+        self.heard(letter.sender, news.nonce, news)
 
-    def _heard(self, sender: NodeId, key: bytes, said: Value) -> None:
+    def heard(self, sender: NodeId, key: bytes, said: Value) -> None:
         for waiting, wanted in self._waiting.items():
             if wanted == key and not waiting.done() and self._node.ports.chain.speaks(sender):
                 waiting.set_result(said)

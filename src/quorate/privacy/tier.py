@@ -239,6 +239,9 @@ class Tier(NamedTuple):
     """The least device class of a node that takes such a job from its user."""
     is_split: bool = False
     """Whether the job is the middle of a model."""
+    step_ms: int = 0
+    """If not 0, the job hides its usage. Clients send such jobs only at multiples of this time. A member tells nothing
+    during the run, and answers after a multiple of it."""
 
     @property
     def is_joint(self) -> bool:

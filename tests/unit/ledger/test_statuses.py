@@ -11,6 +11,7 @@ import msgspec
 import pytest
 from tests.support.ledger_calls import Calls
 from tests.support.ledger_members import admission, removal, take
+from tests.support.ledger_tickets import Booth
 from tests.support.ledger_world import BOND, LIMITS, START_MS, Claim, Deal, World, seeded
 from tests.support.values import made
 
@@ -348,6 +349,33 @@ def _fine() -> tuple[World, Identity, Value]:
         world.stranger,
         made(Register, network=world.network, bundle=world.stranger.bundle, role="node"),
     )
+
+
+@case(Status.TICKET_KEY_TAKEN)
+def _second_key() -> tuple[World, Identity, Value]:
+    booth = Booth(World())
+    return booth.world, booth.issuer, msgspec.structs.replace(booth.key, sealed_prime=b"another")
+
+
+def _redeemed(sold: int, **changes: Any) -> tuple[World, Identity, Value]:
+    booth = Booth(World())
+    holder, ticket = booth.ticket("holder")
+    for _ in range(sold):
+        booth.sell(booth.world.requester)
+        booth.world.post(holder, ticket)
+    return booth.world, holder, msgspec.structs.replace(ticket, **changes)
+
+
+@case(Status.TICKET_EXPIRED)
+def _old_ticket() -> tuple[World, Identity, Value]:
+    booth = Booth(World())
+    return booth.world, booth.issuer, msgspec.structs.replace(booth.key, epoch=booth.key.epoch + 1)
+
+
+case(Status.TICKET_KEY_UNKNOWN)(lambda: _redeemed(0, key=NONCE))
+case(Status.TICKET_FORGED)(lambda: _redeemed(0, prefix=NONCE))
+case(Status.TICKET_SPENT)(lambda: _redeemed(1, nonce=b"2" * 32))
+case(Status.TICKET_FUND_EMPTY)(lambda: _redeemed(0))
 
 
 @case(Status.WRONG_NETWORK)

@@ -67,6 +67,23 @@ export const WORDS = {
    "split": ""
   },
   {
+   "name": "padded",
+   "level": "private",
+   "privacy": [
+    "padded"
+   ],
+   "wraps_keys": true,
+   "results": 1,
+   "who_sees": "Sealed jobs hide your input and result from the network, the ledger and the requester's node. The executors you selected see them in plaintext.",
+   "asked": "{drawn} drawn members could get the input key; {asked} were asked to run the job, and could read input and output, whether their claims counted or not.",
+   "dispute": "A wrong private result cannot be slashed, because the job shows its input to no jury (R12).",
+   "caveats": [
+    "The Pedersen commitment and the ownership proof do not withstand quantum computers. The salted digest and the sealing do.",
+    "The usage in the claims of a padded job is that of its limits, and it pays for all of its fuel. Others still see the program's digest, the limits, which of three sizes the input has, whether the run failed, and its time in steps of 5 s."
+   ],
+   "split": ""
+  },
+  {
    "name": "shares",
    "level": "private",
    "privacy": [

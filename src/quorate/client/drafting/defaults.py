@@ -19,7 +19,7 @@ from quorate.market.pricing import MEGA_FUEL
 from quorate.model.demands import Proof
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, JobLimits
 from quorate.model.reach import UNREACHABLE, out_of_reach
-from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, MIB, ROUNDS_MAX, MicroCredits
+from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, KIB, MIB, ROUNDS_MAX, MicroCredits
 from quorate.model.views import OfferLine, Quote
 from quorate.verify.methods import method_of
 
@@ -35,6 +35,8 @@ FUEL_PER_MS_FAST, FUEL_PER_MS_SLOW = 10**7, 3 * 10**6
 BUDGET_PER_MEGA_FUEL_MICRO = 50
 """The default budget of a job that asks for more time or fuel grows at this rate: a little more than four providers of
 a local network ask."""
+PADDED_LIMITS = {"fuel": 1 << 34, "output_bytes": 64 * KIB}
+"""A padded job pays for all of its fuel, and each member sends all of its output."""
 
 
 class AskedLimits(msgspec.Struct, frozen=True, kw_only=True):
@@ -74,6 +76,7 @@ class Fitted(NamedTuple):
 
 
 def within_caps(draft: Draft, caps: JobLimits) -> Draft:
+    draft = _lowered(draft, **PADDED_LIMITS) if draft.tier.step_ms else draft
     return _lowered(draft, **msgspec.structs.asdict(caps))
 
 

@@ -95,6 +95,8 @@ def _draft(asking: Asking, notes: list[str]) -> Draft:
         except QuorateError as fault:
             fault.message, fault.field = (text.replace(f"{folder}/", "") for text in (fault.message, fault.field))
             raise
+    if (tier := tier_called(asking.text("privacy"))).step_ms:
+        builder.privacy(*tier.privacy)
     _give_proof(builder, asking)
     if name := asking.text("name"):
         builder.name(name)

@@ -59,7 +59,7 @@ async def challenge(desk: TenantDesk, caller: Caller, ask: None) -> SignIn:
 
 @verb("POST", "/v1/sessions", Scope.PUBLIC, status=201, role=TENANTS, weight=20)
 async def sign_in(desk: TenantDesk, caller: Caller, ask: SignInOrder) -> SessionView:
-    """Begins a session of 15 minutes for a key that has joined a tenant."""
+    """Begins a session of 15 minutes for a key that has joined a tenant, or redeemed a ticket."""
     return desk.sign_in(ask)
 
 

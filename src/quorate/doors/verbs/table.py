@@ -26,8 +26,8 @@ LEAVING = "leaving"
 """The same for verbs that take a node out of service."""
 ACCESS, REGISTRY = "access", "registry"
 """Every process also has a `Gatekeeper`, which knows who calls, and a `Registry` with its tokens."""
-TENANTS, GRANTS = "tenants", "grants"
-"""Only a requester's node has tenants and grants."""
+TENANTS, GRANTS, ISSUER = "tenants", "grants", "issuer"
+"""Only a requester's node has tenants, grants and tickets."""
 HEX = re.compile(r"[0-9a-f]+")
 JOBS_PER_POINT = 4
 """A question that names many jobs costs more, because the node reads each of them."""

@@ -92,6 +92,13 @@ class Belongings:
         spend_micro = min(AMOUNT_MAX, today.paid_micro + held_micro)
         return QuotaUse(jobs_open, spend_micro, today.sent_bytes, self._gate.streams[space])
 
+    def forget_holders(self) -> None:
+        """Only the next question of a space closes its settled jobs, and the holder of a ticket seldom asks again."""
+        for space in self._unsettled.keys() - self._gate.tenants.keys():
+            self.used(space)
+            if not self._unsettled[space]:
+                del self._unsettled[space]
+
     def _close(self, space: bytes, job: bytes) -> None:
         """The job is settled, or the node has refused it."""
         del self._unsettled[space][job]
@@ -115,7 +122,7 @@ class Belongings:
         used, unsettled, knows = self.used(space), self._unsettled[space], self._requester.jobs.knows
         new = {job: price for job, price in prices.items() if job not in unsettled and not knows(job)}
         more = QuotaUse(len(new), sum(new.values()), size_bytes)
-        require_within(self._gate.tenants[space].quotas, used, more, self._clock.now_ms())
+        require_within(self._gate.quotas_in(space), used, more, self._clock.now_ms())
         self._count(space, sent_bytes=size_bytes)
         for job, price in new.items():
             unsettled[job] = price
@@ -133,3 +140,4 @@ class Belongings:
     def _count(self, space: bytes, paid_micro: int = 0, sent_bytes: int = 0) -> None:
         day = self._today(space)
         self._rows.put(_DAY, space, pack(_Day(day.number, day.paid_micro + paid_micro, day.sent_bytes + sent_bytes)))
+        self._calendar.use([(_DAY, space)], self._calendar.usual_days)

@@ -16,12 +16,14 @@ from quorate.access.tenants import Tenant
 from quorate.errors import NotSignedIn, QuorateError, TooFast
 from quorate.model.access import DoorAddress
 from quorate.model.access_views import Quotas, QuotaUse
+from quorate.model.units import MIB
 from quorate.node.access.log import AccessLog
 from quorate.node.shell import Shell
 
 BUCKETS_MAX = 10_000
 WITHOUT_TENANT = Quotas(streams=2_000)
 """The rate and the streams of the owner's tokens, and the rate of strangers at one address."""
+OF_A_TICKET = Quotas(jobs_open=16, upload_day_bytes=256 * MIB, streams=8)
 
 
 class Pass(NamedTuple):
@@ -73,7 +75,10 @@ class Gatekeeper:
                 patience.reschedule(0)
 
     def quotas_of(self, caller: Caller) -> Quotas:
-        return self.tenants[caller.space].quotas if caller.space else WITHOUT_TENANT
+        return self.quotas_in(caller.space) if caller.space else WITHOUT_TENANT
+
+    def quotas_in(self, space: bytes) -> Quotas:
+        return tenant.quotas if (tenant := self.tenants.get(space)) else OF_A_TICKET
 
     # Rate and log
 

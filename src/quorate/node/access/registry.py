@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable
 
-from quorate.access.caller import KNOWN, ROLES, Caller, scopes_named
+from quorate.access.caller import KNOWN, ROLES, Caller, holder_of_ticket, scopes_named
 from quorate.access.credentials import SESSION, SESSION_MS, TOKEN, new_bearer
 from quorate.access.tenants import SavedToken, Tenant, without_maker
 from quorate.errors import AboveCap, NameTaken, NotAllowed, NotSignedIn, UnknownAccess
@@ -16,6 +16,7 @@ from quorate.model.access_views import NewToken, SessionView, TokenOrder, TokenV
 from quorate.model.members import check_name
 from quorate.model.units import DAY_MS, NodeId
 from quorate.node.access.gate import Gatekeeper, Pass
+from quorate.node.retention.calendar import YEAR_DAYS
 from quorate.node.rows import pack, unpack
 from quorate.node.shell import Shell
 from quorate.node.turn import in_turn
@@ -24,6 +25,7 @@ TOKENS_MAX = 256
 """For each tenant."""
 SESSIONS_MAX = 64
 """For each key. One more ends the oldest."""
+_HOLDER = "ticket_holder"
 
 
 class Registry:
@@ -78,16 +80,26 @@ class Registry:
 
     def new_session(self, account: NodeId) -> SessionView:
         tenant, now_ms = self.tenant_of(account), self.now_ms()
-        if tenant is None or (role := tenant.people[account]) is None:
+        role = tenant.people[account] if tenant else "submitter" if self._rows.load(_HOLDER, account) else None
+        if role is None:
             raise NotSignedIn("this key has no role here", field="key", fix="quorate tenant join INVITATION")
         own = [name for name, known in self.gate.passes.items() if known.caller.account == account]
         oldest = own[: 1 - SESSIONS_MAX]
         self.gate.end(lambda known: known.caller.credential in oldest or _is_old_session(known, now_ms))
-        bearer, identities = new_bearer(SESSION, self._node.ports.entropy.draw), self._identities[tenant.space]
-        name = account.hex()[:16]
-        caller = Caller(name, "session", ROLES[role], identities, tenant.name, tenant.space, account, bearer.id)
+        bearer = new_bearer(SESSION, self._node.ports.entropy.draw)
+        if tenant is None:
+            caller = holder_of_ticket(account, bearer.id)
+        else:
+            name, identities = account.hex()[:16], self._identities[tenant.space]
+            caller = Caller(name, "session", ROLES[role], identities, tenant.name, tenant.space, account, bearer.id)
         self.gate.passes[bearer.id] = Pass(caller, bearer.check, now_ms + SESSION_MS)
-        return SessionView(bearer.text, now_ms + SESSION_MS, tenant.name, role)
+        return SessionView(bearer.text, now_ms + SESSION_MS, caller.tenant, role)
+
+    async def add_holder(self, account: NodeId) -> None:
+        """The key of a ticket may sign in for as long as the node keeps a job."""
+        self._rows.put(_HOLDER, account, b"1")
+        self._node.calendar.use([(_HOLDER, account)], YEAR_DAYS)
+        await self.saved()
 
     # Tokens
 

@@ -15,3 +15,8 @@ def solves(network: Digest, node: NodeId, solution: int, bits: int) -> bool:
 def search(network: Digest, node: NodeId, among: range, bits: int) -> int | None:
     """The first solution among these numbers."""
     return next((number for number in among if solves(network, node, number, bits)), None)
+
+
+def ticket_puzzle(network: Digest, issuer: NodeId) -> Digest:
+    """Takes the place of the network in the puzzle of a redemption. So its solution fits nothing else."""
+    return digest("ticket puzzle", network, issuer)

@@ -11,11 +11,12 @@ from quorate.model.job import JobCore
 from quorate.model.offer import TierPrice
 from quorate.privacy.tier import JobKeys, Tier
 from quorate.privacy.tiers.open import OPEN
+from quorate.privacy.tiers.padded import PADDED
 from quorate.privacy.tiers.sealed import SEALED
 from quorate.privacy.tiers.shares import SHARES
 from quorate.privacy.tiers.split import split_over
 
-TIERS = (OPEN, SEALED, SHARES, split_over(SEALED))
+TIERS = (OPEN, SEALED, PADDED, SHARES, split_over(SEALED))
 PLANNED = {
     "enclave": "the data would be open inside attested hardware only",
 }
@@ -28,9 +29,9 @@ def tier_of(core: JobCore) -> Tier:
 
 
 def tier_prices(capabilities: tuple[str, ...], per_mille: int) -> tuple[TierPrice, ...]:
-    """What an offer with these capabilities says about tiers."""
+    """What an offer with these capabilities says about tiers. A padded job costs no more work than it pays for."""
     served = (tier for tier in TIERS if tier.capability in capabilities)
-    return tuple(TierPrice(word, per_mille) for tier in served for word in tier.privacy)
+    return tuple(TierPrice(word, 1000 if tier.step_ms else per_mille) for tier in served for word in tier.privacy)
 
 
 def tier_of_keys(keys: JobKeys | None) -> Tier:

@@ -179,11 +179,15 @@ class SealedOwner(OwnerSide):
             if part == "log" and not blob:
                 plain = encode(Log(stderr=b""))  # never sealed; the tag shows whether the log was really empty
             else:
-                plain = open_from(seal_key, blob, output_info(job, outcome.agreement, member, part))
+                plain = self.unpacked(open_from(seal_key, blob, output_info(job, outcome.agreement, member, part)))
             tag_of = result_tag if part == "result" else log_tag
             return plain, tag_of(tag_key, JobId(outcome.job), outcome.agreement, plain)
 
         return open_copy
+
+    def unpacked(self, opened: bytes) -> bytes:
+        """What the tag of an opened result or log covers."""
+        return opened
 
     def live_opener(self, keys: JobKeys | None) -> OpenLive:
         assert keys is not None

@@ -1,4 +1,5 @@
-"""A node that has the ledger tells the others who the members are, and what an account has (docs/adr/0069).
+"""A node that has the ledger tells the others who the members are, what an account has, and their keys for tickets
+(docs/adr/0069).
 
 It tells each peer of changes until the peer says that it has saved them all. It forgets this when the peer goes away or
 greets again, because the peer may come back from a backup. So no letter is sent while nothing changes.
@@ -10,11 +11,13 @@ from collections.abc import Callable, Mapping
 
 from quorate.ledger.accounts import holdings_of
 from quorate.ledger.state import State
+from quorate.ledger.tickets import funds_of
 from quorate.mail.postbox import Letter
-from quorate.model.codec import Value, decode
+from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Hello, Proven
 from quorate.model.members import NEWS_MAX, AskMembers, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
+from quorate.model.ticket import AskTickets, TicketNews
 from quorate.model.units import Millis, NodeId
 from quorate.node.role import LetterReader
 from quorate.node.shell import Shell
@@ -39,7 +42,12 @@ class Herald:
         self._again.set(node.now())
 
     def letters(self) -> Mapping[type[Value], LetterReader]:
-        return {AskMembers: self._asked_members, Hello: self._greeted, AskAccount: self._asked_account}
+        return {
+            AskMembers: self._asked_members,
+            Hello: self._greeted,
+            AskAccount: self._asked_account,
+            AskTickets: self._asked_tickets,
+        }
 
     def end_of_turn(self, turn: Turn) -> None:
         """Call this after the blocks of a turn."""
@@ -94,4 +102,14 @@ class Herald:
             return
         holdings = holdings_of(self._state(), ask.account, self._node.ports.clock.now_ms())
         news = AccountNews(network=self._node.network, nonce=ask.nonce, holdings=holdings)
+        turn.send(letter.sender, news, after_save=True)
+
+    def _asked_tickets(self, letter: Letter, turn: Turn) -> None:
+        ask = decode(letter.body, AskTickets)
+        if ask.after and letter.sender + ask.after not in self._state().answered:
+            return
+        funds = funds_of(self._state(), letter.sender, self._node.ports.clock.now_ms())
+        for proven in filter(None, (self._prove(encode(fund.sales), fund.place) for fund in funds)):
+            turn.send(letter.sender, proven, after_save=True)
+        news = TicketNews(self._node.network, ask.nonce, tuple(fund.sales for fund in funds))
         turn.send(letter.sender, news, after_save=True)

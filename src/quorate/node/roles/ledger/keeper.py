@@ -44,6 +44,7 @@ from quorate.model.leaving import AskObligations
 from quorate.model.ledger_events import Registered, WindowsOpened
 from quorate.model.settlement import Settlement
 from quorate.model.signature import Stamp
+from quorate.model.ticket import BuyTicket, TicketKey
 from quorate.model.transaction import (
     NOT_NOW,
     Answer,
@@ -74,7 +75,7 @@ from quorate.node.turn import Turn
 from quorate.ports import Row
 
 ROLL_AGAIN_MS = 1_000
-NEW_WORK = (Register, TransferCredits, DepositStake, TakeStake, Deploy, PostOffer, OpenEscrow)
+NEW_WORK = (Register, TransferCredits, DepositStake, TakeStake, Deploy, PostOffer, OpenEscrow, TicketKey, BuyTicket)
 
 
 class Brought(NamedTuple):

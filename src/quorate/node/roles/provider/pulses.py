@@ -67,7 +67,7 @@ class Pulses:
         for state in islice(filter(lease.is_at_work, self._leases.values()), PULSES_MAX):
             self.wake()
             age_ms = self._node.now() - state.since_ms
-            if state.stage == "stopping" or age_ms < AGE_MS_MIN:
+            if state.stage == "stopping" or age_ms < AGE_MS_MIN or tier_of(state.job.core).step_ms:
                 continue
             pulse = self._pulse(state)
             shows = bool(pulse.progress or pulse.stdout_bytes or pulse.stderr_bytes)

@@ -103,7 +103,9 @@ class Runs:
         if not is_wanted():
             return Ended(None)  # it was cancelled while its blobs were read, when there was no guest to stop yet
         # Do not send Started for a run that ends at once, or that still waits for a slot.
-        self._tellings[key] = asyncio.get_running_loop().call_later(STARTED_AFTER_S, self._tell_started, key)
+        loop, step_s = asyncio.get_running_loop(), tier_of(job.core).step_ms / 1000
+        began_s = loop.time()
+        self._tellings[key] = loop.call_later(step_s + STARTED_AFTER_S, self._tell_started, key)
         try:
             task = kind.task(key, job.core, guest)
             execution = await self.arrays.run(task, job.core.run_ms_most)
@@ -118,6 +120,8 @@ class Runs:
             return Ended(None)
         draw = self._node.ports.entropy.draw
         sealed = tier.seal(job, place, opened, execution, draw)
+        if step_s:
+            await asyncio.sleep((began_s - loop.time()) % step_s or step_s)
         self._held.hold(sealed.body.result_digest, sealed.result)
         self._held.hold(sealed.body.log_digest, sealed.log)
         return Ended(lease.Ran(sealed.body, draw(32)), (sealed.result, sealed.log, after))

@@ -1,0 +1,93 @@
+"""The client of a fresh identity that a ticket has paid (docs/anonymous.md). Nothing that it sends names the buyer."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from quorate.client.address import courier_for
+from quorate.client.client import Client, Home
+from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import Fitted
+from quorate.client.draws import Notary
+from quorate.client.keyring import USER, keyring_of
+from quorate.client.sealing import Parties
+from quorate.client.tickets.trading import Tickets
+from quorate.client.tickets.wallet import TicketFolder, Wallet
+from quorate.errors import ContradictoryOptions
+from quorate.model.network import Genesis
+from quorate.model.units import MicroCredits
+from quorate.node.config import home_folder, load_genesis
+
+
+class AnonymousClient(Client):
+    """It sees only its own jobs. They are linked with each other, so take a new client for each. Its ticket is one of
+    those that `buyers` accounts have bought, and its owner did so at `bought_ms`."""
+
+    def __init__(
+        self, tickets: Tickets, genesis: Genesis, folder: TicketFolder, release: Callable[[], None] | None = None
+    ) -> None:
+        ticket = folder.ticket
+        notary = Notary(ticket.identity, genesis, secrets.token_bytes)
+        parties = Parties(notary.network, notary.identity.node_id, ticket.key.issuer)
+        self.courier = tickets.courier_of(ticket)
+        super().__init__(parties, notary, folder.keyring, self.courier)
+        self.buyers, self.bought_ms, self.amount_micro = folder.buyers, ticket.bought_ms, ticket.key.amount_micro
+        self._release = release
+
+    async def close(self) -> None:
+        await super().close()
+        if release := self._release:
+            self._release = None
+            release()
+
+    async def fit(self, draft: Draft) -> Fitted:
+        return await super().fit(self._nameless(draft))
+
+    async def submit(self, draft: Draft, key: str = "") -> str:
+        require_nameless(draft, key)
+        return await super().submit(self._nameless(draft))
+
+    async def submit_many(self, drafts: Sequence[Draft]) -> tuple[str, ...]:
+        return await super().submit_many([self._nameless(draft) for draft in drafts])
+
+    def _nameless(self, draft: Draft) -> Draft:
+        """The `name` stays on this machine. Its file is how the wallet knows the job, before the node does."""
+        require_nameless(draft)
+        budget_micro = MicroCredits(min(draft.budget_micro, max(1, self.amount_micro - self.genesis.bond_micro)))
+        return replace(draft, budget_micro=budget_micro, name=draft.name or "anonymous")
+
+
+def require_nameless(draft: Draft, key: str = "") -> None:
+    for field, given, why in (
+        ("key", key, "the node reads it, and each anonymous job has an identity of its own"),
+        ("name", draft.listed_name, "the node reads it"),
+        ("data", draft.data, "the node knows who has added a data set"),
+    ):
+        if given:
+            raise ContradictoryOptions(f"given for an anonymous job; {why}", field=field, fix="leave it out")
+
+
+async def aconnect_anonymously(
+    home: Home = None, user: str = USER, *, budget_micro: int = 0, buy: bool = False
+) -> AnonymousClient:
+    """Redeems one of the user's tickets, large enough for `budget_micro`. With `buy`, it buys one if there is none; the
+    time of that purchase then points to the user. Raises NoCrowd, NoTicket or TicketSpent."""
+    site = home_folder("" if home is None else str(home))
+    genesis, keyring = load_genesis(site), keyring_of(site, user)
+    async with courier_for(site, user) as named:
+        tickets = Tickets(Notary(keyring.identity(), genesis, secrets.token_bytes), keyring, named, secrets.token_bytes)
+        taken = await tickets.take(budget_micro and budget_micro + genesis.bond_micro, buy=buy)
+    return AnonymousClient(tickets, genesis, *taken)
+
+
+def client_of_job(job: str | None, home: Home = None, user: str = USER) -> AnonymousClient | None:
+    """The client that has sent this job, if a ticket paid it. None stands for the user's newest job."""
+    site = home_folder("" if home is None else str(home))
+    keyring = keyring_of(site, user)
+    if (folder := Wallet(keyring).of_job(job)) is None:
+        return None
+    genesis = load_genesis(site)
+    notary = Notary(keyring.identity(), genesis, secrets.token_bytes)
+    return AnonymousClient(Tickets(notary, keyring, courier_for(site, user), secrets.token_bytes), genesis, folder)

@@ -1,0 +1,123 @@
+"""Padded jobs are sealed jobs whose sizes, usage and price follow from their limits, and not from their data
+(docs/anonymous.md).
+
+Tags cover the bytes without padding, so a result is disclosed like that of any sealed job.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import msgspec
+
+from quorate.crypto.digests import remembered_digest
+from quorate.crypto.sealing import log_tag, out_key, result_tag, seal_to
+from quorate.crypto.signing import RandomBytes
+from quorate.crypto.vault import JobSeeds
+from quorate.errors import BadSeal, ContradictoryOptions, InvalidField, TooLarge
+from quorate.execute.engine import Execution
+from quorate.model.job import Job, JobCore
+from quorate.model.units import KIB, MIB
+from quorate.privacy.claims import claim, plain_outcome
+from quorate.privacy.tier import CoreKeys, OpenedInput, OutputPart, Place, Sealed, SealedJob
+from quorate.privacy.tiers.sealed import SEALED, SealedMember, SealedOwner, SealedPublic, output_info
+
+INPUT_SIZES = (64 * KIB, MIB, 16 * MIB)
+FRAME_BYTES = 4 * KIB
+"""Room for the encoding around an output. A full output of hundreds of files needs more, and is sent larger."""
+STEP_MS = 5_000
+_END = b"\x80"
+
+
+def padded(data: bytes, size: int) -> bytes:
+    """`data`, a mark, and zeros up to a multiple of `size` (ISO/IEC 7816-4)."""
+    return data + _END + bytes(-(len(data) + 1) % size)
+
+
+def unpadded(data: bytes) -> bytes:
+    marked = data.rstrip(b"\0")
+    if not marked.endswith(_END):
+        raise BadSeal("the mark is missing", field="padding")
+    return marked[:-1]
+
+
+class PaddedOwner(SealedOwner):
+    def seal(
+        self, core_with: Callable[[CoreKeys], JobCore], plaintext: bytes, seeds: JobSeeds, draw: RandomBytes
+    ) -> SealedJob:
+        size = next((size for size in INPUT_SIZES if len(plaintext) < size), None)
+        if size is None:
+            limit = f"less than {INPUT_SIZES[-1] // MIB} MiB for a padded job"
+            raise TooLarge(f"{len(plaintext):,} bytes", field="input", limit=limit, fix="send less")
+        return super().seal(core_with, padded(plaintext, size), seeds, draw)
+
+    def unpacked(self, opened: bytes) -> bytes:
+        return unpadded(opened)
+
+
+class PaddedMember(SealedMember):
+    def open(self, job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
+        opened = super().open(job, place, wrapped, blob)
+        return opened._replace(plaintext=unpadded(opened.plaintext))
+
+    def seal(self, job: Job, place: Place, opened: OpenedInput, execution: Execution, draw: RandomBytes) -> Sealed:
+        """The claim is that of a run which has used up all of its limits."""
+        assert opened.secret is not None
+        output, log = plain_outcome(execution)
+        key, job_id, limits = out_key(opened.secret.content_key), remembered_digest(job), job.core.limits
+        tags = result_tag(key, job_id, place.agreement, output), log_tag(key, job_id, place.agreement, log)
+
+        def sealed(part: OutputPart, data: bytes, most: int) -> bytes:
+            info = output_info(job, place.agreement, place.member, part)
+            return seal_to(job.core.result_key, padded(data, most + FRAME_BYTES), info, draw)
+
+        result, sealed_log = sealed("result", output, limits.output_bytes), sealed("log", log, job.core.log_bytes)
+        full = msgspec.structs.replace(
+            execution,
+            fuel_used=limits.fuel,
+            memory_peak_bytes=limits.memory_bytes,
+            cpu_ms=limits.run_ms,
+            in_bytes=job.input_bytes,
+            output=result,
+            files=(),
+            log=sealed_log,
+        )
+        return Sealed(claim(full, tags, (result, sealed_log)), result, sealed_log)
+
+
+class PaddedPublic(SealedPublic):
+    def require_options(self, core: JobCore) -> None:
+        for field, given, why in (
+            ("array", core.is_array, "the number of its runs would show"),
+            ("data", core.data, "the size of a data set would show"),
+            ("program", core.program.kind not in ("wasm", "runtime"), "only modules and scripts can be padded"),
+        ):
+            if given:
+                raise ContradictoryOptions(f"given for a padded job; {why}", field=field, fix="leave out one of them")
+        if core.timeouts.transfer_ms < 2 * STEP_MS:
+            limit = f"at least {2 * STEP_MS // 1000} s for a padded job"
+            raise InvalidField(f"{core.timeouts.transfer_ms} ms", field="transfer_ms", limit=limit, fix="raise it")
+
+
+STILL_SHOWN = (
+    "The usage in the claims of a padded job is that of its limits, and it pays for all of its fuel. Others still see "
+    "the program's digest, the limits, which of three sizes the input has, whether the run failed, and its time in "
+    f"steps of {STEP_MS // 1000} s."
+)
+
+PADDED = SEALED._replace(
+    name="padded",
+    privacy=("padded",),
+    owner=PaddedOwner(),
+    member=PaddedMember(),
+    public=PaddedPublic(),
+    words=SEALED.words._replace(
+        summary="as sealed, with fixed sizes and a fixed price, sent in batches",
+        note=f"{SEALED.words.note}; padded, but "
+        f"others still see program, limits, and the time in steps of {STEP_MS // 1000} s",
+        others_see=("Network, ledger and the requester's node see ciphertext of fixed sizes, and commitments.",),
+        caveats=(*SEALED.words.caveats, STILL_SHOWN),
+    ),
+    capability="wasm:pure",
+    step_ms=STEP_MS,
+)

@@ -1,0 +1,64 @@
+"""Blind signatures against the vectors of RFC 9474. `rfc9474.json` names its source."""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+
+import pytest
+
+from quorate.crypto import blind_rsa
+from quorate.errors import BadSignature
+
+VECTORS = {
+    name: {field: bytes.fromhex(text) for field, text in vector.items()}
+    for name, vector in json.loads(Path(__file__).with_name("rfc9474.json").read_text()).items()
+    if name != "source"
+}
+ONE = VECTORS["RSABSSA-SHA384-PSS-Randomized"]
+
+
+@pytest.mark.parametrize("name", VECTORS)
+def test_each_step_gives_what_the_rfc_says(name: str) -> None:
+    given = VECTORS[name]
+    n, message = given["n"], given["prepared_msg"]
+    chance = iter((given["salt"], pow(int.from_bytes(given["inv"]), -1, int.from_bytes(n)).to_bytes(len(n))))
+    assert blind_rsa.blinded(n, message, lambda size: next(chance)) == (given["blinded_msg"], given["inv"])
+    assert blind_rsa.sign_blindly(n, given["p"], given["blinded_msg"], os.urandom) == given["blind_sig"]
+    assert blind_rsa.unblinded(n, message, given["blind_sig"], given["inv"]) == given["sig"]
+
+
+def test_the_signer_sees_another_number_each_time_and_never_the_signature() -> None:
+    modulus, prime = blind_rsa.new_key(256)
+    first, second = (
+        blind_rsa.blinded(modulus, b"the same", lambda size: bytes(48) if size == 48 else os.urandom(size))
+        for _ in "12"
+    )
+    answers = [blind_rsa.sign_blindly(modulus, prime, one.message, os.urandom) for one in (first, second)]
+    signature = blind_rsa.unblinded(modulus, b"the same", answers[0], first.inverse)
+    assert signature == blind_rsa.unblinded(modulus, b"the same", answers[1], second.inverse)
+    assert len({*answers, signature}) == 3
+
+
+def test_a_wrong_answer_or_another_message_is_refused() -> None:
+    wrong = ONE["blind_sig"][:-1] + bytes([ONE["blind_sig"][-1] ^ 1])
+    assert not blind_rsa.answers(ONE["n"], ONE["blinded_msg"], wrong)
+    assert not blind_rsa.verifies(ONE["n"], ONE["prepared_msg"] + b"!", ONE["sig"])
+    with pytest.raises(BadSignature):
+        blind_rsa.unblinded(ONE["n"], ONE["prepared_msg"], wrong, ONE["inv"])
+
+
+def test_a_faulty_signature_never_leaves_the_signer() -> None:
+    flipped = ONE["p"][:-1] + bytes([ONE["p"][-1] ^ 2])
+    with pytest.raises((BadSignature, ValueError)):
+        blind_rsa.sign_blindly(ONE["n"], flipped, ONE["blinded_msg"], os.urandom)
+
+
+def test_a_modulus_with_small_factors_gets_no_message_that_shows_them() -> None:
+    smooth = (3**1292).to_bytes(256)
+    for _ in range(30):
+        try:
+            assert int.from_bytes(blind_rsa.blinded(smooth, b"message", os.urandom).message) % 3
+        except BadSignature:
+            continue
