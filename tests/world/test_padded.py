@@ -34,6 +34,7 @@ def test_small_and_large_jobs_leave_together_and_have_the_same_sizes_usage_price
                 for part in receipt.rounds
                 for one in part.openings
             }
+            assert {claim.vote for claim in claims} == {sent.core.limits.fuel}
             took_s = round((await client.status(job)).elapsed_ms / 1000)
             return sent.core.started_ms, sent.input_bytes, claims, found.paid_micro, took_s
 

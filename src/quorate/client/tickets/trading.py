@@ -47,6 +47,7 @@ from quorate.node.admission.puzzle import search, ticket_puzzle
 
 BUYERS_MIN = 2
 BOUGHT_MAX = 100
+_LOCK = "ticket"
 _NOT_PAID = (errors.TooFewCredits, errors.ClockSkew, errors.TicketExpired)
 
 
@@ -252,8 +253,15 @@ class Tickets:
         return await self._views([*finished, *await self._buy(min(count, BOUGHT_MAX), AMOUNTS_MICRO[0], newest.name)])
 
     async def _is_settled(self, folder: TicketFolder) -> bool:
-        async with self._as(folder.name) as (_, courier):
-            views = (await courier.ask(verbs.listing, verbs.Newest())).jobs
+        try:
+            folder.keyring.claim(_LOCK).release()
+        except errors.WorldError:  # another process is still sending its job
+            return False
+        try:
+            async with self._as(folder.name) as (_, courier):
+                views = (await courier.ask(verbs.listing, verbs.Newest())).jobs
+        except errors.NotSignedIn:  # the node has forgotten this identity
+            return False
         return all(view.settled for view in views)
 
     async def _empty(self, folder: TicketFolder, to: NodeId) -> int:
@@ -297,7 +305,7 @@ def _view(folder: TicketFolder, sales: dict[TicketKey, TicketsSold]) -> TicketVi
 def _locked(folder: TicketFolder) -> Callable[[], None] | None:
     """What ends the lock. None if another process has this ticket, or has used it meanwhile."""
     try:
-        lock = folder.keyring.claim("ticket")
+        lock = folder.keyring.claim(_LOCK)
     except errors.WorldError:
         return None
     if folder.jobs or folder.has("closed"):
