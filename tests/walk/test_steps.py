@@ -201,7 +201,7 @@ def test_each_value_names_the_one_before_it(sealed: SealedJob, world: Surroundin
     for work in path.work:
         assert work.assignment.agreement == agreement
         assert work.claim.commit.assignment == value_digest(work.assignment)
-        assert opens(work.claim.opening, work.claim.commit.commit, path.agreement.proof)
+        assert opens(work.claim.opening, work.claim.commit.commit, path.agreement)
     assert path.verdict.agreement == agreement
     assert path.settlement.verdict == value_digest(path.verdict)
     assert path.outcome.settlement == value_digest(path.settlement)

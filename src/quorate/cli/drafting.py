@@ -251,7 +251,7 @@ def demands_of(allow: tuple[str, ...]) -> Demands:
         reputation_min=0,
         operators=(),
         shunned=(),
-        no_ray=False,
+        no_ray=False, enclave_code=b"",
     )
 
 

@@ -235,7 +235,7 @@ class _Draft:
             refuse_if(not listed, Status.OPENING_UNLISTED, short(opening.member))
         for opening in openings:
             seats = self._seats[opening.round]
-            seats[opening.member] = opened(seats[opening.member], opening, self._terms.agreement.proof)
+            seats[opening.member] = opened(seats[opening.member], opening, self._terms.agreement)
 
     def finished(self, statements: Sequence[Statement]) -> Ballots:
         numbers = sorted({*self._ended, *self._assigned, *self._seats})
@@ -264,11 +264,11 @@ def in_draw_order(terms: JudgedTerms, seats: Iterable[Seat]) -> tuple[Seat, ...]
     return tuple(sorted(seats, key=lambda seat: terms.members.index(seat.member)))
 
 
-def opened(seat: Seat, opening: Opening, proof: Proof) -> Seat:
+def opened(seat: Seat, opening: Opening, terms: Agreement) -> Seat:
     """Adds an opening to its seat. A copied vote is refused here, because the commitment includes member and
     assignment. Raises Refusal."""
     bound = seat.assignment in (b"", opening.assignment)
-    holds = bound and opens(opening, seat.commitment, proof)
+    holds = bound and opens(opening, seat.commitment, terms)
     refuse_if(not holds, Status.OPENING_MISMATCH, short(seat.member))
     return msgspec.structs.replace(seat, opening=opening, assignment=opening.assignment)
 

@@ -133,7 +133,7 @@ def force_reveal(state: State, call: Incoming[ForceReveal]) -> Done:
     seat = ballot.seat(call.signer) if ballot else None
     if ballot is None or seat is None:
         raise Refusal(Status.OPENING_UNLISTED, short(call.signer))
-    seat = opened(seat, opening, escrow.agreement.proof)
+    seat = opened(seat, opening, escrow.agreement)
     posted = blob_digest(value.result) == value.opening.body.result_digest
     refuse_if(bool(value.result) and not posted, Status.RESULT_MISMATCH)
     seat = msgspec.structs.replace(seat, signed=True, delivered=seat.delivered or posted)

@@ -46,7 +46,7 @@ def broken_terms(job: Job, terms: Agreement, roster: Roster) -> Misfit | None:
     """What agreement and roster do against the job's tier or its choice of operators, as a whole sentence. The ledger
     asks this too. Raises PolicyRefused for a privacy tier that is not built."""
     tier, demands = tier_of(job.core), job.core.demands
-    if (terms.results, terms.by_neighbourhood) != (tier.results, tier.is_joint):
+    if (terms.results, terms.by_neighbourhood, terms.attested) != (tier.results, tier.is_joint, bool(tier.enclave)):
         return Misfit("terms", "privacy", "the agreement draws or delivers otherwise than the privacy tier")
     if len(job.parts) != (terms.proof.replicas if tier.is_joint else 0):
         return Misfit("terms", "parts", f"the input has {len(job.parts)} parts")

@@ -460,6 +460,7 @@ def _agreement(request: MatchRequest, listings: Sequence[Listing], roster: Roste
         reserves=0 if tier.is_joint else min(width, operators(listings) - terms.rounds * width),
         results=tier.results,
         by_neighbourhood=tier.is_joint,
+        attested=tier.enclave is not None,
         timeouts=core.timeouts,
         price_max_micro=MicroCredits(terms.price_micro),
         attempt_max_micro=MicroCredits(terms.attempt_micro),

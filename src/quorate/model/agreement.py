@@ -58,7 +58,7 @@ class Agreement(Value, frozen=True, tag="agreement"):
     fixes the choice of a re-run before any claim is made (R13). `engine` is empty if each member may run another one
     (`execute.kinds`). `roster` is the digest of the roster. For a contract call it is the contract's id, and the
     ledger names the members. A delivery has the `results` of so many agreeing members. With `by_neighbourhood`, the
-    draw takes one member of each neighbourhood."""
+    draw takes one member of each neighbourhood. If it is `attested`, each claim names the evidence of an enclave."""
 
     network: Hash
     job: Job32
@@ -70,6 +70,7 @@ class Agreement(Value, frozen=True, tag="agreement"):
     reserves: Annotated[int, msgspec.Meta(ge=0, le=ROSTER_MAX)]
     results: Annotated[int, msgspec.Meta(ge=1, le=COHORT_MAX)]
     by_neighbourhood: bool
+    attested: bool
     timeouts: Timeouts
     price_max_micro: Micro
     attempt_max_micro: Micro

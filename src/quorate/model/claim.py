@@ -44,8 +44,8 @@ class Vote(Part, frozen=True):
 class ClaimBody(Value, frozen=True, tag="claim_body"):
     """The content of a claim: the vote, the digests of the member's sealed result and log, the usage in buckets
     (memory, processor time, input and output), and the active jail layers. `evidence` is the digest of other evidence
-    for the claim, such as a proof of the run, the report of an enclave or the transcript of a session. It is empty if
-    the proof method needs none."""
+    for the claim, which is the final attestation of an enclave. It is empty unless the agreement is
+    attested."""
 
     vote: Vote
     result_digest: Hash

@@ -11,9 +11,9 @@ import msgspec
 from quorate.errors import InvalidField
 from quorate.model.codec import Part
 from quorate.model.members import check_name
-from quorate.model.units import COHORT_MAX, Ms, Word
+from quorate.model.units import COHORT_MAX, Measurement, Ms, Word
 
-ProofMethod = Literal["trust", "rerun", "quorum"]
+ProofMethod = Literal["trust", "rerun", "quorum", "attestation"]
 """The registry of proof methods. Each name is a file in `verify/methods/`."""
 ONE_IN_MAX = 1_000_000
 OPERATORS_MAX = 64
@@ -65,7 +65,8 @@ class Timeouts(Part, frozen=True):
 class Demands(Part, frozen=True):
     """What the requester demands: post-quantum signatures, jail layers, a least reputation. `allow` names the simulated
     parts that it accepts, and whether its own side may order the ledger. If there are `operators`, only they may run
-    the job. The `shunned` operators may not. With `no_ray`, no provider may whose offer names a Ray cluster."""
+    the job. The `shunned` operators may not. With `no_ray`, no provider may whose offer names a Ray cluster.
+    `enclave_code` is the measurement that an enclave must report. It is empty for a job without one."""
 
     require_post_quantum: bool
     jail_layers_min: Annotated[tuple[Word, ...], msgspec.Meta(max_length=8)]
@@ -74,6 +75,7 @@ class Demands(Part, frozen=True):
     operators: Annotated[tuple[Word, ...], msgspec.Meta(max_length=OPERATORS_MAX)]
     shunned: Annotated[tuple[Word, ...], msgspec.Meta(max_length=OPERATORS_MAX)]
     no_ray: bool
+    enclave_code: Measurement
 
 
 def operators_named(names: str | Iterable[str]) -> tuple[str, ...]:

@@ -8,12 +8,14 @@ from typing import Annotated, Literal
 import msgspec
 
 from quorate.model.codec import Part, Value
-from quorate.model.units import Count, FuelAmount, Hash, KeyBytes, Micro, Ms, Node, Word
+from quorate.model.units import Count, FuelAmount, Hash, KeyBytes, Measurement, Micro, Ms, Node, Word
 
 DeviceClass = Literal["Minimal", "Community", "Gateway", "Backbone", "Inference"]
 DEVICE_CLASSES = ("Minimal", "Community", "Gateway", "Backbone", "Inference")
 TIER_CLASSES = {"light": "Community", "full": "Gateway"}
 """The lowest device class that may offer each tier of WebAssembly (from the source documents on MHR-Compute)."""
+SIM_ENCLAVE = "sim-enclave"
+"""The family of the simulated enclave. It is also its capability, and the word with which a job allows it."""
 ON_RAY = "runs-on:ray"
 """Among the capabilities of a provider whose guests run on a Ray cluster."""
 RAY_WEAKENS = (
@@ -27,6 +29,12 @@ def tiers_of(device_class: str) -> tuple[str, ...]:
     """The tiers of WebAssembly that a device of this class may offer."""
     rank = DEVICE_CLASSES.index(device_class)
     return tuple(tier for tier, least in TIER_CLASSES.items() if rank >= DEVICE_CLASSES.index(least))
+
+
+def enclave_classes(family: str) -> tuple[str, ...]:
+    """The device classes that may offer an enclave. A real one needs a server. The simulation needs no special
+    hardware, but no microcontroller or small board may offer it either."""
+    return DEVICE_CLASSES[DEVICE_CLASSES.index("Gateway" if family == SIM_ENCLAVE else "Inference") :]
 
 
 class Prices(Part, frozen=True):
@@ -45,9 +53,19 @@ class TierPrice(Part, frozen=True):
     per_mille: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]
 
 
+class EnclaveOffer(Part, frozen=True):
+    """The enclave of a provider: the family of its evidence, the digest of the root that signs it, and the measurement
+    of its code."""
+
+    family: Word
+    root: Hash
+    measurement: Measurement
+
+
 class Offer(Value, frozen=True, tag="offer"):
     """`capabilities` has the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`.
-    `isolation` has the active jail layers. `simulated` is empty on real machines. In the self-test, a guest filled
+    `isolation` has the active jail layers. `simulated` names parts that every job would rely on, and is empty on
+    real machines. Only jobs that ask for it use the `enclave`. In the self-test, a guest filled
     `memory_bytes_max`. Cores and storage were measured at the start. The operator states the bandwidth; nothing
     measures it. The self-test looks for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the
     ledger does."""
@@ -61,6 +79,7 @@ class Offer(Value, frozen=True, tag="offer"):
     capabilities: Words
     isolation: Words
     simulated: Words
+    enclave: EnclaveOffer | None
     device_class: DeviceClass
     region: Word
     memory_bytes_max: Count

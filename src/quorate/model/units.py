@@ -55,4 +55,6 @@ Word: TypeAlias = Annotated[str, _SHORT]
 """A short text: a name, a label, a version."""
 KeyBytes: TypeAlias = Annotated[bytes, msgspec.Meta(max_length=4096)]
 """A public key, an encapsulation or a proof."""
+Measurement: TypeAlias = Annotated[bytes, msgspec.Meta(max_length=64)]
+"""The digest of the code in an enclave."""
 Members: TypeAlias = Annotated[tuple[Node, ...], msgspec.Meta(max_length=COHORT_MAX)]

@@ -10,12 +10,11 @@ from __future__ import annotations
 from functools import lru_cache
 
 from quorate.crypto.digests import digest
+from quorate.model.agreement import Agreement
 from quorate.model.assignment import Assignment
 from quorate.model.claim import Claim, ClaimBody, Commit, Opening
 from quorate.model.codec import encode
-from quorate.model.demands import Proof
 from quorate.model.units import Digest, NodeId
-from quorate.verify.methods import method_of
 
 COMMIT_DOMAIN = "commit"
 
@@ -42,10 +41,10 @@ def claim_of(order: Assignment, assignment: Digest, body: ClaimBody, nonce: byte
     return Claim(Commit(**place, commit=commit), Opening(**place, body=body, nonce=nonce))  # type: ignore[arg-type]
 
 
-def opens(opening: Opening, commitment: bytes, proof: Proof) -> bool:
-    """Whether `opening` matches `commitment`, for the member and assignment that the opening names. A claim with
-    evidence never matches if the proof method does not use evidence, because nobody would check it."""
-    if not method_of(proof).accepts_evidence(opening.body):
+def opens(opening: Opening, commitment: bytes, terms: Agreement) -> bool:
+    """Whether `opening` matches `commitment`, for the member and assignment that the opening names. A claim must name
+    evidence if the agreement is attested. Otherwise it must not, because nobody would check it."""
+    if bool(opening.body.evidence) != terms.attested:
         return False
     found = commit_digest(opening.network, opening.assignment, opening.member, opening.body, opening.nonce)
     return found == commitment

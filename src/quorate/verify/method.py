@@ -9,7 +9,6 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import ClassVar, Literal
 
-from quorate.model.claim import ClaimBody
 from quorate.model.demands import Proof
 from quorate.model.network import Genesis
 from quorate.model.verdict import Verdict
@@ -27,6 +26,8 @@ class Method(ABC):
     """The numbers that a user may choose. All others are refused."""
     replicas: ClassVar[int] = 1
     """How many members run a job if the user does not choose."""
+    needs_enclave: ClassVar[bool] = False
+    """Whether the method rests on the evidence of an enclave."""
 
     def __init__(self, proof: Proof) -> None:
         self.proof = proof
@@ -60,10 +61,6 @@ class Method(ABC):
     def needed(self, width: int) -> int:
         """How many of `width` places must agree."""
         return width
-
-    def accepts_evidence(self, body: ClaimBody) -> bool:
-        """Whether the evidence of a claim is right. A method that checks none accepts none."""
-        return not body.evidence
 
     def odds(self, pool: int, colluders: int, rounds: int) -> Odds:
         """The odds of a wrong result and of no result, if `colluders` of `pool` operators vote together."""

@@ -93,7 +93,7 @@ def test_simulated_parts_have_their_own_exit_code_and_come_first(run: Cli, tmp_p
         reputation_min=0,
         operators=(),
         shunned=(),
-        no_ray=False,
+        no_ray=False, enclave_code=b"",
     )
     receipt = town.receipt(town.run(town.job(quorum(3), demands=demands)))
     path = tmp_path / "simulated.json"

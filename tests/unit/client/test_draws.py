@@ -123,7 +123,7 @@ def test_a_ledger_that_is_the_requesters_own_node(desk: BoxedDesk, private_draft
         reputation_min=0,
         operators=(),
         shunned=(),
-        no_ray=False,
+        no_ray=False, enclave_code=b"",
     )
     scene = Scene(BoxedDesk(box), dataclasses.replace(private_draft, demands=allowing))
     assert scene.check(scene.draw)
@@ -255,7 +255,7 @@ def test_a_policy_for_jail_layers_and_suites(desk: BoxedDesk, private_draft: Dra
         reputation_min=0,
         operators=(),
         shunned=(),
-        no_ray=False,
+        no_ray=False, enclave_code=b"",
     )
     scene = Scene(desk, dataclasses.replace(private_draft, demands=strict))
     with pytest.raises(PolicyRefused, match="jail layer"):
@@ -267,7 +267,7 @@ def test_a_policy_for_jail_layers_and_suites(desk: BoxedDesk, private_draft: Dra
         reputation_min=0,
         operators=(),
         shunned=(),
-        no_ray=False,
+        no_ray=False, enclave_code=b"",
     )
     scene = Scene(desk, dataclasses.replace(private_draft, demands=quantum))
     with pytest.raises(PolicyRefused, match="post-quantum"):
@@ -297,7 +297,7 @@ def test_a_simulated_part_that_is_allowed_by_name(desk: BoxedDesk, private_draft
         reputation_min=0,
         operators=(),
         shunned=(),
-        no_ray=False,
+        no_ray=False, enclave_code=b"",
     )
     scene = Scene(desk, dataclasses.replace(private_draft, demands=allowing))
     assert len(scene.check(scene.rostered(simulated=("sim-enclave",)))) == 4

@@ -43,6 +43,7 @@ const RERUN: v.Proof = { method: "rerun", replicas: 1, threshold: 0, one_in: 10 
 const NO_DEMANDS: v.Demands = {
   require_post_quantum: false, jail_layers_min: [], allow: [], reputation_min: 0, operators: [], shunned: [],
   no_ray: false,
+  enclave_code: new Uint8Array(),
 };
 
 function whole(amount: Amount, field: string): bigint {

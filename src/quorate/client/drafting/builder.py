@@ -52,7 +52,7 @@ ROUNDS = 3
 REGIONS_MAX = 16
 
 NO_DEMANDS = Demands(
-    require_post_quantum=False, jail_layers_min=(), allow=(), reputation_min=0, operators=(), shunned=(), no_ray=False
+    require_post_quantum=False, jail_layers_min=(), allow=(), reputation_min=0, operators=(), shunned=(), no_ray=False, enclave_code=b""
 )
 
 

@@ -62,7 +62,7 @@ def valid_openings(state: LeaseState) -> dict[NodeId, Opening]:
     valid: dict[NodeId, Opening] = {}
     for member, commitment in zip(close.members, close.commits, strict=True):
         value = known.get(member)
-        if value and value.network == close.network and opens(value, commitment, state.terms.proof):
+        if value and value.network == close.network and opens(value, commitment, state.terms):
             valid[member] = value
     return valid
 
@@ -73,7 +73,7 @@ def opens_its_place(state: LeaseState, opening: Opening) -> bool:
         return False
     close = close_of(state.close.body)
     commitment = dict(zip(close.members, close.commits, strict=True)).get(opening.member)
-    return commitment is not None and opens(opening, commitment, state.terms.proof)
+    return commitment is not None and opens(opening, commitment, state.terms)
 
 
 def delivery(state: LeaseState) -> Delivery:

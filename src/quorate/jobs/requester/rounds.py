@@ -263,7 +263,7 @@ def _opened(state: JobState, slot: Slot, opening: Opening, now: Millis) -> JobSt
         return state, ()
     own = (opening.network, opening.member) == (state.terms.network, slot.member)
     bound = own and opening.assignment == decode(slot.commit.body, Commit).assignment
-    if not bound or not opens(opening, slot.commitment, state.terms.proof):
+    if not bound or not opens(opening, slot.commitment, state.terms):
         return note(state, now, f"{slot.member.hex()[:8]} sent an opening that does not open its commitment"), ()
     state = with_round(state, with_slot(current, msgspec.structs.replace(slot, opening=opening, opened_ms=now)))
     return _decide(state, now) if state.stage == "opening" else (_counted_late(state), ())

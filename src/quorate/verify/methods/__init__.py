@@ -23,7 +23,6 @@ METHODS: Mapping[ProofMethod, type[Method]] = {
 PLANNED = {
     "spot": "known-answer jobs mixed in: statistical",
     "stark": "a succinct proof of the run",
-    "attestation": "a vendor's report binds code and nonce",
 }
 """A quote lists these as not built, until they are in `METHODS`."""
 

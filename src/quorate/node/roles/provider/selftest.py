@@ -101,6 +101,7 @@ async def measured_offer(
         capabilities=shown.capabilities,
         isolation=shown.layers,
         simulated=(),
+        enclave=None,
         device_class=config.device_class,  # type: ignore[arg-type]
         region=config.region,
         memory_bytes_max=shown.memory_bytes,
