@@ -6,10 +6,12 @@ The parts, in the order in which a job passes them:
     ports.py      interfaces to the outside world
     model/        the values that parties exchange
     crypto/       digests, signatures, sealing, commitments
+    attestation/  verifies the evidence of enclaves
     language/     the language of contracts
     mpc/          three parties compute on shares
     execute/      a program under hard limits, in a jailed process
     privacy/      how an input is opened for a run and its result sealed
+    enclave/      the SIMULATED enclave of a provider
     verify/       Claim -> Verdict
     market/       Job -> Agreement
     cohort/       Agreement -> Assignment

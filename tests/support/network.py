@@ -219,6 +219,7 @@ def running(
     has no supervisor, unless it is `supervised`: the test decides who lives. For `forks`, see `forks.py`."""
     home = Path(tempfile.mkdtemp(prefix="q-", dir="/tmp"))
     network = None
+    switches = switches._replace(sim_enclave=bool(switches.sim_enclave))  # its self-test starts two more processes
     try:
         founding = Founding(windows, epoch_ms, users)
         if forks and not supervised:  # `up` then finds the processes running, and waits until they are ready

@@ -30,6 +30,8 @@ from quorate.model.job import ARRAY_FUEL_MAX, ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_M
 from quorate.model.network import Genesis
 from quorate.model.program import Program
 from quorate.model.signature import Signature
+from quorate.model.split import SplitTerms
+from quorate.model.tensors import Tensor
 from quorate.model.units import MicroCredits
 from quorate.model.workspace import RunFile, Workspace
 
@@ -217,13 +219,17 @@ def _of_proof(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
 
 def _of_core(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
     if not full:
-        return {"privacy": (), "privacy_level": "public", "input_media": "", "output_media": ""}
+        return {"split": None, "privacy": (), "privacy_level": "public", "input_media": "", "output_media": ""}
     each = {"fuel": ARRAY_FUEL_MAX // ELEMENTS_MAX, "output_bytes": ARRAY_OUTPUT_BYTES_MAX // ELEMENTS_MAX}
     limits = msgspec.structs.replace(made["limits"], **each)
     program = msgspec.structs.replace(made["program"], profile="command")
     limits_and_call = {"limits": limits, "program": program, "call": None}
     media = {"input_media": "application/vnd.example+json", "output_media": "application/vnd.example+json"}
     return {"privacy": ("enclave", "shares", "split"), "privacy_level": "private"} | limits_and_call | media
+
+
+def _of_split(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
+    return {"mode": "bottleneck" if made["epsilon_milli"] else "obfuscate", "follows": filler(place, 32 * full)}
 
 
 def _of_bundle(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
@@ -283,6 +289,11 @@ def _of_workspace(made: dict[str, Any], place: str, full: bool) -> dict[str, Any
     return {"environment": ("LANG=C", "WORD=é") if full else (), "files": files}
 
 
+def _of_tensor(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
+    shape = (2, 3) if full else (0,)
+    return {"name": place, "dtype": "int16", "shape": shape, "data": bytes(range(12)) if full else b""}
+
+
 def _of_chunk_list(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
     return {"size_bytes": len(made["chunks"]) * CHUNK_BYTES}
 
@@ -306,10 +317,12 @@ BOUND: dict[type, Any] = {
     Program: _of_program,
     Proof: _of_proof,
     JobCore: _of_core,
+    SplitTerms: _of_split,
     Genesis: _of_genesis,
     Job: _unbound,
     KeyBundle: _of_bundle,
     Signature: _of_signature,
+    Tensor: _of_tensor,
     Workspace: _of_workspace,
 }
 

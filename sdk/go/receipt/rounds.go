@@ -63,6 +63,7 @@ func (e *exam) checkAcks(record values.RoundRecord, round ballot) {
 }
 
 func (e *exam) checkBallots() {
+	must.Hold(len(e.Evidence) == 0, "it has evidence that nothing checks")
 	for at, record := range e.Rounds {
 		e.checkEnd(record, e.ballots[at].closing)
 		e.checkClaims(record, &e.ballots[at])

@@ -41,6 +41,8 @@ class FewNotes:
 
 def announce(draft: Draft, quote: Quote) -> None:
     """Says what is sent, who can read it, and what it may cost."""
+    if draft.tier.words.warning:
+        render.note(draft.tier.words.warning)
     render.note_field("sealed" if draft.private else "public", sent_line(draft))
     render.note_field("price", price_line(quote))
 

@@ -23,7 +23,6 @@ from quorate.model.agreement import Agreement, Roster
 from quorate.model.assignment import Assignment, CancelAck
 from quorate.model.claim import Commit, DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import decode
-from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
 from quorate.model.offer import Prices
 from quorate.model.units import Digest, NodeId

@@ -13,6 +13,7 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import Value, noun, noun_in
+from quorate.model.enclave import EnclaveChallenge, MemberEvidence
 from quorate.model.evidence import Hello, Proven
 from quorate.model.leaving import AskObligations, Goodbye, Obligations
 from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, WindowsOpened
@@ -32,6 +33,7 @@ _LETTERS: tuple[type[Value], ...] = (
     Commit,
     Delivery,
     DeliveryAck,
+    MemberEvidence,
     Opening,
     RoundAbort,
     RoundClose,
@@ -52,10 +54,12 @@ _PLAIN: tuple[type[Value], ...] = (
     Brief,
     ContractHead,
     Delivery,
+    EnclaveChallenge,
     EngineAnswer,
     Goodbye,
     Hello,
     LogPart,
+    MemberEvidence,
     MemberNews,
     Obligations,
     Opening,

@@ -3,7 +3,7 @@ network."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Annotated, Literal
 
 import msgspec
@@ -76,6 +76,17 @@ class Demands(Part, frozen=True):
     shunned: Annotated[tuple[Word, ...], msgspec.Meta(max_length=OPERATORS_MAX)]
     no_ray: bool
     enclave_code: Measurement
+
+
+def allowed_parts(names: Collection[str]) -> tuple[str, ...]:
+    """The field `allow` for these names. Raises InvalidField."""
+    for name in names:
+        if (not name.startswith(SIMULATED) and name != OWN_SEQUENCER) or len(name) > 128:
+            limit = f"{OWN_SEQUENCER}, or a name that begins with {SIMULATED}"
+            raise InvalidField(repr(name[:40]), field="allow", limit=limit, fix="see quorate doctor")
+    if len(names) > 8:
+        raise InvalidField(f"{len(names)} names", field="allow", limit="8", fix="name fewer")
+    return tuple(sorted(set(names)))
 
 
 def operators_named(names: str | Iterable[str]) -> tuple[str, ...]:

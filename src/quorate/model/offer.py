@@ -3,7 +3,7 @@ self-test when it starts (protocol message 1)."""
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+from typing import Annotated, Final, Literal
 
 import msgspec
 
@@ -14,7 +14,7 @@ DeviceClass = Literal["Minimal", "Community", "Gateway", "Backbone", "Inference"
 DEVICE_CLASSES = ("Minimal", "Community", "Gateway", "Backbone", "Inference")
 TIER_CLASSES = {"light": "Community", "full": "Gateway"}
 """The lowest device class that may offer each tier of WebAssembly (from the source documents on MHR-Compute)."""
-SIM_ENCLAVE = "sim-enclave"
+SIM_ENCLAVE: Final = "sim-enclave"
 """The family of the simulated enclave. It is also its capability, and the word with which a job allows it."""
 ON_RAY = "runs-on:ray"
 """Among the capabilities of a provider whose guests run on a Ray cluster."""

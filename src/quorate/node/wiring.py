@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import IO, NamedTuple
+from typing import IO, TYPE_CHECKING, NamedTuple
 
 import msgspec
 
@@ -40,7 +40,7 @@ from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.consensus import Voter
 from quorate.model.endpoints import parse_endpoint
 from quorate.model.network import Genesis
-from quorate.model.offer import RAY_WEAKENS, Offer
+from quorate.model.offer import RAY_WEAKENS, SIM_ENCLAVE, Offer, enclave_classes
 from quorate.node.addresses import host_towards
 from quorate.node.admission.renewal import Papers
 from quorate.node.config import BUCKET_KEY, NodeConfig, load_genesis
@@ -54,6 +54,9 @@ from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer import Sequencer
 from quorate.node.shell import Ports, Shell
 from quorate.ports import Store
+
+if TYPE_CHECKING:
+    from quorate.enclave.launcher import Launcher
 
 
 def build(config: NodeConfig) -> Shell:
@@ -117,6 +120,7 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
         return _provider_on_ray(config, node, seal_key, settings._replace(memory_bytes_max=share))
     runtimes = RuntimeShelf()
     pool = WorkerPool(settings, artefacts, runtimes.files)
+    enclave = _enclave(config, node, settings, runtimes) if config.sim_enclave else None
     containers = Containers(config.folder / "containers", config.slots)
     engine = WithContainers(pool, containers) if config.containers else pool
 
@@ -125,7 +129,19 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
         offer = await measured_offer(config, node.network, node.node_id, started, seal_key.public, now_ms)
         return msgspec.structs.replace(offer, capabilities=offer.capabilities + containers.capabilities)
 
-    return Provider(node, Duty(engine, seal_key, measure, runtimes, JailedParties(settings)))
+    return Provider(node, Duty(engine, seal_key, measure, runtimes, JailedParties(settings), enclave))
+
+
+def _enclave(config: NodeConfig, node: Shell, settings: PoolSettings, runtimes: RuntimeShelf) -> Launcher | None:
+    from quorate.enclave.launcher import launcher_of
+    from quorate.enclave.orders import EnclaveSetup
+
+    if config.device_class not in (classes := enclave_classes(SIM_ENCLAVE)):
+        logging.getLogger("quorate.node").warning("%s is not offered: it needs class %s", SIM_ENCLAVE, classes[0])
+        return None
+    artefacts = str(Path(config.home, "artefacts").absolute()), read_secret(Path(config.home) / "artefact.key")
+    setup = EnclaveSetup(config.slots, settings.memory_bytes_max, str(runtimes.folder), *artefacts)
+    return launcher_of(setup, node.ports.clock.now_ms)
 
 
 def _provider_on_ray(config: NodeConfig, node: Shell, seal_key: SealKey, settings: PoolSettings) -> Provider:
@@ -133,6 +149,8 @@ def _provider_on_ray(config: NodeConfig, node: Shell, seal_key: SealKey, setting
 
     require_cluster(*parse_endpoint(config.ray, "ray"))
     logging.getLogger("quorate.node").warning("guests run on Ray at %s. %s", config.ray, RAY_WEAKENS)
+    if config.sim_enclave:
+        logging.getLogger("quorate.node").warning("%s is not offered: its guests cannot run on Ray", SIM_ENCLAVE)
     engine = RayEngine(config.ray, settings)
 
     async def measure(started: Engine) -> Offer:
@@ -216,7 +234,7 @@ def _read_pem(path: Path) -> bytes:
 ROLES: Mapping[str, Callable[[NodeConfig, Shell], Role]] = {
     "authority": _authority,
     "provider": _provider,
-    "requester": lambda config, node: Requester(node),
+    "requester": lambda config, node: Requester(node, config.device_class),
     "sequencer": lambda config, node: Sequencer(node, USUAL_PACE.keeping(config.keep_days)),
     "validator": _validator,
 }

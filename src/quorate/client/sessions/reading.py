@@ -174,7 +174,7 @@ class OwnSessions:
         """The share of a party that has failed is empty, unless `unchecked` ones are asked for."""
         places, found = self._keyring.places(keys.job_id), {}
         # Not the node's outcome: under another agreement, the copies of honest members would not open.
-        own = Outcome(keys.job_id, places.agreement, "completed", None, (), MicroCredits(0), b"")
+        own = Outcome(keys.job_id, places.agreement, "completed", None, (), (), MicroCredits(0), b"")
         owner = tier_of_keys(keys).owner
         open_copy = owner.opener(own, keys)
         for place, digest in named.items():

@@ -23,6 +23,7 @@ from quorate.errors import InvalidField, NotAllowed, UnknownBlob, UnknownContrac
 from quorate.model.codec import decode
 from quorate.model.contract import Deployment
 from quorate.model.dataset import DataOrder
+from quorate.model.enclave import EvidenceOrder
 from quorate.model.grant import Grantee, GrantOrder
 from quorate.model.job import Job, JobCore
 from quorate.model.money import MoneyOrder
@@ -128,8 +129,8 @@ async def _named_job(visit: Visit, ask: JobName) -> Any:
     return answer
 
 
-@guards(JobIds, Await)
-async def _listed_jobs(visit: Visit, ask: JobIds | Await) -> Any:
+@guards(JobIds, Await, EvidenceOrder)
+async def _listed_jobs(visit: Visit, ask: JobIds | Await | EvidenceOrder) -> Any:
     if isinstance(ask, Await) and ask.results:
         visit = visit._replace(verb=result)  # a grant of the job alone must not show its result
     _require_jobs(visit, ask.jobs)

@@ -37,6 +37,11 @@ def claim(state: LeaseState) -> Claim:
     return claim_of(state.order, state.assignment_id, state.body, state.nonce)
 
 
+def final_evidence(state: LeaseState) -> tuple[Send, ...]:
+    """Send it before the opening, which does not count without it. It shows the claim, so do not send it earlier."""
+    return (Send(state.node, state.final, after_save=False),) if state.final else ()
+
+
 def cancel_ack(state: LeaseState) -> Send:
     order = state.order
     ack = CancelAck(

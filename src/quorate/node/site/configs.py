@@ -34,6 +34,7 @@ class Switches(NamedTuple):
     containers: bool | None = None
     door: TcpDoor | None = None
     """Only for the process `node`."""
+    sim_enclave: bool | None = None
 
 
 AS_BEFORE = Switches()
@@ -41,12 +42,13 @@ AS_BEFORE = Switches()
 
 def checked_switches(home: Path, asked: Switches, *, was_up: bool) -> Switches:
     """Raises NetworkRunning if the network is up with other settings."""
-    if was_up and asked.containers is not None:
+    for field, what in (("containers", "them"), ("sim_enclave", "it")) if was_up else ():
+        wanted, word = getattr(asked, field), field.replace("_", "-")
         configs = (load_config(home / name / "config.json") for name in process_names(home))
-        if any(config.containers != asked.containers for config in configs if "provider" in config.roles):
-            state, option = ("without", "--containers") if asked.containers else ("with", "--no-containers")
+        if wanted is not None and any(getattr(one, field) != wanted for one in configs if "provider" in one.roles):
+            state, option = ("without", f"--{word}") if wanted else ("with", f"--no-{word}")
             fix = f"{stop_command(home)}, then {start_command(home)} {option}"
-            raise NetworkRunning(f"the network under {home} is up {state} them", field="containers", fix=fix)
+            raise NetworkRunning(f"the network under {home} is up {state} {what}", field=word, fix=fix)
     if asked.door and not was_up:
         check_door(asked.door)
     elif asked.door and asked.door != load_config(home / "node" / "config.json").door:
@@ -120,7 +122,8 @@ def _on_loopback(home: Path) -> list[NodeConfig]:
     names, configs = process_names(home), []
     for name in names:
         path = home / name / "config.json"
-        config = load_config(path) if path.exists() else first_config(home, name, len(names) - 2)
+        first = replace(first_config(home, name, len(names) - 2), sim_enclave=name.startswith("provider"))
+        config = load_config(path) if path.exists() else first
         configs.append(replace(config, name=name, providers_here=len(names) - 2))
     desk, *listens = kept_or_free(LOOPBACK, [configs[0].desk, *(config.listen for config in configs)])
     return linked(configs, desk, listens, listens)

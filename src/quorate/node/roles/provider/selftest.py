@@ -2,8 +2,9 @@
 the jail for each capability, for each tier, and for the memory of a guest. Runtimes are tested
 when they are installed, and the party of a shares job when its first worker starts (ADR 0081).
 
-An offer has a capability only if its self-test passed (honesty rule 6). Nothing is simulated here, so `simulated` stays
-empty. The self-test does not look for GPUs, so none is offered.
+An offer has a capability only if its self-test passed (honesty rule 6). No ordinary job uses a simulated part, so
+`simulated` stays empty; the simulated enclave has its own self-test. The self-test does not look for GPUs, so
+none is offered.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from quorate.execute.engine import WASM_PAGE_BYTES, Engine, Execution, Limits, T
 from quorate.execute.kind import SELF_TEST_LIMITS, KnownProgram
 from quorate.execute.kinds import KINDS
 from quorate.execute.parties.task import RUNS_PLANS
-from quorate.model.offer import Offer, Prices, tiers_of
+from quorate.model.offer import SIM_ENCLAVE, Offer, Prices, tiers_of
 from quorate.model.program import TIER_LIMITS
 from quorate.model.trap import RunStatus
 from quorate.model.units import DAY_MS, Digest, Fuel, MicroCredits, Millis, NodeId
@@ -95,14 +96,14 @@ async def measured_offer(
             per_mega_fuel_micro=MicroCredits(config.per_mega_fuel_micro),
             attempt_micro=MicroCredits(config.attempt_micro),
         ),
-        tiers=tier_prices((*shown.capabilities, RUNS_PLANS), config.tier_per_mille),
+        tiers=tier_prices((*shown.capabilities, RUNS_PLANS, SIM_ENCLAVE), config.tier_per_mille),
         seal_key=seal_public,
         engine=shown.engine_version,
         capabilities=shown.capabilities,
         isolation=shown.layers,
         simulated=(),
         enclave=None,
-        device_class=config.device_class,  # type: ignore[arg-type]
+        device_class=config.device_class,
         region=config.region,
         memory_bytes_max=shown.memory_bytes,
         fuel_max=Fuel(FUEL_OFFERED),

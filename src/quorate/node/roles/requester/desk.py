@@ -11,11 +11,13 @@ from quorate.cohort.selection import wrapped_members
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.errors import ClockSkew, IdempotencyConflict, InvalidField, UnknownJob
 from quorate.execute.kinds import blobs_of
-from quorate.jobs.admission import admit
+from quorate.jobs.admission import admit, require_consumer
 from quorate.jobs.bodies import job_of
 from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
+from quorate.jobs.requester.attesting import require_evidence
 from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped
+from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.job import Job, JobCore
 from quorate.model.listing import JobFilter, checked_name
 from quorate.model.live import StreamName
@@ -118,6 +120,7 @@ class JobDesk:
         if job.core.node != self.node_id:
             raise InvalidField("names another node", field="node", limit=self.node_id.hex()[:16])
         admit(job, self.genesis, self._node.ports.clock.now_ms())
+        require_consumer(job.core, self._requester.device_class)
         return job
 
     async def _require_blobs(self, jobs: Iterable[Job], fresh: set[Digest]) -> None:
@@ -179,6 +182,9 @@ class JobDesk:
         found = [live[job] for job in ask.jobs if job in live and live[job].stage == "wraps"]
         return views.draws(found, self._node, self._requester.trade)
 
+    async def evidence(self, order: EvidenceOrder) -> GatheredEvidence:
+        return await self._requester.challenges.gather(order)
+
     async def wrap(self, wraps: Wraps) -> None:
         """Takes the client's wrapped keys. They must be for exactly the members that may be asked."""
         for entry in wraps.jobs:
@@ -192,11 +198,14 @@ class JobDesk:
                 expected = wrapped_members(state.order, method_of(terms.proof).places, terms.rounds, terms.reserves)
                 if {wrap.member for wrap in entry.wraps} != set(expected):
                     raise InvalidField("they are not for the members of the draw", field="wraps")
+                require_evidence(state, entry)
+                if entry.evidence:
+                    await asyncio.sleep(0)  # verifying takes milliseconds
 
         def inside(turn: Turn) -> None:
             for entry in wraps.jobs:
                 given = tuple(Wrap(wrap.member, wrap.sealed) for wrap in entry.wraps)
-                self._jobs.step(entry.job, Wrapped(given), turn)
+                self._jobs.step(entry.job, Wrapped(given, entry.evidence), turn)
 
         await in_turn(self._node.put, inside)
 
@@ -259,6 +268,7 @@ class JobDesk:
         return outputs_of(self.state(job))
 
     def quote(self, request: QuoteRequest) -> Quote:
+        require_consumer(request.core, self._requester.device_class)
         call = request.core.call
         panel = self._requester.contracts.panel_prices(call.contract) if call else None
         now_ms = self._node.ports.clock.now_ms()

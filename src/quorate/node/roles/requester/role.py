@@ -33,6 +33,7 @@ from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
 from quorate.model.effects import Effect, Fetch, FindOffers, Keep, Post, Send
+from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import Obligations
 from quorate.model.live import LogPart, Pulse
@@ -44,6 +45,7 @@ from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after
 from quorate.node.role import LetterReader, Role, RoleCondition
 from quorate.node.roles.requester.ageing import delivered, job_ageing
+from quorate.node.roles.requester.challenges import Challenges
 from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
 from quorate.node.roles.requester.history import JobHistory, listing
@@ -66,8 +68,9 @@ class Requester(Role):
 
     name = "requester"
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Shell, device_class: str = "Gateway") -> None:
         self.node = node
+        self.device_class = device_class
         self.trade = Trade(
             node.genesis,
             node.network,
@@ -87,6 +90,7 @@ class Requester(Role):
         self._proving: set[tuple[JobId, NodeId]] = set()
         self._parcels = Parcels(node.ports.blobs)
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
+        self.challenges = Challenges(node, self.jobs.live)
         self.history = JobHistory(self.jobs, node.ports.store)
         self.by_agreement: dict[bytes, JobId] = {}
         self._agreements: dict[bytes, Signed] = {}
@@ -148,6 +152,7 @@ class Requester(Role):
             Standing: self.offers.standing,
             ContractHead: self.contracts.answered_head,
             Pulse: self._pulse,
+            MemberEvidence: self._evidence,
             LogPart: self._log_part,
             **dict.fromkeys(FROM_MEMBERS, self._heard),
         }
@@ -165,6 +170,10 @@ class Requester(Role):
         departed = self.node.presence.departed
         if state and state.stage == "opening" and any(slot.member in departed for slot in state.current.live):
             self.jobs.tick(job_id, turn)  # this may have been the last opening that can come
+
+    def _evidence(self, letter: Letter, turn: Turn) -> None:
+        self.challenges.take(letter.sender, decode(letter.body, MemberEvidence))
+        self._heard(letter, turn)
 
     def _pulse(self, letter: Letter, turn: Turn) -> None:
         """A member that works without a place has missed its order to stop. It might go on for a day, so it is told

@@ -72,6 +72,7 @@ def result(state: JobState) -> Outcome:
             for a in state.arrivals
             if a.stored and a.member in ended.agreed
         ),
+        evidence=tuple(slot.final for slot in state.current.slots if slot.final and slot.member in ended.agreed),
         paid_micro=settled.paid_micro if settled else MicroCredits(0),
         settlement=body_digest("settlement", state.settlement.event) if state.settlement else b"",
     )
@@ -192,6 +193,7 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
         notes=tuple(NoteView(line.time_ms, line.text) for line in state.notes) if notes else (),
         name=state.name,
         requester=state.job.signer.hex(),
+        split=job.core.split,
     )
 
 
