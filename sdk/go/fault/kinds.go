@@ -59,6 +59,8 @@ const (
 	MissingTail          Kind = "MissingTail"
 	NameTaken            Kind = "NameTaken"
 	NetworkRunning       Kind = "NetworkRunning"
+	NoAttestedMachine    Kind = "NoAttestedMachine"
+	NoEvidence           Kind = "NoEvidence"
 	NoNetwork            Kind = "NoNetwork"
 	NotAMember           Kind = "NotAMember"
 	NotAModel            Kind = "NotAModel"
@@ -179,6 +181,8 @@ var families = map[Kind]Kind{
 	MissingTail:          UserError,
 	NameTaken:            UserError,
 	NetworkRunning:       WorldError,
+	NoAttestedMachine:    UserError,
+	NoEvidence:           JobFailed,
 	NoNetwork:            WorldError,
 	NotAMember:           UserError,
 	NotAModel:            UserError,

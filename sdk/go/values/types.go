@@ -62,7 +62,7 @@ func (Ack) ValueNoun() string { return "ack" }
 // fixes the choice of a re-run before any claim is made (R13). `engine` is empty if each member may run another one
 // (`execute.kinds`). `roster` is the digest of the roster. For a contract call it is the contract's id, and the ledger
 // names the members. A delivery has the `results` of so many agreeing members. With `by_neighbourhood`, the draw takes
-// one member of each neighbourhood.
+// one member of each neighbourhood. If it is `attested`, each claim names the evidence of an enclave.
 type Agreement struct {
 	Network         Digest      `json:"network"`
 	Job             Digest      `json:"job"`
@@ -74,6 +74,7 @@ type Agreement struct {
 	Reserves        int64       `json:"reserves"`
 	Results         int64       `json:"results"`
 	ByNeighbourhood bool        `json:"by_neighbourhood"`
+	Attested        bool        `json:"attested"`
 	Timeouts        Timeouts    `json:"timeouts"`
 	PriceMaxMicro   int64       `json:"price_max_micro"`
 	AttemptMaxMicro int64       `json:"attempt_max_micro"`
@@ -398,8 +399,7 @@ func (ChunkList) ValueNoun() string { return "chunk_list" }
 
 // The content of a claim: the vote, the digests of the member's sealed result and log, the usage in buckets (memory,
 // processor time, input and output), and the active jail layers. `evidence` is the digest of other evidence for the
-// claim, such as a proof of the run, the report of an enclave or the transcript of a session. It is empty if the proof
-// method needs none.
+// claim, which is the final attestation of an enclave. It is empty unless the agreement is attested.
 type ClaimBody struct {
 	Vote              Vote     `json:"vote"`
 	ResultDigest      Digest   `json:"result_digest"`
@@ -566,6 +566,7 @@ func (DeliveryAck) ValueNoun() string { return "delivery_ack" }
 // What the requester demands: post-quantum signatures, jail layers, a least reputation. `allow` names the simulated
 // parts that it accepts, and whether its own side may order the ledger. If there are `operators`, only they may run
 // the job. The `shunned` operators may not. With `no_ray`, no provider may whose offer names a Ray cluster.
+// `enclave_code` is the measurement that an enclave must report. It is empty for a job without one.
 type Demands struct {
 	RequirePostQuantum bool     `json:"require_post_quantum"`
 	JailLayersMin      []string `json:"jail_layers_min"`
@@ -574,6 +575,7 @@ type Demands struct {
 	Operators          []string `json:"operators"`
 	Shunned            []string `json:"shunned"`
 	NoRay              bool     `json:"no_ray"`
+	EnclaveCode        []byte   `json:"enclave_code"`
 }
 
 // Puts a contract on the ledger, as its deployer signed it.
@@ -709,6 +711,25 @@ type ElementOutcome struct {
 	Files    []RunFile `json:"files"`
 }
 
+// The requester's node asks a member for evidence of its enclave. The enclave should keep its key for this agreement
+// and program until `until_ms`.
+type EnclaveChallenge struct {
+	Agreement Digest `json:"agreement"`
+	Program   Digest `json:"program"`
+	Nonce     Digest `json:"nonce"`
+	UntilMs   int64  `json:"until_ms"`
+}
+
+func (EnclaveChallenge) ValueNoun() string { return "enclave_challenge" }
+
+// The enclave of a provider: the family of its evidence, the digest of the root that signs it, and the measurement of
+// its code.
+type EnclaveOffer struct {
+	Family      string `json:"family"`
+	Root        Digest `json:"root"`
+	Measurement []byte `json:"measurement"`
+}
+
 // Transaction: a validator signs the validators that the ledger has chosen for `era`.
 type Endorse struct {
 	Network   Digest `json:"network"`
@@ -769,6 +790,15 @@ type EscrowOpened struct {
 
 func (EscrowOpened) ValueNoun() string { return "escrow_opened" }
 
+// A client's fresh nonce for the drawn members of these jobs. The answer may wait up to `wait_ms`.
+type EvidenceOrder struct {
+	Jobs   []Digest `json:"jobs"`
+	Nonce  Digest   `json:"nonce"`
+	WaitMs int64    `json:"wait_ms"`
+}
+
+func (EvidenceOrder) ValueNoun() string { return "evidence_order" }
+
 // Asks for a refund of the escrow. Anyone may send it after `settle_by_ms`. Valid openings in the evidence still earn
 // attempt fees.
 type Expire struct {
@@ -818,6 +848,14 @@ type FunctionSignature struct {
 	Name       string      `json:"name"`
 	Parameters []Parameter `json:"parameters"`
 }
+
+// What the members have answered; the node has not verified it. `waiting` has the jobs that still need keys.
+type GatheredEvidence struct {
+	Waiting  []Digest         `json:"waiting"`
+	Evidence []MemberEvidence `json:"evidence"`
+}
+
+func (GatheredEvidence) ValueNoun() string { return "gathered_evidence" }
 
 // The rules of a network. `version` is the version of the protocol. `ledger` has the keys that sign checkpoints. If
 // they are validators, `validators` has their other keys, in the same order; it is empty for a sequencer. `suites` has
@@ -1051,9 +1089,11 @@ type JobSecrets struct {
 
 func (JobSecrets) ValueNoun() string { return "job_secrets" }
 
+// For a job in enclaves, `evidence` has that of each member whose wrap is not empty, in the same order.
 type JobWraps struct {
-	Job   Digest       `json:"job"`
-	Wraps []MemberWrap `json:"wraps"`
+	Job      Digest           `json:"job"`
+	Wraps    []MemberWrap     `json:"wraps"`
+	Evidence []MemberEvidence `json:"evidence"`
 }
 
 // The identity with the keys `bundle` asks to become a member, and for a certificate for `tls_key`. A requester's node
@@ -1173,6 +1213,20 @@ type LogPart struct {
 
 func (LogPart) ValueNoun() string { return "log_part" }
 
+// Evidence that the enclave of a member holds `key` for one agreement. It answers `nonce`, or it is final. Final
+// evidence has an empty nonce, and vouches for `claim`. That is the member's claim, but for its field `evidence`,
+// which is empty here and names this value there.
+type MemberEvidence struct {
+	Agreement   Digest      `json:"agreement"`
+	Member      Digest      `json:"member"`
+	Nonce       []byte      `json:"nonce"`
+	Claim       *ClaimBody  `json:"claim"`
+	Key         []byte      `json:"key"`
+	Attestation Attestation `json:"attestation"`
+}
+
+func (MemberEvidence) ValueNoun() string { return "member_evidence" }
+
 // Changes of members, in order, each with its proof.
 type MemberNews struct {
 	Network Digest   `json:"network"`
@@ -1218,31 +1272,32 @@ type Obligations struct {
 func (Obligations) ValueNoun() string { return "obligations" }
 
 // `capabilities` has the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`.
-// `isolation` has the active jail layers. `simulated` is empty on real machines. In the self-test, a guest filled
-// `memory_bytes_max`. Cores and storage were measured at the start. The operator states the bandwidth; nothing
-// measures it. The self-test looks for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the
-// ledger does.
+// `isolation` has the active jail layers. `simulated` names parts that every job would rely on, and is empty on real
+// machines. Only jobs that ask for it use the `enclave`. In the self-test, a guest filled `memory_bytes_max`. Cores
+// and storage were measured at the start. The operator states the bandwidth; nothing measures it. The self-test looks
+// for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the ledger does.
 type Offer struct {
-	Network                  Digest      `json:"network"`
-	Provider                 Digest      `json:"provider"`
-	Prices                   Prices      `json:"prices"`
-	Tiers                    []TierPrice `json:"tiers"`
-	SealKey                  []byte      `json:"seal_key"`
-	Engine                   string      `json:"engine"`
-	Capabilities             []string    `json:"capabilities"`
-	Isolation                []string    `json:"isolation"`
-	Simulated                []string    `json:"simulated"`
-	DeviceClass              string      `json:"device_class"`
-	Region                   string      `json:"region"`
-	MemoryBytesMax           int64       `json:"memory_bytes_max"`
-	FuelMax                  int64       `json:"fuel_max"`
-	CpuCores                 int64       `json:"cpu_cores"`
-	StorageBytes             int64       `json:"storage_bytes"`
-	StatedBandwidthBytesPerS int64       `json:"stated_bandwidth_bytes_per_s"`
-	GpuUnits                 int64       `json:"gpu_units"`
-	Slots                    int64       `json:"slots"`
-	IssuedMs                 int64       `json:"issued_ms"`
-	ExpiresMs                int64       `json:"expires_ms"`
+	Network                  Digest        `json:"network"`
+	Provider                 Digest        `json:"provider"`
+	Prices                   Prices        `json:"prices"`
+	Tiers                    []TierPrice   `json:"tiers"`
+	SealKey                  []byte        `json:"seal_key"`
+	Engine                   string        `json:"engine"`
+	Capabilities             []string      `json:"capabilities"`
+	Isolation                []string      `json:"isolation"`
+	Simulated                []string      `json:"simulated"`
+	Enclave                  *EnclaveOffer `json:"enclave"`
+	DeviceClass              string        `json:"device_class"`
+	Region                   string        `json:"region"`
+	MemoryBytesMax           int64         `json:"memory_bytes_max"`
+	FuelMax                  int64         `json:"fuel_max"`
+	CpuCores                 int64         `json:"cpu_cores"`
+	StorageBytes             int64         `json:"storage_bytes"`
+	StatedBandwidthBytesPerS int64         `json:"stated_bandwidth_bytes_per_s"`
+	GpuUnits                 int64         `json:"gpu_units"`
+	Slots                    int64         `json:"slots"`
+	IssuedMs                 int64         `json:"issued_ms"`
+	ExpiresMs                int64         `json:"expires_ms"`
 }
 
 func (Offer) ValueNoun() string { return "offer" }
@@ -1284,15 +1339,16 @@ type Order struct {
 // How the job ended, the accepted vote, each agreeing member's copy of the result, and the sum that the members were
 // paid. `settlement` is the digest of the ledger's settlement, which the receipt proves. It is empty until the job is
 // settled. The outcome does not name the receipt, because a receipt is signed again for each request and so has no
-// fixed digest.
+// fixed digest. `evidence` has the final evidence of the agreeing members, if they ran in enclaves.
 type Outcome struct {
-	Job        Digest      `json:"job"`
-	Agreement  Digest      `json:"agreement"`
-	Ending     string      `json:"ending"`
-	Vote       *Vote       `json:"vote"`
-	Delivered  []Delivered `json:"delivered"`
-	PaidMicro  int64       `json:"paid_micro"`
-	Settlement []byte      `json:"settlement"`
+	Job        Digest           `json:"job"`
+	Agreement  Digest           `json:"agreement"`
+	Ending     string           `json:"ending"`
+	Vote       *Vote            `json:"vote"`
+	Delivered  []Delivered      `json:"delivered"`
+	Evidence   []MemberEvidence `json:"evidence"`
+	PaidMicro  int64            `json:"paid_micro"`
+	Settlement []byte           `json:"settlement"`
 }
 
 func (Outcome) ValueNoun() string { return "outcome" }
@@ -1510,25 +1566,27 @@ func (QuoteRequest) ValueNoun() string { return "quote_request" }
 // to verify it. It also lists every trust assumption, and every simulated part (first, so that no reader misses it).
 // `outcome` is the agreed output of a contract call. It is empty for other jobs, or if the node has no copy.
 // `handovers` lead from the genesis to the validators that signed its checkpoints. `program` is the plan of members
-// that compute together, and empty for other jobs.
+// that compute together, and empty for other jobs. For a job in enclaves, `evidence` has that for the wrap of each
+// assignment, and then that for each opening.
 type Receipt struct {
-	Simulated  []string      `json:"simulated"`
-	Trust      []string      `json:"trust"`
-	Genesis    Genesis       `json:"genesis"`
-	Handovers  []Handover    `json:"handovers"`
-	Job        Signed        `json:"job"`
-	Program    []byte        `json:"program"`
-	Offers     []Signed      `json:"offers"`
-	Roster     Roster        `json:"roster"`
-	Agreement  Signed        `json:"agreement"`
-	Escrow     Proven        `json:"escrow"`
-	Rounds     []RoundRecord `json:"rounds"`
-	Deliveries []Signed      `json:"deliveries"`
-	Verdict    Verdict       `json:"verdict"`
-	Outcome    []byte        `json:"outcome"`
-	Settlement *Proven       `json:"settlement"`
-	Bundles    []KeyBundle   `json:"bundles"`
-	Stamps     []Stamp       `json:"stamps"`
+	Simulated  []string         `json:"simulated"`
+	Trust      []string         `json:"trust"`
+	Genesis    Genesis          `json:"genesis"`
+	Handovers  []Handover       `json:"handovers"`
+	Job        Signed           `json:"job"`
+	Program    []byte           `json:"program"`
+	Offers     []Signed         `json:"offers"`
+	Roster     Roster           `json:"roster"`
+	Agreement  Signed           `json:"agreement"`
+	Escrow     Proven           `json:"escrow"`
+	Rounds     []RoundRecord    `json:"rounds"`
+	Evidence   []MemberEvidence `json:"evidence"`
+	Deliveries []Signed         `json:"deliveries"`
+	Verdict    Verdict          `json:"verdict"`
+	Outcome    []byte           `json:"outcome"`
+	Settlement *Proven          `json:"settlement"`
+	Bundles    []KeyBundle      `json:"bundles"`
+	Stamps     []Stamp          `json:"stamps"`
 }
 
 func (Receipt) ValueNoun() string { return "receipt" }
@@ -2810,15 +2868,18 @@ var Nouns = map[string]func() Value{
 	"draw_panel":        func() Value { return new(DrawPanel) },
 	"draw_shares":       func() Value { return new(DrawShares) },
 	"draws":             func() Value { return new(Draws) },
+	"enclave_challenge": func() Value { return new(EnclaveChallenge) },
 	"endorse":           func() Value { return new(Endorse) },
 	"engine_answer":     func() Value { return new(EngineAnswer) },
 	"envelope":          func() Value { return new(Envelope) },
 	"equivocation":      func() Value { return new(Equivocation) },
 	"escrow_opened":     func() Value { return new(EscrowOpened) },
+	"evidence_order":    func() Value { return new(EvidenceOrder) },
 	"expire":            func() Value { return new(Expire) },
 	"force_commit":      func() Value { return new(ForceCommit) },
 	"force_reveal":      func() Value { return new(ForceReveal) },
 	"force_round":       func() Value { return new(ForceRound) },
+	"gathered_evidence": func() Value { return new(GatheredEvidence) },
 	"genesis":           func() Value { return new(Genesis) },
 	"goodbye":           func() Value { return new(Goodbye) },
 	"grant_order":       func() Value { return new(GrantOrder) },
@@ -2837,6 +2898,7 @@ var Nouns = map[string]func() Value{
 	"key_bundle":        func() Value { return new(KeyBundle) },
 	"log":               func() Value { return new(Log) },
 	"log_part":          func() Value { return new(LogPart) },
+	"member_evidence":   func() Value { return new(MemberEvidence) },
 	"member_news":       func() Value { return new(MemberNews) },
 	"money_order":       func() Value { return new(MoneyOrder) },
 	"obligations":       func() Value { return new(Obligations) },

@@ -59,7 +59,7 @@ export interface Ack {
  * fixes the choice of a re-run before any claim is made (R13). `engine` is empty if each member may run another one
  * (`execute.kinds`). `roster` is the digest of the roster. For a contract call it is the contract's id, and the ledger
  * names the members. A delivery has the `results` of so many agreeing members. With `by_neighbourhood`, the draw takes
- * one member of each neighbourhood.
+ * one member of each neighbourhood. If it is `attested`, each claim names the evidence of an enclave.
  */
 export interface Agreement {
   readonly type: "agreement";
@@ -73,6 +73,7 @@ export interface Agreement {
   readonly reserves: number;
   readonly results: number;
   readonly by_neighbourhood: boolean;
+  readonly attested: boolean;
   readonly timeouts: Timeouts;
   readonly price_max_micro: bigint;
   readonly attempt_max_micro: bigint;
@@ -432,8 +433,7 @@ export interface ChunkList {
 /**
  * The content of a claim: the vote, the digests of the member's sealed result and log, the usage in buckets (memory,
  * processor time, input and output), and the active jail layers. `evidence` is the digest of other evidence for the
- * claim, such as a proof of the run, the report of an enclave or the transcript of a session. It is empty if the proof
- * method needs none.
+ * claim, which is the final attestation of an enclave. It is empty unless the agreement is attested.
  */
 export interface ClaimBody {
   readonly type: "claim_body";
@@ -621,6 +621,7 @@ export interface DeliveryAck {
  * What the requester demands: post-quantum signatures, jail layers, a least reputation. `allow` names the simulated
  * parts that it accepts, and whether its own side may order the ledger. If there are `operators`, only they may run
  * the job. The `shunned` operators may not. With `no_ray`, no provider may whose offer names a Ray cluster.
+ * `enclave_code` is the measurement that an enclave must report. It is empty for a job without one.
  */
 export interface Demands {
   readonly require_post_quantum: boolean;
@@ -630,6 +631,7 @@ export interface Demands {
   readonly operators: ReadonlyArray<string>;
   readonly shunned: ReadonlyArray<string>;
   readonly no_ray: boolean;
+  readonly enclave_code: Uint8Array;
 }
 
 /**
@@ -781,6 +783,28 @@ export interface ElementOutcome {
 }
 
 /**
+ * The requester's node asks a member for evidence of its enclave. The enclave should keep its key for this agreement
+ * and program until `until_ms`.
+ */
+export interface EnclaveChallenge {
+  readonly type: "enclave_challenge";
+  readonly agreement: Uint8Array;
+  readonly program: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly until_ms: bigint;
+}
+
+/**
+ * The enclave of a provider: the family of its evidence, the digest of the root that signs it, and the measurement of
+ * its code.
+ */
+export interface EnclaveOffer {
+  readonly family: string;
+  readonly root: Uint8Array;
+  readonly measurement: Uint8Array;
+}
+
+/**
  * Transaction: a validator signs the validators that the ledger has chosen for `era`.
  */
 export interface Endorse {
@@ -848,6 +872,16 @@ export interface EscrowOpened {
 }
 
 /**
+ * A client's fresh nonce for the drawn members of these jobs. The answer may wait up to `wait_ms`.
+ */
+export interface EvidenceOrder {
+  readonly type: "evidence_order";
+  readonly jobs: ReadonlyArray<Uint8Array>;
+  readonly nonce: Uint8Array;
+  readonly wait_ms: bigint;
+}
+
+/**
  * Asks for a refund of the escrow. Anyone may send it after `settle_by_ms`. Valid openings in the evidence still earn
  * attempt fees.
  */
@@ -901,6 +935,15 @@ export interface ForceRound {
 export interface FunctionSignature {
   readonly name: string;
   readonly parameters: ReadonlyArray<Parameter>;
+}
+
+/**
+ * What the members have answered; the node has not verified it. `waiting` has the jobs that still need keys.
+ */
+export interface GatheredEvidence {
+  readonly type: "gathered_evidence";
+  readonly waiting: ReadonlyArray<Uint8Array>;
+  readonly evidence: ReadonlyArray<MemberEvidence>;
 }
 
 /**
@@ -1157,9 +1200,13 @@ export interface JobSecrets {
   readonly granted: ReadonlyArray<Uint8Array>;
 }
 
+/**
+ * For a job in enclaves, `evidence` has that of each member whose wrap is not empty, in the same order.
+ */
 export interface JobWraps {
   readonly job: Uint8Array;
   readonly wraps: ReadonlyArray<MemberWrap>;
+  readonly evidence: ReadonlyArray<MemberEvidence>;
 }
 
 /**
@@ -1296,6 +1343,21 @@ export interface LogPart {
 }
 
 /**
+ * Evidence that the enclave of a member holds `key` for one agreement. It answers `nonce`, or it is final. Final
+ * evidence has an empty nonce, and vouches for `claim`. That is the member's claim, but for its field `evidence`,
+ * which is empty here and names this value there.
+ */
+export interface MemberEvidence {
+  readonly type: "member_evidence";
+  readonly agreement: Uint8Array;
+  readonly member: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly claim: ClaimBody | null;
+  readonly key: Uint8Array;
+  readonly attestation: Attestation;
+}
+
+/**
  * Changes of members, in order, each with its proof.
  */
 export interface MemberNews {
@@ -1346,10 +1408,10 @@ export interface Obligations {
 
 /**
  * `capabilities` has the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`.
- * `isolation` has the active jail layers. `simulated` is empty on real machines. In the self-test, a guest filled
- * `memory_bytes_max`. Cores and storage were measured at the start. The operator states the bandwidth; nothing
- * measures it. The self-test looks for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the
- * ledger does.
+ * `isolation` has the active jail layers. `simulated` names parts that every job would rely on, and is empty on real
+ * machines. Only jobs that ask for it use the `enclave`. In the self-test, a guest filled `memory_bytes_max`. Cores
+ * and storage were measured at the start. The operator states the bandwidth; nothing measures it. The self-test looks
+ * for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the ledger does.
  */
 export interface Offer {
   readonly type: "offer";
@@ -1362,6 +1424,7 @@ export interface Offer {
   readonly capabilities: ReadonlyArray<string>;
   readonly isolation: ReadonlyArray<string>;
   readonly simulated: ReadonlyArray<string>;
+  readonly enclave: EnclaveOffer | null;
   readonly device_class: "Backbone" | "Community" | "Gateway" | "Inference" | "Minimal";
   readonly region: string;
   readonly memory_bytes_max: bigint;
@@ -1417,7 +1480,7 @@ export interface Order {
  * How the job ended, the accepted vote, each agreeing member's copy of the result, and the sum that the members were
  * paid. `settlement` is the digest of the ledger's settlement, which the receipt proves. It is empty until the job is
  * settled. The outcome does not name the receipt, because a receipt is signed again for each request and so has no
- * fixed digest.
+ * fixed digest. `evidence` has the final evidence of the agreeing members, if they ran in enclaves.
  */
 export interface Outcome {
   readonly type: "outcome";
@@ -1426,6 +1489,7 @@ export interface Outcome {
   readonly ending: "cancelled" | "completed" | "failed" | "rejected" | "timed_out";
   readonly vote: Vote | null;
   readonly delivered: ReadonlyArray<Delivered>;
+  readonly evidence: ReadonlyArray<MemberEvidence>;
   readonly paid_micro: bigint;
   readonly settlement: Uint8Array;
 }
@@ -1628,7 +1692,7 @@ export interface Program {
  * means the network's share. A re-run repeats one job in `one_in`.
  */
 export interface Proof {
-  readonly method: "quorum" | "rerun" | "trust";
+  readonly method: "attestation" | "quorum" | "rerun" | "trust";
   readonly replicas: number;
   readonly threshold: number;
   readonly one_in: number;
@@ -1677,7 +1741,8 @@ export interface QuoteRequest {
  * to verify it. It also lists every trust assumption, and every simulated part (first, so that no reader misses it).
  * `outcome` is the agreed output of a contract call. It is empty for other jobs, or if the node has no copy.
  * `handovers` lead from the genesis to the validators that signed its checkpoints. `program` is the plan of members
- * that compute together, and empty for other jobs.
+ * that compute together, and empty for other jobs. For a job in enclaves, `evidence` has that for the wrap of each
+ * assignment, and then that for each opening.
  */
 export interface Receipt {
   readonly type: "receipt";
@@ -1692,6 +1757,7 @@ export interface Receipt {
   readonly agreement: Signed;
   readonly escrow: Proven;
   readonly rounds: ReadonlyArray<RoundRecord>;
+  readonly evidence: ReadonlyArray<MemberEvidence>;
   readonly deliveries: ReadonlyArray<Signed>;
   readonly verdict: Verdict;
   readonly outcome: Uint8Array;
@@ -3166,15 +3232,18 @@ export interface Nouns {
   draw_panel: DrawPanel;
   draw_shares: DrawShares;
   draws: Draws;
+  enclave_challenge: EnclaveChallenge;
   endorse: Endorse;
   engine_answer: EngineAnswer;
   envelope: Envelope;
   equivocation: Equivocation;
   escrow_opened: EscrowOpened;
+  evidence_order: EvidenceOrder;
   expire: Expire;
   force_commit: ForceCommit;
   force_reveal: ForceReveal;
   force_round: ForceRound;
+  gathered_evidence: GatheredEvidence;
   genesis: Genesis;
   goodbye: Goodbye;
   grant_order: GrantOrder;
@@ -3193,6 +3262,7 @@ export interface Nouns {
   key_bundle: KeyBundle;
   log: Log;
   log_part: LogPart;
+  member_evidence: MemberEvidence;
   member_news: MemberNews;
   money_order: MoneyOrder;
   obligations: Obligations;
@@ -3355,6 +3425,10 @@ export interface Verbs {
    * The newest state of each job that changes, without end. It can be resumed for 7 days, also after a restart.
    */
   changes: { takes: { after?: string }; gives: AsyncIterable<JobView> };
+  /**
+   * Sends a nonce to the enclaves of the drawn members, and returns their evidence.
+   */
+  evidence: { takes: { body: EvidenceOrder }; gives: GatheredEvidence };
   /**
    * The genesis, whose digest is the network id.
    */
