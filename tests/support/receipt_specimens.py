@@ -24,6 +24,7 @@ from tests.world.test_validators import private_job, seated
 from tests.world.world import World, play
 
 from quorate import Job
+from quorate.cohort.selection import panel_order
 from quorate.crypto import edwards25519 as curve
 from quorate.crypto.batch import _size_and_root, sign_bodies
 from quorate.crypto.digests import body_digest, value_digest
@@ -213,11 +214,12 @@ def of_calls() -> Iterator[Specimen]:
     receipt, forge = _played(_call, providers=4)
     yield Specimen("call", receipt)
     panel, call = Exam(receipt).opened.panel, Exam(receipt).settlement.call
+    latest = panel_order((at.to_bytes(32) for at in range(10_000)), panel.beacon)[-1:]
     *others, deposit, transfer = payments_of(receipt)
     for name, changes in {
         "the_ledger_named_other_members": {"roster": replace(panel.roster, entries=panel.roster.entries[1:])},
         "a_member_of_the_panel_was_passed_over": {"passed_over": (panel.roster.entries[0].provider,)},
-        "the_beacon_orders_the_panel_otherwise": {"passed_over": tuple(bytes([at]) * 32 for at in range(64))},
+        "the_beacon_orders_the_panel_otherwise": {"passed_over": latest},
         "the_panel_is_younger_than_the_call": {"drawn_ms": 2**60},
     }.items():
         yield Specimen(name, with_escrow(forge, receipt, panel=replace(panel, **changes)), STEP["roster"], "call")

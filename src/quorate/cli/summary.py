@@ -16,7 +16,7 @@ from quorate.cli import render
 from quorate.client.drafting.defaults import QUORUM
 from quorate.model.codec import decode
 from quorate.model.workspace import PACKAGES, RUN_INPUT, RunInput
-from quorate.verify.methods import method_of
+from quorate.verify.methods import METHODS, method_of
 
 if TYPE_CHECKING:
     from quorate.client.draft import Draft
@@ -96,7 +96,10 @@ def _some(names: Sequence[str]) -> str:
 
 def end_line(view: JobView, saved: Sequence[SavedFile]) -> str:
     """Time, vote, price and files of a job that has a result."""
-    vote = view.vote_line if view.agreed > 1 else "1 provider, unchecked"
+    is_attested = any(name == view.proof and method.needs_enclave for name, method in METHODS.items())
+    vote = (
+        view.vote_line if view.agreed > 1 else "1 SIMULATED enclave vouches" if is_attested else "1 provider, unchecked"
+    )
     paid = render.money(view.paid_micro) if view.settled else "not paid yet"
     return "; ".join((f"in {render.duration(view.elapsed_ms)}", vote, paid, *files_parts(saved)))
 

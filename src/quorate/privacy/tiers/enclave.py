@@ -60,7 +60,7 @@ ENCLAVE = Tier(
     enclave=SIM_ENCLAVE,
     words=TierWords(
         summary="the data is open only in an enclave; here it is SIMULATED, and its operator can read everything",
-        note="the enclave of {providers} can read them",
+        note="{providers} will open them in a simulated enclave",
         warning=WARNING,
         who_sees=(
             f"{WARNING}. Input, result and log are open only in a process of its own and in its workers. The "
