@@ -55,7 +55,7 @@ def test_each_example_runs_and_each_help_warns(function: dict[str, str], capsys:
         (f"{RISK} --here --operators a,b,c", "operators: given with --here"),
         (f"{RISK} --entry other", "entry: risk.py has risk"),
         ("run ../guests/answer.wasm --privacy shares", "only a plan can run on shares"),
-        ("run risk.py --privacy enclave", "enclave is not built"),
+        ("run risk.py --privacy vault", "no tier 'vault'"),
         ("run risk.py --secret weights=1,2", "secret: given without --privacy shares"),
         ("run risk.py --file clients.csv", "--privacy shares"),
         ("shares mean patients.csv --column smoker", "row 2 of patients.csv, column smoker"),

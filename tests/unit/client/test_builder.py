@@ -332,7 +332,7 @@ REFUSED: dict[str, tuple[type[QuorateError], str, Callable[[Path], object]]] = {
         "memory_bytes",
         lambda tmp: private().tier("light").limits(ResourceLimits(memory_bytes=64 * MIB)).build(),
     ),
-    "privacy that is not built": (PolicyRefused, "privacy", lambda tmp: private().privacy("enclave")),
+    "privacy that is not built": (PolicyRefused, "privacy", lambda tmp: private().privacy("enclave", "shares")),
     "a clock that is none": (InvalidField, "lunch_ms", lambda tmp: private().timeouts(lunch_ms=1)),
     "a clock without time": (InvalidField, "match_ms", lambda tmp: private().timeouts(match_ms=0).build()),
     "a limit of nothing": (InvalidField, "fuel", lambda tmp: ResourceLimits(fuel=0)),

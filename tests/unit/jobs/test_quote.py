@@ -95,10 +95,11 @@ def test_both_dials_are_shown_whole(town: Town) -> None:
         "sealed": "chosen",
         "split": "available",
         "shares": "available",
-        "enclave": "not built",
+        "enclave": "available",
     }
     assert {row.name: row.state for row in found.proof} == {
-        **dict.fromkeys(("spot", "stark", "attestation"), "not built"),
+        "attestation": "available",
+        **dict.fromkeys(("spot", "stark"), "not built"),
         **dict.fromkeys(("trust", "rerun", *METHODS), "available"),
         "quorum": "chosen",
     }

@@ -210,7 +210,7 @@ def test_a_proof_that_contradicts_itself_is_refused(change: dict[str, Any], fiel
         ({"one_in": 0}, "proof.one_in"),
         ({"one_in": 1_000_001}, "proof.one_in"),
         ({"method": "stark"}, "proof.method"),
-        ({"method": "attestation"}, "proof.method"),
+        ({"method": "oracle"}, "proof.method"),
     ],
 )
 def test_a_proof_out_of_range_does_not_arrive(change: dict[str, Any], field: str) -> None:

@@ -31,7 +31,7 @@ class _Gathering(NamedTuple):
     news: asyncio.Event
 
 
-class Challenges:
+class EvidenceDesk:
     def __init__(self, node: Shell, jobs: Mapping[bytes, JobState]) -> None:
         self._node = node
         self._jobs = jobs

@@ -45,7 +45,7 @@ from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after
 from quorate.node.role import LetterReader, Role, RoleCondition
 from quorate.node.roles.requester.ageing import delivered, job_ageing
-from quorate.node.roles.requester.challenges import Challenges
+from quorate.node.roles.requester.challenges import EvidenceDesk
 from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
 from quorate.node.roles.requester.history import JobHistory, listing
@@ -90,7 +90,7 @@ class Requester(Role):
         self._proving: set[tuple[JobId, NodeId]] = set()
         self._parcels = Parcels(node.ports.blobs)
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
-        self.challenges = Challenges(node, self.jobs.live)
+        self.challenges = EvidenceDesk(node, self.jobs.live)
         self.history = JobHistory(self.jobs, node.ports.store)
         self.by_agreement: dict[bytes, JobId] = {}
         self._agreements: dict[bytes, Signed] = {}
