@@ -10,6 +10,7 @@ import subprocess
 import sys
 from itertools import count
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
@@ -61,7 +62,8 @@ class EnclaveChild:
         try:
             if not self._listening.done():
                 orders.write(self._writer, (number, order))
-            await asyncio.wait([answer, self._listening], return_when=asyncio.FIRST_COMPLETED)
+            either: list[asyncio.Future[Any]] = [answer, self._listening]
+            await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
         finally:
             del self._asked[number]
         if not answer.done():

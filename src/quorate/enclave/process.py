@@ -11,6 +11,7 @@ from pathlib import Path
 from quorate.enclave import orders
 from quorate.enclave.inside import Inside
 from quorate.execute import jail
+from quorate.execute.models.engine import WithModels
 from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.shelf import RuntimeShelf
@@ -27,9 +28,9 @@ async def _serve() -> None:
     setup: orders.EnclaveSetup = await orders.read(reader, orders.EnclaveSetup)
     artefacts = ArtefactStore(Path(setup.artefacts), setup.artefact_key) if setup.artefacts else None
     settings = PoolSettings(slots=setup.slots, memory_bytes_max=setup.memory_bytes_max)
-    pool = WorkerPool(settings, artefacts, RuntimeShelf(Path(setup.runtimes)).files)
-    await pool.start()
-    inside = Inside(pool, setup.slots, os.urandom)
+    engine = WithModels(WorkerPool(settings, artefacts, RuntimeShelf(Path(setup.runtimes)).files), settings)
+    await engine.start()
+    inside = Inside(engine, setup.slots, os.urandom)
 
     async def answer(number: int, order: orders.EnclaveOrder) -> None:
         orders.write(writer, (number, await inside.ask(order)))

@@ -137,7 +137,7 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
             logging.getLogger("quorate.node").info("models are not offered: %s", lack)
         shown = (*offer.capabilities, *containers.capabilities, *(() if lack else (RUNS_MODELS,)))
         return msgspec.structs.replace(
-            offer, capabilities=shown, tiers=tier_prices((*shown, RUNS_PLANS), config.tier_per_mille)
+            offer, capabilities=shown, tiers=tier_prices((*shown, RUNS_PLANS, SIM_ENCLAVE), config.tier_per_mille)
         )
 
     return Provider(node, Duty(engine, seal_key, measure, runtimes, JailedParties(settings), enclave))

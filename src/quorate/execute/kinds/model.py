@@ -22,6 +22,7 @@ class ModelKind(ProgramKind):
     word = MODEL
     suffix = ".onnx"
     profiles = (PURE,)
+    runs_in_enclave = True
     any_engine = True
     other_engines = "A model may give other last digits on another processor, or with another version of onnxruntime."
     caveats = (OPEN, TIME)
