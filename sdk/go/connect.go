@@ -68,7 +68,7 @@ func Connect(ctx context.Context, options Options) (_ *Client, err error) {
 	if options.Token != "" {
 		c.door.bearer.Store(&options.Token)
 	} else if c.keys.identity != nil && !isOwner {
-		c.door.signIn = func(ctx context.Context) error { return c.signIn(ctx, options.Door.Node) }
+		c.door.signIn = func(ctx context.Context) error { return c.signIn(ctx, options.Door) }
 	}
 	if err = c.greet(ctx, options); err != nil {
 		c.Close()
@@ -131,14 +131,15 @@ func (c *Client) greet(ctx context.Context, options Options) (err error) {
 	return err
 }
 
-func (c *Client) signIn(ctx context.Context, node string) error {
+func (c *Client) signIn(ctx context.Context, door Address) error {
 	challenge, err := Ask[values.SignIn](ctx, c, "challenge", nil, nil)
 	if err != nil {
 		return err
 	}
+	challenge.Door = door.URL // so that a server at this address cannot pass the answer on
 	order := values.SignInOrder{SignIn: challenge, Bundle: c.keys.identity.Bundle}
 	if err = must.Try(func() {
-		meant := challenge.Network == c.Network && (node == "" || node == challenge.Node.String())
+		meant := challenge.Network == c.Network && (door.Node == "" || door.Node == challenge.Node.String())
 		must.Be(meant, fault.WrongNetwork, "door", "it asks to sign in at another node")
 		order.Signature = c.keys.identity.Sign("sign_in", c.Network, crypto.ValueDigest(challenge))
 	}); err != nil {

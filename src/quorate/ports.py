@@ -35,8 +35,8 @@ Messages that others have to believe too are signed as well."""
 FrameHandler = Callable[[NodeId, bytes], None]
 """Gets each frame of the second channel at once, with its sender. It must neither wait nor raise."""
 
-BlobSource = Callable[[Digest, int, int], Awaitable[bytes | None]]
-"""Answers a peer's request for bytes [offset, offset + size) of a blob; None when the blob is not here."""
+BlobSource = Callable[[NodeId, Digest, int, int], Awaitable[bytes | None]]
+"""Answers a peer's request for bytes [offset, offset + size) of a blob; None when the blob is not here for it."""
 
 
 class Transport(Protocol):

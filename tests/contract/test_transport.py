@@ -187,7 +187,7 @@ async def test_a_fetch_from_nobody_fails_in_time(stage: Stage) -> None:
 async def test_a_peer_that_does_not_answer_times_out(stage: Stage) -> None:
     transport = stage.mesh.make(0)
 
-    async def stuck(digest: Digest, offset: int, size: int) -> bytes | None:
+    async def stuck(peer: bytes, digest: Digest, offset: int, size: int) -> bytes | None:
         await asyncio.sleep(3600)
         return b""
 
@@ -204,7 +204,7 @@ async def test_a_peer_that_does_not_answer_times_out(stage: Stage) -> None:
 async def test_a_failing_blob_source_is_a_world_error(stage: Stage) -> None:
     transport = stage.mesh.make(0)
 
-    async def broken(digest: Digest, offset: int, size: int) -> bytes | None:
+    async def broken(peer: bytes, digest: Digest, offset: int, size: int) -> bytes | None:
         raise OSError(5, "disk")
 
     await transport.start(Receiver().handle, broken)

@@ -6,6 +6,7 @@ With QUORATE_SHOTS=FOLDER, the browser leaves a picture of each page there.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import re
 import shutil
@@ -18,6 +19,7 @@ import pytest
 from tests.support import guests
 from tests.support.commands import is_refused, quorate
 from tests.support.dashboards import PATIENCE_S, Dashboard, dashboard, words
+from tests.support.desks import ECHO
 from tests.support.long_mode import full_run_only
 from tests.support.network import QUICK_REFUNDS, Network, submitted_without_wraps, until
 from tests.support.repository import ROOT
@@ -27,7 +29,7 @@ from quorate import Job, Quorate, ResourceLimits, aconnect, connect
 from quorate.dashboard.app import BUTTONS, PAGES
 from quorate.dashboard.jinja_pages import MENU
 from quorate.dashboard.opening import checked
-from quorate.errors import BadCommitment
+from quorate.errors import BadCommitment, NoNetwork
 from quorate.language.assembler import assemble
 
 pytestmark = full_run_only
@@ -270,10 +272,45 @@ def test_the_backup_of_a_node() -> None:
         with dashboard(folder / "p") as board:
             assert all(board.http.get(f"/{entry}").status_code < 500 for entry in MENU)
             assert "not encrypted" in board.press("/node/backup")
-            (name,) = hidden_fields(board.http.get("/").text).values()
+            (name,) = set(hidden_fields(board.http.get("/").text).values())
             assert "The backup is whole" in board.press("/node/backup/check", name=name)
             next((folder / "p" / "backups").glob(f"{name}*")).write_bytes(b"torn")
             assert "That did not work" in board.press("/node/backup/check", name=name)
+
+
+def test_a_drained_node_goes_back_to_a_backup_and_forth_again() -> None:
+    def run(given: bytes) -> str:
+        job = own.submit(Job.builder().wasm(ECHO).public_input(given).proof("trust").build())
+        assert own.wait_all([job])[0].state == "completed"
+        return job
+
+    def has_only(*jobs: str) -> bool:
+        with contextlib.suppress(NoNetwork):
+            return own.node_state().service != "recovering" and {view.job for view in own.list()} == set(jobs)
+        return False
+
+    with homes() as folder:
+        answer(folder / "a", "network", "create", "--listen", unused_address())
+        answer(folder / "p", "node", "join", invitation(folder / "a"), "--role", "provider")
+        with dashboard(folder / "a") as board, connect(folder / "a") as own:
+            old = run(first := os.urandom(200_000))
+            own.access.new_token("revoked", ["jobs:read"])
+            name, new = own.back_up().name, run(second := os.urandom(200_000))
+            own.access.revoke_token("revoked")
+            assert "drain" in board.press("/node/backup/restore", name=name)
+            own.drain()
+            until(lambda: not own.node_state().jobs_open, PATIENCE_S)
+            answer(folder / "p", "node", "backup", str(folder / "a" / "backups" / "0.zip"))
+            assert "another node" in board.press("/node/backup/restore", name="0")
+            assert "starts again" in board.press("/node/backup/restore", name=name)
+            until(lambda: has_only(old), PATIENCE_S)
+            assert (own.result(old).decrypt(), own.access.tokens()) == (first, [])
+            own.drain()
+            own.restore(own.backups()[0].name)
+            until(lambda: has_only(old, new), PATIENCE_S)
+            assert own.result(new).decrypt() == second
+            own.resume()
+            run(b"again")
 
 
 def test_a_token_is_shown_once_and_revoked(board: Dashboard, client: Quorate) -> None:

@@ -25,7 +25,8 @@ from quorate import Job, connect
 from quorate.access.caller import KNOWN, ROLES
 from quorate.client.address import courier_for
 from quorate.crypto.digests import blob_digest
-from quorate.doors.verbs import VERBS
+from quorate.doors.verbs import VERBS, access
+from quorate.errors import NotSignedIn
 from quorate.model.access_views import Quotas
 from quorate.model.codec import decode
 from quorate.model.json_form import from_json
@@ -123,6 +124,22 @@ def test_a_token_in_an_address_is_refused_and_not_repeated(site: Site) -> None:
     for path in (f"/v1/jobs?access_token={token}", f"/v1/jobs?text=%71{token[1:]}", f"/{token}"):
         assert problem(said := site.get(path)) == (401, "NotSignedIn", "URL")
         assert token[4:20] not in said.text
+
+
+async def test_a_sign_in_for_another_address_opens_no_session(site: Site) -> None:
+    """A server there would get exactly this answer to the node's challenge, and pass it on."""
+    courier, port = courier_for(site.folder / "north"), site.http.base_url.port
+
+    async def signed_for(url: str) -> object:
+        challenge = await courier.ask(access.challenge, None)
+        return await courier._ask_unknown(access.sign_in, courier._key._replace(url=url).answer(challenge))
+
+    for url in (f"http://127.0.0.1:{port + 1}", f"https://127.0.0.1:{port}", "https://relay.example", "http://[", ""):
+        with pytest.raises(NotSignedIn, match="signed for"):
+            await signed_for(url)
+    for url in (f"{site.url}/", f"http://LOCALHOST:{port}", FRIEND):
+        await signed_for(url)
+    await courier.close()
 
 
 def test_pages_of_other_sites_are_refused(site: Site) -> None:

@@ -36,7 +36,7 @@ class Stranger:
         async def heard(sender: NodeId, message: bytes) -> None:
             self.heard.append((sender, message))
 
-        async def no_blob(digest: Digest, offset: int, size: int) -> bytes | None:
+        async def no_blob(peer: bytes, digest: Digest, offset: int, size: int) -> bytes | None:
             return None
 
         await self._end.start(heard, no_blob)

@@ -89,7 +89,7 @@ async def run(settings: MeshSettings) -> None:
             tell(sockets=sockets())
         tell(sender=sender.hex(), bytes=len(message), text="" if len(message) > 64 else message.decode("latin-1"))
 
-    async def source(digest: Digest, offset: int, size: int) -> bytes | None:
+    async def source(peer: bytes, digest: Digest, offset: int, size: int) -> bytes | None:
         return None
 
     await transport.start(handle, source)

@@ -117,7 +117,7 @@ class Receiver:
     async def handle(self, sender: NodeId, message: bytes) -> None:
         self.messages.append((sender, message))
 
-    async def source(self, digest: Digest, offset: int, size: int) -> bytes | None:
+    async def source(self, peer: bytes, digest: Digest, offset: int, size: int) -> bytes | None:
         data = self.blobs.get(digest)
         return None if data is None else data[offset : offset + size]
 

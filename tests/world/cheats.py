@@ -148,7 +148,7 @@ class NeverSendsInputs(Cheat):
         super().__init__(node)
         node._blob_range = self._never  # type: ignore[method-assign]
 
-    async def _never(self, digest: Digest, offset: int, size: int) -> bytes | None:
+    async def _never(self, peer: bytes, digest: Digest, offset: int, size: int) -> bytes | None:
         await asyncio.sleep(A_YEAR_S)
         return None
 

@@ -19,7 +19,7 @@ from quorate.doors.desks import desks_of
 from quorate.model.network import Genesis
 from quorate.model.units import NodeId
 from quorate.node.roles.requester.desk import JobDesk
-from quorate.node.serving import RESTORED
+from quorate.node.serving import BACKUP_MARKS
 from quorate.node.shell import Ports, Shell
 from quorate.ports import Row
 
@@ -90,7 +90,7 @@ class Computer:
     def backup(self) -> list[Row]:
         """The rows of the store as a backup has them."""
         kinds = self.disk.store._kinds
-        return [*(Row(kind, key, value) for kind, rows in kinds.items() for key, value in rows.items()), RESTORED]
+        return [*(Row(kind, key, value) for kind, rows in kinds.items() for key, value in rows.items()), *BACKUP_MARKS]
 
     def replace_disk(self, rows: list[Row]) -> None:
         """Gives a computer that is off a new disk with these rows."""

@@ -34,7 +34,7 @@ class Person(NamedTuple):
 
 def key_of(world: World, name: str) -> DoorKey:
     identity = Identity.generate(world.nodes[0].identity.bundle.suite, world.town.dice(f"key of {name}").randbytes)
-    return DoorKey(identity, world.town.network, world.nodes[0].node_id.hex())
+    return DoorKey(identity, world.town.network, world.nodes[0].node_id.hex(), "")
 
 
 async def join(world: World, key: DoorKey, invitation: str) -> SessionView:

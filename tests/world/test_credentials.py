@@ -31,7 +31,9 @@ def test_a_sign_in_counts_once_at_one_node_for_a_key_with_a_role() -> None:
         for bad in (
             ann.key.answer(used),
             ann.key.answer(replace(fresh, expires_ms=fresh.expires_ms + 1)),
-            signed_in(ann.key.identity, foreign),
+            signed_in(ann.key.identity, foreign, ""),
+            relayed := signed_in(ann.key.identity, fresh, "https://relay.example"),
+            replace(relayed, sign_in=fresh),
             replace(mallory.answer(fresh), bundle=ann.key.identity.bundle),
             mallory.answer(other),
         ):

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 from unittest.mock import patch
 
 from tests.support.data_sets import noise, sealed_set
 from tests.world.tenants import person, raw, restart
+from tests.world.test_data_sets import reading
+from tests.world.test_goodbyes import state_of, until
+from tests.world.verb_rows import CONTRACT
+from tests.world.weather import Weather
 from tests.world.world import World, play
 
 from quorate.crypto.data_sealing import chunk_list, use_of
-from quorate.crypto.digests import blob_digest
+from quorate.crypto.digests import blob_digest, value_digest
 from quorate.doors import verbs
 from quorate.doors.verbs.blobs import BlobName
 from quorate.doors.verbs.data_sets import DataPiece, NamedChunk
@@ -71,3 +76,30 @@ def test_a_tenant_gets_only_the_chunks_that_it_has_sent() -> None:
             assert (await seen() == absent) == is_hidden
 
     play(story, providers=1)
+
+
+def test_a_peer_gets_from_the_node_only_what_its_own_open_job_needs(tmp_path: Path) -> None:
+    async def story(world: World) -> None:
+        ann, node, given = await person(world, "ann", "research"), world.nodes[0], noise(300_000)
+        (tmp_path / "set").write_bytes(b"rows")
+        await ann.client.add_data(tmp_path / "set")
+        data, peers = await ann.client.data("set"), [world.nodes[1], *(world.computers[f"p0{n}"] for n in range(5))]
+
+        async def served(digest: Digest) -> set[str]:
+            return {one.node_id.hex() for one in peers if await one.node.fetcher.ranges.holds(node.node_id, digest)}
+
+        await ann.client.deploy(CONTRACT)
+        assert len(await served(blob_digest(CONTRACT))) == len(peers)
+        for draft, digest in (
+            (world.draft(given, "trust", private=False), blob_digest(given)),
+            (reading(data), value_digest(chunk_list(data))),
+        ):
+            job = await ann.client.submit(draft)
+            await until(lambda: any(state.rounds for state in node.role.jobs.live.values()))
+            members = {slot.member.hex() for slot in state_of(world, job).current.slots}
+            assert await served(digest) == members
+            result = (await ann.client.wait(job)).outcome.delivered[0].result_digest
+            await until(lambda: not node.role.jobs.live)
+            assert await served(digest) == await served(result) == set()
+
+    play(story, providers=5, nodes=2, weather=Weather(run_ms_min=3_000, run_ms_max=3_000))

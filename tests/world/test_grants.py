@@ -4,14 +4,20 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
+from pathlib import Path
 from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
-from tests.world.tenants import Person, person, raw
+from tests.support.data_sets import noise
+from tests.world.customers import InnerDoor
+from tests.world.tenants import Person, join, key_of, person, raw
+from tests.world.test_data_sets import reading
+from tests.world.test_restore import restore
 from tests.world.world import World, play
 
 from quorate import Job, errors
+from quorate.client.granted_data import opened_data
 from quorate.client.job_keys import grantee_of
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.doors import verbs
@@ -51,7 +57,7 @@ def order(world: World, owner: Person, recipient: Person, thing: str, **changes:
         AccessGrant(network, node, account, to, "result", bytes.fromhex(thing), "", b"", until, bytes(32)), **changes
     )
     keys = owner.key.identity
-    return GrantOrder(grant, keys.bundle, keys.sign(GRANT_DOMAIN, network, value_digest(grant)))
+    return GrantOrder(grant, keys.bundle, keys.sign(GRANT_DOMAIN, network, value_digest(grant)), b"")
 
 
 async def restart(world: World) -> None:
@@ -156,3 +162,60 @@ def test_false_grants_and_false_keys_are_refused(monkeypatch: pytest.MonkeyPatch
             await refused(errors.BadSignature, add(job, ben.account))
 
     play(story)
+
+
+def test_a_granted_data_set_serves_one_key_until_the_grant_ends(tmp_path: Path) -> None:
+    async def story(world: World) -> None:
+        ann, ben, bea, _ = await cast(world)
+        (tmp_path / "trips.csv").write_bytes(content := noise(1_000))
+        first = verbs.DataPiece((await ann.client.add_data(tmp_path / "trips.csv")).digest, 0)
+        grant = await ann.client.grants.add("trips", await ben.client.grants.address(), kind="data")
+        await restart(world)
+        await refused(errors.UnknownAccess, bea.client.take_data(grant.id, "x"), ann.client.take_data(grant.id, "x"))
+        assert (await ben.client.take_data(grant.id[:12], "hers")).paths == ("trips.csv",)
+        await refused(errors.NameTaken, ben.client.take_data(grant.id, "hers"))
+        draft = reading(await ben.client.data("hers"))
+        assert (await ben.client.wait(await ben.client.submit(draft))).decrypt() == blob_digest(content)
+        assert [view.missing_chunks for view in await ben.client.list_data()] == [0]
+        assert await ben.door.ask(verbs.get_block, first)
+        await refused(
+            errors.UnknownData,
+            bea.client.submit(draft),
+            bea.door.ask(verbs.get_block, first),
+            ben.door.ask(verbs.check_chunk, first),  # it would remove a damaged chunk
+            ben.client.grants.add("hers", await bea.client.grants.address(), kind="data"),
+        )
+        order = await ben.door.ask(grants.granted_data, grants.GrantName(grant.id))
+        assert b"trips" not in order.data
+        for false in (replace(order, data=order.data[:-1]), replace(order, grant=replace(order.grant, sealed=b""))):
+            with pytest.raises(errors.PeerError):
+                opened_data(false, "", ben.key.identity)
+        await refused(errors.InvalidField, ann.door.ask(grants.add_grant, replace(order, data=b"other")))
+        await ann.client.grants.remove(grant.id)
+        await refused(errors.UnknownData, ben.client.submit(draft), ben.door.ask(verbs.get_block, first))
+        await refused(errors.UnknownAccess, ben.client.take_data(grant.id, "again"))
+        assert [view.missing_chunks for view in await ben.client.list_data()] == [1]
+
+    play(story, providers=3)
+
+
+def test_a_restore_revives_no_role_token_invitation_or_grant() -> None:
+    async def story(world: World) -> None:
+        (ann, ben, bea, job), owner, node = await cast(world), world.customers[0].access, world.nodes[0]
+        await ann.client.grants.add(job, await ben.client.grants.address())
+        token = InnerDoor(node, token=(await owner.new_token("ci", ["jobs:read"])).token, tcp=True)
+        line = (await owner.invite("sales", "viewer")).invitation
+        await restore(world, node, node.backup())
+        await restart(world)  # before anything is saved
+        await refused(errors.NotAllowed, ben.client.list(), bea.client.list(), owner.invite("sales", "viewer"))
+        await owner.remove_person("sales", bea.account)
+        assert [(await owner.resume_tenant(name)).paused for name in ("sales", "research")] == [False, False]
+        fresh = InnerDoor(node, token=(await owner.new_token("new", ["jobs:read"])).token, tcp=True)
+        await restart(world)
+        await fresh.ask(verbs.network, None)
+        assert (await ann.client.status(job)).ended
+        await refused(errors.UnknownJob, ben.client.status(job))
+        await refused(errors.NotSignedIn, bea.client.list(), token.ask(verbs.network, None))
+        await refused(errors.InvitationRefused, join(world, key_of(world, "late"), line))
+
+    play(story, providers=3)

@@ -152,6 +152,7 @@ ROWS = {
     "access_log": Row("tenant:manage", lambda scene: {"limit": 3}),
     "add_tenant": above_tenants(lambda scene: TenantOrder(scene.name())),
     "set_tenant": above_tenants(lambda scene: TenantOrder("third")),
+    "resume_tenant": above_tenants(lambda scene: {"tenant": "third"}),
     "remove_tenant": above_tenants(Scene.spare_tenant),
     "invite_person": Row(
         "tenant:manage",
@@ -171,6 +172,7 @@ ROWS = {
     "add_grantee": Row("results:read", foreign="NotAllowed"),
     "grantee": Row("grants:write"),
     "add_grant": Row("grants:write", foreign="NotAllowed"),
+    "granted_data": Row("results:read", lambda scene: {"name": scene.grant.id}, *["UnknownAccess"] * 4),
     "list_grants": plain("jobs:read"),
     "remove_grant": Row("grants:write", lambda scene: {"name": scene.grant.id}, "UnknownAccess"),
     "metrics": plain("metrics:read"),
@@ -179,5 +181,6 @@ ROWS = {
     "remove_member": Row("node:operate", lambda scene: RemovalOrder("late")),
     **dict.fromkeys(("back_up", "backups", "leave"), not_here()),
     "check_backup": not_here(name="one"),
+    "restore": not_here(name="one")._replace(scope="owner"),
     **dict.fromkeys(("invitations", "drain", "resume"), plain("node:operate")),
 }

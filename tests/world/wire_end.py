@@ -122,7 +122,7 @@ class WireEnd:
         assert self._blobs is not None
         ticket, digest, offset, size = _RANGE.unpack(body)
         try:
-            data = await self._blobs(Digest(digest), offset, size)
+            data = await self._blobs(sender, Digest(digest), offset, size)
         except (QuorateError, OSError):
             kind, data = _FAILED, b""
         else:

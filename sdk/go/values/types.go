@@ -17,8 +17,9 @@ type Accepted struct {
 
 func (Accepted) ValueNoun() string { return "accepted" }
 
-// `owner` lets `to` use `object` at `node`: the id of a job, the digest of a blob, or a contract with the name of its
-// `function`. For a private result, `sealed` has its keys, wrapped for `to`. The id of a grant is its digest.
+// `owner` lets `to` use `object` at `node`: the id of a job, the digest of a blob or of a data set, or a contract with
+// the name of its `function`. For a private result, `sealed` has its keys, wrapped for `to`. For a data set it has the
+// digest of `GrantOrder.data`. The id of a grant is its digest.
 type AccessGrant struct {
 	Network   Digest `json:"network"`
 	Node      Digest `json:"node"`
@@ -860,11 +861,13 @@ type Goodbye struct {
 
 func (Goodbye) ValueNoun() string { return "goodbye" }
 
-// A grant with the keys of its owner, and their signature over its digest.
+// A grant with the keys of its owner, and their signature over its digest. `data` has the key, the files and the
+// chunks of a granted data set, wrapped for the recipient.
 type GrantOrder struct {
 	Grant     AccessGrant `json:"grant"`
 	Bundle    KeyBundle   `json:"bundle"`
 	Signature []byte      `json:"signature"`
+	Data      []byte      `json:"data"`
 }
 
 func (GrantOrder) ValueNoun() string { return "grant_order" }
@@ -1743,10 +1746,12 @@ type Settlement struct {
 
 func (Settlement) ValueNoun() string { return "settlement" }
 
-// A challenge of one node. It can be answered once, until `expires_ms`.
+// A challenge of one node. It can be answered once, until `expires_ms`. The node leaves `door` empty. The signer
+// writes the address that it has dialled there, so a server at another address cannot pass the answer on.
 type SignIn struct {
 	Network   Digest `json:"network"`
 	Node      Digest `json:"node"`
+	Door      string `json:"door"`
 	Nonce     Digest `json:"nonce"`
 	ExpiresMs int64  `json:"expires_ms"`
 }
@@ -2660,7 +2665,8 @@ type TenantOrder struct {
 	CreditsMicro int64  `json:"credits_micro"`
 }
 
-// A tenant. `pool` is its account on the ledger, from which the open invitations will take `promised_micro`.
+// A tenant. `pool` is its account on the ledger, from which the open invitations will take `promised_micro`. After a
+// restore it is `paused`: its people cannot sign in.
 type TenantView struct {
 	Name            string       `json:"name"`
 	Quotas          Quotas       `json:"quotas"`
@@ -2670,6 +2676,7 @@ type TenantView struct {
 	CreditsMicro    int64        `json:"credits_micro"`
 	Pool            string       `json:"pool"`
 	PromisedMicro   int64        `json:"promised_micro"`
+	Paused          bool         `json:"paused"`
 }
 
 // All about one job. Its history is in `job.notes`. `needed` votes must be equal. `deadline_ms` is when the running

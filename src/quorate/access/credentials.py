@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from hmac import compare_digest
 from typing import NamedTuple
+from urllib.parse import urlsplit
+
+from msgspec.structs import replace
 
 from quorate.crypto.digests import blob_digest, digest, value_digest
 from quorate.crypto.signing import Identity, RandomBytes, node_id, verify
@@ -41,7 +45,8 @@ def bearer_in(authorization: str) -> Bearer | None:
     return Bearer(found[1], found[2]) if found else None
 
 
-def signed_in(identity: Identity, challenge: SignIn) -> SignInOrder:
+def signed_in(identity: Identity, challenge: SignIn, door: str) -> SignInOrder:
+    challenge = replace(challenge, door=door)
     signature = identity.sign(noun(SignIn), challenge.network, value_digest(challenge))
     return SignInOrder(sign_in=challenge, bundle=identity.bundle, signature=signature)
 
@@ -63,16 +68,19 @@ class Challenges:
 
     def _challenge(self, salt: bytes, expires_ms: int) -> SignIn:
         nonce = salt + digest("challenge", self._key, salt, expires_ms.to_bytes(8))[_SALT_BYTES:]
-        return SignIn(network=self._network, node=self._node, nonce=nonce, expires_ms=Millis(expires_ms))
+        return SignIn(network=self._network, node=self._node, door="", nonce=nonce, expires_ms=Millis(expires_ms))
 
-    def answered_by(self, order: SignInOrder, now_ms: int) -> NodeId:
-        """The account that has signed a challenge, which is then used up. Raises NotSignedIn."""
+    def answered_by(self, order: SignInOrder, doors: Sequence[str], now_ms: int) -> NodeId:
+        """The account that has signed a challenge for one of `doors`, which is then used up. Raises NotSignedIn."""
         asked, account = order.sign_in, node_id(order.bundle)
         made = self._challenge(asked.nonce[:_SALT_BYTES], asked.expires_ms)
-        if not compare_digest(value_digest(made), value_digest(asked)):
+        if not compare_digest(value_digest(replace(made, door=asked.door)), value_digest(asked)):
             raise _refused("this node has not made the challenge, or has restarted since")
         if asked.expires_ms <= max(now_ms, self._forgotten_ms) or asked.nonce in self._used:
             raise _refused("the challenge is used or has expired")
+        if _place(asked.door) not in map(_place, doors):
+            fix = "dial that address; if this one leads to the node too, its owner names it with --door-origin"
+            raise NotSignedIn(f"signed for {asked.door[:80]!a}", field="door", limit=doors[0], fix=fix)
         try:
             verify(account, order.bundle, noun(SignIn), self._network, value_digest(asked), order.signature)
         except PeerError:
@@ -81,6 +89,16 @@ class Challenges:
             self._forgotten_ms = max(self._forgotten_ms, self._used.pop(oldest))  # the clock may be set back
         self._used[asked.nonce] = asked.expires_ms
         return account
+
+
+def _place(url: str) -> object:
+    """Equal for all spellings of one address."""
+    try:
+        parts = urlsplit(url)
+        usual_port = {"http": 80, "https": 443}[parts.scheme]
+        return parts.scheme, parts.hostname, parts.port or usual_port
+    except (ValueError, KeyError):
+        return url
 
 
 def _refused(why: str) -> NotSignedIn:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.access.caller import Scope
-from quorate.crypto.digests import value_digest
+from quorate.crypto.digests import blob_digest, value_digest
 from quorate.crypto.signing import node_id, verify
 from quorate.crypto.wrapping import check_seal_public, seal_key_digest
 from quorate.errors import InvalidField
@@ -15,6 +15,7 @@ OPENS: dict[GrantKind, tuple[str, tuple[Scope, ...]]] = {
     "job": ("job", (Scope.JOBS_READ,)),
     "result": ("job", (Scope.JOBS_READ, Scope.RESULTS_READ)),
     "blob": ("blob", (Scope.RESULTS_READ, Scope.JOBS_SUBMIT)),
+    "data": ("data", (Scope.RESULTS_READ, Scope.JOBS_SUBMIT)),
     "function": ("contract", (Scope.JOBS_READ, Scope.JOBS_SUBMIT)),
 }
 """The kind of thing that a grant names, and the scopes of the verbs that reach it. The recipient needs these scopes
@@ -35,14 +36,19 @@ def check_grantee(grantee: Grantee, network: Digest) -> NodeId:
 
 def check_order(order: GrantOrder, network: Digest, node: NodeId, now_ms: int) -> None:
     grant = order.grant
-    left_ms, is_call = grant.expires_ms - now_ms, grant.kind == "function"
+    left_ms, is_call, is_data = grant.expires_ms - now_ms, grant.kind == "function", grant.kind == "data"
     rules = (
         ((grant.network, grant.node) == (network, node), "node", "this node"),
         (grant.owner == node_id(order.bundle), "owner", "the account that signs"),
         (grant.to != grant.owner, "to", "somebody else"),
         (0 < left_ms <= GRANT_DAYS_MAX * DAY_MS + CLOCK_SKEW_MS_MAX, "expires_ms", f"the next {GRANT_DAYS_MAX} days"),
         (NAME.fullmatch(grant.function) if is_call else not grant.function, "function", "a name, for that kind only"),
-        (grant.kind == "result" or not grant.sealed, "sealed", "empty, except for a result"),
+        (grant.kind in ("result", "data") or not grant.sealed, "sealed", "empty, except for a result or a data set"),
+        (
+            blob_digest(order.data) == grant.sealed if is_data else not order.data,
+            "data",
+            "what a data grant has signed",
+        ),
     )
     for holds, field, limit in rules:
         if not holds:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from quorate.access.caller import ROLES, Scope
 from quorate.crypto.digests import digest
-from quorate.errors import AboveCap, InvitationRefused
+from quorate.errors import AboveCap, InvitationRefused, NotAllowed
 from quorate.model.access_views import Quotas, RoleName
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, NodeId
 
@@ -43,7 +43,8 @@ class SavedInvitation(msgspec.Struct, frozen=True):
 
 
 class Tenant(msgspec.Struct, frozen=True):
-    """A key that has lost its role stays among the `people`, because its jobs stay the tenant's."""
+    """A key that has lost its role stays among the `people`, because its jobs stay the tenant's. Nobody signs
+    in while the tenant is `paused`."""
 
     space: bytes
     name: str
@@ -52,6 +53,7 @@ class Tenant(msgspec.Struct, frozen=True):
     people: dict[NodeId, RoleName | None] = {}
     invitations: tuple[SavedInvitation, ...] = ()
     removed: bool = False
+    paused: bool = False
 
     def valid(self, now_ms: int) -> tuple[SavedInvitation, ...]:
         return tuple(one for one in self.invitations if one.expires_ms > now_ms)
@@ -102,6 +104,12 @@ def with_role(tenant: Tenant, account: NodeId, role: RoleName | None) -> Tenant:
 
 def without_maker(tenant: Tenant, maker: str) -> Tenant:
     return replace(tenant, invitations=tuple(one for one in tenant.invitations if one.used_by or one.maker != maker))
+
+
+def require_active(tenant: Tenant) -> None:
+    if tenant.paused:
+        fix = f"the node's owner checks its people, and then types: quorate tenant resume {tenant.name}"
+        raise NotAllowed("is paused, because the node was restored from a backup", field="tenant", fix=fix)
 
 
 def no_invitation() -> InvitationRefused:

@@ -1,4 +1,4 @@
-"""`quorate data`: adds, lists and removes data sets."""
+"""`quorate data`: adds, takes, lists and removes data sets."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.model.grant import DID
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -74,6 +75,30 @@ def add(path: str, /, *, name: str = "", fresh: bool = False, output: OutputOpti
     return foreground.with_client(work)
 
 
+@app.command(help_epilogue=epilogue("quorate data take GRANT trips", errors.UnknownAccess, errors.NameTaken, *WORLD))
+def take(grant: str, name: str, /, *, output: OutputOptions = PLAIN) -> int:
+    """Use a data set that somebody has granted to you. Nothing is copied.
+
+    Parameters
+    ----------
+    grant
+        Its id from `quorate grant list`.
+    name
+        Your name for it, for --data.
+    """
+
+    async def work(client: Client) -> int:
+        view = await client.take_data(grant, name)
+        if output.json:
+            render.say_json(view)
+        else:
+            render.say(f"{name}: {_files(view)} ({render.file_size(view.size_bytes)}), from {view.source[:24]}")
+            render.note_field("use", f"quorate run PROGRAM --data {name}")
+        return 0
+
+    return foreground.with_client(work)
+
+
 @app.command(name="list", help_epilogue=epilogue("quorate data list", *WORLD))
 def listing(*, output: OutputOptions = PLAIN) -> int:
     """Show your data sets."""
@@ -131,6 +156,8 @@ def _say_added(added: AddedData) -> None:
 
 def _row(view: DataView) -> tuple[str, ...]:
     lacks = f"lacks {view.missing_chunks} of {view.chunks} chunks: add {render.printable(view.source)} again"
+    if view.source.startswith(DID):
+        lacks = "its grant has ended, or its owner has removed it"
     state = lacks if view.missing_chunks else "ready"
     return view.name, render.file_size(view.size_bytes), _files(view), render.short(view.digest), state
 

@@ -1,4 +1,4 @@
-"""`quorate grant`: lets another person of your node use a job, a result, a blob or a function."""
+"""`quorate grant`: lets another person of your node use a job, a result, a blob, a data set or a function."""
 
 from __future__ import annotations
 
@@ -22,12 +22,13 @@ MAY = {
     "job": "watch job {}, but not its result",
     "result": "open result and log of job {}, but not its input",
     "blob": "read and use blob {}",
+    "data": "read and use data set {}",
     "function": "call {}",
 }
 
 app = App(
     name="grant",
-    help="Let another person open a result, or use a job, a blob or a function.",
+    help="Let another person open a result, or use a job, a blob, a data set or a function.",
     help_epilogue=epilogue(f"{EXAMPLE}\nquorate grant list", errors.UnknownAccess, *WORLD),
 )
 
@@ -46,7 +47,7 @@ def add(
     Parameters
     ----------
     what
-        A job, the digest of a blob, or CONTRACT.FUNCTION.
+        A job, the digest of a blob, the name of a data set, or CONTRACT.FUNCTION.
     to
         What `quorate key show` prints for that person.
     days
@@ -61,6 +62,8 @@ def add(
             render.say_json(view)
         else:
             render.say(f"{_short(view.to)} can {MAY[view.kind].format(_thing(view))}, until {_until(view)}")
+            if kind == "data":
+                render.say(f"That person types: quorate data take {view.id[:12]} {what}")
             render.say(f"{STAYS} To end it sooner: quorate grant remove {view.id[:12]}")
         return 0
 

@@ -103,6 +103,11 @@ class Access:
             raise InvalidField("not an id", field="account", fix=f"quorate tenant list {tenant}")
         return await self._ask(access.remove_person, access.PersonName(tenant, account))
 
+    async def resume_tenant(self, name: str) -> TenantView:
+        """Ends the pause after a restore. First remove the people who have lost their roles since the backup."""
+        check_name(name, "tenant")
+        return await self._ask(access.resume_tenant, access.TenantName(name))
+
     async def remove_tenant(self, name: str) -> None:
         """You get what is left in its pool."""
         check_name(name, "tenant")

@@ -36,4 +36,4 @@ def courier_for(home: Path, user: str = USER) -> Courier:
                 f"{name} has joined no tenant", field="as", fix=f"quorate tenant join INVITATION --as {name}"
             )
         return Courier(home / DOOR)
-    return Courier(address, DoorKey(keyring.identity(), value_digest(load_genesis(home)), address.node))
+    return Courier(address, DoorKey(keyring.identity(), value_digest(load_genesis(home)), address.node, address.url))

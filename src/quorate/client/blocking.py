@@ -177,6 +177,9 @@ class Quorate:
     def data(self, name: str) -> DataSet:
         return self._run(self._client.data(name))
 
+    def take_data(self, grant: str, name: str) -> DataView:
+        return self._run(self._client.take_data(grant, name))
+
     def list_data(self) -> tuple[DataView, ...]:
         return self._run(self._client.list_data())
 
@@ -292,6 +295,9 @@ class Quorate:
 
     def check_backup(self, name: str) -> BackupView:
         return self._run(self._client.check_backup(name))
+
+    def restore(self, name: str) -> BackupView:
+        return self._run(self._client.restore(name))
 
     def ledger_state(self) -> LedgerView:
         return self._run(self._client.ledger_state())

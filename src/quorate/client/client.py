@@ -332,6 +332,10 @@ class Client(MemberVerbs, Watching):
         """The data set of this name, for the workspace of a job. It holds the key. Raises UnknownData."""
         return self._keyring.data(name).data
 
+    async def take_data(self, grant: str, name: str) -> DataView:
+        """Lets your jobs use a data set that you were granted, under this name."""
+        return await self._data.take(grant, name)
+
     async def list_data(self) -> tuple[DataView, ...]:
         return await self._data.listing()
 

@@ -45,17 +45,19 @@ A = TypeVar("A")
 
 
 class DoorKey(NamedTuple):
-    """The keys that sign in, and where. `node` is hexadecimal, or empty for any node of the network."""
+    """The keys that sign in, and where. `node` is hexadecimal, or empty for any node of the network. `url` is
+    the address that the client dials."""
 
     identity: Identity
     network: Digest
     node: str
+    url: str
 
     def answer(self, challenge: SignIn) -> SignInOrder:
         """A door must not get a signature with which it could sign in at another one."""
         if challenge.network != self.network or self.node not in ("", challenge.node.hex()):
             raise WrongNetwork("another node answers than the one that invited you", field="door", fix="ask its owner")
-        return signed_in(self.identity, challenge)
+        return signed_in(self.identity, challenge, self.url)
 
 
 class Courier:

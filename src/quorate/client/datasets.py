@@ -19,23 +19,27 @@ import msgspec
 from quorate.client.courier import Courier
 from quorate.client.data_files import DataSource
 from quorate.client.drafting.files import Named
+from quorate.client.granted_data import opened_data
+from quorate.client.grants import require_grant_id
 from quorate.client.keyring import DataKeys, Keyring, require_data_name
 from quorate.crypto.data_sealing import DataCipher, chunk_list, use_of
 from quorate.crypto.digests import KEY_BYTES, blob_digest, digest
 from quorate.crypto.signing import Identity, RandomBytes
 from quorate.doors import verbs
-from quorate.doors.verbs import DataLabel, DataPiece, NamedChunk
-from quorate.errors import BadSeal, UnknownData, WorldError, WrongKey
+from quorate.doors.verbs import DataLabel, DataPiece, NamedChunk, grants
+from quorate.errors import BadSeal, NameTaken, UnknownData, WorldError, WrongKey
 from quorate.execute.engine import BlockSource
 from quorate.model.dataset import CHUNK_BYTES, DataOrder, DataSet
-from quorate.model.units import Digest
+from quorate.model.grant import did_of
+from quorate.model.units import DIGEST_BYTES, Digest
 
 DataProgress: TypeAlias = Callable[[str, int, int], None]
 """Gets the step (reading, sealing or sending), how many bytes of it are done, and the size of the set."""
 
 
 class DataView(msgspec.Struct, frozen=True):
-    """A data set of this user. A program finds its files under `paths`. Jobs can use it if no chunk is missing."""
+    """A data set of this user. A program finds its files under `paths`. Jobs can use it if no chunk is missing.
+    The `source` of a granted set is its owner."""
 
     name: str
     digest: str
@@ -100,6 +104,19 @@ class DataSets:
                 await self._courier.ask(verbs.put_chunk, NamedChunk(public, number, chunk))
                 sent += len(chunk)
         return sent
+
+    async def take(self, grant: str, name: str) -> DataView:
+        """Gives a granted set a name here. Nothing is copied: jobs read the chunks of its owner."""
+        require_grant_id(grant)
+        with self._alone(name):
+            if name in self._keyring.data_names():
+                raise NameTaken(f"a data set is called {name}", field="name", fix="choose another, or remove that one")
+            order = await self._courier.ask(grants.granted_data, grants.GrantName(grant))
+            keys = DataKeys(
+                opened_data(order, grant, self._identity), Digest(bytes(DIGEST_BYTES)), did_of(order.grant.owner)
+            )
+            self._keyring.save_data(name, keys)
+        return _view(name, keys, 0)
 
     async def listing(self) -> tuple[DataView, ...]:
         missing = {held.digest: held.missing_chunks for held in await self._courier.ask(verbs.held_data, None)}

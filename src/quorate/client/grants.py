@@ -1,4 +1,4 @@
-"""Lets another person of the same node use a job, a result, a blob or a function: `client.grants`."""
+"""Lets another person of the same node use a job, a result, a blob, a data set or a function: `client.grants`."""
 
 from __future__ import annotations
 
@@ -11,9 +11,11 @@ from quorate.client.access import Blocking
 from quorate.client.answers import status_of
 from quorate.client.courier import Courier
 from quorate.client.drafting.calls import function_named
+from quorate.client.granted_data import wrapped_data
 from quorate.client.job_keys import KeyFinder, grantee_of, wrapped_for
 from quorate.client.sealing import Parties
-from quorate.crypto.digests import value_digest
+from quorate.crypto.data_sealing import chunk_list, use_of
+from quorate.crypto.digests import blob_digest, value_digest
 from quorate.crypto.signing import Identity, RandomBytes
 from quorate.doors import verbs
 from quorate.doors.verbs import grants
@@ -52,17 +54,23 @@ class Granting:
         return did_of(self._parties.requester)
 
     async def add(self, what: str, to: str, *, days: int = GRANT_DAYS, kind: GrantKind = "result") -> GrantView:
-        """`what` is a job, the digest of a blob, or CONTRACT.FUNCTION. The kind `job` shows only how the job goes."""
+        """`what` is a job, the digest of a blob, the name of a data set, or CONTRACT.FUNCTION. The kind `job` shows
+        only how the job goes."""
         if type(days) is not int or not 1 <= days <= GRANT_DAYS_MAX:
             raise InvalidField(
                 str(days), field="days", limit=f"1 to {GRANT_DAYS_MAX}", fix="choose a number in between"
             )
         if kind not in (kinds := get_args(GrantKind)):
             raise InvalidField(f"{kind!r} cannot be granted", field="kind", limit=", ".join(kinds), fix="choose one")
-        recipient, function, sealed = account_of(to), "", b""
+        recipient, function, sealed, data = account_of(to), "", b"", b""
         public = await self._key_of(recipient)  # for all kinds, so that a mistyped name is noticed
         if kind == "function":
             thing, function = await self._function(what)
+        elif kind == "data":
+            granted = self._keys.keyring.data(what).data
+            thing = use_of(chunk_list(granted)).digest
+            data = wrapped_data(granted, self._parties, recipient, public, self._draw)
+            sealed = blob_digest(data)
         elif kind == "blob":
             thing = verbs.digest_named(what)
             if (await self._ask(verbs.missing_blobs, Ids((what,)))).digests:
@@ -77,7 +85,7 @@ class Granting:
             network, node, owner, recipient, kind, thing, function, sealed, until, self._draw(DIGEST_BYTES)
         )
         signature = self._identity.sign(GRANT_DOMAIN, network, value_digest(grant))
-        return await self._ask(grants.add_grant, GrantOrder(grant, self._identity.bundle, signature))
+        return await self._ask(grants.add_grant, GrantOrder(grant, self._identity.bundle, signature, data))
 
     async def _key_of(self, recipient: NodeId) -> bytes:
         found = await self._ask(grants.grantee, grants.GranteeName(recipient.hex()))
@@ -108,9 +116,13 @@ class Granting:
 
     async def remove(self, grant: str) -> GrantView:
         """Ends the grant whose id begins so. What was read stays read."""
-        if not HEX.fullmatch(grant):
-            raise InvalidField(f"{grant[:80]!r} is no id", field="grant", limit="0-9a-f", fix="quorate grant list")
+        require_grant_id(grant)
         return await self._ask(grants.remove_grant, grants.GrantName(grant))
+
+
+def require_grant_id(grant: str) -> None:
+    if not HEX.fullmatch(grant):
+        raise InvalidField(f"{grant[:80]!r} is no id", field="grant", limit="0-9a-f", fix="quorate grant list")
 
 
 class BlockingGranting:

@@ -30,7 +30,7 @@ class KeyFinder:
 
     def __init__(self, identity: Identity, keyring: Keyring, courier: Courier) -> None:
         self._identity = identity
-        self._keyring = keyring
+        self.keyring = keyring
         self._courier = courier
         self._recent: OrderedDict[JobId, JobKeys | None] = OrderedDict()
 
@@ -50,7 +50,7 @@ class KeyFinder:
         MissingKey, or WrongKey for a damaged file."""
         if job in self._recent:
             return self._recent[job]
-        if known := self._keyring.old_keys(job):
+        if known := self.keyring.old_keys(job):
             return known
         secrets = await self._courier.ask(verbs.job_secrets, verbs.JobName(job.hex()))
         if JobId(body_digest("job", secrets.body)) != job:
@@ -60,7 +60,7 @@ class KeyFinder:
         found = self._own(job, secrets) or self._granted(secrets)
         if found is None:
             fix = "copy the vault that sealed it, name its pseudonym with --as, or ask its owner for a grant"
-            raise MissingKey(f"no key for job {job.hex()[:16]} under {self._keyring.folder}", field="key", fix=fix)
+            raise MissingKey(f"no key for job {job.hex()[:16]} under {self.keyring.folder}", field="key", fix=fix)
         return found
 
     async def can_wrap(self, job: JobId) -> bool:
@@ -68,14 +68,14 @@ class KeyFinder:
         try:
             keys = await self.of(job)
             if keys.job.parts:
-                self._keyring.plan(job)
+                self.keyring.plan(job)
         except (MissingKey, UnknownJob):  # the second for somebody who may only watch it
             return False
         return bool(keys.input_secret)
 
     def _own(self, job: JobId, secrets: JobSecrets) -> JobKeys | None:
         nonce = decode(secrets.body, Job).core.nonce
-        for vault in self._keyring.vaults():
+        for vault in self.keyring.vaults():
             with contextlib.suppress(BadSeal):
                 return JobKeys.of_owner(secrets.body, vault.recall(job, secrets.kept), vault.seeds(nonce).result)
         return None

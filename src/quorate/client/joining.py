@@ -41,7 +41,7 @@ async def join_tenant(invitation: str, home: str | Path = "", user: str = USER) 
         genesis = await courier.ask(verbs.genesis, None)
         if value_digest(genesis) != line.network:
             raise WrongNetwork(f"{line.url} serves another network", field="invitation", fix="ask for a new one")
-        key = DoorKey(user_in(folder), line.network, line.node.hex())
+        key = DoorKey(user_in(folder), line.network, line.node.hex(), line.url)
         session = await ask_to_join(courier, key, line.secret, secrets.token_bytes)
     finally:
         await courier.close()
@@ -69,7 +69,7 @@ def _require_free(site: Path, folder: Path, line: InvitationLine) -> None:
         raise WrongNetwork(f"{site} belongs to another network", field="QUORATE_HOME", fix=ELSEWHERE)
     if folder == site / USER and (site / "node").exists():
         raise AlreadyJoined("has a node of its own, and a tenant would see all its jobs", field="key", fix=OTHER_KEY)
-    # A door at another address could pass the signature on to the real node, and keep the session.
+    # An invitation must not move a key to a door of the inviter's choice.
     if (known := address_in(folder)) and known != line.address:
         fix = f"{OTHER_KEY}; if that node has moved, delete {folder / ADDRESS_FILE}"
         raise AlreadyJoined(f"has joined at {known.url}", field="key", fix=fix)

@@ -78,3 +78,7 @@ class Watching:
     async def check_backup(self, name: str) -> BackupView:
         """Raises BadBackup unless the backup passes the checks that a restore makes of its file."""
         return await self._courier.ask(verbs.check_backup, verbs.BackupName(name), HOUR_MS)
+
+    async def restore(self, name: str) -> BackupView:
+        """Sets the drained node back to this backup; it restarts. Returns a new backup of the state before."""
+        return await self._courier.ask(verbs.restore, verbs.BackupName(name), HOUR_MS)

@@ -6,6 +6,8 @@ its own place. **A key may seal only one content**; `client/data_files.py` sees 
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
@@ -59,6 +61,10 @@ class DataCipher:
 
     def check_chunk(self, number: int, sealed: bytes) -> None:
         """Raises BadSeal unless all blocks of the chunk open."""
+        for _ in self.blocks_of(number, sealed):
+            pass
+
+    def blocks_of(self, number: int, sealed: bytes) -> Iterator[bytes]:
         view = memoryview(sealed)
         for block, at in enumerate(range(0, len(view), SEALED_BLOCK_BYTES), number * CHUNK_BLOCKS):
-            self.open_block(block, view[at : at + SEALED_BLOCK_BYTES])
+            yield self.open_block(block, view[at : at + SEALED_BLOCK_BYTES])

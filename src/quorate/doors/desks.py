@@ -22,7 +22,8 @@ def desks_of(node: Shell) -> Desks:
     for role in node.roles:
         if isinstance(role, Requester):
             desks[GRANTS] = grants = GrantBook(node, registry)
-            desks[role.name] = JobDesk(role, grants.sealed)
+            desks[role.name] = jobs = JobDesk(role, grants.sealed)
+            jobs.data.granted = grants.data_spaces
             desks[TENANTS] = TenantDesk(role, registry, purse)
     node.telemetry.read["quorate_door_refusals_total"] = lambda: gate.refusals
     return {

@@ -22,6 +22,7 @@ from quorate.errors import QuorateError
 from quorate.node.config import NodeConfig, load_config
 from quorate.node.site.backup_shelf import BackupShelf
 from quorate.node.site.processes import LastError, leave_error
+from quorate.node.site.staged import take_staged
 from quorate.node.starting import start
 from quorate.node.wiring import build
 
@@ -36,12 +37,13 @@ async def serve(config: NodeConfig) -> int:
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
     ristretto.library()  # now, because loading it writes a file, and the disk may be full at the first private job
+    take_staged(config.folder)
     node = build(config)
     # There is almost no cyclic garbage here. Searching for it often would cost more than the jobs themselves.
     gc.freeze()
     gc.set_threshold(50_000, 20, 20)
     await start(config, node)
-    desks = {**desks_of(node), **({BACKUPS: BackupShelf(config)} if config.name == "node" else {})}
+    desks = {**desks_of(node), **({BACKUPS: BackupShelf(config, node, stop.set)} if config.name == "node" else {})}
     door = asyncio.ensure_future(rest.serve(desks, config.folder / "door.sock", config.door))
     waits = [asyncio.ensure_future(stop.wait()), asyncio.ensure_future(node.failed()), door]
     done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)

@@ -62,6 +62,7 @@ def _open_tcp(desks: Desks, folder: Path, tcp: TcpDoor | None, held: ExitStack) 
     opened = open_tcp_door(tcp, door_url(folder))
     held.enter_context(opened.listener)
     opened.note_in(folder)
+    desks[ACCESS].aliases = [desks[ACCESS].address.url, *opened.aliases, *tcp.origins]
     desks[ACCESS].address = DoorAddress(opened.url, authority=opened.authority)
     return opened
 

@@ -10,6 +10,7 @@ from typing import NamedTuple, Protocol, TypeAlias
 
 import msgspec
 
+from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
 from quorate.model.program import TIER_LIMITS
 from quorate.model.trap import RunStatus
@@ -107,6 +108,12 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     def modules(self) -> tuple[Module, ...]:
         """All modules of the program, with its own module last."""
         return (*self.dependencies, Module(self.digest, self.module))
+
+    def cache_key(self, module: Module) -> Digest:
+        """The name of a module's machine code. Each requester has its own, or speed would tell what others have run.
+        Contracts and what the operator has installed are public."""
+        is_public = not self.requester or not module.code or self.profile == CONTRACT
+        return module.digest if is_public else digest("machine code", self.requester, module.digest)
 
 
 class Batch(Task, frozen=True, kw_only=True):

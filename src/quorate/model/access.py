@@ -24,10 +24,12 @@ class DoorAddress(msgspec.Struct, frozen=True):
 
 
 class SignIn(Value, frozen=True, tag="sign_in"):
-    """A challenge of one node. It can be answered once, until `expires_ms`."""
+    """A challenge of one node. It can be answered once, until `expires_ms`. The node leaves `door` empty. The signer
+    writes the address that it has dialled there, so a server at another address cannot pass the answer on."""
 
     network: Hash
     node: Node
+    door: Annotated[str, msgspec.Meta(max_length=KIB)]
     nonce: Bytes32
     expires_ms: Ms
 

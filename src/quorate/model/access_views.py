@@ -53,7 +53,8 @@ class PersonView(msgspec.Struct, frozen=True):
 
 
 class TenantView(msgspec.Struct, frozen=True):
-    """A tenant. `pool` is its account on the ledger, from which the open invitations will take `promised_micro`."""
+    """A tenant. `pool` is its account on the ledger, from which the open invitations will take `promised_micro`.
+    After a restore it is `paused`: its people cannot sign in."""
 
     name: str
     quotas: Quotas
@@ -63,6 +64,7 @@ class TenantView(msgspec.Struct, frozen=True):
     credits_micro: int
     pool: str
     promised_micro: int
+    paused: bool
 
 
 class TenantInvitationOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

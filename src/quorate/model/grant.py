@@ -1,9 +1,9 @@
-"""Grants: one person lets another use a job, a result, a blob or a function at their node (docs/adr/0093)."""
+"""Grants: one person lets another use a job, result, blob, data set or function at their node (docs/adr/0093)."""
 
 from __future__ import annotations
 
 import re
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -11,10 +11,11 @@ from quorate.errors import InvalidField
 from quorate.model.codec import Value
 from quorate.model.identity import KeyBundle
 from quorate.model.signature import SignatureBytes
-from quorate.model.units import KIB, Bytes32, Hash, KeyBytes, Ms, Node, NodeId, Word
+from quorate.model.units import KIB, MIB, Bytes32, Hash, KeyBytes, Ms, Node, NodeId, Word
 
-GrantKind = Literal["job", "result", "blob", "function"]
+GrantKind = Literal["job", "result", "blob", "function", "data"]
 GRANT_DAYS, GRANT_DAYS_MAX = 7, 365
+GRANTED_DATA_BYTES_MAX = 4 * MIB
 DID = "did:quorate:"
 GRANT_DOMAIN, GRANTEE_DOMAIN = "grant", "grantee"
 
@@ -30,8 +31,9 @@ class Grantee(Value, frozen=True, tag="grantee"):
 
 
 class AccessGrant(Value, frozen=True, tag="grant"):
-    """`owner` lets `to` use `object` at `node`: the id of a job, the digest of a blob, or a contract with the name of
-    its `function`. For a private result, `sealed` has its keys, wrapped for `to`. The id of a grant is its digest."""
+    """`owner` lets `to` use `object` at `node`: the id of a job, the digest of a blob or of a data set, or a contract
+    with the name of its `function`. For a private result, `sealed` has its keys, wrapped for `to`. For a data set it
+    has the digest of `GrantOrder.data`. The id of a grant is its digest."""
 
     size_max = 8 * KIB
     network: Hash
@@ -47,12 +49,14 @@ class AccessGrant(Value, frozen=True, tag="grant"):
 
 
 class GrantOrder(Value, frozen=True, tag="grant_order"):
-    """A grant with the keys of its owner, and their signature over its digest."""
+    """A grant with the keys of its owner, and their signature over its digest. `data` has the key, the files and the
+    chunks of a granted data set, wrapped for the recipient."""
 
-    size_max = 24 * KIB
+    size_max = GRANTED_DATA_BYTES_MAX + 24 * KIB
     grant: AccessGrant
     bundle: KeyBundle
     signature: SignatureBytes
+    data: Annotated[bytes, msgspec.Meta(max_length=GRANTED_DATA_BYTES_MAX)]
 
 
 class GrantView(msgspec.Struct, frozen=True):

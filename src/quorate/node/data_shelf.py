@@ -81,11 +81,12 @@ class DataShelf:
             self._here.get(data, set()).discard(number)
             return False
 
-    def read_range(self, address: Digest, offset: int, size: int) -> bytes | None:
+    def read_range(self, address: Digest, offset: int, size: int, lends: Callable[[Digest], bool]) -> bytes | None:
         """Answers a peer, for which the chunks of a set are one long blob. It has to know the address, which only
         members learn. A range ends with its chunk."""
         data = public_digest(address)
-        return self.chunks.read(data, *divmod(offset, SEALED_CHUNK_BYTES), size) if data in self.sets else None
+        is_lent = data in self.sets and lends(data)
+        return self.chunks.read(data, *divmod(offset, SEALED_CHUNK_BYTES), size) if is_lent else None
 
     # What comes
 

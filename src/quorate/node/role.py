@@ -15,7 +15,7 @@ from quorate.model.codec import Value
 from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import Obligations
 from quorate.model.transaction import Answer
-from quorate.model.units import NodeId
+from quorate.model.units import Digest, NodeId
 from quorate.node.turn import Turn
 
 LetterReader: TypeAlias = Callable[[Letter, Turn], None]
@@ -43,6 +43,10 @@ class Role:
 
     def parcel(self, data: bytes) -> None:
         """Called for each small blob that arrived with letters."""
+
+    def lends(self, peer: NodeId, digest: Digest) -> bool:
+        """Whether `peer` may download this blob or data set. It may if one role of the node says so."""
+        return False
 
     def met(self, peer: NodeId, turn: Turn) -> None:
         """Called when a peer has appeared. A node also meets itself, once, if it has several roles."""

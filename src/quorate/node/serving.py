@@ -31,6 +31,9 @@ log = logging.getLogger("quorate.node")
 ServiceWish = Literal["serving", "drained", "left"]
 RESTORED = Row("service", b"restored", b"yes")
 """Marks a store that may lack a part of what its node has done."""
+OLD_ACCESS = Row("service", b"old access", b"yes")
+"""Marks a store whose roles, tokens and grants may have been taken away since."""
+BACKUP_MARKS = (RESTORED, OLD_ACCESS)
 _WISH = ("service", b"wish")
 _WISHES: dict[bytes | None, ServiceWish] = {b"drained": "drained", b"left": "left"}
 

@@ -40,6 +40,7 @@ from quorate.node.inbox import Inbox, Message, Work
 from quorate.node.kept import KeptEvidence
 from quorate.node.membership import Membership
 from quorate.node.outbox import Outbox
+from quorate.node.pacing import TURN_ITEMS_MAX, TURN_ITEMS_MIN, TURN_MS, Pacing
 from quorate.node.presence import Presence
 from quorate.node.retention.blobs import DatedBlobs
 from quorate.node.retention.calendar import Calendar, blob_things
@@ -62,13 +63,8 @@ PEER_POLL_MS = 200
 TICK_AGAIN_MS = 5_000
 """If a tick fails, it is repeated after this time."""
 HEARTBEAT_MS = 1_000
-TURN_ITEMS_MIN, TURN_ITEMS_MAX = 32, 256
-TURN_MS = 100
-"""Until this time a turn may take more than the least number of items. They then share its signature and its save."""
 DATES_WAIT_MS = 1_000
 """How long the date of a new blob waits for a save that it can share."""
-BATCH_MACHINES_MIN, BATCH_MS, LINGER_MS = 12, 200, 20
-"""After a turn that has changed so many machines, the node pauses between its turns for a while."""
 STALL_MS = 1_000
 """If the clock loop wakes later than this, this process itself stalled: peers are not counted as silent."""
 
@@ -140,7 +136,7 @@ class Shell:
         self._idle_saves = asyncio.Semaphore(SAVES_IN_FLIGHT_MAX)
         self._background: set[asyncio.Task[None]] = set()
         self.presence = Presence(self.peers)
-        self._batch_until = 0
+        self.pacing = Pacing(self.now)
         self._closing = False
         self._failed: BaseException | None = None
 
@@ -337,13 +333,7 @@ class Shell:
             self.spawn(self._finish(turn))
         else:
             self._idle_saves.release()
-        await asyncio.sleep(self._linger_ms(turn) / 1000)
-
-    def _linger_ms(self, turn: Turn) -> int:
-        """A node that works on a batch lets the next turn fill up. A job alone never waits for this."""
-        if len(turn.due) >= BATCH_MACHINES_MIN:
-            self._batch_until = self.now() + BATCH_MS
-        return LINGER_MS if self.now() < self._batch_until and len(self._inbox) < TURN_ITEMS_MIN else 0
+        await asyncio.sleep(self.pacing.linger_ms(len(turn.due), len(self._inbox)) / 1000)
 
     def _post_now(self, turn: Turn) -> None:
         if turn.now:
@@ -495,6 +485,9 @@ class Shell:
 
     # Blobs
 
-    async def _blob_range(self, digest: Digest, offset: int, size: int) -> bytes | None:
-        found = await self.ports.blobs.read_range(digest, offset, size)
-        return self.data.read_range(digest, offset, size) if found is None else found
+    async def _blob_range(self, peer: NodeId, digest: Digest, offset: int, size: int) -> bytes | None:
+        def lends(name: Digest) -> bool:
+            return any(role.lends(peer, name) for role in self.roles)
+
+        found = await self.ports.blobs.read_range(digest, offset, size) if lends(digest) else None
+        return self.data.read_range(digest, offset, size, lends) if found is None else found

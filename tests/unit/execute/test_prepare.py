@@ -143,3 +143,11 @@ async def test_a_lock_is_passed_over_only_if_its_holder_is_silent(tmp_path):
         with FolderLock(tmp_path) as holder, FolderLock(tmp_path, silence_s=0) as hasty:
             assert [holder.take(), patient.take(), hasty.take()] == [True, False, True]
         assert patient.take()
+
+
+@pytest.mark.parametrize("framed_bytes_max", [0, 2**20], ids=["large", "small"])
+async def test_no_requester_gets_the_machine_code_of_another(pool_of, store, framed_bytes_max):
+    for requester, files in ((b"ann", 1), (b"ben", 2), (b"ann", 2)):
+        pool = await pool_of(store, framed_bytes_max=framed_bytes_max)
+        assert await answer(pool, answering(7), requester=requester) == 7
+        assert len(list(store.folder.iterdir())) == files

@@ -45,7 +45,7 @@ class Holder:
     sent: int = 0
     _free_at: float = 0
 
-    async def serve(self, digest: Digest, offset: int, size: int) -> bytes | None:
+    async def serve(self, peer: bytes, digest: Digest, offset: int, size: int) -> bytes | None:
         now, part = asyncio.get_running_loop().time(), self.blob[offset : offset + size]
         if self.away[0] <= now < self.away[1]:
             raise OSError
@@ -72,7 +72,7 @@ def download(*holders: Holder, begun: bytes = b"") -> End:
         own, *peers = (NodeId(bytes([number]) * 32) for number in range(1 + len(holders)))
         for peer, holder in zip(peers, holders, strict=True):
             await wire.end(peer).start(ignore, holder.serve)
-        await (end := wire.end(own)).start(ignore, shelf.read_range)
+        await (end := wire.end(own)).start(ignore, lambda peer, *wanted: shelf.read_range(*wanted))
         await shelf.append(digest, 0, begun)
         missing = await Fetcher(shelf, end, len(BLOB) + RANGE_BYTES).bring([digest], peers[:1], peers)
         assert await shelf.has(digest) == (not missing)

@@ -39,7 +39,8 @@ export async function connectOver(transport: Transport, options: Options, isOwne
   const network = identity && idOf(identity.network, "identity.network");
   let nodeId = node === undefined ? undefined : idOf(node, "node");
   const signIn = async (): Promise<string> => {
-    const sign_in = await door.ask("challenge", {});
+    // With the address in it, a server there cannot pass the answer on to the node.
+    const sign_in = { ...(await door.ask("challenge", {})), door: transport.address };
     requirePinned("network", sign_in.network, network);
     requirePinned("node", sign_in.node, nodeId);
     nodeId = sign_in.node;

@@ -11,8 +11,9 @@ export interface Accepted {
 }
 
 /**
- * `owner` lets `to` use `object` at `node`: the id of a job, the digest of a blob, or a contract with the name of its
- * `function`. For a private result, `sealed` has its keys, wrapped for `to`. The id of a grant is its digest.
+ * `owner` lets `to` use `object` at `node`: the id of a job, the digest of a blob or of a data set, or a contract with
+ * the name of its `function`. For a private result, `sealed` has its keys, wrapped for `to`. For a data set it has the
+ * digest of `GrantOrder.data`. The id of a grant is its digest.
  */
 export interface AccessGrant {
   readonly type: "grant";
@@ -20,7 +21,7 @@ export interface AccessGrant {
   readonly node: Uint8Array;
   readonly owner: Uint8Array;
   readonly to: Uint8Array;
-  readonly kind: "blob" | "function" | "job" | "result";
+  readonly kind: "blob" | "data" | "function" | "job" | "result";
   readonly object: Uint8Array;
   readonly function: string;
   readonly sealed: Uint8Array;
@@ -948,13 +949,15 @@ export interface Goodbye {
 }
 
 /**
- * A grant with the keys of its owner, and their signature over its digest.
+ * A grant with the keys of its owner, and their signature over its digest. `data` has the key, the files and the
+ * chunks of a granted data set, wrapped for the recipient.
  */
 export interface GrantOrder {
   readonly type: "grant_order";
   readonly grant: AccessGrant;
   readonly bundle: KeyBundle;
   readonly signature: Uint8Array;
+  readonly data: Uint8Array;
 }
 
 /**
@@ -1936,12 +1939,14 @@ export interface Settlement {
 }
 
 /**
- * A challenge of one node. It can be answered once, until `expires_ms`.
+ * A challenge of one node. It can be answered once, until `expires_ms`. The node leaves `door` empty. The signer
+ * writes the address that it has dialled there, so a server at another address cannot pass the answer on.
  */
 export interface SignIn {
   readonly type: "sign_in";
   readonly network: Uint8Array;
   readonly node: Uint8Array;
+  readonly door: string;
   readonly nonce: Uint8Array;
   readonly expires_ms: bigint;
 }
@@ -2431,7 +2436,7 @@ export interface GrantView {
   readonly id: string;
   readonly owner: string;
   readonly to: string;
-  readonly kind: "blob" | "function" | "job" | "result";
+  readonly kind: "blob" | "data" | "function" | "job" | "result";
   readonly object: string;
   readonly function: string;
   readonly expires_ms: bigint;
@@ -3001,7 +3006,8 @@ export interface TenantOrder {
 }
 
 /**
- * A tenant. `pool` is its account on the ledger, from which the open invitations will take `promised_micro`.
+ * A tenant. `pool` is its account on the ledger, from which the open invitations will take `promised_micro`. After a
+ * restore it is `paused`: its people cannot sign in.
  */
 export interface TenantView {
   readonly name: string;
@@ -3012,6 +3018,7 @@ export interface TenantView {
   readonly credits_micro: bigint;
   readonly pool: string;
   readonly promised_micro: bigint;
+  readonly paused: boolean;
 }
 
 /**
@@ -3237,9 +3244,14 @@ export interface Verbs {
    */
   back_up: { takes: {  }; gives: BackupView };
   /**
-   * Unpacks and checks a backup as a restore would, and changes nothing. A restore needs a stopped node.
+   * Unpacks and checks a backup as a restore would, and changes nothing.
    */
   check_backup: { takes: { name: string }; gives: BackupView };
+  /**
+   * Sets a drained node back to one of its backups, and restarts it. Its tokens and grants end, and its tenants are
+   * paused. The answer is a new backup of the state before.
+   */
+  restore: { takes: { name: string }; gives: BackupView };
   /**
    * Which of these blobs the caller has to send. A tenant also has to send those that only others have sent.
    */
@@ -3273,7 +3285,7 @@ export interface Verbs {
    */
   counts: { takes: { per?: "hour" | "minute"; last?: number }; gives: Counts };
   /**
-   * The data sets that the node keeps, and how many chunks each lacks.
+   * The data sets that the node keeps for the caller, also granted ones, and how many chunks each lacks.
    */
   held_data: { takes: {  }; gives: ReadonlyArray<HeldData> };
   /**
@@ -3328,6 +3340,10 @@ export interface Verbs {
    * Ends a grant of the caller's tenant. What was read stays read.
    */
   remove_grant: { takes: { name: string }; gives: GrantView };
+  /**
+   * A grant of a data set to the caller, with the wrapped key of that set.
+   */
+  granted_data: { takes: { name: string }; gives: GrantOrder };
   /**
    * The invitations, in the order in which they expire. Each stays for at least 30 days after that.
    */
@@ -3438,7 +3454,7 @@ export interface Verbs {
    */
   sign_in: { takes: { body: SignInOrder }; gives: SessionView };
   /**
-   * What a key signs to sign in. Check its network and node first.
+   * What a key signs to sign in. Check its network and node, and write the address that you dial into `door`.
    */
   challenge: { takes: {  }; gives: SignIn };
   /**
@@ -3469,6 +3485,10 @@ export interface Verbs {
    * Takes a role away. The person's sessions, streams, tokens and invitations end with it.
    */
   remove_person: { takes: { tenant: string; account: string }; gives: TenantView };
+  /**
+   * Lets the people of a tenant sign in again after a restore. Callers who belong to a tenant may not.
+   */
+  resume_tenant: { takes: { tenant: string }; gives: TenantView };
   /**
    * The valid tokens, without their secrets.
    */

@@ -19,7 +19,7 @@ export function overHttp({ url, authority, server_name }: Address): Transport {
   // An idle connection is dropped here before the door drops it, so that no request meets a closing one.
   const agent = new protocol.Agent({ keepAlive: true, timeout: 2000, ...tls });
   return {
-    address: socketPath ?? origin,
+    address: socketPath ? url : origin,
     send: ({ method, path, headers, body }, signal) =>
       new Promise((resolve, reject) => {
         signal.throwIfAborted();

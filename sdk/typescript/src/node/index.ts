@@ -20,7 +20,6 @@ export async function connect({ home, as, ...options }: Options & Place = {}): P
   if (options.url && (options.identity || options.token))
     return connectOver(overHttp({ url: options.url }), { ...options, identity });
   const address = await readAddress(place);
-  // A door at another address could pass the sign-in on to the real node, and keep the session.
   if (options.url && options.url !== address?.url)
     throw new InvalidField("the keys of this home have not joined there", {
       field: "url",

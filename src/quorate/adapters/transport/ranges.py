@@ -69,7 +69,7 @@ class Ranges:
 
     async def _serve(self, peer: NodeId, ticket: bytes, digest: Digest, offset: int, size: int) -> None:
         try:
-            data = await self._blobs(digest, offset, size)
+            data = await self._blobs(peer, digest, offset, size)
         except Exception as fault:  # the boundary between the world and the node
             _LOG.error("blob source failed: %s", type(fault).__name__)
             self._send(peer, _FAILED + ticket)

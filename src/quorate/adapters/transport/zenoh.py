@@ -153,7 +153,7 @@ class _Post:
 
     async def fetch(self, peer: NodeId, digest: Digest, offset: int, size: int) -> bytes | None:
         if peer == self._node:
-            return await self._blobs(digest, offset, size)
+            return await self._blobs(peer, digest, offset, size)
         if self._is_gone(peer):
             raise WorldError("no such peer is connected", field="peer", fix="try again or ask another peer")
         return await self._ranges.fetch(peer, digest, offset, size)

@@ -1,4 +1,4 @@
-"""`quorate tenant add | set | invite | join | list | remove`."""
+"""`quorate tenant add | set | invite | join | list | remove | resume`."""
 
 from __future__ import annotations
 
@@ -174,6 +174,12 @@ def remove(name: Name, /, *, person: str | None = None, output: OutputOptions = 
     )
 
 
+@app.command(help_epilogue=epilogue("quorate tenant resume research", *REFUSALS))
+def resume(name: Name, /, *, output: OutputOptions = PLAIN) -> int:
+    """Let the people of a tenant sign in again after a restore. First remove those who have left since the backup."""
+    return _done(output, lambda access: access.resume_tenant(name), _say_tenant)
+
+
 def _done(output: OutputOptions, ask: Callable[[Access], Awaitable[T]], say: Callable[[T], None]) -> int:
     async def work(client: Client) -> int:
         (render.say_json if output.json else say)(await ask(client.access))
@@ -194,6 +200,8 @@ def _say_tenants(views: list[TenantView]) -> None:
     if views:
         titles = ("tenant", "people", "open jobs", "spent today", "sent today")
         render.say_table(titles, ((view.name, len(view.people), *_use(view)) for view in views))
+        if paused := [view.name for view in views if view.paused]:
+            render.note(f"paused since a restore: {', '.join(paused)}; see quorate tenant list {paused[0]}")
     else:
         render.say("no tenants; quorate tenant add NAME makes one")
 
@@ -201,6 +209,10 @@ def _say_tenants(views: list[TenantView]) -> None:
 def _say_tenant(view: TenantView) -> None:
     jobs, spent, sent = _use(view)
     render.say_field("tenant", view.name)
+    if view.paused:
+        render.say_field(
+            "paused", f"these people are those of a backup; check them, then: quorate tenant resume {view.name}"
+        )
     render.say_field("open", f"{jobs} jobs, {view.used.streams} of {view.quotas.streams:,} streams")
     render.say_field("today", f"{spent} micro-credits, {sent}")
     render.say_field("each", f"{view.quotas.rate:,} points a second; {render.money(view.credits_micro)} at joining")

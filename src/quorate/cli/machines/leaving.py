@@ -163,6 +163,7 @@ def restore(
     made = restore_backup(home_folder(), file, listen, old_node_is_gone=old_node_is_gone)
     foreground.on_interruption("interrupted; the node is restored: quorate node start")
     render.note(f"restored {render.plural(made.files, 'file')}; starting the node")
+    render.note("its tokens and grants have ended, and its tenants are paused: quorate tenant list")
     control.start(home_folder())
     if made.has_validator:
         control.await_service(home_folder(), render.note, control.SEAT_S)

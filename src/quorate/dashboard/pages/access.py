@@ -38,6 +38,8 @@ async def show(asking: Asking) -> Page:
         "seen_by_token": {"": "all tenants"} | {one.name: one.name for one in tenants},
     }
     care = [*(one for name, use in uses.items() for one in _reached(name, *use)), *_ending(tokens)]
+    said_paused = "It is paused since a restore. Remove the keys that have left since the backup, and resume it."
+    care += [Care("warn", one.name, said_paused, f"#tenant-{one.name}") for one in tenants if one.paused]
     if caller.tenant:
         said = (
             f"You are {caller.role} of {caller.tenant}",
@@ -71,6 +73,11 @@ async def add_tenant(asking: Asking) -> Page:
     quotas = Quotas(Quotas().jobs_open if jobs is None else jobs, asking.number("spend-day"))
     added = await asking.client.access.add_tenant(asking.text("name"), quotas)
     return done(f"Tenant {added.name} is added", "Now invite its people.")
+
+
+async def resume_tenant(asking: Asking) -> Page:
+    resumed = await asking.client.access.resume_tenant(asking.text("tenant"))
+    return done(f"The people of {resumed.name} can sign in again")
 
 
 async def invite(asking: Asking) -> Page:

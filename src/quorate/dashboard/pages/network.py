@@ -21,7 +21,12 @@ async def show(asking: Asking) -> Page:
     caller = await if_allowed(client.access.caller())  # a node without tenants has only its owner
     may_operate = caller is None or "node:operate" in caller.scopes
     backups = await if_allowed(client.backups()) if may_operate else None
-    own = {"node": node, "may_operate": may_operate, "backups": backups or ()}
+    own = {
+        "node": node,
+        "may_operate": may_operate,
+        "is_owner": caller is None or caller.via == "socket",
+        "backups": backups or (),
+    }
     if "requester" not in node.roles:
         more = "It takes no jobs from users, so it knows neither jobs nor prices."
         return Page("node", _trouble(node, ledger) or Headline("good", "Your node is at work", more), own)
@@ -93,5 +98,11 @@ async def back_up(asking: Asking) -> Page:
 
 async def check_backup(asking: Asking) -> Page:
     found = await asking.client.check_backup(asking.text("name"))
-    how = f"To restore it, stop the node. Then, under an empty QUORATE_HOME: quorate node restore {found.path}"
+    how = f"On another machine, after this node has stopped: quorate node restore {found.path}"
     return done("The backup is whole", how)
+
+
+async def restore(asking: Asking) -> Page:
+    before = await asking.client.restore(asking.text("name"))
+    more = f"Its tokens and grants end, and its tenants are paused. {before.path} has the state before."
+    return done("The node starts again from the backup", more)

@@ -49,7 +49,16 @@ from quorate.doors.verbs.jobs import (
 )
 from quorate.doors.verbs.leaving import drain, leave, resume
 from quorate.doors.verbs.money import AccountName, account, move, open_account
-from quorate.doors.verbs.operating import BackupName, back_up, backups, check_backup, health, metrics, readiness
+from quorate.doors.verbs.operating import (
+    BackupName,
+    back_up,
+    backups,
+    check_backup,
+    health,
+    metrics,
+    readiness,
+    restore,
+)
 from quorate.doors.verbs.overview import genesis, ledger_state, network, node_state, problems
 from quorate.doors.verbs.table import EVERY_NODE, OWNER, VERBS, Caller, Scope, Verb, digest_named
 from quorate.doors.verbs.watching import (
@@ -135,6 +144,7 @@ __all__ = [
     "release_data",
     "remove_member",
     "require_job_id",
+    "restore",
     "result",
     "resume",
     "revoke_invitation",

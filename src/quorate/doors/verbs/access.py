@@ -32,6 +32,10 @@ LINES_MAX = 1_000
 _Tenant = Annotated[str, Meta(description="The name of a tenant.")]
 
 
+class TenantName(Parameters, frozen=True):
+    tenant: _Tenant
+
+
 class TenantEnd(Parameters, frozen=True):
     tenant: _Tenant
     refund: Annotated[str, Meta(description="The account that gets the rest of the pool; else the node's own.")] = ""
@@ -53,7 +57,7 @@ class AccessPlace(Parameters, frozen=True):
 
 @verb("GET", "/v1/sessions/challenge", Scope.PUBLIC, role=TENANTS)
 async def challenge(desk: TenantDesk, caller: Caller, ask: None) -> SignIn:
-    """What a key signs to sign in. Check its network and node first."""
+    """What a key signs to sign in. Check its network and node, and write the address that you dial into `door`."""
     return desk.challenge()
 
 
@@ -85,6 +89,12 @@ async def add_tenant(desk: TenantDesk, caller: Caller, ask: TenantOrder) -> Tena
 async def set_tenant(desk: TenantDesk, caller: Caller, ask: TenantOrder) -> TenantView:
     """Replaces all quotas of a tenant, and what its newcomers get. Callers who belong to a tenant may not."""
     return await desk.change(caller, ask)
+
+
+@verb("POST", "/v1/tenants/{tenant}/resume", Scope.TENANT_MANAGE, role=TENANTS, weight=50)
+async def resume_tenant(desk: TenantDesk, caller: Caller, ask: TenantName) -> TenantView:
+    """Lets the people of a tenant sign in again after a restore. Callers who belong to a tenant may not."""
+    return await desk.resume(caller, ask.tenant)
 
 
 @verb("DELETE", "/v1/tenants/{tenant}", Scope.TENANT_MANAGE, status=204, role=TENANTS, weight=50)

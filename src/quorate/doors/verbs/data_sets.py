@@ -52,13 +52,13 @@ async def put_chunk(desk: JobDesk, caller: Caller, ask: NamedChunk) -> None:
 @verb("GET", "/v1/data/{digest}/blocks/{number}", Scope.RESULTS_READ)
 async def get_block(desk: JobDesk, caller: Caller, ask: DataPiece) -> bytes:
     """One sealed block of a data set."""
-    return desk.data.block(caller.space, digest_named(ask.digest), ask.number)
+    return desk.data.block(caller, digest_named(ask.digest), ask.number)
 
 
 @verb("GET", "/v1/data", Scope.JOBS_READ)
 async def held_data(desk: JobDesk, caller: Caller, ask: None) -> list[HeldData]:
-    """The data sets that the node keeps, and how many chunks each lacks."""
-    return desk.data.listing(caller.space)
+    """The data sets that the node keeps for the caller, also granted ones, and how many chunks each lacks."""
+    return desk.data.listing(caller)
 
 
 @verb("POST", "/v1/data/{label}/release", Scope.JOBS_SUBMIT, status=204)

@@ -50,3 +50,9 @@ async def list_grants(desk: GrantBook, caller: Caller, ask: None) -> list[GrantV
 async def remove_grant(desk: GrantBook, caller: Caller, ask: GrantName) -> GrantView:
     """Ends a grant of the caller's tenant. What was read stays read."""
     return await desk.remove(caller, ask.name)
+
+
+@verb("GET", "/v1/grants/{name}/data", Scope.RESULTS_READ, role=GRANTS, weight=50)
+async def granted_data(desk: GrantBook, caller: Caller, ask: GrantName) -> GrantOrder:
+    """A grant of a data set to the caller, with the wrapped key of that set."""
+    return desk.data_order(caller, ask.name)

@@ -61,5 +61,12 @@ async def backups(desk: BackupShelf, caller: Caller, ask: None) -> list[BackupVi
 
 @verb("POST", "/v1/backups/{name}/check", Scope.NODE_OPERATE, role=BACKUPS, weight=10)
 async def check_backup(desk: BackupShelf, caller: Caller, ask: BackupName) -> BackupView:
-    """Unpacks and checks a backup as a restore would, and changes nothing. A restore needs a stopped node."""
+    """Unpacks and checks a backup as a restore would, and changes nothing."""
     return await desk.check(ask.name)
+
+
+@verb("POST", "/v1/backups/{name}/restore", Scope.OWNER, status=202, role=BACKUPS, weight=10)
+async def restore(desk: BackupShelf, caller: Caller, ask: BackupName) -> BackupView:
+    """Sets a drained node back to one of its backups, and restarts it. Its tokens and grants end, and its tenants are
+    paused. The answer is a new backup of the state before."""
+    return await desk.restore(ask.name)

@@ -19,7 +19,7 @@ from quorate.crypto.signing import node_id
 from quorate.doors.verbs.blobs import BlobName, NamedBlob, digests_named
 from quorate.doors.verbs.jobs import JobName, receipt, require_job_id, result
 from quorate.doors.verbs.table import GRANTS, GUARDS, REGISTRY, TENANTS, Guard, Visit, digest_named
-from quorate.errors import InvalidField, NotAllowed, UnknownBlob, UnknownContract, UnknownJob
+from quorate.errors import InvalidField, NotAllowed, UnknownBlob, UnknownContract, UnknownData, UnknownJob
 from quorate.model.codec import decode
 from quorate.model.contract import Deployment
 from quorate.model.dataset import DataOrder
@@ -28,7 +28,7 @@ from quorate.model.job import Job, JobCore
 from quorate.model.money import MoneyOrder
 from quorate.model.submission import Await, DeployOrder, JobIds, QuoteRequest, Submission, Wraps
 from quorate.model.transaction import AskContract, ContractHead
-from quorate.model.units import DIGEST_BYTES, JobId
+from quorate.model.units import DIGEST_BYTES, Digest, JobId
 from quorate.model.views import Ids
 
 if TYPE_CHECKING:
@@ -156,7 +156,9 @@ async def _submission(visit: Visit, ask: Submission) -> Any:
         _require_signers(visit, "requester", order.job.signer, job.core.requester)
         _require_callee(visit, job.core)
         # A job could otherwise print the input of another tenant, which it knows only by its digest.
-        _jobs(visit).require_named(job, space, lambda digest: digest in brought or reaches(visit, "blob", digest))
+        _jobs(visit).require_named(
+            job, visit.caller, lambda digest: digest in brought or reaches(visit, "blob", digest)
+        )
         prices[body_digest("job", order.job.body)] = kept.price_micro(job)
         await asyncio.sleep(0)
     with kept.taking(space, sum(size for digest, size in brought.items() if not kept.has_blob(space, digest)), prices):
@@ -272,8 +274,13 @@ async def _grant(visit: Visit, ask: GrantOrder) -> Any:
     _require_signers(visit, "owner", grant.owner)
     if grant.kind == "function":
         _require_contract(visit, grant.object)
+    elif grant.kind == "data":
+        if not _jobs(visit).data.is_whole(visit.caller.space, Digest(grant.object)):
+            limit = "a whole set of your tenant"
+            raise UnknownData("no such data set here", field="data", limit=limit, fix="quorate data list")
     elif grant.kind != "blob":
         _require_jobs(visit, [grant.object])
     elif not reaches(visit, "blob", grant.object):
         raise _no_blob()
-    return await visit.run(ask)
+    with _kept(visit).taking(visit.caller.space, len(ask.data), {}):
+        return await visit.run(ask)

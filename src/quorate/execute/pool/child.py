@@ -76,7 +76,7 @@ class WorkerStep:
     modules that the worker must keep until this step is done.
     """
 
-    __slots__ = ("digest", "limit_s", "loads", "needs", "number", "ticket", "wants_artefact")
+    __slots__ = ("artefact_key", "digest", "limit_s", "loads", "needs", "number", "ticket")
 
     def __init__(self, number: int, ticket: Ticket | None, digest: bytes, limit_s: float) -> None:
         self.number = number
@@ -85,7 +85,7 @@ class WorkerStep:
         self.limit_s = limit_s
         self.loads = False
         self.needs = frozenset((digest,) if ticket is None else (module.digest for module in ticket.task.modules))
-        self.wants_artefact = False
+        self.artefact_key = b""  # under which the compiled code is kept, if it is
 
 
 class Child:

@@ -206,7 +206,7 @@ class WorkerPool:
 
     async def _prepare(self, ticket: Ticket, large: list[Module]) -> None:
         for module in large:
-            ticket.prepared[module.digest] = await self._preparations.files_of(module)
+            ticket.prepared[module.digest] = await self._preparations.files_of(module, ticket.task.cache_key(module))
 
     def _prepared(self, ticket: Ticket, preparing: asyncio.Task[None]) -> None:
         ticket.preparing = None
@@ -439,8 +439,8 @@ class WorkerPool:
     def _give_up_program(self, child: Child) -> None:
         """Fails the tasks that wait for a prepared worker which did not start. Other tasks do not suffer from it."""
         log.warning("a prepared worker did not start: %s", child.fault or f"status {child.exit_status}")
-        for digest in child.prepared if isinstance(child.fault, UnsupportedMachine) else ():
-            self._preparations.discard(digest)
+        if isinstance(child.fault, UnsupportedMachine):
+            self._preparations.discard(child.prepared)
         for ticket in [ticket for ticket in self._queue if child.prepared.issubset(ticket.prepared)]:
             self._queue.remove(ticket)
             self._fail(ticket, RunStatus.WORKER_DEATH)

@@ -65,18 +65,20 @@ class ModuleLoading:
 
     def _load_orders(self, child: Child, ticket: Ticket, module: Module) -> list[frames.Frame]:
         digest, code = module
-        artefact = self._artefacts.read(digest, child.artefact_kind) if self._artefacts is not None else None
+        key = ticket.task.cache_key(module)
+        artefact = self._artefacts.read(key, child.artefact_kind) if self._artefacts is not None else None
         step = WorkerStep(self._next(), ticket, digest, self._settings.compile_s)
         step.loads = True
-        step.wants_artefact = self._artefacts is not None and artefact is None and child.runs_sent == 0
+        wants_artefact = self._artefacts is not None and artefact is None and child.runs_sent == 0
+        step.artefact_key = key if wants_artefact else b""
         child.steps.append(step)  # from now on, the worker keeps everything that the task needs
-        load = frames.LoadModule(step.number, digest, code, artefact or b"", step.wants_artefact)
+        load = frames.LoadModule(step.number, digest, code, artefact or b"", wants_artefact)
         return [*_held(child, module), load]
 
     def loaded(self, child: Child, step: WorkerStep, frame: frames.Loaded) -> None:
         self._count_compilation(child, step)
-        if step.wants_artefact and frame.artefact and self._artefacts is not None:
-            self._artefacts.write(step.digest, child.artefact_kind, frame.artefact)
+        if step.artefact_key and frame.artefact and self._artefacts is not None:
+            self._artefacts.write(step.artefact_key, child.artefact_kind, frame.artefact)
 
     def _count_compilation(self, child: Child, step: WorkerStep) -> None:
         """Counts the time of a compilation. All modules of a task share one compile clock."""

@@ -1,8 +1,8 @@
 """Gets large programs ready before their tasks wait for a worker, and so before any clock of a run starts.
 
-A module is compiled once. Tasks that need it at the same time share the compilation, which ends when none of them waits
-any more. The store keeps the machine code, or the reason why there is none, over restarts. Pools that share a store
-compile one module at a time, each for all of them.
+A module is compiled once for each requester. Tasks that need it at the same time share the compilation, which ends when
+none of them waits any more. The store keeps the machine code, or the reason why there is none, over restarts. Pools
+that share a store compile one module at a time, each for all of them.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import logging
 import os
 import tempfile
 from collections import Counter, OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from pathlib import Path
 from typing import TypeAlias
 
@@ -58,7 +58,7 @@ class Preparations:
         self._settings, self._store, self._installed = settings, store, installed
         self._kind = f"{artefact_kind()} mapped"
         self._failure_kind = f"{self._kind} failed with {GUARD} {settings.compile_s}"
-        self._ready: OrderedDict[bytes, PreparedFiles] = OrderedDict()
+        self._ready: OrderedDict[bytes, tuple[Digest, PreparedFiles]] = OrderedDict()
         self._under_way: dict[bytes, asyncio.Task[PreparedFiles]] = {}
         self._waiting: Counter[bytes] = Counter()
         self._turn = asyncio.Lock()
@@ -74,42 +74,42 @@ class Preparations:
             if len(module.code) > self._settings.framed_bytes_max or (self._installed and not module.code)
         ]
 
-    async def files_of(self, module: Module) -> PreparedFiles:
-        """Raises a UserError if the module can never run, CompileFailed, and OSError if the disk fails."""
-        digest = module.digest
-        if digest not in self._ready:
-            self._ready[digest] = await self._shared(module)
+    async def files_of(self, module: Module, key: Digest) -> PreparedFiles:
+        """`key` is the `cache_key`. Raises a UserError if the module can never run, CompileFailed, and OSError if the
+        disk fails."""
+        if key not in self._ready:
+            self._ready[key] = module.digest, await self._shared(module, key)
             if len(self._ready) > READY_MAX:
                 self._ready.popitem(last=False)
-        self._ready.move_to_end(digest)
-        return self._ready[digest]
+        self._ready.move_to_end(key)
+        return self._ready[key][1]
 
-    def discard(self, digest: bytes) -> None:
+    def discard(self, digests: Container[bytes]) -> None:
         """Drops machine code that a worker could not map, for example because it was made for another processor."""
-        self._ready.pop(digest, None)
-        if self._store is not None:
-            self._store.remove(digest, self._kind)
+        for key in [key for key, (digest, _) in self._ready.items() if digest in digests]:
+            del self._ready[key]
+            if self._store is not None:
+                self._store.remove(key, self._kind)
 
     def close(self) -> None:
         self._ready.clear()
 
-    async def _shared(self, module: Module) -> PreparedFiles:
-        digest = module.digest
-        if digest not in self._under_way:
-            self._under_way[digest] = asyncio.create_task(self._prepare(module))
-        work = self._under_way[digest]
-        self._waiting[digest] += 1
+    async def _shared(self, module: Module, key: Digest) -> PreparedFiles:
+        if key not in self._under_way:
+            self._under_way[key] = asyncio.create_task(self._prepare(module, key))
+        work = self._under_way[key]
+        self._waiting[key] += 1
         try:
             await asyncio.wait([work])
             return work.result()
         finally:
-            self._waiting[digest] -= 1
-            if not self._waiting[digest]:
-                del self._waiting[digest], self._under_way[digest]
+            self._waiting[key] -= 1
+            if not self._waiting[key]:
+                del self._waiting[key], self._under_way[key]
                 work.cancel()
                 await asyncio.gather(work, return_exceptions=True)
 
-    async def _prepare(self, module: Module) -> PreparedFiles:
+    async def _prepare(self, module: Module, key: Digest) -> PreparedFiles:
         if not module.code and self._installed is not None:
             files = await asyncio.to_thread(self._installed, module.digest)
             if files is None:
@@ -117,54 +117,54 @@ class Preparations:
             return files
         await asyncio.to_thread(require_digest, module, "module")
         if self._store is not None:
-            return await self._kept_or_compiled(self._store, module)
+            return await self._kept_or_compiled(self._store, module, key)
         with tempfile.TemporaryDirectory(prefix="quorate-code-") as folder:
-            return await self._kept_or_compiled(ArtefactStore(Path(folder), os.urandom(KEY_BYTES)), module)
+            return await self._kept_or_compiled(ArtefactStore(Path(folder), os.urandom(KEY_BYTES)), module, key)
 
-    async def _kept_or_compiled(self, store: ArtefactStore, module: Module) -> PreparedFiles:
-        files = await asyncio.to_thread(self._kept, store, module.digest)
+    async def _kept_or_compiled(self, store: ArtefactStore, module: Module, key: Digest) -> PreparedFiles:
+        files = await asyncio.to_thread(self._kept, store, key)
         if files is None:
             async with self._turn:
-                await self._compile_in_turn(store, module)
-            files = await asyncio.to_thread(self._kept, store, module.digest)
+                await self._compile_in_turn(store, module, key)
+            files = await asyncio.to_thread(self._kept, store, key)
         if files is None:
             raise CompileFailed("the machine code was removed or changed at once")
         return files
 
-    def _kept(self, store: ArtefactStore, digest: Digest) -> PreparedFiles | None:
+    def _kept(self, store: ArtefactStore, key: Digest) -> PreparedFiles | None:
         """The machine code in the store. Raises the error of an earlier compilation again."""
-        if record := store.read(digest, self._failure_kind):
+        if record := store.read(key, self._failure_kind):
             failure = msgspec.msgpack.decode(record, type=frames.RefusedTask | LastingFailure)
             if isinstance(failure, LastingFailure):
                 raise CompileFailed(failure.message, failure.status, is_lasting=True)
             raise answers.refusal(failure)
-        descriptor = store.open(digest, self._kind)
+        descriptor = store.open(key, self._kind)
         return None if descriptor is None else PreparedFiles({CODE: descriptor})
 
-    async def _compile_in_turn(self, store: ArtefactStore, module: Module) -> None:
+    async def _compile_in_turn(self, store: ArtefactStore, module: Module, key: Digest) -> None:
         """Waits until no other pool of the store compiles. Does nothing if one of them has dealt with the module."""
         with FolderLock(store.folder) as lock:
             while True:
                 has_turn = lock.take()
-                if store.has(module.digest, self._kind) or store.has(module.digest, self._failure_kind):
+                if store.has(key, self._kind) or store.has(key, self._failure_kind):
                     return None
                 if has_turn:
-                    return await self._compile(store, module)
+                    return await self._compile(store, module, key)
                 await asyncio.sleep(LOOK_S)
 
-    async def _compile(self, store: ArtefactStore, module: Module) -> None:
+    async def _compile(self, store: ArtefactStore, module: Module, key: Digest) -> None:
         log.info("compiling program %s, %d bytes", module.digest.hex()[:8], len(module.code))
         try:
             with store.draft() as code:
                 await compile_module(module.code, code, self._settings)
-                await asyncio.to_thread(store.keep, module.digest, self._kind, code)
+                await asyncio.to_thread(store.keep, key, self._kind, code)
         except UserError as fault:
-            self._remember(store, module, frames.refusal_of(0, fault, fault.field))
+            self._remember(store, key, frames.refusal_of(0, fault, fault.field))
             raise
         except CompileFailed as fault:
             if fault.is_lasting:
-                self._remember(store, module, LastingFailure(str(fault), fault.status))
+                self._remember(store, key, LastingFailure(str(fault), fault.status))
             raise
 
-    def _remember(self, store: ArtefactStore, module: Module, failure: frames.Frame) -> None:
-        store.write(module.digest, self._failure_kind, msgspec.msgpack.encode(failure))
+    def _remember(self, store: ArtefactStore, key: Digest, failure: frames.Frame) -> None:
+        store.write(key, self._failure_kind, msgspec.msgpack.encode(failure))

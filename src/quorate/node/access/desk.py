@@ -53,7 +53,10 @@ class TenantDesk:
         return self._challenges.new(self._now_ms())
 
     def sign_in(self, order: SignInOrder) -> SessionView:
-        return self._registry.new_session(self._challenges.answered_by(order, self._now_ms()))
+        return self._registry.new_session(self._signer(order))
+
+    def _signer(self, order: SignInOrder) -> NodeId:
+        return self._challenges.answered_by(order, [self._gate.address.url, *self._gate.aliases], self._now_ms())
 
     def caller_view(self, caller: Caller) -> CallerView:
         tenant, scopes = self._gate.tenants.get(caller.space), tuple(one for one in GIVEN if one in caller.scopes)
@@ -85,6 +88,10 @@ class TenantDesk:
         tenant = self._registry.named(caller, order.name)
         return await self._save(replace(tenant, quotas=order.quotas, credits_micro=order.credits_micro))
 
+    async def resume(self, caller: Caller, name: str) -> TenantView:
+        _require_above_tenants(caller)
+        return await self._save(replace(self._registry.named(caller, name), paused=False))
+
     async def remove(self, caller: Caller, name: str, refund: NodeId | None) -> None:
         """Access ends first, also if the ledger is away. The tenant stays in the list until its pool is empty."""
         _require_above_tenants(caller)
@@ -115,6 +122,7 @@ class TenantDesk:
             credits_micro=tenant.credits_micro,
             pool=self._pool(tenant.space).account.hex(),
             promised_micro=tenant.promised_micro(self._now_ms()),
+            paused=tenant.paused,
         )
 
     # People
@@ -122,6 +130,7 @@ class TenantDesk:
     async def invite(self, caller: Caller, order: TenantInvitationOrder) -> TenantInvitation:
         tenant = self._registry.named(caller, order.tenant)
         caller.require_all(ROLES[order.role], "give a role above your own")
+        rules.require_active(tenant)
         pool, owed_micro = self._pool(tenant.space), tenant.credits_micro * rules.is_paid(order.role)
         has_micro = await pool.balance_micro() if owed_micro else 0
         self._gate.require_valid(caller)
@@ -138,7 +147,7 @@ class TenantDesk:
         return TenantInvitation(line.text, tenant.name, order.role, door.url, owed_micro, expires_ms)
 
     async def join(self, order: JoinTenant) -> SessionView:
-        account, check = self._challenges.answered_by(order.proof, self._now_ms()), rules.invitation_check(order.secret)
+        account, check = self._signer(order.proof), rules.invitation_check(order.secret)
         self._joined(check, account)  # only somebody who is invited reaches the ledger
         if order.registration.signer != account:
             raise InvalidField("is for another key", field="registration", fix="sign it with the key that joins")

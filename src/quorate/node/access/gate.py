@@ -33,10 +33,12 @@ class Pass(NamedTuple):
 
 
 class Gatekeeper:
-    """Belongs to one node. `Registry` fills `tenants` and `passes`. `refusals` counts errors by their names."""
+    """Belongs to one node. `Registry` fills `tenants` and `passes`. `refusals` counts errors by their names.
+    `aliases` are further addresses under which callers reach the door."""
 
     def __init__(self, node: Shell) -> None:
         self.address = DoorAddress("")
+        self.aliases: list[str] = []
         self.log = AccessLog(node)
         self.tenants: dict[bytes, Tenant] = {}
         self.passes: dict[str, Pass] = {}

@@ -21,7 +21,7 @@ from quorate.node.shell import Shell
 
 GRANTS_MAX = 1_000
 """For each tenant, with those that were removed and have not expired."""
-_GRANT, _GRANTEE = "grant", "grantee"
+_GRANT, _GRANTEE, _ORDER = "grant", "grantee", "grant_order"
 
 
 class _SavedGrant(msgspec.Struct):
@@ -41,6 +41,8 @@ class GrantBook:
         self._registry = registry
         self._rows = node.calendar.rows
         self._index(unpack(row, _SavedGrant) for _, row in node.ports.store.scan(_GRANT))
+        for one in self._all.values() if registry.is_restored else ():
+            self._end(one)
 
     def _index(self, saved: Iterable[_SavedGrant]) -> None:
         now_ms = self._registry.now_ms()
@@ -78,9 +80,17 @@ class GrantBook:
     def sealed(self, caller: Caller, job: bytes) -> tuple[bytes, ...]:
         """The socket does not show which key asks, so its owner gets the wraps of all recipients."""
         among = self._all.values() if caller.identities is None else self._received(caller)
-        return tuple(
-            one.grant.sealed for one in among if one.grant.object == job and one.grant.sealed and self._holds(one)
-        )
+        fitting = (one for one in among if (one.grant.kind, one.grant.object) == ("result", job))
+        return tuple(one.grant.sealed for one in fitting if one.grant.sealed and self._holds(one))
+
+    def data_spaces(self, caller: Caller, data: bytes) -> list[bytes]:
+        """The tenants whose copy of this data set the caller may use."""
+        return [one.space for one in self._received(caller) if (one.grant.kind, one.grant.object) == ("data", data)]
+
+    def data_order(self, caller: Caller, beginning: str) -> GrantOrder:
+        among = filter(self._holds, self._all.values()) if caller.identities is None else self._received(caller)
+        one = _named((one for one in among if one.grant.kind == "data"), beginning, "a data set that you were granted")
+        return unpack(self._rows.load(_ORDER, one.id) or b"", GrantOrder)
 
     # Grants
 
@@ -102,24 +112,26 @@ class GrantBook:
                 limit = f"{GRANTS_MAX} that have not expired"
                 raise AboveCap("too many", field="grants", limit=limit, fix="wait until some expire")
             self._index((*self._all.values(), one))
-            self._node.calendar.use([(_GRANT, key)], (one.grant.expires_ms - now_ms) // DAY_MS + 1)
-        return await self._save(one)
-
-    async def remove(self, caller: Caller, beginning: str) -> GrantView:
-        found = [
-            one for one in self._all.values() if caller.sees(one.grant.owner) and one.id.hex().startswith(beginning)
-        ]
-        if len(found) != 1 or len(beginning) < ID_DIGITS_MIN:
-            limit = f"at least {ID_DIGITS_MIN} digits of a grant that your tenant gave"
-            raise UnknownAccess("no such grant here", field="grant", limit=limit, fix="quorate grant list")
-        (one,) = found
-        one.removed, one.grant = True, replace(one.grant, sealed=b"")
-        return await self._save(one)
-
-    async def _save(self, one: _SavedGrant) -> GrantView:
-        self._rows.put(_GRANT, one.id, pack(replace(one, outputs=frozenset())))
+            if order.data:
+                self._rows.put(_ORDER, key, pack(order))
+            self._node.calendar.use([(_GRANT, key), (_ORDER, key)], (one.grant.expires_ms - now_ms) // DAY_MS + 1)
+        self._put(one)
         await self._registry.saved()
         return _view(one)
+
+    async def remove(self, caller: Caller, beginning: str) -> GrantView:
+        given = (one for one in self._all.values() if caller.sees(one.grant.owner))
+        self._end(one := _named(given, beginning, "a grant that your tenant gave"))
+        await self._registry.saved()
+        return _view(one)
+
+    def _end(self, one: _SavedGrant) -> None:
+        one.removed, one.grant = True, replace(one.grant, sealed=b"")
+        self._rows.put(_ORDER, one.id, None)
+        self._put(one)
+
+    def _put(self, one: _SavedGrant) -> None:
+        self._rows.put(_GRANT, one.id, pack(replace(one, outputs=frozenset())))
 
     # Keys
 
@@ -132,6 +144,14 @@ class GrantBook:
             fix = "that person joins a tenant of this node, or types here: quorate key show"
             raise UnknownAccess("this node has no key of that person", field="to", fix=fix)
         return unpack(row, Grantee)
+
+
+def _named(among: Iterable[_SavedGrant], beginning: str, what: str) -> _SavedGrant:
+    found = [one for one in among if one.id.hex().startswith(beginning)]
+    if len(found) != 1 or len(beginning) < ID_DIGITS_MIN:
+        limit = f"at least {ID_DIGITS_MIN} digits of {what}"
+        raise UnknownAccess("no such grant here", field="grant", limit=limit, fix="quorate grant list")
+    return found[0]
 
 
 def _view(one: _SavedGrant) -> GrantView:

@@ -8,15 +8,18 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from quorate.access.caller import KNOWN, ROLES, Caller, scopes_named
 from quorate.access.credentials import SESSION, SESSION_MS, TOKEN, new_bearer
-from quorate.access.tenants import SavedToken, Tenant, without_maker
+from quorate.access.tenants import SavedToken, Tenant, require_active, without_maker
 from quorate.errors import AboveCap, NameTaken, NotAllowed, NotSignedIn, UnknownAccess
 from quorate.model.access_views import NewToken, SessionView, TokenOrder, TokenView
 from quorate.model.members import check_name
 from quorate.model.units import DAY_MS, NodeId
 from quorate.node.access.gate import Gatekeeper, Pass
 from quorate.node.rows import pack, unpack
+from quorate.node.serving import OLD_ACCESS
 from quorate.node.shell import Shell
 from quorate.node.turn import in_turn
 
@@ -38,6 +41,16 @@ class Registry:
             self._learn(unpack(row, Tenant))
         for _, row in node.ports.store.scan("token"):
             self._accept(unpack(row, SavedToken))
+        self.is_restored = self._rows.load(OLD_ACCESS.kind, OLD_ACCESS.key) is not None
+        if self.is_restored:
+            self._distrust()
+
+    def _distrust(self) -> None:
+        """A backup does not know what was taken away after it. The mark goes in the same save as these changes."""
+        self.end_tokens(lambda token: True)
+        for tenant in list(self.gate.tenants.values()):
+            self.put(replace(tenant, invitations=(), paused=True))
+        self._rows.put(OLD_ACCESS.kind, OLD_ACCESS.key, None)
 
     def now_ms(self) -> int:
         return self._node.ports.clock.now_ms()
@@ -80,6 +93,7 @@ class Registry:
         tenant, now_ms = self.tenant_of(account), self.now_ms()
         if tenant is None or (role := tenant.people[account]) is None:
             raise NotSignedIn("this key has no role here", field="key", fix="quorate tenant join INVITATION")
+        require_active(tenant)
         own = [name for name, known in self.gate.passes.items() if known.caller.account == account]
         oldest = own[: 1 - SESSIONS_MAX]
         self.gate.end(lambda known: known.caller.credential in oldest or _is_old_session(known, now_ms))

@@ -102,6 +102,9 @@ class Calendar:
         if before != after:
             self.rows.put("holding", holder, b"".join(sorted(after)) or None)
 
+    def is_held(self, blob: Digest) -> bool:
+        return self.rows.load("holders", blob) is not None
+
     def write_pages(self) -> None:
         """Turns everything that was noted since the last save into rows."""
         for (days, hour), page in self._pages.items():

@@ -31,11 +31,12 @@ from quorate.model.leaving import bad_backup
 from quorate.node.addresses import in_a_row, require_free
 from quorate.node.config import load_config, load_genesis
 from quorate.node.home import is_local
-from quorate.node.serving import RESTORED
+from quorate.node.serving import BACKUP_MARKS
 from quorate.node.site.configs import save_config
 from quorate.node.site.control import alone, is_up
 from quorate.node.site.original import identity_under, require_stopped
 from quorate.node.site.seat_keys import engine_for
+from quorate.node.site.staged import stage
 from quorate.node.wiring import backup_tools
 
 STORE, CONFIG, GENESIS = "node/store.db", "node/config.json", "network.cbor"
@@ -129,7 +130,7 @@ def _described(home: Path, files: int, file: Path) -> Backup:
 async def _mark(path: Path) -> None:
     store = backup_tools().open_store(path)
     try:
-        await store.save([RESTORED])
+        await store.save(BACKUP_MARKS)
     finally:
         await store.close()
 
@@ -167,6 +168,19 @@ def rehearse_restore(source: Path) -> None:
     with source.open("rb") as file, tempfile.TemporaryDirectory(prefix=".restore-", dir=source.parent) as folder:
         backup_tools().read_archive(file, Path(folder), KEPT)
         _check(Path(folder))
+
+
+def stage_restore(home: Path, source: Path) -> None:
+    """Lays the stores of a backup beside those of its running node, whose next start takes them. Keys and settings
+    stay as they are, because they may be newer."""
+    with source.open("rb") as file, tempfile.TemporaryDirectory(prefix=".restore-", dir=home) as name:
+        folder = Path(name)
+        backup_tools().read_archive(file, folder, KEPT)
+        _check(folder)
+        if (identity_under(folder).node_id, load_genesis(folder)) != (identity_under(home).node_id, load_genesis(home)):
+            raise bad_backup("it is that of another node")
+        _require_files(folder, (STORE,))
+        stage(folder / "node", home / "node")
 
 
 def _require_no_node(home: Path) -> None:

@@ -12,18 +12,24 @@ from functools import partial
 from pathlib import Path
 
 from quorate.adapters.files import world_error
-from quorate.errors import DiskFull, InvalidField, PolicyRefused, WorldError
+from quorate.errors import DiskFull, InvalidField, JobsUnderWay, PolicyRefused, WorldError
 from quorate.model.units import MIB
 from quorate.model.watch_views import BackupView
 from quorate.node.config import NodeConfig
+from quorate.node.shell import Shell
 
 BACKUPS_MAX = 10
+ANSWER_S = 0.1
+"""How long the node stays after a restore is decided, so that its answer leaves."""
 
 
 class BackupShelf:
-    """It imports `backup` late, because most nodes never need it."""
+    """It imports `backup` late, because most nodes never need it. `stop` ends the process, which its supervisor then
+    starts again."""
 
-    def __init__(self, config: NodeConfig) -> None:
+    def __init__(self, config: NodeConfig, node: Shell, stop: Callable[[], None]) -> None:
+        self._node = node
+        self._stop = stop
         self._config = config
         self._home = Path(config.home)
         self._folder = self._home / "backups"
@@ -36,9 +42,36 @@ class BackupShelf:
         return await asyncio.to_thread(self._alone, self._write)
 
     async def check(self, name: str) -> BackupView:
+        return await asyncio.to_thread(self._alone, partial(self._check, self._named(name)))
+
+    async def restore(self, name: str) -> BackupView:
+        """Returns a backup of the present state, with which the restore can be undone."""
+        path, loop = self._named(name), asyncio.get_running_loop()
+        self._require_idle()
+        stop_soon = partial(loop.call_soon_threadsafe, loop.call_later, ANSWER_S, self._stop)
+        return await asyncio.to_thread(self._alone, partial(self._restore, path, stop_soon))
+
+    def _require_idle(self) -> None:
+        service, jobs = self._node.service, sum(role.under_way() for role in self._node.roles)
+        if service.wish == "serving" or jobs:
+            said = f"this node is {service.state} and has {jobs} job{'s' * (jobs != 1)} under way"
+            raise JobsUnderWay(said, field="node", limit="drained, without jobs", fix="quorate node drain --wait")
+
+    def _restore(self, path: Path, stop_soon: Callable[[], object]) -> Path:
+        from quorate.node.site.backup import stage_restore
+
+        self._check(path)
+        present = self._write()
+        self._require_room(path.stat().st_size)
+        self._require_idle()  # somebody may have resumed it meanwhile
+        stage_restore(self._home, path)
+        stop_soon()
+        return present
+
+    def _named(self, name: str) -> Path:
         for path in self._files():
             if path.stem == name:
-                return await asyncio.to_thread(self._alone, partial(self._check, path))
+                return path
         raise InvalidField(f"no backup {name[:40]!a} here", field="name", fix="take one from the list of backups")
 
     def _files(self) -> list[Path]:

@@ -25,16 +25,25 @@ _ORIGIN = re.compile(r"https?://([a-z0-9.-]+|\[[0-9a-f:]+\])(:[0-9]{1,5})?")
 
 
 class OpenDoor(NamedTuple):
-    """`endpoint` is what callers dial. `authority` is the root of the certificate in PEM, if its file has one."""
+    """`endpoint` is what callers dial. `authority` is the root of the certificate in PEM, if its file has one.
+    `names` are all hosts that mean this door."""
 
     listener: socket.socket
     endpoint: Endpoint
     tls: ssl.SSLContext | None
     authority: str
+    names: tuple[str, ...]
 
     @property
     def url(self) -> str:
-        return f"{'https' if self.tls else 'http'}://{self.endpoint}"
+        return self._url_of(self.endpoint.host)
+
+    @property
+    def aliases(self) -> list[str]:
+        return [self._url_of(name) for name in self.names]
+
+    def _url_of(self, host: str) -> str:
+        return f"{'https' if self.tls else 'http'}://{self.endpoint._replace(host=host)}"
 
     def note_in(self, folder: Path) -> None:
         if self.url != door_url(folder):  # a node must start on a full disk too
@@ -49,7 +58,7 @@ def open_tcp_door(door: TcpDoor, last_url: str = "") -> OpenDoor:
         if not _ORIGIN.fullmatch(origin):
             limit, fix = "scheme, host and port in lower case", "write it like https://app.example.org"
             raise InvalidField(ascii(origin[:80]), field="door-origin", limit=limit, fix=fix)
-    tls, name, authority = _tls(door, host) if door.certificate or door.key else (None, host, "")
+    tls, names, authority = _tls(door, host) if door.certificate or door.key else (None, (host, "localhost"), "")
     if not tls and not is_loopback(str(Endpoint(host, 1))):
         said = f"tokens would travel to {host} in the clear"
         raise ContradictoryOptions(said, field="door", limit="loopback, or TLS", fix=f"add {TLS_OPTIONS}")
@@ -58,7 +67,7 @@ def open_tcp_door(door: TcpDoor, last_url: str = "") -> OpenDoor:
         with contextlib.suppress(PortTaken, InvalidField):
             listener = listen_tcp(door.address[:-1] + last_url.rpartition(":")[2], "door")
     listener = listener or listen_tcp(door.address, "door")
-    return OpenDoor(listener, Endpoint(name, listener.getsockname()[1]), tls, authority)
+    return OpenDoor(listener, Endpoint(names[0], listener.getsockname()[1]), tls, authority, names)
 
 
 def listen_tcp(address: str, field: str) -> socket.socket:
@@ -81,8 +90,8 @@ def _endpoint(address: str, field: str) -> Endpoint:
     return parse_endpoint(address, field)
 
 
-def _tls(door: TcpDoor, host: str) -> tuple[ssl.SSLContext, str, str]:
-    """Also returns a name that the certificate fits, and its root."""
+def _tls(door: TcpDoor, host: str) -> tuple[ssl.SSLContext, tuple[str, ...], str]:
+    """Also returns the names that the certificate fits, the best first, and its root."""
     if not (door.certificate and door.key):
         raise ContradictoryOptions("TLS needs two files", field="door", fix=f"give {TLS_OPTIONS}")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -100,4 +109,4 @@ def _tls(door: TcpDoor, host: str) -> tuple[ssl.SSLContext, str, str]:
     fits = host in names or f"*.{host.partition('.')[2]}" in names
     name = host if fits else next((name for name in names if "*" not in name), host)
     root = chain[-1]
-    return context, name, root.public_bytes(Encoding.PEM).decode() if root.issuer == root.subject else ""
+    return context, (name, *names), root.public_bytes(Encoding.PEM).decode() if root.issuer == root.subject else ""

@@ -188,6 +188,10 @@ class Provider(Role):
     def met(self, peer: NodeId, turn: Turn) -> None:
         self.promise.show([peer], turn)
 
+    def lends(self, peer: NodeId, digest: Digest) -> bool:
+        """A refusal would keep nothing secret: any member can name the digest in a job, and have it printed here."""
+        return True
+
     def awaiting(self) -> frozenset[NodeId]:
         return frozenset(state.node for state in self.leases.live.values() if lease.is_at_work(state))
 

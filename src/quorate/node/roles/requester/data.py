@@ -6,8 +6,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import partial
 
+from quorate.access.caller import OWNER, Caller
 from quorate.crypto.data_sealing import use_of
 from quorate.crypto.digests import blob_digest
 from quorate.errors import AboveCap, InvalidField, UnknownData
@@ -22,10 +24,19 @@ ADD_AGAIN = "add it again with `quorate data add PATH`, which sends only what is
 
 
 class DataDesk:
-    """What the verbs about data sets do."""
+    """What the verbs about data sets do. `granted` names the tenants who have granted a set to a caller."""
 
     def __init__(self, shelf: DataShelf) -> None:
+        self.granted: Callable[[Caller, bytes], list[bytes]] = lambda caller, data: []
         self._shelf = shelf
+
+    def space_for(self, caller: Caller, data: Digest) -> bytes:
+        """Whose copy of a set the caller reads: a granted one that is whole, or else the own."""
+        is_whole = partial(self.is_whole, data=data)
+        return next(filter(is_whole, self.granted(caller, data)), caller.space)
+
+    def is_whole(self, space: bytes, data: Digest) -> bool:
+        return data in self._sets_of(space) and not self._shelf.missing(self._use(data), space)
 
     async def hold(self, space: bytes, order: DataOrder) -> None:
         others = sum(holder.endswith(space) and holder != order.label + space for holder in self._shelf.held)
@@ -39,9 +50,14 @@ class DataDesk:
     async def release(self, space: bytes, label: Digest) -> None:
         await self._shelf.release(label + space)
 
-    def listing(self, space: bytes) -> list[HeldData]:
-        uses = map(self._use, sorted(self._sets_of(space)))
-        return [HeldData(use.digest.hex(), use.size_bytes, len(self._shelf.missing(use, space))) for use in uses]
+    def listing(self, caller: Caller) -> list[HeldData]:
+        own = self._sets_of(caller.space)
+        spaces = {self._use(data): self.space_for(caller, data) for data in sorted(self._sets_of(b""))}
+        return [
+            HeldData(use.digest.hex(), use.size_bytes, len(self._shelf.missing(use, space)))
+            for use, space in spaces.items()
+            if use.digest in own or space != caller.space
+        ]
 
     async def check(self, space: bytes, data: Digest, number: int) -> bool:
         listed = self._chunk_digest(space, data, number)
@@ -54,7 +70,8 @@ class DataDesk:
             raise InvalidField(f"these bytes are not chunk {number} of the data set", field="data", fix=ADD_AGAIN)
         await self._shelf.put(data, number, chunk, space)
 
-    def block(self, space: bytes, data: Digest, block: int) -> bytes:
+    def block(self, caller: Caller, data: Digest, block: int) -> bytes:
+        space = self.space_for(caller, data)
         number, place = divmod(block, CHUNK_BLOCKS)
         self._chunk_digest(space, data, number)
         sealed = self._shelf.chunks.read(data, number, place * SEALED_BLOCK_BYTES, SEALED_BLOCK_BYTES)
@@ -62,9 +79,10 @@ class DataDesk:
             raise UnknownData(f"chunk {number} of the data set is missing", field="data", fix=ADD_AGAIN)
         return sealed
 
-    def require_whole(self, uses: Iterable[DataUse], space: bytes = b"") -> None:
+    def require_whole(self, uses: Iterable[DataUse], caller: Caller = OWNER) -> None:
         """Raises UnknownData unless members could fetch all chunks of these sets."""
         for use in dict.fromkeys(uses):
+            space = self.space_for(caller, use.digest)
             if use.digest not in self._sets_of(space) or self._use(use.digest) != use:
                 raise _unknown(use.digest)
             if missing := self._shelf.missing(use, space):

@@ -128,9 +128,9 @@ class JobDesk:
             if (tier := tier_of(job.core)).is_joint:
                 await asyncio.to_thread(tier.public.session, job.core, await self._plan(job.core))
 
-    def require_named(self, job: Job, space: bytes, has: Callable[[Digest], bool]) -> None:
+    def require_named(self, job: Job, caller: Caller, has: Callable[[Digest], bool]) -> None:
         """Refuses the data sets and blobs that a tenant lacks, like those that the node lacks."""
-        self.data.require_whole(job.core.data, space)
+        self.data.require_whole(job.core.data, caller)
         for field, digest in blobs_of(job):
             if not has(digest):
                 raise _not_sent(field)

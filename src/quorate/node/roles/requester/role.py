@@ -47,6 +47,7 @@ from quorate.node.roles.requester.ageing import delivered, job_ageing
 from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
 from quorate.node.roles.requester.history import JobHistory, listing
+from quorate.node.roles.requester.lending import Lending
 from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.offers import Offers
 from quorate.node.roles.requester.parcels import Parcels
@@ -87,6 +88,7 @@ class Requester(Role):
         self._proving: set[tuple[JobId, NodeId]] = set()
         self._parcels = Parcels(node.ports.blobs)
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
+        self._lending = Lending(self.jobs.live, node.calendar)
         self.history = JobHistory(self.jobs, node.ports.store)
         self.by_agreement: dict[bytes, JobId] = {}
         self._agreements: dict[bytes, Signed] = {}
@@ -110,6 +112,9 @@ class Requester(Role):
 
     def restore(self, turn: Turn) -> None:
         self.offers.restore()
+
+    def lends(self, peer: NodeId, digest: Digest) -> bool:
+        return self._lending.allows(peer, digest)
 
     def met(self, peer: NodeId, turn: Turn) -> None:
         if peer == self.node.ports.chain.address:
@@ -193,6 +198,7 @@ class Requester(Role):
                 turn.after.append(partial(self.contracts.keep_state, state))
         elif state.agreement:
             turn.put(self.by_agreement, state.agreement_id, state.job_id)
+        self._lending.changed(state, turn)
         self.chronicle.changed(state, turn)
         turn.after.append(partial(self.waiting.changed, state))
 

@@ -1,0 +1,52 @@
+"""Wraps a data set's key and its list of files for another person, and opens what was granted so."""
+
+from __future__ import annotations
+
+import msgspec
+
+from quorate.client.sealing import Parties
+from quorate.crypto.data_sealing import DataCipher, chunk_list, use_of
+from quorate.crypto.digests import KEY_BYTES, blob_digest, value_digest
+from quorate.crypto.signing import Identity, RandomBytes, verify
+from quorate.crypto.vault import grant_key
+from quorate.crypto.wrapping import WRAP_OVERHEAD, WrapInfo, seal_key_digest, unwrap, wrap, wrap_info
+from quorate.errors import BadCommitment, InvalidField, TooLarge
+from quorate.model.dataset import DataSet
+from quorate.model.grant import GRANT_DOMAIN, GRANTED_DATA_BYTES_MAX, GrantOrder
+from quorate.model.units import MIB, Digest, NodeId
+
+_WRAP_BYTES = WRAP_OVERHEAD + KEY_BYTES
+
+
+def wrapped_data(data: DataSet, parties: Parties, recipient: NodeId, public: bytes, draw: RandomBytes) -> bytes:
+    """A wrap of a fresh key, and the description of the set sealed with that key like a chunk."""
+    info = _info(parties.network, use_of(chunk_list(data)).digest, parties.requester, recipient, public)
+    fresh = draw(KEY_BYTES)
+    wrapped = wrap(public, fresh, info) + DataCipher(fresh, 0).seal_chunk(0, msgspec.msgpack.encode(data))
+    if len(wrapped) > GRANTED_DATA_BYTES_MAX:
+        limit = f"{GRANTED_DATA_BYTES_MAX // MIB} MiB"
+        raise TooLarge("its list of files is too long for a grant", field="data", limit=limit, fix="split the set")
+    return wrapped
+
+
+def opened_data(order: GrantOrder, name: str, identity: Identity) -> DataSet:
+    """Raises unless the owner has signed exactly this set, in the grant whose id begins with `name`."""
+    grant, key, named = order.grant, grant_key(identity), value_digest(order.grant)
+    verify(grant.owner, order.bundle, GRANT_DOMAIN, grant.network, named, order.signature)
+    if not named.hex().startswith(name) or blob_digest(order.data) != grant.sealed:
+        raise BadCommitment("the node answered with another grant", field="grant", fix="check your node")
+    if grant.to != identity.node_id:
+        raise InvalidField("is for another key", field="grant", fix="name its pseudonym with --as")
+    fresh = unwrap(key, order.data[:_WRAP_BYTES], _info(grant.network, grant.object, grant.owner, grant.to, key.public))
+    plain = b"".join(DataCipher(fresh, 0).blocks_of(0, order.data[_WRAP_BYTES:])) if len(fresh) == KEY_BYTES else b""
+    try:
+        data = msgspec.msgpack.decode(plain, type=DataSet)
+    except (msgspec.MsgspecError, UnicodeDecodeError):
+        data = None
+    if data is None or use_of(chunk_list(data)).digest != grant.object:
+        raise BadCommitment("holds another data set than it names", field="grant", fix="ask for a new one")
+    return data
+
+
+def _info(network: Digest, data: Digest, owner: NodeId, recipient: NodeId, public: bytes) -> bytes:
+    return wrap_info(WrapInfo(network, data, data, owner, recipient, seal_key_digest(public), "grant"))

@@ -1,0 +1,47 @@
+"""Decides which peer may download what from a requester's node. A digest is no secret, so it opens nothing alone."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping
+from functools import partial
+
+from quorate.execute.kinds import blobs_of
+from quorate.jobs.requester.state import JobState
+from quorate.model.units import Digest, NodeId
+from quorate.node.retention.calendar import Calendar
+from quorate.node.turn import Turn
+
+
+class Lending:
+    """A member gets what its job needs, while that job is open. Everybody gets programs and states of contracts."""
+
+    def __init__(self, live: Mapping[bytes, JobState], calendar: Calendar) -> None:
+        self._live = live
+        self._calendar = calendar
+        self._needs: dict[bytes, set[Digest]] = {}
+        self._jobs = defaultdict[Digest, set[bytes]](set)
+
+    def allows(self, peer: NodeId, digest: Digest) -> bool:
+        states = (self._live.get(job) for job in self._jobs.get(digest, ()))
+        return any(state and _was_asked(state, peer) for state in states) or self._calendar.is_held(digest)
+
+    def changed(self, state: JobState, turn: Turn) -> None:
+        job = state.job_id
+        if state.stage == "done":
+            turn.after.append(partial(self._forget, job))
+        elif state.rounds and job not in self._needs:
+            value = state.value
+            self._needs[job] = {*(digest for _, digest in blobs_of(value)), *(use.digest for use in value.core.data)}
+            for digest in self._needs[job]:
+                self._jobs[digest].add(job)
+
+    def _forget(self, job: bytes) -> None:
+        for digest in self._needs.pop(job, ()):
+            self._jobs[digest].remove(job)
+            if not self._jobs[digest]:
+                del self._jobs[digest]
+
+
+def _was_asked(state: JobState, peer: NodeId) -> bool:
+    return any(slot.member == peer for one in state.rounds for slot in one.slots)
