@@ -14,6 +14,7 @@ Exit codes, in bands that say who is at fault:
     70       a bug in this program
     80-89    another party broke a rule
    130       interrupted by the user
+   200-249   the caller can fix it, or evidence was refused
 
 A code is never given to another class, even after its class is removed.
 """
@@ -96,14 +97,43 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.JobsUnderWay: ErrorCodes(110, 409),
     errors.BadBackup: ErrorCodes(111, 422),
     errors.TooSlow: ErrorCodes(112, 408),
+    errors.NotAModel: ErrorCodes(113, 422),
+    errors.UnsupportedOperator: ErrorCodes(114, 422),
+    errors.WrongTensor: ErrorCodes(115, 422),
+    errors.ExternalWeights: ErrorCodes(245, 422),
     errors.BadPlan: ErrorCodes(106, 422),
     errors.CouldOverflow: ErrorCodes(107, 422),
     errors.SecretInPython: ErrorCodes(108, 422),
     errors.NotOnShares: ErrorCodes(109, 422),
+    errors.BadCut: ErrorCodes(117, 422),
+    errors.BadEpsilon: ErrorCodes(118, 422),
+    errors.BudgetSpent: ErrorCodes(119, 409),
+    errors.ReadableActivations: ErrorCodes(210, 422),
+    errors.WideBottleneck: ErrorCodes(211, 422),
+    errors.ConsumerTooSmall: ErrorCodes(212, 422),
+    errors.MissingTail: ErrorCodes(213, 404),
     errors.BadScript: ErrorCodes(95, 422),
     errors.MissingPackage: ErrorCodes(96, 422),
     errors.MissingEngine: ErrorCodes(116, 422),
     errors.MissingCompiler: ErrorCodes(94, 422),
+    errors.EvidenceRefused: ErrorCodes(220, 422),
+    errors.MalformedEvidence: ErrorCodes(221, 422),
+    errors.AlteredEvidence: ErrorCodes(222, 422),
+    errors.ForeignChain: ErrorCodes(223, 422),
+    errors.ExpiredEvidence: ErrorCodes(224, 422),
+    errors.StaleEvidence: ErrorCodes(225, 422),
+    errors.RevokedEvidence: ErrorCodes(226, 422),
+    errors.MissingCollateral: ErrorCodes(227, 422),
+    errors.DebugEnclave: ErrorCodes(228, 422),
+    errors.UnsafeEnclave: ErrorCodes(229, 422),
+    errors.MaskedChip: ErrorCodes(230, 422),
+    errors.OtherNonce: ErrorCodes(231, 422),
+    errors.OtherKey: ErrorCodes(232, 422),
+    errors.OtherProgram: ErrorCodes(233, 422),
+    errors.OtherMeasurement: ErrorCodes(234, 422),
+    errors.OldFirmware: ErrorCodes(235, 422),
+    errors.SimulatedEvidence: ErrorCodes(236, 422),
+    errors.BrokenFamily: ErrorCodes(237, 422),
     errors.JobError: ErrorCodes(50, 410),
     errors.JobFailed: ErrorCodes(51, 410),
     errors.SessionFailed: ErrorCodes(13, 410),
@@ -133,6 +163,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.MalformedBytes: ErrorCodes(81, 400),
     errors.BadSignature: ErrorCodes(82, 422),
     errors.BadCommitment: ErrorCodes(83, 422),
+    errors.WrongResult: ErrorCodes(85, 422),
     errors.BadSeal: ErrorCodes(84, 422),
 }
 

@@ -221,6 +221,18 @@ export interface Assignment {
 }
 
 /**
+ * The evidence of one enclave. `certificates` are DER, in any order. `collateral` is what the vendor says about its
+ * chips at present: Intel's JSON, or AMD's list of revoked certificates. It may be empty.
+ */
+export interface Attestation {
+  readonly type: "attestation";
+  readonly family: "amd-snp" | "arm-cca" | "intel-sgx" | "intel-tdx" | "nvidia-h100" | "sim-enclave";
+  readonly report: Uint8Array;
+  readonly certificates: ReadonlyArray<Uint8Array>;
+  readonly collateral: Uint8Array;
+}
+
+/**
  * Asks for the states of jobs. The answer comes when all jobs have ended (with `final`: are settled), or after
  * `wait_ms`. With `results`, it includes the available results.
  */
@@ -1092,6 +1104,7 @@ export interface JobCore {
   readonly ownership_key: Uint8Array;
   readonly privacy: ReadonlyArray<"enclave" | "shares" | "split">;
   readonly privacy_level: "private" | "public";
+  readonly split: SplitTerms | null;
   readonly proof: Proof;
   readonly budget_micro: bigint;
   readonly timeouts: Timeouts;
@@ -2002,6 +2015,23 @@ export interface Slashed {
 }
 
 /**
+ * What the requester says about a split. Of the model's `layers`, those up to `first` ran before the job, and those
+ * after `second` run after it. An attack on `samples` inputs has recovered `recovered_percent`; 0 samples mean that it
+ * was too weak to tell. `follows` is empty, or the job on shares that ran the first layers.
+ */
+export interface SplitTerms {
+  readonly mode: "bottleneck" | "obfuscate";
+  readonly first: number;
+  readonly second: number;
+  readonly layers: number;
+  readonly samples: number;
+  readonly recovered_percent: number;
+  readonly epsilon_milli: number;
+  readonly delta_ppb: number;
+  readonly follows: Uint8Array;
+}
+
+/**
  * `signer` has signed network, signer, suite, size and root. `suite` must be the one of the signer's key bundle.
  */
 export interface Stamp {
@@ -2107,6 +2137,24 @@ export interface Tally {
   readonly dissented: ReadonlyArray<Uint8Array>;
   readonly failed: ReadonlyArray<Uint8Array>;
   readonly silent: ReadonlyArray<Uint8Array>;
+}
+
+/**
+ * `data` has the numbers in little-endian order, row by row. `dtype` is named as in numpy.
+ */
+export interface Tensor {
+  readonly name: string;
+  readonly dtype: "bool" | "float16" | "float32" | "float64" | "int16" | "int32" | "int64" | "int8" | "uint16" | "uint32" | "uint64" | "uint8";
+  readonly shape: ReadonlyArray<number>;
+  readonly data: Uint8Array;
+}
+
+/**
+ * The input of a job whose program is a model, and its output. The outputs are in the order of the model.
+ */
+export interface Tensors {
+  readonly type: "tensors";
+  readonly tensors: ReadonlyArray<Tensor>;
 }
 
 /**
@@ -2546,6 +2594,7 @@ export interface JobView {
   readonly notes: ReadonlyArray<NoteView>;
   readonly name: string;
   readonly requester: string;
+  readonly split: SplitTerms | null;
 }
 
 /**
@@ -3090,6 +3139,7 @@ export interface Nouns {
   ask_offer: AskOffer;
   ask_standing: AskStanding;
   assignment: Assignment;
+  attestation: Attestation;
   await: Await;
   block: Block;
   block_entry: BlockEntry;
@@ -3195,6 +3245,7 @@ export interface Nouns {
   submitted: Submitted;
   take_seat: TakeSeat;
   take_stake: TakeStake;
+  tensors: Tensors;
   transfer: TransferCredits;
   validator_pulse: ValidatorPulse;
   validator_set: ValidatorSet;
