@@ -280,7 +280,8 @@ def test_the_backup_of_a_node() -> None:
 
 def test_a_drained_node_goes_back_to_a_backup_and_forth_again() -> None:
     def run(given: bytes) -> str:
-        job = own.submit(Job.builder().wasm(ECHO).public_input(given).proof("trust").build())
+        roomy = ECHO.replace('"memory") 1', '"memory") 8')
+        job = own.submit(Job.builder().wasm(roomy).public_input(given).proof("trust").build())
         assert own.wait_all([job])[0].state == "completed"
         return job
 
