@@ -206,7 +206,7 @@ class WorkerPool:
 
     async def _prepare(self, booking: Booking, large: list[Module]) -> None:
         for module in large:
-            booking.prepared[module.digest] = await self._preparations.files_of(module)
+            booking.prepared[module.digest] = await self._preparations.files_of(module, booking.task.cache_key(module))
 
     def _prepared(self, booking: Booking, preparing: asyncio.Task[None]) -> None:
         booking.preparing = None
@@ -439,8 +439,8 @@ class WorkerPool:
     def _give_up_program(self, child: Child) -> None:
         """Fails the tasks that wait for a prepared worker which did not start. Other tasks do not suffer from it."""
         log.warning("a prepared worker did not start: %s", child.fault or f"status {child.exit_status}")
-        for digest in child.prepared if isinstance(child.fault, UnsupportedMachine) else ():
-            self._preparations.discard(digest)
+        if isinstance(child.fault, UnsupportedMachine):
+            self._preparations.discard(child.prepared)
         for booking in [booking for booking in self._queue if child.prepared.issubset(booking.prepared)]:
             self._queue.remove(booking)
             self._fail(booking, RunStatus.WORKER_DEATH)
