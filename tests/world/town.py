@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cache
+from pathlib import Path
 from random import Random
 
 from msgspec.structs import replace
 from tests.world import cheats, liars
+from tests.world.enclaves import launcher_in_world
 from tests.world.engines import Engines, WorldEngine
 from tests.world.genesis import Promise, draw_seed, genesis_of, seat_keys
 from tests.world.guests import Guests
@@ -37,7 +39,8 @@ class Cast:
     honest. Every `shared`-th provider has the operator of the one before it (0: none). `strangers` have an account
     and a certificate, and no node. `draw_blocks` is a rule of the genesis. The first `both` nodes of requesters are
     providers too. `pace` is that of the sequencer. `roles` gives nodes one more role, by their names. With
-    `validators`, the genesis names so many (`v0`) in place of the sequencer. With `shares`, providers run plans."""
+    `validators`, the genesis names so many (`v0`) in place of the sequencer. With `shares`, providers run plans. With
+    `enclaves`, they have simulated enclaves, whose code is in `packages` by their names, or else the installed one."""
 
     providers: int = 6
     nodes: int = 1
@@ -48,6 +51,8 @@ class Cast:
     puzzle_bits: int = 0
     validators: int = 0
     shares: bool = False
+    enclaves: bool = False
+    packages: Mapping[str, Path] = field(default_factory=dict)
     pace: HistoryPace = USUAL_PACE
     roles: Mapping[str, Callable[[Shell], Role]] = field(default_factory=dict)
     members: Mapping[str, int] = field(default_factory=dict)
@@ -141,7 +146,8 @@ class Town:
         async def measure(started: Engine) -> Offer:
             return promise.dated(ports.clock.now_ms(), seal_key.public)
 
-        return Duty(engine, seal_key, measure, None, ThreadParties() if self.cast.shares else None)
+        launcher = launcher_in_world(self.weather, ports, self.cast.packages.get(name)) if self.cast.enclaves else None
+        return Duty(engine, seal_key, measure, None, ThreadParties() if self.cast.shares else None, launcher)
 
 
 @cache

@@ -25,6 +25,7 @@ from quorate.mail.orders import own_registration
 from quorate.model.access import JoinTenant, SignInOrder
 from quorate.model.access_views import TenantInvitationOrder, TenantOrder, TokenOrder
 from quorate.model.admission_views import InvitationOrder, RemovalOrder
+from quorate.model.enclave import EvidenceOrder
 from quorate.model.money import MoneyOrder
 from quorate.model.submission import Await, JobIds
 from quorate.model.ticket import TicketTerms
@@ -135,6 +136,7 @@ ROWS = {
     "quote": Row("jobs:read"),
     "submit": Row("jobs:submit", foreign="NotAllowed"),
     "draws": Row("jobs:submit", lambda scene: JobIds((scene.id,), 0), "UnknownJob"),
+    "evidence": Row("jobs:submit", lambda scene: EvidenceOrder((scene.id,), bytes(32), 0), "UnknownJob"),
     "wrap": Row("jobs:submit", foreign="UnknownJob"),
     "wait": Row("jobs:read", foreign="UnknownJob"),
     **dict.fromkeys(("listing", "changes", "counts", "providers", "held_data"), plain("jobs:read")),
@@ -156,6 +158,7 @@ ROWS = {
     "access_log": Row("tenant:manage", lambda scene: {"limit": 3}),
     "add_tenant": above_tenants(lambda scene: TenantOrder(scene.name())),
     "set_tenant": above_tenants(lambda scene: TenantOrder("third")),
+    "resume_tenant": above_tenants(lambda scene: {"tenant": "third"}),
     "remove_tenant": above_tenants(Scene.spare_tenant),
     "invite_person": Row(
         "tenant:manage",
@@ -175,6 +178,7 @@ ROWS = {
     "add_grantee": Row("results:read", foreign="NotAllowed"),
     "grantee": Row("grants:write"),
     "add_grant": Row("grants:write", foreign="NotAllowed"),
+    "granted_data": Row("results:read", lambda scene: {"name": scene.grant.id}, *["UnknownAccess"] * 4),
     "list_grants": plain("jobs:read"),
     "remove_grant": Row("grants:write", lambda scene: {"name": scene.grant.id}, "UnknownAccess"),
     "ticket_sales": plain("public"),
@@ -189,5 +193,6 @@ ROWS = {
     "remove_member": Row("node:operate", lambda scene: RemovalOrder("late")),
     **dict.fromkeys(("back_up", "backups", "leave"), not_here()),
     "check_backup": not_here(name="one"),
+    "restore": not_here(name="one")._replace(scope="owner"),
     **dict.fromkeys(("invitations", "drain", "resume"), plain("node:operate")),
 }

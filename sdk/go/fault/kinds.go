@@ -59,9 +59,9 @@ const (
 	MissingTail          Kind = "MissingTail"
 	NameTaken            Kind = "NameTaken"
 	NetworkRunning       Kind = "NetworkRunning"
-	NoCrowd              Kind = "NoCrowd"
+	NoAttestedMachine    Kind = "NoAttestedMachine"
+	NoEvidence           Kind = "NoEvidence"
 	NoNetwork            Kind = "NoNetwork"
-	NoTicket             Kind = "NoTicket"
 	NotAMember           Kind = "NotAMember"
 	NotAModel            Kind = "NotAModel"
 	NotAllowed           Kind = "NotAllowed"
@@ -93,8 +93,6 @@ const (
 	StaleEvidence        Kind = "StaleEvidence"
 	StateConflict        Kind = "StateConflict"
 	StateUnresolved      Kind = "StateUnresolved"
-	TicketExpired        Kind = "TicketExpired"
-	TicketSpent          Kind = "TicketSpent"
 	TooFast              Kind = "TooFast"
 	TooFewCredits        Kind = "TooFewCredits"
 	TooLarge             Kind = "TooLarge"
@@ -109,7 +107,6 @@ const (
 	UnknownData          Kind = "UnknownData"
 	UnknownFunction      Kind = "UnknownFunction"
 	UnknownJob           Kind = "UnknownJob"
-	UnknownTicketKey     Kind = "UnknownTicketKey"
 	UnlinkedImport       Kind = "UnlinkedImport"
 	UnreadableFile       Kind = "UnreadableFile"
 	UnsafeEnclave        Kind = "UnsafeEnclave"
@@ -184,9 +181,9 @@ var families = map[Kind]Kind{
 	MissingTail:          UserError,
 	NameTaken:            UserError,
 	NetworkRunning:       WorldError,
-	NoCrowd:              UserError,
+	NoAttestedMachine:    UserError,
+	NoEvidence:           JobFailed,
 	NoNetwork:            WorldError,
-	NoTicket:             UserError,
 	NotAMember:           UserError,
 	NotAModel:            UserError,
 	NotAllowed:           UserError,
@@ -217,8 +214,6 @@ var families = map[Kind]Kind{
 	StaleEvidence:        EvidenceRefused,
 	StateConflict:        JobError,
 	StateUnresolved:      WorldError,
-	TicketExpired:        UserError,
-	TicketSpent:          UserError,
 	TooFast:              UserError,
 	TooFewCredits:        UserError,
 	TooLarge:             UserError,
@@ -233,7 +228,6 @@ var families = map[Kind]Kind{
 	UnknownData:          UserError,
 	UnknownFunction:      UserError,
 	UnknownJob:           UserError,
-	UnknownTicketKey:     UserError,
 	UnlinkedImport:       UserError,
 	UnreadableFile:       UserError,
 	UnsafeEnclave:        EvidenceRefused,

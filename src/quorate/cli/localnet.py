@@ -21,6 +21,7 @@ from quorate.node.home import DOOR
 
 if TYPE_CHECKING:
     from quorate.model.network import Genesis
+    from quorate.node.site.configs import Switches
     from quorate.node.site.control import ProcessStatus
     from quorate.node.site.founding import Founding
     from quorate.node.site.localnet import LocalNet
@@ -53,6 +54,15 @@ class KeptOptions(DoorOptions):
     containers: Annotated[bool | None, Parameter(negative="--no-containers")] = None
     """Let the providers run containers; later starts remember it. Only the kernel stands between a container and this
     machine. Needs bubblewrap."""
+    sim_enclave: Annotated[bool | None, Parameter(negative="--no-sim-enclave")] = None
+    """Let the providers offer a SIMULATED enclave; later starts remember it. A new local network has it, others not."""
+
+    def switches(self) -> Switches:
+        from quorate.node.site.configs import Switches
+
+        return Switches(
+            keep_days=self.keep, containers=self.containers, door=self.tcp_door(), sim_enclave=self.sim_enclave
+        )
 
 
 NONE_GIVEN = KeptOptions()
@@ -100,7 +110,6 @@ def up(
     """
     from quorate.node.config import home_folder
     from quorate.node.site import control, localnet
-    from quorate.node.site.configs import Switches
 
     if nodes is not None and not 1 <= nodes <= PROVIDERS_MAX:
         raise InvalidField(str(nodes), field="nodes", limit=f"1 to {PROVIDERS_MAX}", fix="choose a number in between")
@@ -109,7 +118,7 @@ def up(
         founding = founding._replace(operators=_operators(kept.operators, nodes or localnet.NODES))
     if kept.containers:
         require_containers()
-    home, switches = home_folder(), Switches(keep_days=kept.keep, containers=kept.containers, door=kept.tcp_door())
+    home, switches = home_folder(), kept.switches()
     foreground.on_interruption("interrupted; the processes that were started are stopped again")
     began = time.monotonic()
     net = localnet.up(home, nodes, progress=render.note, founding=founding, switches=switches)

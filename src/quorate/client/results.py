@@ -11,11 +11,13 @@ from collections.abc import Awaitable, Callable
 from hmac import compare_digest
 from typing import Any
 
+from quorate.client.attesting import require_final_evidence
 from quorate.client.elements import Element, by_path, elements_of
 from quorate.crypto.digests import EMPTY_BLOB
 from quorate.errors import (
     BadCommitment,
     BadSeal,
+    EvidenceRefused,
     InvalidField,
     JobFailed,
     MalformedBytes,
@@ -144,12 +146,14 @@ async def _first_good(outcome: Outcome, part: OutputPart, keys: JobKeys | None, 
     faults: list[QuorateError] = []
     for copy in outcome.delivered:
         try:
+            if keys and tier_of_keys(keys).enclave:
+                require_final_evidence(keys.job, outcome, copy)
             digest = Digest(copy.result_digest if part == "result" else copy.log_digest)
             blob = b"" if digest == EMPTY_BLOB else await fetch(digest)
             plain, tag = open_copy(part, copy.member, blob)
             _refuse_other_tag(tag, agreed, copy)
             return plain
-        except (PeerError, UnknownBlob) as fault:
+        except (PeerError, UnknownBlob, EvidenceRefused) as fault:
             faults.append(fault)
     if not faults:
         raise NotFinished(f"no {part} was delivered", field="job")

@@ -8,11 +8,15 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+import msgspec
+
 from quorate.client.draft import Draft
 from quorate.client.draws import Drawn
 from quorate.crypto.digests import KEY_BYTES
 from quorate.crypto.signing import RandomBytes
 from quorate.crypto.vault import Vault
+from quorate.enclave.code import own_code
+from quorate.model.demands import Demands
 from quorate.model.job import NO_PRIORITY, Job, JobCore
 from quorate.model.submission import JobWraps, MemberWrap
 from quorate.model.units import Digest, Millis, NodeId
@@ -71,18 +75,30 @@ def _core(draft: Draft, parties: Parties, now_ms: Millis, keys: CoreKeys, nonce:
         expires_ms=Millis(now_ms + draft.expires_in_ms),
         regions=draft.regions,
         priority=NO_PRIORITY,
-        demands=draft.demands,
+        demands=_demands(draft),
         wrap_authority="client",
         dispute_disclosure="none",
         nonce=nonce,
     )
 
 
+def _demands(draft: Draft) -> Demands:
+    """Unless the user names other code, an enclave must run the code that this client has."""
+    if not draft.tier.enclave or draft.demands.enclave_code:
+        return draft.demands
+    return msgspec.structs.replace(draft.demands, enclave_code=own_code())
+
+
 def wraps_of(job: Job, keys: JobKeys, drawn: Drawn) -> JobWraps:
-    """The input key and salt of `job`, wrapped for each member of a verified draw."""
-    owner = tier_of(job.core).owner
+    """The input key and salt of `job`, wrapped for each member of a verified draw. In a tier with an enclave, it is
+    wrapped for the key in the member's evidence, and not at all for a member without any."""
+    tier, offers = tier_of(job.core), drawn.offers
+    if tier.enclave:
+        attested = {found.member: found.key for found in drawn.evidence}
+        offers = tuple(msgspec.structs.replace(offer, seal_key=attested.get(offer.provider, b"")) for offer in offers)
     wraps = tuple(
-        MemberWrap(member=offer.provider, sealed=owner.wrap(job, keys, drawn.agreement, offer, number))
-        for number, offer in enumerate(drawn.offers, 1)
+        MemberWrap(member=offer.provider, sealed=tier.owner.wrap(job, keys, drawn.agreement, offer, number))
+        for number, offer in enumerate(offers, 1)
     )
-    return JobWraps(job=keys.job_id, wraps=wraps)
+    wrapped = {wrap.member for wrap in wraps if wrap.sealed}
+    return JobWraps(keys.job_id, wraps, tuple(found for found in drawn.evidence if found.member in wrapped))

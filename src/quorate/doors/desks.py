@@ -23,7 +23,8 @@ def desks_of(node: Shell) -> Desks:
     for role in node.roles:
         if isinstance(role, Requester):
             desks[GRANTS] = grants = GrantBook(node, registry)
-            desks[role.name] = JobDesk(role, grants.sealed)
+            desks[role.name] = jobs = JobDesk(role, grants.sealed)
+            jobs.data.granted = grants.data_spaces
             desks[TENANTS] = tenants = TenantDesk(role, registry, purse)
             desks[ISSUER] = Issuer(node, purse, registry, tenants.belongings)
     node.telemetry.read["quorate_door_refusals_total"] = lambda: gate.refusals

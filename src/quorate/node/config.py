@@ -84,6 +84,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     keep_days: Count = 0
     containers: bool = False
     """Whether a provider runs containers. Only its kernel stands between them and the machine."""
+    sim_enclave: bool = False
+    """Whether a provider offers a SIMULATED enclave, which protects nothing from its operator."""
     engine_listen: str = ""
     """HOST:PORT at which the CometBFT of a validator hears those of the others."""
     engine_program: str = ""

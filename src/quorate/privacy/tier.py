@@ -21,7 +21,7 @@ from quorate.errors import InvalidField
 from quorate.execute.engine import Execution
 from quorate.model.claim import ClaimBody
 from quorate.model.codec import decode
-from quorate.model.demands import Level
+from quorate.model.demands import SIMULATED, Level
 from quorate.model.job import Job, JobCore, PrivacyWord
 from quorate.model.offer import Offer
 from quorate.model.outcome import Outcome
@@ -218,6 +218,8 @@ class TierWords(NamedTuple):
     caveats: tuple[str, ...] = ()
     split: str = ""
     """For the receipt of a session. It has the place `{operators}`."""
+    warning: str = ""
+    """The first line that the command line prints about such a job."""
 
 
 class Tier(NamedTuple):
@@ -235,6 +237,14 @@ class Tier(NamedTuple):
     words: TierWords
     results: int = 1
     capability: str = ""
+    enclave: str = ""
+    """The family of the enclave in which the member's side runs, or empty. The client then wraps only for keys that
+    evidence vouches for, and each claim needs final evidence (`privacy/vouching.py`)."""
+
+    @property
+    def simulated(self) -> tuple[str, ...]:
+        return (self.enclave,) if self.enclave.startswith(SIMULATED) else ()
+
     consumer_class: str = "Minimal"
     """The least device class of a node that takes such a job from its user."""
     is_split: bool = False

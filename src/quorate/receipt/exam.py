@@ -7,6 +7,7 @@ steps of `receipt/verify.py` say what must be true.
 from __future__ import annotations
 
 from functools import cached_property
+from typing import TYPE_CHECKING
 
 from quorate.crypto.batch import Verifier
 from quorate.crypto.checkpoints import Lineage
@@ -28,6 +29,10 @@ from quorate.model.outcome import Receipt, RoundRecord
 from quorate.model.settlement import Settlement
 from quorate.model.signature import Stamp
 from quorate.model.units import Digest, JobId, NodeId
+from quorate.privacy.vouching import verified
+
+if TYPE_CHECKING:
+    from quorate.attestation.policy import Measured
 
 
 class StepFailed(Exception):
@@ -148,6 +153,11 @@ class Exam:
     def settlement(self) -> Settlement | None:
         proven = self.receipt.settlement
         return decode(proven.event, Settlement) if proven else None
+
+    @cached_property
+    def measured(self) -> tuple[Measured, ...]:
+        """What each evidence says. Raises EvidenceRefused."""
+        return tuple(verified(self.job.core, self.agreement_id, one.member, one) for one in self.receipt.evidence)
 
     def verify(self, signed: Signed) -> None:
         """Raises PeerError unless a stamp and a key bundle of this receipt prove that the signer made the statement."""

@@ -9,7 +9,7 @@
     6 roster       the root that was agreed on; offers are their providers' and fit the job
     7 escrow       opened in the ledger's log, under a checkpoint that the ledger signed
     8 members      the draw replayed: who was asked, in which order
-    9 ballots      commitments, closings and openings fit together
+    9 ballots      commitments, closings and openings fit together; the evidence of enclaves vouches for them
     10 verdict     recomputed from the openings
     11 delivery    what arrived is an agreed result
     12 settlement  in the ledger's log, and recomputed
@@ -35,6 +35,7 @@ from quorate.model.network import Checkpoint, require_spoken
 from quorate.model.outcome import Receipt
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis
 from quorate.privacy.tiers import tier_of
+from quorate.receipt.enclaves import advisories
 from quorate.receipt.exam import Exam, StepFailed, require
 from quorate.receipt.rounds import check_ballots, check_delivery, check_members, check_verdict
 from quorate.receipt.session import session_lines
@@ -183,7 +184,7 @@ def _consistent(exam: Exam, pins: Pins, steps: tuple[StepResult, ...], now_ms: M
         session=session_lines(exam),
         simulated=simulated,
         trust=exam.receipt.trust,
-        notes=_notes(exam, now_ms),
+        notes=(*_notes(exam, now_ms), *advisories(exam)),
     )
 
 

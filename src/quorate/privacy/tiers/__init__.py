@@ -10,17 +10,14 @@ from quorate.model.demands import Level
 from quorate.model.job import JobCore
 from quorate.model.offer import TierPrice
 from quorate.privacy.tier import JobKeys, Tier
+from quorate.privacy.tiers.enclave import ENCLAVE
 from quorate.privacy.tiers.open import OPEN
 from quorate.privacy.tiers.padded import PADDED
 from quorate.privacy.tiers.sealed import SEALED
 from quorate.privacy.tiers.shares import SHARES
 from quorate.privacy.tiers.split import split_over
 
-TIERS = (OPEN, SEALED, PADDED, SHARES, split_over(SEALED))
-PLANNED = {
-    "enclave": "the data would be open inside attested hardware only",
-}
-"""A quote lists these as not built, until they are in `TIERS`."""
+TIERS = (OPEN, SEALED, PADDED, SHARES, ENCLAVE, split_over(SEALED))
 
 
 def tier_of(core: JobCore) -> Tier:
@@ -29,9 +26,14 @@ def tier_of(core: JobCore) -> Tier:
 
 
 def tier_prices(capabilities: tuple[str, ...], per_mille: int) -> tuple[TierPrice, ...]:
-    """What an offer with these capabilities says about tiers. A padded job costs no more work than it pays for."""
+    """What an offer with these capabilities says about tiers. A simulation earns no premium, and neither does a
+    padded job, which pays for all of its fuel."""
     served = (tier for tier in TIERS if tier.capability in capabilities)
-    return tuple(TierPrice(word, 1000 if tier.step_ms else per_mille) for tier in served for word in tier.privacy)
+    return tuple(
+        TierPrice(word, 1000 if tier.simulated or tier.step_ms else per_mille)
+        for tier in served
+        for word in tier.privacy
+    )
 
 
 def tier_of_keys(keys: JobKeys | None) -> Tier:
@@ -47,7 +49,7 @@ def tier_called(word: str) -> Tier:
             word == tier.level and not tier.privacy
         ):
             return tier
-    said = f"{word} is not built, and nothing weaker is used instead" if word in PLANNED else f"no tier {word[:40]!r}"
+    said = f"no tier {word[:40]!r}, and nothing weaker is used instead"
     raise PolicyRefused(said, field="privacy", fix=f"choose among {', '.join(tier.name for tier in TIERS)}")
 
 

@@ -1,0 +1,42 @@
+"""Verifies the evidence of enclaves in a receipt again, as a part of step 9, and says what it rests on."""
+
+from __future__ import annotations
+
+from quorate.errors import EvidenceRefused
+from quorate.privacy.vouching import vouched_body
+from quorate.receipt.exam import Exam, StepFailed, require
+
+
+def check_evidence(exam: Exam) -> str:
+    """First comes the evidence for each wrapped key of a member that was asked, then that for each opening. Returns the
+    end of the step's sentence."""
+    evidence = exam.receipt.evidence
+    if not exam.agreement.attested:
+        require(not evidence, "it has evidence that nothing checks")
+        return ""
+    wrapped = [item.member for asked in exam.assignments for item in asked if item.wrap]
+    openings = [opening for record in exam.receipt.rounds for opening in record.openings]
+    members = [*wrapped, *(opening.member for opening in openings)]
+    require([found.member for found in evidence] == members, "the evidence is not that of the wraps and the openings")
+    first, final = evidence[: len(wrapped)], evidence[len(wrapped) :]
+    keys = {found.member: found.key for found in first if found.nonce}
+    require(len(keys) == len(first), "a key was wrapped without evidence for a nonce")
+    for found, opening in zip(final, openings, strict=True):
+        require(found.key == keys.get(found.member), "final evidence is of another enclave than the first")
+        require(vouched_body(found) == opening.body, "final evidence vouches for another claim")
+    try:
+        return f", {len(exam.measured)} reports of enclaves"
+    except EvidenceRefused as fault:
+        raise StepFailed(f"evidence is refused: {fault.message}") from None
+
+
+def root_lines(exam: Exam) -> tuple[str, ...]:
+    """For the trust list."""
+    code = exam.job.core.demands.enclave_code.hex()[:16]
+    roots = sorted({(found.root, found.root_key[:16]) for found in exam.measured})
+    return tuple(f'The root "{name}" ({key}) vouches that the enclaves ran the code {code}.' for name, key in roots)
+
+
+def advisories(exam: Exam) -> tuple[str, ...]:
+    """What the reader's version knows against these enclaves. That changes with time, so the receipt has none of it."""
+    return tuple(dict.fromkeys(line for found in exam.measured for line in found.advisories))
