@@ -60,8 +60,10 @@ const (
 	NameTaken            Kind = "NameTaken"
 	NetworkRunning       Kind = "NetworkRunning"
 	NoAttestedMachine    Kind = "NoAttestedMachine"
+	NoCrowd              Kind = "NoCrowd"
 	NoEvidence           Kind = "NoEvidence"
 	NoNetwork            Kind = "NoNetwork"
+	NoTicket             Kind = "NoTicket"
 	NotAMember           Kind = "NotAMember"
 	NotAModel            Kind = "NotAModel"
 	NotAllowed           Kind = "NotAllowed"
@@ -93,6 +95,8 @@ const (
 	StaleEvidence        Kind = "StaleEvidence"
 	StateConflict        Kind = "StateConflict"
 	StateUnresolved      Kind = "StateUnresolved"
+	TicketExpired        Kind = "TicketExpired"
+	TicketSpent          Kind = "TicketSpent"
 	TooFast              Kind = "TooFast"
 	TooFewCredits        Kind = "TooFewCredits"
 	TooLarge             Kind = "TooLarge"
@@ -107,6 +111,7 @@ const (
 	UnknownData          Kind = "UnknownData"
 	UnknownFunction      Kind = "UnknownFunction"
 	UnknownJob           Kind = "UnknownJob"
+	UnknownTicketKey     Kind = "UnknownTicketKey"
 	UnlinkedImport       Kind = "UnlinkedImport"
 	UnreadableFile       Kind = "UnreadableFile"
 	UnsafeEnclave        Kind = "UnsafeEnclave"
@@ -182,8 +187,10 @@ var families = map[Kind]Kind{
 	NameTaken:            UserError,
 	NetworkRunning:       WorldError,
 	NoAttestedMachine:    UserError,
+	NoCrowd:              UserError,
 	NoEvidence:           JobFailed,
 	NoNetwork:            WorldError,
+	NoTicket:             UserError,
 	NotAMember:           UserError,
 	NotAModel:            UserError,
 	NotAllowed:           UserError,
@@ -214,6 +221,8 @@ var families = map[Kind]Kind{
 	StaleEvidence:        EvidenceRefused,
 	StateConflict:        JobError,
 	StateUnresolved:      WorldError,
+	TicketExpired:        UserError,
+	TicketSpent:          UserError,
 	TooFast:              UserError,
 	TooFewCredits:        UserError,
 	TooLarge:             UserError,
@@ -228,6 +237,7 @@ var families = map[Kind]Kind{
 	UnknownData:          UserError,
 	UnknownFunction:      UserError,
 	UnknownJob:           UserError,
+	UnknownTicketKey:     UserError,
 	UnlinkedImport:       UserError,
 	UnreadableFile:       UserError,
 	UnsafeEnclave:        EvidenceRefused,

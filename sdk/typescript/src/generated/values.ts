@@ -208,6 +208,17 @@ export interface AskStanding {
 }
 
 /**
+ * A node asks the ledger for its own valid keys. The answer repeats `nonce`. `after` is a transaction of this node: a
+ * validator that has not applied it yet stays silent.
+ */
+export interface AskTickets {
+  readonly type: "ask_tickets";
+  readonly network: Uint8Array;
+  readonly after: Uint8Array | null;
+  readonly nonce: Uint8Array;
+}
+
+/**
  * Signed by the requester's node. `cohort` is a salted digest of the members that were drawn for the round. `wrap` is
  * the wrapped input key, and empty for a public job.
  */
@@ -291,6 +302,19 @@ export interface Brief {
   readonly agreement: Signed;
   readonly escrow: Proven;
   readonly roster: Roster;
+}
+
+/**
+ * Pays the amount of `key` for a signature of `blinded`. It expires like a transfer. The money comes back with the end
+ * of the key if the issuer has not signed.
+ */
+export interface BuyTicket {
+  readonly type: "buy_ticket";
+  readonly network: Uint8Array;
+  readonly key: Uint8Array;
+  readonly epoch: bigint;
+  readonly blinded: Uint8Array;
+  readonly expires_ms: bigint;
 }
 
 /**
@@ -1145,7 +1169,7 @@ export interface JobCore {
   readonly elements: number;
   readonly result_key: Uint8Array;
   readonly ownership_key: Uint8Array;
-  readonly privacy: ReadonlyArray<"enclave" | "shares" | "split">;
+  readonly privacy: ReadonlyArray<"enclave" | "padded" | "shares" | "split">;
   readonly privacy_level: "private" | "public";
   readonly split: SplitTerms | null;
   readonly proof: Proof;
@@ -1375,7 +1399,7 @@ export interface MemberWrap {
 }
 
 /**
- * A signed `transfer`, `deposit` or `take_stake`, with the stamp and keys of its signer.
+ * A signed `transfer`, `deposit`, `take_stake` or `buy_ticket`, with the stamp and keys of its signer.
  */
 export interface MoneyOrder {
   readonly type: "money_order";
@@ -1770,6 +1794,32 @@ export interface Receipt {
 }
 
 /**
+ * Pays the amount of `key` to the signer. `signature` covers `prefix`, the key and the signer's own id, so the ticket
+ * is worth nothing to anybody else. `nonce` tells a second redemption from a copy of the first.
+ */
+export interface RedeemTicket {
+  readonly type: "redeem_ticket";
+  readonly network: Uint8Array;
+  readonly key: Uint8Array;
+  readonly epoch: bigint;
+  readonly prefix: Uint8Array;
+  readonly signature: Uint8Array;
+  readonly nonce: Uint8Array;
+}
+
+/**
+ * A fresh identity brings its `register` and its `redeem_ticket` under one stamp, and the solution of its puzzle.
+ */
+export interface Redemption {
+  readonly type: "redemption";
+  readonly registration: Signed;
+  readonly ticket: Signed;
+  readonly stamp: Stamp;
+  readonly bundle: KeyBundle;
+  readonly solution: bigint;
+}
+
+/**
  * Registers a key bundle as an account. `role` is provider, requester, node or validator. If the authority signs, the
  * account becomes a member with a unique `name`. `operator` runs it, and `neighbourhood` names the operators who may
  * work together. The `user` of a node gets an account too. Anybody may register itself without these four, but does
@@ -2041,6 +2091,17 @@ export interface SignInOrder {
 }
 
 /**
+ * The issuer's answer to the `buy_ticket` of `buyer` with the digest `purchase`. The ledger checks it.
+ */
+export interface SignTicket {
+  readonly type: "sign_ticket";
+  readonly network: Uint8Array;
+  readonly buyer: Uint8Array;
+  readonly purchase: Uint8Array;
+  readonly blind_signature: Uint8Array;
+}
+
+/**
  * Leaf `index` of the stamp. The salt hides other leaves: without it, somebody could guess a value and confirm the
  * guess by the digest in a path.
  */
@@ -2221,6 +2282,55 @@ export interface Tensor {
 export interface Tensors {
   readonly type: "tensors";
   readonly tensors: ReadonlyArray<Tensor>;
+}
+
+/**
+ * The RSA key with which a requester's node signs its tickets of one epoch and amount. The node posts it, and the
+ * ledger takes only one. `sealed_prime` is for that node alone, which so keeps the key through any loss of its store.
+ * The digest of this value names the key.
+ */
+export interface TicketKey {
+  readonly type: "ticket_key";
+  readonly network: Uint8Array;
+  readonly issuer: Uint8Array;
+  readonly epoch: bigint;
+  readonly amount_micro: bigint;
+  readonly modulus: Uint8Array;
+  readonly sealed_prime: Uint8Array;
+}
+
+/**
+ * The newest event of each key. Their proofs arrive as `Proven`.
+ */
+export interface TicketNews {
+  readonly type: "ticket_news";
+  readonly network: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly sales: ReadonlyArray<TicketsSold>;
+}
+
+/**
+ * The valid keys of a node, each as its newest `tickets_sold` with all that proves it. `puzzle_bits` is the difficulty
+ * of the puzzle for a redemption.
+ */
+export interface TicketSales {
+  readonly type: "ticket_sales";
+  readonly issuer: Uint8Array;
+  readonly puzzle_bits: number;
+  readonly events: ReadonlyArray<Proven>;
+  readonly handovers: ReadonlyArray<Handover>;
+  readonly stamps: ReadonlyArray<Stamp>;
+}
+
+/**
+ * An event for each new key and each signed ticket. So many tickets were `sold` under `key`, to so many `buyers`.
+ * Accounts that have redeemed a ticket do not count as buyers.
+ */
+export interface TicketsSold {
+  readonly type: "tickets_sold";
+  readonly key: TicketKey;
+  readonly sold: bigint;
+  readonly buyers: bigint;
 }
 
 /**
@@ -3137,6 +3247,22 @@ export interface TenantView {
 }
 
 /**
+ * The amount of a ticket.
+ */
+export interface TicketAmount {
+  readonly amount_micro: bigint;
+}
+
+/**
+ * Whether a node `sells` tickets, and the difficulty of its puzzle: one of 2^bits tries solves it. Tickets that it has
+ * sold stay good.
+ */
+export interface TicketTerms {
+  readonly sells: boolean;
+  readonly puzzle_bits: number;
+}
+
+/**
  * All about one job. Its history is in `job.notes`. `needed` votes must be equal. `deadline_ms` is when the running
  * clock ends. `trace` is the id of its trace on every node.
  */
@@ -3204,12 +3330,14 @@ export interface Nouns {
   ask_obligations: AskObligations;
   ask_offer: AskOffer;
   ask_standing: AskStanding;
+  ask_tickets: AskTickets;
   assignment: Assignment;
   attestation: Attestation;
   await: Await;
   block: Block;
   block_entry: BlockEntry;
   brief: Brief;
+  buy_ticket: BuyTicket;
   call_arguments: CallArguments;
   call_outcome: CallOutcome;
   call_roll: CallRoll;
@@ -3289,6 +3417,8 @@ export interface Nouns {
   pulse: Pulse;
   quote_request: QuoteRequest;
   receipt: Receipt;
+  redeem_ticket: RedeemTicket;
+  redemption: Redemption;
   register: Register;
   registered: Registered;
   remove: Remove;
@@ -3305,6 +3435,7 @@ export interface Nouns {
   settlement: Settlement;
   sign_in: SignIn;
   sign_in_order: SignInOrder;
+  sign_ticket: SignTicket;
   signature: Signature;
   signed: Signed;
   slashed: Slashed;
@@ -3316,6 +3447,10 @@ export interface Nouns {
   take_seat: TakeSeat;
   take_stake: TakeStake;
   tensors: Tensors;
+  ticket_key: TicketKey;
+  ticket_news: TicketNews;
+  ticket_sales: TicketSales;
+  tickets_sold: TicketsSold;
   transfer: TransferCredits;
   validator_pulse: ValidatorPulse;
   validator_set: ValidatorSet;
@@ -3571,11 +3706,15 @@ export interface Verbs {
    */
   quote: { takes: { body: QuoteRequest }; gives: Quote };
   /**
+   * Gives a fresh key an account with the amount of its ticket. The key can then sign in, and sees only its own jobs.
+   */
+  redeem_ticket: { takes: { body: Redemption }; gives: void };
+  /**
    * Removes a member for ever. Every node cuts it off, and it gets no further certificate.
    */
   remove_member: { takes: { body: RemovalOrder }; gives: RemovalView };
   /**
-   * Begins a session of 15 minutes for a key that has joined a tenant.
+   * Begins a session of 15 minutes for a key that has joined a tenant, or redeemed a ticket.
    */
   sign_in: { takes: { body: SignInOrder }; gives: SessionView };
   /**
@@ -3614,6 +3753,27 @@ export interface Verbs {
    * Lets the people of a tenant sign in again after a restore. Callers who belong to a tenant may not.
    */
   resume_tenant: { takes: { tenant: string }; gives: TenantView };
+  /**
+   * Puts the node's key for this epoch and amount on the ledger, unless it is there.
+   */
+  open_ticket_sale: { takes: { body: TicketAmount }; gives: TicketSales };
+  /**
+   * Whether the node sells tickets, and how hard its puzzle is.
+   */
+  ticket_terms: { takes: {  }; gives: TicketTerms };
+  /**
+   * Changes whether the node sells tickets, and how hard its puzzle is.
+   */
+  set_ticket_terms: { takes: { body: TicketTerms }; gives: TicketTerms };
+  /**
+   * The node's keys for tickets, and how many accounts have bought under each. Check the proofs first.
+   */
+  ticket_sales: { takes: {  }; gives: TicketSales };
+  /**
+   * Pays for a ticket with a `buy_ticket`, and gets its blind signature. The same order again pays nothing, and gets the
+   * same signature.
+   */
+  buy_ticket: { takes: { body: MoneyOrder }; gives: SignTicket };
   /**
    * The valid tokens, without their secrets.
    */
