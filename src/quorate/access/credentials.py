@@ -20,6 +20,8 @@ from quorate.model.units import Digest, Millis, NodeId
 TOKEN, SESSION = "qt1", "qs1"
 SESSION_MS = 15 * 60_000
 CHALLENGE_MS = 60_000
+OWN_SOCKET = "socket"
+"""The door for which a key signs at the socket under its own QUORATE_HOME. Nobody can stand in between there."""
 _SALT_BYTES = 16
 _BEARER = re.compile(r"(?i:bearer) +(q[ts]1_([0-9a-f]{16})_[0-9a-f]{64})")
 

@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from quorate.access.credentials import signed_in
+from quorate.access.credentials import OWN_SOCKET, signed_in
 from quorate.client.connection import Broken, Connection, HttpAnswer, place_of
 from quorate.crypto.signing import Identity
 from quorate.doors import verbs
@@ -65,6 +65,7 @@ class Courier:
 
     def __init__(self, door: Path | DoorAddress, key: DoorKey | None = None) -> None:
         self._address = door
+        self.url = OWN_SOCKET if isinstance(door, Path) else door.url
         self._door = door if isinstance(door, Path) else place_of(door)
         if isinstance(self._door, Path):
             check_socket_path(self._door)

@@ -162,7 +162,8 @@ class Tickets:
             yield ticket.identity, own
 
     def courier_of(self, ticket: Ticket) -> Courier:
-        return self._courier.apart(DoorKey(ticket.identity, self._notary.network, ticket.key.issuer.hex()))
+        key = DoorKey(ticket.identity, self._notary.network, ticket.key.issuer.hex(), self._courier.url)
+        return self._courier.apart(key)
 
     # Redeeming
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from quorate.access import tenants as rules
 from quorate.access.caller import GIVEN, ROLES, Caller, Scope
-from quorate.access.credentials import Challenges
+from quorate.access.credentials import OWN_SOCKET, Challenges
 from quorate.access.invitations import InvitationLine
 from quorate.access.tenants import SavedInvitation, Tenant
 from quorate.crypto.digests import digest
@@ -56,7 +56,9 @@ class TenantDesk:
         return self._registry.new_session(self._signer(order))
 
     def _signer(self, order: SignInOrder) -> NodeId:
-        return self._challenges.answered_by(order, [self._gate.address.url, *self._gate.aliases], self._now_ms())
+        return self._challenges.answered_by(
+            order, [self._gate.address.url, *self._gate.aliases, OWN_SOCKET], self._now_ms()
+        )
 
     def caller_view(self, caller: Caller) -> CallerView:
         tenant, scopes = self._gate.tenants.get(caller.space), tuple(one for one in GIVEN if one in caller.scopes)
