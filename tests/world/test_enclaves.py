@@ -13,7 +13,7 @@ from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
-from tests.support.long_mode import sample, seeds
+from tests.support.long_mode import full_run_only, sample, seeds
 from tests.world.enclaves import enclave_draft
 from tests.world.weather import Weather
 from tests.world.wire import Meddler
@@ -94,7 +94,9 @@ def resigned(world: World, found: MemberEvidence, **other: Any) -> MemberEvidenc
     return replace(found, attestation=chip.attest(code, data, debug=debug))
 
 
-@pytest.mark.parametrize(("proof", "members"), [("attestation", 1), ("trust", 1), ("rerun", 2), ("quorum", 3)])
+@pytest.mark.parametrize(
+    ("proof", "members"), [("attestation", 1), ("quorum", 3), ("trust", 1), ("rerun", 2)][: sample(2, in_ci=4)]
+)
 def test_a_job_runs_in_enclaves_and_only_their_keys_open_it(proof: str, members: int) -> None:
     async def story(world: World) -> None:
         sent: list[bytes] = []
@@ -127,12 +129,19 @@ def test_an_enclave_is_offered_without_a_premium_and_costs_other_jobs_nothing() 
         assert await world.result(job) == b"cba"
         assert check(await world.customers[0].receipt(job), network=world.town.network).outcome == "valid"
         assert not any(launcher_of(world, name).enclave for name in world.town.providers)
+
+    in_enclaves(story)
+
+
+@full_run_only
+def test_an_enclave_ends_when_no_agreement_needs_its_keys() -> None:
+    async def story(world: World) -> None:
         job, name = await first_at_work(world, b"abc")
         assert launcher_of(world, name).enclave
         await asyncio.sleep((state_of(world, job).terms.settle_by_ms - world.nodes[0].clock.now_ms()) / 1000 + 61)
         assert not any(launcher_of(world, name).enclave for name in world.town.providers)
 
-    in_enclaves(story, longest_s=10_000)
+    in_enclaves(story, providers=1, longest_s=10_000)
 
 
 def test_what_cannot_be_honoured_is_refused_before_anything_is_sent() -> None:
@@ -148,6 +157,43 @@ def test_what_cannot_be_honoured_is_refused_before_anything_is_sent() -> None:
         assert not world.jobs.states
 
     in_enclaves(story)
+
+
+def test_the_users_own_rules_refuse_a_family_or_its_firmware() -> None:
+    async def story(world: World) -> None:
+        rules = world._folder / "enclaves.toml"
+        rules.write_text('refuse = ["sim-enclave"]')
+        with pytest.raises(errors.BrokenFamily):
+            await world.customers[0].submit(enclave_draft(b"abc"))
+        assert not world.jobs.states
+        rules.write_text("[firmware.sim-enclave]\nmicrocode = 2")
+        with pytest.raises(errors.OldFirmware):
+            await world.customers[0].submit(enclave_draft(b"abc"))
+
+    in_enclaves(story, providers=1)
+
+
+def test_the_reader_of_a_receipt_verifies_the_evidence_again() -> None:
+    async def story(world: World) -> None:
+        jobs = [await world.submit(draft) for draft in (enclave_draft(b"long 3 s"), world.draft(b"abc", "trust"))]
+        await asyncio.sleep(1)
+        (first,) = state_of(world, jobs[0]).evidence
+        bad = {name: lie(world, first) for name, (_, lie) in LIES.items() if name != "old evidence"}
+        other_key = resigned(world, replace(first, key=SealKey(bytes(32)).public))
+        await world.customers[0].wait_all(jobs)
+        good, plain = [await world.customers[0].receipt(job) for job in jobs]
+        final = good.evidence[1]
+        wrong = [
+            *((found, final) for found in bad.values()),
+            *((), (first,), (first, first), (final, final), (first, final, final), (other_key, final)),
+            (first, _flipped(world, final)),
+        ]
+        forged = [(9, replace(good, evidence=evidence)) for evidence in wrong]
+        forged += [(9, replace(plain, evidence=good.evidence)), (14, replace(good, simulated=()))]
+        forged.append((13, replace(good, trust=tuple(line for line in good.trust if "The root" not in line))))
+        assert [check(receipt, network=world.town.network).step for _, receipt in forged] == [at for at, _ in forged]
+
+    in_enclaves(story, providers=1)
 
 
 def test_providers_without_an_enclave_get_no_such_job() -> None:
@@ -211,7 +257,7 @@ LIES: dict[str, tuple[type[Exception], Callable[[World, MemberEvidence], MemberE
 }
 
 
-@pytest.mark.parametrize("lie", LIES)
+@pytest.mark.parametrize("lie", list(LIES)[: sample(4, in_ci=len(LIES))])
 def test_a_lying_node_gets_no_key(lie: str) -> None:
     error, change = LIES[lie]
 
@@ -239,9 +285,9 @@ def test_a_node_cannot_pass_off_a_result_without_its_final_evidence() -> None:
         outcome = desk.result(bytes.fromhex(job))
         (final,) = outcome.evidence
         for evidence in ((), (_flipped(world, final),), state_of(world, job).evidence):
-            with patch.object(desk, "result", return_value=replace(outcome, evidence=evidence)):
-                with pytest.raises(errors.EvidenceRefused):
-                    await world.result(job)
+            told = replace(outcome, evidence=evidence)
+            with patch.object(desk, "result", return_value=told), pytest.raises(errors.EvidenceRefused):
+                await world.result(job)
 
     in_enclaves(story, providers=1)
 
@@ -331,7 +377,7 @@ HOSTS: dict[str, tuple[Callable[[World, MemberEvidence], MemberEvidence | None],
 }
 
 
-@pytest.mark.parametrize("way", HOSTS)
+@pytest.mark.parametrize("way", list(HOSTS)[: sample(2, in_ci=len(HOSTS))])
 def test_a_host_that_goes_on_with_wrong_evidence_has_its_result_refused(way: str) -> None:
     change, why = HOSTS[way]
 
@@ -346,6 +392,7 @@ def test_a_host_that_goes_on_with_wrong_evidence_has_its_result_refused(way: str
     in_enclaves(story, providers=2)
 
 
+@full_run_only
 @pytest.mark.parametrize("who", ["enclave", "member", "node"])
 def test_after_a_restart_the_job_still_ends_well(who: str) -> None:
     """The key of an enclave dies with it, so a reserve takes the place."""
@@ -389,7 +436,8 @@ def test_the_provider_sees_no_log_and_a_cancellation_stops_the_guest() -> None:
     in_enclaves(story, providers=1)
 
 
-@pytest.mark.parametrize("seed", seeds(sample(1, in_ci=4)))
+@full_run_only
+@pytest.mark.parametrize("seed", seeds(2))
 def test_lost_repeated_and_reordered_letters_spoil_no_job(seed: int) -> None:
     async def story(world: World) -> None:
         drafts = [

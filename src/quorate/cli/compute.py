@@ -23,7 +23,7 @@ from quorate.cli.help_pages import ASKED, ENDED, FOUND, WORLD, epilogue
 from quorate.cli.job_verbs import JOB_VERBS
 from quorate.cli.live_log import LiveLog, work_line
 from quorate.cli.logs import LOGS_PAGE, logs
-from quorate.cli.naming import JobArgument, OfPrivacy, is_joint, job_named, newest_jobs
+from quorate.cli.naming import JobArgument, OfPrivacy, is_joint, is_simulated, job_named, newest_jobs
 from quorate.cli.prepared import PreparedApp
 from quorate.cli.results import RECEIPT_PAGE, RESULT_PAGE, receipt, result
 from quorate.cli.run import QUOTE_PAGE, RUN_PAGE, SUBMIT_PAGE, quote, run, submit
@@ -180,6 +180,7 @@ def list_jobs(
 def _listed(view: JobView, name: str) -> tuple[object, ...]:
     name = (render.printable(name) or f"program {view.program[:8]}") + (" (public)" if view.is_public else "")
     name += f" ({view.privacy})" if is_joint(view) else ""
+    name += " (SIMULATED enclave)" if is_simulated(view) else ""
     age = render.age(time.time_ns() // 1_000_000 - view.submitted_ms)
     says_why = view.has_result or view.state == "cancelled" or not view.detail
     state = view.line if says_why else f"{view.line} ({view.detail})"

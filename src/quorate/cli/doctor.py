@@ -6,6 +6,7 @@ import contextlib
 import os
 import platform
 import sys
+import time
 from collections import Counter
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -31,6 +32,10 @@ LAYER_WORDS = {
     "rlimits": "memory and open files limited, no file written",
     "landlock": "no file system",
     "seccomp": "few system calls",
+}
+NO_ENCLAVE = {
+    "state": "absent",
+    "detail": "real evidence cannot be produced here; quorate verify checks that of others",
 }
 NO_GPU = {"state": "absent", "detail": "not built: none is offered, and a job that asks for one is refused"}
 ABSENT_LAYER = {"state": "absent", "detail": ""}
@@ -129,6 +134,7 @@ def examine() -> dict[str, Any]:
         "slots": slots_default(),
         "containers": container_facts(home),
         "gpu": NO_GPU,
+        "enclave_hardware": NO_ENCLAVE,
         **tested,
         "features": [
             {"id": row.id, "state": row.state, "kind": row.kind, "feature": row.feature, "note": row.note}
@@ -187,6 +193,7 @@ def _print_machine(found: dict[str, Any]) -> None:
         ("Python", "real", f"{found['python']}, {'tested' if found['python_tested'] else 'untested'}"),
         ("WebAssembly engine", engine["state"], f"wasmtime {engine['detail']}"),
         ("containers", found["containers"]["state"], found["containers"]["detail"]),
+        ("enclave", found["enclave_hardware"]["state"], found["enclave_hardware"]["detail"]),
         ("GPU", found["gpu"]["state"], found["gpu"]["detail"]),
         ("cores", "real", f"{found['cores']}; a provider runs {render.plural(found['slots'], 'guest')} at once"),
         ("network", _state(found["network"]), f"{found['home']} ({found['home_from']}); {_running(found)}"),
@@ -262,6 +269,7 @@ def self_tested(home: Path) -> dict[str, Any]:
     except errors.QuorateError as fault:
         failed = str(fault)
     runs = shown is not None and bool(shown.capabilities)
+    simulated = "simulated" if runs and not foreground.run(_lack_of_enclave) else "absent"
     return {
         "self_test": [
             {"capability": word, "state": _state(shown is not None and word in shown.capabilities)}
@@ -273,15 +281,24 @@ def self_tested(home: Path) -> dict[str, Any]:
         "privacy": [
             {
                 "tier": tier.name,
-                "state": _state(runs and tier.member.self_test(os.urandom)),
+                "state": simulated if tier.simulated else _state(runs and tier.member.self_test(os.urandom)),
                 "meaning": tier.words.summary,
             }
             for tier in TIERS
         ],
         "proof": [
-            {"method": name, "state": _state(runs), "meaning": method.summary} for name, method in METHODS.items()
+            {"method": name, "state": simulated if method.needs_enclave else _state(runs), "meaning": method.summary}
+            for name, method in METHODS.items()
         ],
     }
+
+
+async def _lack_of_enclave() -> str:
+    from quorate.enclave.launcher import launcher_of
+    from quorate.enclave.orders import EnclaveSetup
+    from quorate.execute.engine import FULL
+
+    return await launcher_of(EnclaveSetup(1, FULL.memory_bytes, ""), lambda: time.time_ns() // 10**6).self_test()
 
 
 async def _shown(home: Path) -> Passed:

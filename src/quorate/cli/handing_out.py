@@ -18,6 +18,7 @@ from quorate.client.result_files import SavedFile, save_files
 from quorate.client.wording.ends import RunTerms, limit_reached, program_error
 from quorate.doors.problems import exit_code
 from quorate.model.media import is_of_media
+from quorate.privacy.tiers import tier_called
 
 if TYPE_CHECKING:
     from quorate.cli.live_log import LiveLog
@@ -77,8 +78,13 @@ async def hand_out(
     error = bad_end(view, client.genesis.caps.limits, parts, log)
     facts: dict[str, Any] = {}
     check_line = ""
+    if found.simulated:
+        facts["simulated"] = found.simulated
+        if not (ran or output.json):
+            render.note(tier_called(view.privacy).words.warning)
     if isinstance(found, ModelResult):
-        parts, facts = shown_model(parts[0], found.labels, where)
+        parts, shown = shown_model(parts[0], found.labels, where)
+        facts |= shown
         facts["checked"], check_line = found.is_checked, found.check_line
     plaintext = stdout_of(parts)
     # The files come first, because a reader such as `head` may end this command.

@@ -42,6 +42,10 @@ def is_joint(view: JobView) -> bool:
     return _tier(view.privacy).is_joint
 
 
+def is_simulated(view: JobView) -> bool:
+    return bool(_tier(view.privacy).simulated)
+
+
 async def _own_newest(client: Client, privacy: str | None) -> str:
     """A list also has the jobs of colleagues, tenants and pseudonyms. A bare `quorate cancel` must not hit those."""
     tier, cursor = None if privacy is None else _tier(privacy), ""

@@ -151,6 +151,7 @@ def _taken(job: str, draft: Draft) -> dict[str, Any]:
     return {
         "job": job,
         "private": draft.private,
+        **({"simulated": draft.tier.simulated} if draft.tier.simulated else {}),
         "proof": draft.proof.method,
         "replicas": draft.proof.replicas,
         "elements": draft.elements,

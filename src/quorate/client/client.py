@@ -16,6 +16,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
 from os import PathLike
+from pathlib import Path
 from types import TracebackType
 
 from quorate.client.access import Access
@@ -101,7 +102,7 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
     except BaseException:
         await courier.close()
         raise
-    return Client(Parties(notary.network, notary.identity.node_id, node), notary, keyring, courier)
+    return Client(Parties(notary.network, notary.identity.node_id, node), notary, keyring, courier, folder)
 
 
 async def _node_behind(courier: Courier, genesis: Genesis) -> NodeId:
@@ -120,7 +121,9 @@ async def _node_behind(courier: Courier, genesis: Genesis) -> NodeId:
 class Client(MemberVerbs, Watching):
     """One user at one node. Name a job by its id in hexadecimal, or by the beginning of it."""
 
-    def __init__(self, parties: Parties, notary: Notary, keyring: Keyring, courier: Courier) -> None:
+    def __init__(
+        self, parties: Parties, notary: Notary, keyring: Keyring, courier: Courier, home: Path | None = None
+    ) -> None:
         self.parties = parties
         self.genesis = notary.genesis
         self._keyring = keyring
@@ -129,6 +132,7 @@ class Client(MemberVerbs, Watching):
         self._draw = secrets.token_bytes
         self._data = DataSets(notary.identity, keyring, courier, secrets.token_bytes)
         self._submitter = Submitter(parties, notary, keyring, courier, self._draw)
+        self._submitter.home = home or self._submitter.home
         self.access = Access(courier, parties.requester, self.send)
         self.grants = Granting(parties, notary.identity, courier, self._submitter.keys, self._draw)
         self.shares = OwnSessions(parties.network, keyring, courier, self._submitter.keys)

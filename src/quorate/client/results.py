@@ -29,6 +29,7 @@ from quorate.errors import (
 )
 from quorate.model.call import CallOutcome
 from quorate.model.codec import decode
+from quorate.model.demands import SIMULATED
 from quorate.model.outcome import Delivered, Outcome
 from quorate.model.output import ArrayLog, ArrayOutcome, Log, Output
 from quorate.model.units import Digest
@@ -57,6 +58,12 @@ class Result:
     def paid_micro(self) -> int:
         """What the members were paid, in micro-credits."""
         return self.outcome.paid_micro
+
+    @property
+    def simulated(self) -> tuple[str, ...]:
+        """The simulated enclaves that vouch for the result, such as `sim-enclave`. Empty for other jobs."""
+        families = {found.attestation.family for found in self.outcome.evidence}
+        return tuple(sorted(family for family in families if family.startswith(SIMULATED)))
 
     def __repr__(self) -> str:
         return f"Result({self.job[:16]}, {self.status})"

@@ -15,7 +15,7 @@ from dataclasses import replace
 
 import msgspec
 
-from quorate.client.attesting import EVIDENCE_WAIT_MS, attested
+from quorate.client.attesting import EVIDENCE_WAIT_MS, attested, require_family
 from quorate.client.courier import Courier
 from quorate.client.draft import Draft, ModelTerms
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
@@ -60,6 +60,8 @@ class Submitter:
         self._keyring = keyring
         self._courier = courier
         self._draw = draw
+        self.home = keyring.folder.parent
+        """Where the rules for enclaves are."""
         self.keys = KeyFinder(notary.identity, keyring, courier)
         self._there: set[Digest] = set()
         self._there_since_ns = time.time_ns()
@@ -150,6 +152,8 @@ class Submitter:
             raise InvalidField(str(colluders_per_mille), field="colluders", limit=limit, fix="such as 200")
         core = quoted_core(self._wary(draft), self._parties, Millis(time.time_ns() // 1_000_000))
         draft.tier.public.require_options(core)
+        if draft.tier.enclave:
+            require_family(draft.tier.enclave, self.home)
         shown = draft.module if draft.tier.is_joint else b""
         return await self._courier.ask(verbs.quote, QuoteRequest(core, shown, colluders_per_mille))
 
@@ -313,7 +317,9 @@ class Submitter:
             gathered = await self._courier.ask(verbs.evidence, order, EVIDENCE_WAIT_MS)
             for job in (job for job in unattested if job in gathered.waiting):
                 try:
-                    drawn = await asyncio.to_thread(attested, known[job][0], unattested[job], order.nonce, gathered)
+                    drawn = await asyncio.to_thread(
+                        attested, known[job][0], unattested[job], order.nonce, gathered, self.home
+                    )
                     wraps.append(self._wraps(*known[job], drawn))
                 except QuorateError as fault:
                     faults[job] = fault

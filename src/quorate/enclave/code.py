@@ -3,6 +3,7 @@ them, and demands the same."""
 
 from __future__ import annotations
 
+import os
 from functools import cache
 from hashlib import sha384
 from pathlib import Path
@@ -12,18 +13,23 @@ FOLDERS = ("attestation", "crypto", "enclave", "execute", "language", "model", "
 """With the files beside them, these have all that the enclave and its workers import of Quorate."""
 
 
-def measured_files(package: Path) -> list[Path]:
-    inner = (path for folder in FOLDERS for path in (package / folder).rglob("*.*"))
-    sources = (path for path in inner if "__pycache__" not in path.parts and path.is_file())
-    return sorted((package / "__init__.py", package / "errors.py", *sources), key=Path.as_posix)
+def measured_files(package: Path) -> list[str]:
+    """Their names from `package` on, sorted."""
+    names, start = ["__init__.py", "errors.py"], len(str(package)) + 1
+    for top in FOLDERS:
+        for folder, inner, files in os.walk(package / top):
+            inner[:] = (name for name in inner if name != "__pycache__")
+            names += (f"{folder[start:]}/{name}" for name in files)
+    return sorted(names)
 
 
 def measure(package: Path) -> bytes:
     """SHA-384 over the name and content of each file. Python and the libraries are not measured. Raises OSError."""
     hasher = sha384()
-    for path in measured_files(package):
-        for part in (path.relative_to(package).as_posix().encode(), path.read_bytes()):
-            hasher.update(len(part).to_bytes(8) + part)
+    for name in measured_files(package):
+        with open(f"{package}/{name}", "rb", buffering=0) as file:
+            for part in (os.fsencode(name), file.readall()):
+                hasher.update(len(part).to_bytes(8) + part)
     return hasher.digest()
 
 

@@ -91,3 +91,8 @@ class Offer(Value, frozen=True, tag="offer"):
     slots: Count
     issued_ms: Ms
     expires_ms: Ms
+
+    @property
+    def simulated_parts(self) -> tuple[str, ...]:
+        """Also those that only some jobs use."""
+        return (*self.simulated, *(word for word in self.capabilities if word == SIM_ENCLAVE))

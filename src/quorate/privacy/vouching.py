@@ -7,6 +7,7 @@ time that the job states, so that it gives the same answer to everybody and at a
 
 from __future__ import annotations
 
+import dataclasses
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
@@ -21,7 +22,7 @@ from quorate.model.job import JobCore
 from quorate.model.units import Digest, NodeId
 
 if TYPE_CHECKING:
-    from quorate.attestation.policy import Measured
+    from quorate.attestation.policy import EvidencePolicy, Measured
 
 
 def binding_of(
@@ -32,9 +33,11 @@ def binding_of(
     return ReportBinding(digest(domain, agreement, member, said), key, program)
 
 
-def verified(core: JobCore, agreement: Digest, member: NodeId, found: MemberEvidence) -> Measured:
+def verified(
+    core: JobCore, agreement: Digest, member: NodeId, found: MemberEvidence, rules: EvidencePolicy | None = None
+) -> Measured:
     """Raises EvidenceRefused unless the code that the job demands has made `found`, for this place and program. The
-    caller compares its nonce or its claim."""
+    caller compares its nonce or its claim. `rules` are those of a user, and refuse more."""
     # Imported here, so that a process that sees no enclave starts without the parser of certificates.
     from quorate.attestation.families import verify
     from quorate.attestation.policy import EvidencePolicy
@@ -43,7 +46,8 @@ def verified(core: JobCore, agreement: Digest, member: NodeId, found: MemberEvid
         raise OtherNonce("the evidence is of another agreement or member")
     if bool(found.nonce) == bool(found.claim):
         raise MalformedEvidence("evidence answers either a nonce or a claim")
-    policy = EvidencePolicy(
+    policy = dataclasses.replace(
+        rules or EvidencePolicy(),
         allow=frozenset(core.demands.allow),
         binding=binding_of(agreement, member, found.claim or found.nonce, found.key, core.program.digest),
         measurements=frozenset({core.demands.enclave_code}),

@@ -24,9 +24,9 @@ def unfit(job: Job, offer: Offer) -> str:
 
 
 def test_an_offer_cannot_bring_a_tier_that_is_not_built() -> None:
-    offer = msgspec.structs.replace(OFFER, tiers=(TierPrice("enclave", 1000),))
-    with pytest.raises(PolicyRefused, match="enclave is not available"):
-        unfit(WORLD.job(privacy=("enclave",)), offer)
+    offer = msgspec.structs.replace(OFFER, tiers=(TierPrice("enclave", 1000), TierPrice("shares", 1000)))
+    with pytest.raises(PolicyRefused, match="enclave, shares is not available"):
+        unfit(WORLD.job(privacy=("enclave", "shares")), offer)
 
 
 def test_a_job_within_the_offer_is_covered() -> None:

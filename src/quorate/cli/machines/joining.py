@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from cyclopts import App, Parameter
@@ -64,6 +64,8 @@ class JoinOptions(DoorOptions):
     """Copy blobs to s3://BUCKET or https://HOST/BUCKET, with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."""
     ray: str = ""
     """Run guests on the Ray cluster at HOST:PORT. Whoever can use it can read jobs and take this node's keys."""
+    sim_enclave: bool = False
+    """Offer a SIMULATED enclave. It protects nothing from you; only jobs that allow it by name use it."""
 
 
 USUAL = JoinOptions()
@@ -96,7 +98,11 @@ def join(
 
     home, invited = home_folder(), read_invitation(invitation)
     wishes = joining.Wishes(options.role, options.name, "" if options.listen == "none" else options.listen, options.hub)
-    wishes = wishes._replace(extras=extras.extras_of(options.bucket, options.ray, options.tcp_door()))
+    wishes = wishes._replace(
+        extras=replace(
+            extras.extras_of(options.bucket, options.ray, options.tcp_door()), sim_enclave=options.sim_enclave
+        )
+    )
     welcome = become_member(home, invited, wishes)
     if no_start:
         if output.json:

@@ -12,10 +12,11 @@ from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.run import RunRequest
 from quorate.client.keyring import keyring_of
-from quorate.errors import InvalidField
+from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.model.demands import ProofMethod
 from quorate.model.units import HOUR_MS, MIB
 from quorate.node.config import home_folder
+from quorate.privacy.tiers import tier_called
 
 _Positive = Annotated[int, msgspec.Meta(gt=0)]
 
@@ -35,6 +36,8 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
     fuel: _Positive | None = None
     hours: Annotated[float, msgspec.Meta(gt=0, le=10**6)] | None = None
     public: bool = False
+    privacy: str = ""
+    allow: list[str] = []
     proof: ProofMethod | None = None
     replication: _Positive | None = None
     operators: list[str] = []
@@ -71,7 +74,13 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def applied(self, builder: Builder) -> Builder:
-        builder.operators(*self.operators).name(self.name)
+        builder.operators(*self.operators).name(self.name).allow(*self.allow)
+        if self.privacy:
+            tier = tier_called(self.privacy)
+            if not tier.enclave or self.public or self.here:
+                fix = "a function takes privacy enclave, without public and here; shares need @qs.program"
+                raise ContradictoryOptions(self.privacy, field="privacy", fix=fix)
+            builder.privacy(*tier.privacy)
         if self.proof is not None:
             builder.proof(self.proof)
         if self.replication is not None:

@@ -32,7 +32,10 @@ async def show(asking: Asking) -> Page:
         "found": found,
         "live": live,
         "sights": job_words.sights(timeline, own=job.requester == client.parties.requester.hex()),
-        "simulated": sorted({part for place in timeline.places if place.round for part in place.simulated}),
+        "simulated": sorted(
+            {part for place in timeline.places if place.round for part in place.simulated}
+            | set(tier_called(job.privacy).simulated)
+        ),
         "checks": len(STEPS),
     }
     headline = _doubt(job, found) or job_words.headline(job, client.genesis.caps.limits)

@@ -96,6 +96,9 @@ def _draft(asking: Asking, notes: list[str]) -> Draft:
             fault.message, fault.field = (text.replace(f"{folder}/", "") for text in (fault.message, fault.field))
             raise
     _give_proof(builder, asking)
+    builder.privacy(*tier_called(asking.text("privacy")).privacy)
+    if allowed := asking.text("allow"):
+        builder.allow(allowed)
     if name := asking.text("name"):
         builder.name(name)
     return replace(builder.build(), name=Path(request.program).name)

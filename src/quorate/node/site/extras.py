@@ -25,10 +25,13 @@ class Extras:
     region: str = BUCKET_REGION
     credentials: bytes = field(default=b"", repr=False)
     door: TcpDoor | None = None
+    sim_enclave: bool = False
 
     def check(self, role: str) -> None:
         """Tries each, before anything is made or an invitation is spent."""
         check_door(self.door)
+        if self.sim_enclave and (self.ray or role != "provider"):
+            raise ContradictoryOptions("only a provider without Ray has one", field="sim-enclave", fix="leave it out")
         if self.ray:
             from quorate.execute.cluster.engine import require_cluster
 
@@ -45,6 +48,7 @@ class Extras:
         if self.bucket:
             (config.folder / BUCKET_KEY).unlink(missing_ok=True)  # of a join that was interrupted
             write_secret(config.folder / BUCKET_KEY, self.credentials)
+        config = replace(config, sim_enclave=self.sim_enclave)
         return replace(
             config, ray=self.ray, bucket=self.bucket, bucket_region=self.region, door=self.door or config.door
         )

@@ -198,7 +198,7 @@ class WatchDesk:
             attempt_micro=prices.attempt_micro,
             privacy=("sealed", *(tier.name for tier in offer.tiers)) if offer else (),
             capabilities=offer.capabilities if offer else (),
-            simulated=offer.simulated if offer else (),
+            simulated=offer.simulated_parts if offer else (),
         )
 
 

@@ -1,0 +1,183 @@
+"""Jobs in the simulated enclaves of real providers: what the provider's own process has, and what users are told."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from tests.e2e.test_share_sessions import memory_of
+from tests.support.commands import is_refused, quorate
+from tests.support.dashboards import dashboard, words
+from tests.support.long_mode import full_run_only
+from tests.support.network import Network, children, is_gone, running, until
+from tests.support.repository import ROOT
+from tests.support.runtimes import needs_runtime, runtimes_visible
+
+import quorate.shares as qs
+from quorate import Job, Quorate, job
+from quorate.errors import WrongKey
+from quorate.execute.models.probe import SQUARE
+from quorate.model.outcome import Receipt
+from quorate.node.site.configs import Switches
+from quorate.privacy.tiers import tier_called
+from quorate.receipt.exam import Exam
+from quorate.receipt.verify import check
+
+pytestmark = full_run_only
+REVERSE = ROOT / "examples" / "guests" / "reverse.wasm"
+IN_ENCLAVE = ("--privacy", "enclave", "--allow", "sim-enclave")
+WARNING = "SIMULATED enclave: its operator can read everything"
+
+
+@pytest.fixture(scope="module")
+def network() -> Iterator[Network]:
+    with runtimes_visible(), running(3, switches=Switches(wire_log=True, sim_enclave=True)) as started:
+        yield started
+
+
+def enclaves_of(network: Network, name: str) -> list[int]:
+    return [pid for pid in network.workers(name) if b"quorate.enclave" in Path(f"/proc/{pid}/cmdline").read_bytes()]
+
+
+def test_at_the_prompt_it_is_refused_or_called_simulated(network: Network, tmp_path: Path) -> None:
+    assert not any(enclaves_of(network, name) for name in network.providers), "none runs before the first job"
+    (given := tmp_path / "x").write_text("hello")
+    run, home, receipt = ("run", str(REVERSE), "--input", str(given)), network.home, str(tmp_path / "receipt.json")
+    is_refused(quorate(home, *run, "--privacy", "enclave"), "NoAttestedMachine", "no attested machine here")
+    is_refused(quorate(home, *run, "--proof", "attestation"), "ContradictoryOptions", "--privacy enclave")
+    done = quorate(home, *run, *IN_ENCLAVE, "--proof", "attestation")
+    assert (done.returncode, done.stdout, done.stderr.splitlines()[0]) == (0, "olleh", WARNING)
+    assert WARNING in quorate(home, "result").stderr
+    assert "(SIMULATED enclave)" in quorate(home, "list").stdout
+    quorate(home, "receipt", "--out", receipt)
+    verified = quorate(home, "verify", receipt)
+    assert (verified.returncode, verified.stdout.split(".")[0]) == (10, "SIMULATED PARTS: sim-enclave")
+    found = json.loads(quorate(home, "doctor", "--json").stdout)
+    assert {row["tier"]: row["state"] for row in found["privacy"]}["enclave"] == "simulated"
+    assert found["enclave_hardware"]["state"] == "absent"
+
+
+def test_the_provider_has_only_ciphertext_of_input_result_and_log(network: Network, client: Quorate) -> None:
+    """The same search finds all three after a sealed job, so it can find them."""
+    needs_runtime("python-small")
+    script = network.home / "client" / "loud.py"
+    script.write_text("import sys\ntext = input()\nprint(text[::-1] * 999)\nprint(text.upper() * 999, file=sys.stderr)")
+
+    def found_after(*options: str) -> list[bool]:
+        secret = "secret" + os.urandom(16).hex()
+        (given := script.with_name("given")).write_text(secret * 999)
+        done = quorate(network.home, "run", str(script), "--input", str(given), "--fuel", str(10**10), *options)
+        assert secret[::-1] in done.stdout, done.stderr
+        pids = [network.process(name).pid for name in network.providers]
+        needles, seen = [text.encode() for text in (secret, secret[::-1], secret.upper())], [False] * 3
+        files = (path.read_bytes() for path in network.files_but_of_client() if path.is_relative_to(network.home))
+        for haystacks in (files, *map(memory_of, pids)):
+            for hay in haystacks:
+                seen = [was or needle in hay for was, needle in zip(seen, needles, strict=True)]
+        return seen
+
+    script.write_text(script.read_text().replace(" * 999", ""))
+    assert found_after(*IN_ENCLAVE) == [False, False, False]
+    assert found_after() == [True, True, True]
+
+
+def test_an_array_opens_only_with_the_key_of_its_job(network: Network, client: Quorate) -> None:
+    builder = Job.builder().wasm(REVERSE).private_array([b"abc", b"xyz"]).with_ownership_proof().proof("attestation")
+    draft = builder.privacy("enclave").allow("sim-enclave").build()
+    one, other = client.run(draft), client.run(draft)
+    assert ([part.written for part in one.elements()], one.simulated) == ([b"cba", b"zyx"], ("sim-enclave",))
+    with pytest.raises(WrongKey):
+        tier_called("enclave").owner.opener(one.outcome, network.keys(other.job))
+
+
+def test_a_model_runs_in_the_enclave(client: Quorate) -> None:
+    np = pytest.importorskip("numpy")
+    pytest.importorskip("onnxruntime", reason="models need the extra [models]")
+    builder = Job.builder().model(SQUARE, np.array([[1, 2], [3, 4]], "float32")).proof("attestation")
+    result = client.run(client.fit(builder.privacy("enclave").allow("sim-enclave").build()).draft)
+    assert (result.arrays()[0].tolist(), result.simulated) == ([[7, 10], [15, 22]], ("sim-enclave",))
+
+
+def squares(numbers: list[int]) -> int:
+    return sum(number * number for number in numbers)
+
+
+def test_the_same_computation_in_the_jail_on_shares_and_in_the_enclave(network: Network, client: Quorate) -> None:
+    needs_runtime("python-small")
+    numbers, receipts = [3, 4, 12], list[Receipt]()
+    on_shares = qs.program(lambda secret: qs.sum(secret * secret))
+    function = job(home=str(network.home), replication=3)(squares)
+    for compute in (
+        lambda: function(numbers),
+        lambda: on_shares.run(qs.secret(numbers, range=(0, 20)), home=network.home),
+        lambda: function.options(privacy="enclave", allow=["sim-enclave"])(numbers),
+    ):
+        assert compute() == 169
+        receipts.append(client.receipt(client.wait_settled(client.jobs(1)[0].job).job))
+    jail, shares, enclave = receipts
+    reports = [check(receipt, network=jail.verdict.network) for receipt in receipts]
+    assert [report.outcome for report in reports] == ["valid", "valid", "valid_simulated"]
+    assert ["SIMULATED" in report.line for report in reports] == [False, False, True]
+
+    def differing(one: object, other: object) -> set[str]:
+        return {name for name in one.__struct_fields__ if getattr(one, name) != getattr(other, name)}
+
+    def terms(one: Receipt, other: Receipt) -> set[str]:
+        """Without what is new in every job."""
+        ones, others = Exam(one), Exam(other)
+        fresh = {"nonce", "result_key", "ownership_key", "started_ms", "expires_ms"}
+        fresh |= {"job", "roster", "audit_commitment", "settle_by_ms"}
+        return (differing(ones.job.core, others.job.core) | differing(ones.agreement, others.agreement)) - fresh
+
+    assert terms(jail, enclave) == {"privacy", "demands", "attested"}
+    assert differing(Exam(jail).job.core.demands, Exam(enclave).job.core.demands) == {"allow", "enclave_code"}
+    assert differing(jail.verdict.vote, enclave.verdict.vote) <= {"tag", "log_tag"}
+    assert [(bool(one.evidence), bool(one.program), bool(one.simulated)) for one in receipts] == [
+        (False, False, False),
+        (False, True, False),
+        (True, False, True),
+    ]
+    about_the_tier = ("enclave", "evidence", "Sealed jobs", "drawn members could get", "ledger does not verify")
+    assert all(any(word in line for word in about_the_tier) for line in set(jail.trust) ^ set(enclave.trust))
+    assert (
+        len(
+            {
+                (one.genesis, tuple(step.name for step in report.steps))
+                for one, report in zip(receipts, reports, strict=True)
+            }
+        )
+        == 1
+    )
+    assert Exam(shares).job.core.privacy == ("shares",)
+
+
+def test_the_dashboard_asks_for_the_allowance_and_marks_the_job(network: Network, client: Quorate) -> None:
+    builder = Job.builder().wasm(REVERSE).private_input(b"abc").with_ownership_proof().proof("attestation")
+    done = client.run(builder.privacy("enclave").allow("sim-enclave").build())
+    files = {"program": ("reverse.wasm", REVERSE.read_bytes()), "input": ("x", b"abc")}
+    with dashboard(network.home) as board:
+        assert "simulated: sim-enclave" in board.read(f"/jobs/{done.job}")
+        assert "simulated: sim-enclave" in board.read("/providers")
+        refused, quoted = (
+            words(board.http.post("/submit", data={"privacy": "enclave", "allow": allow}, files=files).text)
+            for allow in ("", "sim-enclave")
+        )
+    assert "no attested machine here" in refused.lower()
+    assert "simulated: sim-enclave" in quoted
+
+
+def test_enclave_and_workers_die_with_their_provider(network: Network, client: Quorate) -> None:
+    builder = Job.builder().wasm(REVERSE).private_input(b"abc").with_ownership_proof().replication(3)
+    draft = builder.privacy("enclave").allow("sim-enclave").build()
+    client.run(draft)
+    (killed,) = enclaves_of(network, "provider-2")
+    os.kill(killed, signal.SIGKILL)
+    assert client.run(draft).decrypt() == b"cba", "the provider starts another"
+    (enclave,) = enclaves_of(network, "provider-1")
+    family = [enclave, *children(enclave)]
+    network.kill("provider-1")
+    until(lambda: all(map(is_gone, family)), 10)
