@@ -26,7 +26,7 @@ PROGRAM = ROOT / "examples" / "guests" / "reverse.wasm"
 
 
 async def traffic(home: Path, size: int, *, in_enclave: bool) -> tuple[int, int]:
-    """The bytes of one job, and those of the evidence among them."""
+    """The bytes of one job, and those of the evidence among them. JSON has it in hexadecimal."""
     builder = Job.builder().wasm(PROGRAM).private_input(os.urandom(size)).with_ownership_proof().replication(MEMBERS)
     draft = (builder.privacy("enclave").allow("sim-enclave") if in_enclave else builder).build()
     async with await aconnect(home) as client:
@@ -46,7 +46,7 @@ async def traffic(home: Path, size: int, *, in_enclave: bool) -> tuple[int, int]
             assert (await client.run(draft)).ok
     sent += [log.read_bytes()[start:] for log, start in before.items()]
     each = sum(len(encode(found)) for found in evidence) // max(1, len(evidence))
-    return sum(map(len, sent)) // JOBS, each * sum(data.count(MAGIC) for data in sent) // JOBS
+    return sum(map(len, sent)) // JOBS, each * sum(data.count(MAGIC) + 2 * data.count(MAGIC.hex().encode()) for data in sent) // JOBS
 
 
 def main() -> None:

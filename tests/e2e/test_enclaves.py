@@ -117,7 +117,7 @@ def test_the_same_computation_in_the_jail_on_shares_and_in_the_enclave(network: 
         lambda: function.options(privacy="enclave", allow=["sim-enclave"])(numbers),
     ):
         assert compute() == 169
-        receipts.append(client.receipt(client.wait_settled(client.jobs(1)[0].job).job))
+        receipts.append(client.receipt(client.wait_settled(client.list(1)[0].job).job))
     jail, shares, enclave = receipts
     reports = [check(receipt, network=jail.verdict.network) for receipt in receipts]
     assert [report.outcome for report in reports] == ["valid", "valid", "valid_simulated"]
@@ -163,7 +163,7 @@ def test_the_dashboard_asks_for_the_allowance_and_marks_the_job(network: Network
         assert "simulated: sim-enclave" in board.read(f"/jobs/{done.job}")
         assert "simulated: sim-enclave" in board.read("/providers")
         refused, quoted = (
-            words(board.http.post("/submit", data={"privacy": "enclave", "allow": allow}, files=files).text)
+            words(board.http.post("/submit/quote", data={"privacy": "enclave", "allow": allow}, files=files).text)
             for allow in ("", "sim-enclave")
         )
     assert "no attested machine here" in refused.lower()

@@ -18,6 +18,7 @@ from functools import partial
 from os import PathLike
 from pathlib import Path
 from types import TracebackType
+from typing import Self
 
 from quorate.client.access import Access
 from quorate.client.address import courier_for
@@ -42,6 +43,7 @@ from quorate.client.sealing import Parties
 from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted, attempted
 from quorate.client.sessions.reading import OwnSessions
 from quorate.client.submitting import Submitter
+from quorate.client.tickets.trading import Tickets
 from quorate.client.watching import Watching
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.doors import verbs
@@ -135,9 +137,10 @@ class Client(MemberVerbs, Watching):
         self._submitter.home = home or self._submitter.home
         self.access = Access(courier, parties.requester, self.send)
         self.grants = Granting(parties, notary.identity, courier, self._submitter.keys, self._draw)
+        self.tickets = Tickets(notary, keyring, courier, self._draw)
         self.shares = OwnSessions(parties.network, keyring, courier, self._submitter.keys)
 
-    async def __aenter__(self) -> Client:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(

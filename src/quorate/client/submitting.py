@@ -152,8 +152,6 @@ class Submitter:
             raise InvalidField(str(colluders_per_mille), field="colluders", limit=limit, fix="such as 200")
         core = quoted_core(self._wary(draft), self._parties, Millis(time.time_ns() // 1_000_000))
         draft.tier.public.require_options(core)
-        if draft.tier.enclave:
-            require_family(draft.tier.enclave, self.home)
         shown = draft.module if draft.tier.is_joint else b""
         return await self._courier.ask(verbs.quote, QuoteRequest(core, shown, colluders_per_mille))
 
@@ -181,8 +179,12 @@ class Submitter:
 
     async def _send_batch(self, drafts: Sequence[Draft], key: str, wait_ms: int = 0) -> Accepted:
         for draft in drafts:
-            if draft.tier.is_joint or draft.tier.enclave or draft.demands.operators:
+            if draft.tier.enclave:
+                require_family(draft.tier.enclave, self.home)
+            if draft.tier.is_joint or draft.demands.operators:
                 await self._require_members(draft)
+        if step_ms := max(draft.tier.step_ms for draft in drafts):
+            await asyncio.sleep((-time.time_ns() // 1_000_000) % step_ms / 1000)  # the jobs of all clients go together
         sealed = await asyncio.to_thread(self._seal_all, drafts)
         if key:
             self._keyring.remember(key, sealed[0].job_id, drafts[0].fingerprint)
