@@ -46,7 +46,9 @@ async def traffic(home: Path, size: int, *, in_enclave: bool) -> tuple[int, int]
             assert (await client.run(draft)).ok
     sent += [log.read_bytes()[start:] for log, start in before.items()]
     each = sum(len(encode(found)) for found in evidence) // max(1, len(evidence))
-    return sum(map(len, sent)) // JOBS, each * sum(data.count(MAGIC) + 2 * data.count(MAGIC.hex().encode()) for data in sent) // JOBS
+    return sum(map(len, sent)) // JOBS, each * sum(
+        data.count(MAGIC) + 2 * data.count(MAGIC.hex().encode()) for data in sent
+    ) // JOBS
 
 
 def main() -> None:

@@ -86,7 +86,7 @@ def changing(change: Callable[[NodeId, MemberEvidence], MemberEvidence | None]) 
 
 def resigned(world: World, found: MemberEvidence, **other: Any) -> MemberEvidence:
     """Evidence that a chip has really signed, but with another `code`, `program`, `root_seed` or `debug`."""
-    core = state_of(world).value.core
+    core = next(state for state in world.jobs.states.values() if state.value.core.privacy).value.core
     about, program = found.claim or found.nonce, other.pop("program", core.program.digest)
     data = binding_of(found.agreement, found.member, about, found.key, program).report_data()
     code, debug = other.pop("code", own_code()), other.pop("debug", False)
@@ -183,10 +183,12 @@ def test_the_reader_of_a_receipt_verifies_the_evidence_again() -> None:
         await world.customers[0].wait_all(jobs)
         good, plain = [await world.customers[0].receipt(job) for job in jobs]
         final = good.evidence[1]
+        other_claim = resigned(world, replace(final, claim=replace(final.claim, log_bytes=1)))
         wrong = [
             *((found, final) for found in bad.values()),
             *((), (first,), (first, first), (final, final), (first, final, final), (other_key, final)),
             (first, _flipped(world, final)),
+            (first, other_claim),
         ]
         forged = [(9, replace(good, evidence=evidence)) for evidence in wrong]
         forged += [(9, replace(plain, evidence=good.evidence)), (14, replace(good, simulated=()))]
