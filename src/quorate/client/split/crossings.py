@@ -1,0 +1,85 @@
+"""Finds the tensors of a model that every path from its input to its output crosses, and counts its layers.
+
+A mask is a side input: it may pass a cut. So may the shape of a tensor. Everything else that depends on the input has
+to go through the one tensor of the cut.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from quorate.errors import BadCut
+
+OF_SHAPE = ("Shape", "Size")
+PRODUCTS = ("MatMul", "Gemm", "Conv", "ConvTranspose", "Einsum", "MatMulInteger", "ConvInteger", "LSTM", "GRU", "RNN")
+
+
+def reads(node: Any) -> Iterator[str]:
+    """The tensors that a node reads. The branches of `If` and `Loop` name them without listing them."""
+    yield from filter(None, node.input)
+    for attribute in node.attribute:
+        for graph in (attribute.g, *attribute.graphs):
+            yield from (name for inner in graph.node for name in reads(inner))
+            yield from (value.name for value in graph.output)
+
+
+class Crossings:
+    """`depths` has each such tensor, in order, with the number of layers before it. `ends[k]` is the last one at depth
+    k. A layer is a stretch between two of them that multiplies by weights; attention counts with what follows it."""
+
+    def __init__(self, graph: Any) -> None:
+        weights = {tensor.name for tensor in graph.initializer}
+        given = [value.name for value in graph.input if value.name not in weights]
+        self.nodes = list(graph.node)
+        self.masks = [name for name in given[1:] if "mask" in name.lower()]
+        self.inputs = [name for name in given if name not in self.masks]
+        self.outputs = [value.name for value in graph.output]
+        self.carrying = self.after(self.inputs)
+        self.depths = dict(self._crossed())
+        self.ends = {depth: name for name, depth in self.depths.items()}
+
+    def after(self, names: Iterable[str]) -> set[str]:
+        """These tensors, and all whose values depend on them."""
+        found = set(names)
+        for node in self.nodes:
+            if node.op_type not in OF_SHAPE and not found.isdisjoint(reads(node)):
+                found.update(filter(None, node.output))
+        return found
+
+    def _crossed(self) -> Iterator[tuple[str, int]]:
+        """Walks through the nodes in order. Where only one tensor is still needed, every path crosses it."""
+        path, last_read = list[Any](), dict.fromkeys(self.outputs, -1)
+        for node in reversed(self.nodes):
+            if any(name in last_read and name in self.carrying for name in node.output):
+                last_read = dict.fromkeys(self.carrying.intersection(reads(node)), len(path)) | last_read
+                path.append(node)
+        live, self.layers, weighs, attends, is_open = set(self.inputs) & last_read.keys(), 0, False, False, False
+        for left, node in reversed(list(enumerate(path))):
+            if node.op_type in PRODUCTS:
+                mixes = sum(name in self.carrying for name in node.input) > 1
+                weighs, attends = weighs or not mixes, attends or mixes
+            live = {name for name in (*live, *node.output) if last_read.get(name, left) < left}
+            if len(live) == 1 or not left:
+                if weighs:
+                    self.layers, is_open = self.layers + (not is_open), attends
+                weighs = attends = False
+                yield from ((name, self.layers) for name in live if name not in self.outputs)
+
+    def named(self, place: int | str) -> str:
+        """The tensor at a depth, or the one of this name. Raises BadCut."""
+        depths = [depth for depth in self.ends if depth < self.layers]
+        fix = f"cut at depth {', '.join(map(str, depths))}" if depths else "run the whole model: it has no such place"
+        if isinstance(place, int) and place not in depths:
+            said = f"the model has {self.layers} layers, and both ends must keep a part: it has no cut at depth {place}"
+            raise BadCut(said, field="cut", fix=fix)
+        if isinstance(place, int):
+            return self.ends[place]
+        if place in self.depths:
+            return place
+        why = "does not separate the graph: another path goes around it" if place in self.carrying else "is no tensor"
+        if place in (*self.inputs, *self.outputs):
+            why = "is an input or output of the model, which the provider must not get"
+        elif why == "is no tensor":
+            why += " that depends on the input"
+        raise BadCut(f"{place[:80]!r} {why}", field="cut", fix=fix)

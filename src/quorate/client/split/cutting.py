@@ -1,0 +1,151 @@
+"""Cuts a model into head, middle and tail, with the package `onnx`. Each part has only the weights that it uses."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from math import prod
+from typing import Any, NamedTuple
+
+import onnx
+
+from quorate.client.split.crossings import OF_SHAPE, PRODUCTS, Crossings, reads
+from quorate.errors import BadCut
+from quorate.execute.models.numpy_arrays import NamedArrays
+from quorate.execute.models.onnxruntime_session import ModelSession
+
+SMALL_VALUES = 64
+"""Types are inferred without the weights above this size, which would only be copied."""
+
+
+class ModelParts(NamedTuple):
+    """The head runs on the model's inputs. `work` has the multiply-adds of each part for one sample. `sent` names
+    the inputs of the middle, and `held` those of the tail that do not come from it."""
+
+    head: bytes
+    middle: bytes
+    tail: bytes
+    work: tuple[int, int, int]
+    sent: list[str]
+    held: list[str]
+
+
+class _Stretch(NamedTuple):
+    nodes: list[Any]
+    inputs: list[str]
+
+
+class Cutter:
+    """`shapes` has those of the crossings and of the products, for `sample`."""
+
+    def __init__(self, model: Any, crossings: Crossings, sample: NamedArrays) -> None:
+        self.model, self.crossings = model, crossings
+        self._types = _types(model)
+        products = [node for node in crossings.nodes if node.op_type in PRODUCTS]
+        names = [*crossings.depths, *(name for node in products for name in (*node.input[:2], *node.output[:1]))]
+        self.shapes = _shapes(model, list(dict.fromkeys(filter(None, names))), sample)
+
+    def parts(self, first: str, second: str) -> ModelParts:
+        """Raises BadCut."""
+        found, order = self.crossings, list(self.crossings.depths)
+        if order.index(first) >= order.index(second):
+            raise BadCut("the second place does not lie behind the first", field="cut", fix="name the earlier first")
+        tail = self._stretch([second], found.outputs)
+        made_there = found.after([first])
+        shapes = [node.output[0] for node in found.nodes if node.op_type in OF_SHAPE and node.input[0] in made_there]
+        returned = [second, *(name for name in tail.inputs if name in shapes)]
+        middle = self._stretch([first], returned)
+        needed = dict.fromkeys((*middle.inputs, *tail.inputs))
+        made = [name for name in needed if name not in (*returned, *found.masks)]
+        head = self._stretch(found.inputs, made)._replace(inputs=[*found.inputs, *found.masks])
+        work = [sum(map(self._multiply_adds, part.nodes)) for part in (head, middle, tail)]
+        return ModelParts(
+            self._model(head, made),
+            self._model(middle, returned),
+            self._model(tail, found.outputs, self.model.metadata_props),
+            (work[0], work[1], work[2]),
+            middle.inputs,
+            [name for name in tail.inputs if name not in returned],
+        )
+
+    def between(self, starts: Sequence[str], end: str) -> bytes:
+        return self._model(self._stretch(starts, [end]), [end])
+
+    def _stretch(self, starts: Sequence[str], ends: Sequence[str]) -> _Stretch:
+        """The nodes that make `ends` from `starts`, and the inputs that they need."""
+        found = self.crossings
+        earlier = found.carrying - found.after(starts)
+        needed, nodes, sides = set(ends), [], []
+        for node in reversed(found.nodes):
+            if needed.isdisjoint(node.output) or not set(starts).isdisjoint(node.output):
+                continue
+            if node.op_type in OF_SHAPE and node.input[0] in earlier:
+                sides.append(node.output[0])
+            else:
+                nodes.append(node)
+                needed.update(reads(node))
+        if around := needed & earlier:
+            raise BadCut(f"{min(around)[:80]!r} goes around it", field="cut", fix="choose another place")
+        return _Stretch(nodes[::-1], [*starts, *sides, *(name for name in found.masks if name in needed)])
+
+    def _model(self, part: _Stretch, outputs: Sequence[str], metadata: Sequence[Any] = ()) -> bytes:
+        """Nothing else is copied: descriptions, labels and a tokenizer would tell a provider about the ends."""
+        used = {name for node in part.nodes for name in reads(node)}
+        ports = ([self._port(name) for name in names] for names in (part.inputs, outputs))
+        made = onnx.ModelProto(
+            ir_version=max(4, self.model.ir_version),  # older versions list all weights as inputs
+            opset_import=self.model.opset_import,
+            functions=self.model.functions,
+            metadata_props=metadata,
+            graph=onnx.helper.make_graph(part.nodes, "part", *ports),
+        )
+        made.graph.initializer.extend(tensor for tensor in self.model.graph.initializer if tensor.name in used)
+        return bytes(made.SerializeToString())
+
+    def _port(self, name: str) -> Any:
+        for value in (*self.model.graph.input, *self.model.graph.output):
+            if value.name == name:
+                return value
+        if not self._types.get(name):
+            raise BadCut(f"the type of {name[:80]!r} is unknown", field="cut", fix="choose another place")
+        shape = [None] * len(self.shapes[name]) if name in self.shapes else None
+        return onnx.helper.make_tensor_value_info(name, self._types[name], shape)
+
+    def _multiply_adds(self, node: Any) -> int:
+        """Of matrix products and convolutions. The other operators need far fewer."""
+        if not node.op_type.startswith(("MatMul", "Gemm", "Conv")):
+            return 0
+        left, right, made = (self.shapes[name] for name in (*node.input[:2], node.output[0]))
+        if node.op_type.startswith("Conv"):
+            return prod(left if node.op_type == "ConvTranspose" else made) * prod(right[1:])
+        return prod(left) * made[-1] if node.op_type == "Gemm" else prod(made) * left[-1]
+
+    def word_table(self) -> Any:
+        """The largest weights in which the input looks up rows, or None."""
+        carrying = self.crossings.carrying
+        names = {
+            node.input[0] for node in self.crossings.nodes if node.op_type == "Gather" and node.input[1] in carrying
+        }
+        tables = [tensor for tensor in self.model.graph.initializer if tensor.name in names and len(tensor.dims) == 2]
+        return onnx.numpy_helper.to_array(max(tables, key=lambda tensor: tensor.dims[0])) if tables else None
+
+
+def _types(model: Any) -> dict[str, int]:
+    graph, make = model.graph, onnx.helper.make_tensor_value_info
+    small = [tensor for tensor in graph.initializer if prod(tensor.dims) <= SMALL_VALUES]
+    known = {value.name for value in (*graph.input, *small)}
+    large = [make(one.name, one.data_type, one.dims) for one in graph.initializer if one.name not in known]
+    light = onnx.helper.make_graph(graph.node, "light", [*graph.input, *large], graph.output, small)
+    made = onnx.helper.make_model(light, opset_imports=model.opset_import, functions=model.functions)
+    return {
+        one.name: one.type.tensor_type.elem_type for one in onnx.shape_inference.infer_shapes(made).graph.value_info
+    }
+
+
+def _shapes(model: Any, names: Sequence[str], sample: NamedArrays) -> dict[str, tuple[int, ...]]:
+    """The model is run, because many exported models compute their shapes."""
+    probe = onnx.ModelProto(graph=onnx.GraphProto())
+    for name in names:
+        probe.graph.node.append(onnx.helper.make_node("Shape", [name], [f"shape of {name}"]))
+        probe.graph.output.append(onnx.helper.make_tensor_value_info(f"shape of {name}", onnx.TensorProto.INT64, None))
+    found = ModelSession(model.SerializeToString() + probe.SerializeToString()).run(sample)  # protobuf merges the two
+    return {name: tuple(found[f"shape of {name}"].tolist()) for name in names}

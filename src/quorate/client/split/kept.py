@@ -1,0 +1,133 @@
+"""What the client keeps of split jobs. No file is ever overwritten.
+
+client/budgets/<model>/<n>   the epsilon that the first n jobs on this model have spent together
+client/tails/<digest>        the last layers of a model
+client/splits/<job>          which tail finishes this job, and what else it needs
+inversions/<cut>/<samples>   what the inversion test has found
+"""
+
+from __future__ import annotations
+
+import contextlib
+from pathlib import Path
+from typing import NamedTuple, TypeVar
+
+import msgspec
+
+from quorate.adapters.keys import read_secret, write_secret
+from quorate.client.draft import SplitEnds
+from quorate.crypto.digests import blob_digest
+from quorate.errors import BudgetSpent, MissingKey, MissingTail, PolicyRefused, WrongKey
+from quorate.model.split import epsilon_text
+from quorate.model.units import MIB, Count, Digest, Hash, JobId
+
+BUDGET_MILLI = 1_000_000
+JOBS_MAX = 1000
+"""The deltas add up too. After so many jobs their sum is 1 in 100."""
+TAIL_BYTES_MAX = 2048 * MIB
+_Kept = TypeVar("_Kept")
+
+
+class Spent(NamedTuple):
+    """The account of one model. Epsilons are simply added, which always holds and is never too little."""
+
+    jobs: int
+    epsilon_milli: int
+
+    @property
+    def left_milli(self) -> int:
+        return BUDGET_MILLI - self.epsilon_milli if self.jobs < JOBS_MAX else 0
+
+
+class Recovery(msgspec.Struct, frozen=True):
+    """What the inversion test found. With 0 `samples` it was too weak, and the input counts as readable."""
+
+    percent: int
+    samples: int
+
+
+class KeptSplit(msgspec.Struct, frozen=True):
+    tail: Hash
+    rest: bytes
+
+
+class OwnSplits:
+    """The files in the folder of one user."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+
+    def spent(self, model: Digest) -> Spent:
+        folder = self._folder / "budgets" / model.hex()
+        jobs = max((int(path.name) for path in folder.glob("[0-9]*") if path.name.isdecimal()), default=0)
+        return Spent(jobs, _read(folder / str(jobs), Count) if jobs else 0)
+
+    def affordable(self, model: Digest, epsilon_milli: int) -> Spent:
+        """The account after one more job. Raises BudgetSpent."""
+        before = self.spent(model)
+        if epsilon_milli > before.left_milli:
+            left = epsilon_text(before.left_milli)
+            said = (
+                f"{before.jobs} jobs on this model have left {left}, and this one needs {epsilon_text(epsilon_milli)}"
+            )
+            limit = f"{epsilon_text(BUDGET_MILLI)} in at most {JOBS_MAX} jobs"
+            fix = f"--epsilon {left} or less" if before.left_milli else "run it with --here; each job tells more"
+            raise BudgetSpent(said, field="epsilon", limit=limit, fix=fix)
+        return Spent(before.jobs + 1, before.epsilon_milli + epsilon_milli)
+
+    def spend(self, model: Digest, epsilon_milli: int) -> None:
+        """Only one process can make the next file of an account, so two never spend the same rest."""
+        while True:
+            after = self.affordable(model, epsilon_milli)
+            path = self._folder / "budgets" / model.hex() / str(after.jobs)
+            try:
+                return write_secret(path, b"%d\n" % after.epsilon_milli)
+            except PolicyRefused:
+                if not path.exists():
+                    raise
+
+    def begin(self, job: JobId, ends: SplitEnds) -> None:
+        """Call it before anything of the job is sent. What is spent never comes back, even if the job fails."""
+        if ends.terms.epsilon_milli:
+            self.spend(ends.model, ends.terms.epsilon_milli)
+        if not (path := self._folder / "tails" / ends.tail_digest.hex()).exists():
+            with contextlib.suppress(PolicyRefused):  # another process was faster
+                write_secret(path, ends.tail, TAIL_BYTES_MAX)
+        kept = msgspec.json.encode(KeptSplit(ends.tail_digest, ends.rest))
+        write_secret(self._folder / "splits" / job.hex(), kept, TAIL_BYTES_MAX)
+
+    def of_job(self, job: JobId) -> KeptSplit:
+        """Raises MissingTail."""
+        try:
+            return _read(self._folder / "splits" / job.hex(), KeptSplit)
+        except MissingKey:
+            raise _missing() from None
+
+    def tail(self, digest: Digest) -> bytes:
+        """Raises MissingTail."""
+        with contextlib.suppress(MissingKey):
+            if blob_digest(tail := read_secret(self._folder / "tails" / digest.hex(), TAIL_BYTES_MAX)) == digest:
+                return tail
+        raise _missing()
+
+
+def _missing() -> MissingTail:
+    said = "it holds activations, not the answer, and the last layers of its model are not on this device"
+    return MissingTail(said, field="result", fix="open it where the job was sent; in Python, activations() gives them")
+
+
+def recoveries(home: Path, cut: Digest) -> dict[str, Recovery]:
+    """The figures of a cut, by the digest of their samples."""
+    return {path.name: _read(path, Recovery) for path in (home / "inversions" / cut.hex()).glob("[0-9a-f]" * 64)}
+
+
+def keep_recovery(home: Path, cut: Digest, samples: Digest, found: Recovery) -> None:
+    with contextlib.suppress(PolicyRefused):  # it was measured before
+        write_secret(home / "inversions" / cut.hex() / samples.hex(), msgspec.json.encode(found))
+
+
+def _read(path: Path, kind: type[_Kept]) -> _Kept:
+    try:
+        return msgspec.json.decode(read_secret(path, TAIL_BYTES_MAX), type=kind)
+    except (msgspec.MsgspecError, UnicodeDecodeError):
+        raise WrongKey(f"{path} is damaged", field="key", fix="restore it from a copy") from None

@@ -1,0 +1,88 @@
+"""The noise of a bottleneck: the Gaussian mechanism on a fixed-point grid.
+
+Its size comes from the exact condition of Balle and Wang (2018). The textbook formula adds too little above epsilon 8.
+It is drawn exactly, with whole numbers (Canonne, Kamath and Steinke 2020). A sampler of floats ends near 8 standard
+deviations, and at epsilon 64 two inputs lie that far apart: many outputs could then come from only one of them.
+"""
+
+from __future__ import annotations
+
+import math
+import secrets
+from collections.abc import Callable, Iterable
+from fractions import Fraction
+from functools import cache
+
+GRID = 1 << 16
+"""Values are whole multiples of 1 / GRID. Their vector is clipped to length 1."""
+SENSITIVITY = 2
+"""The largest distance between two clipped vectors, whatever the two inputs are."""
+DELTA_PPB = 10_000
+Below = Callable[[int], int]
+"""Draws a whole number from 0 to below its argument."""
+
+
+def _log_normal_cdf(x: float) -> float:
+    if x > -30:
+        return math.log(math.erfc(-x / math.sqrt(2)) / 2)
+    return -x * x / 2 - math.log(-x * math.sqrt(2 * math.pi)) + math.log1p(-(x**-2) + 3 * x**-4 - 15 * x**-6)
+
+
+def delta_of(epsilon: float, scale: float) -> float:
+    """The least delta of Gaussian noise whose deviation is `scale` times the sensitivity."""
+    near, far = 1 / (2 * scale), epsilon * scale
+    return max(0.0, math.exp(_log_normal_cdf(near - far)) - math.exp(epsilon + _log_normal_cdf(-near - far)))
+
+
+def scale_for(epsilon: float, delta: float) -> float:
+    """The least such scale."""
+    low, high = 1e-4, 1e7
+    for _ in range(80):
+        middle = math.sqrt(low * high)
+        low, high = (low, middle) if delta_of(epsilon, middle) <= delta else (middle, high)
+    return high
+
+
+@cache
+def deviation(epsilon_milli: int) -> int:
+    """In steps of the grid. With one step more, the discrete noise is continuous noise that was rounded at random, so
+    the condition holds for it too."""
+    return math.ceil(scale_for(epsilon_milli / 1000, DELTA_PPB / 10**9) * SENSITIVITY * GRID) + 1
+
+
+def clipped(values: Iterable[float]) -> list[int]:
+    """The values on the grid, with a length of at most GRID. What is no finite number counts as 0."""
+    steps = [int(Fraction(value) * GRID) if math.isfinite(value) else 0 for value in values]
+    square = sum(step * step for step in steps)
+    if square <= GRID * GRID:
+        return steps
+    return [int(Fraction(step * GRID, math.isqrt(square) + 1)) for step in steps]
+
+
+def noised(values: Iterable[float], epsilon_milli: int, below: Below = secrets.randbelow) -> list[float]:
+    return [(step + gaussian(deviation(epsilon_milli), below)) / GRID for step in clipped(values)]
+
+
+def gaussian(sigma: int, below: Below) -> int:
+    """A whole number k, with a probability in proportion to exp(-k^2 / (2 sigma^2))."""
+    while True:
+        size = below(sigma)
+        if not _happens(Fraction(size, sigma), below):
+            continue
+        while _happens(Fraction(1), below):
+            size += sigma
+        is_negative = below(2)
+        if (size or not is_negative) and _happens(Fraction((size - sigma) ** 2, 2 * sigma * sigma), below):
+            return -size if is_negative else size
+
+
+def _happens(rate: Fraction, below: Below) -> bool:
+    """True with the probability exp(-rate)."""
+    while rate > 1:
+        if not _happens(Fraction(1), below):
+            return False
+        rate -= 1
+    count = 1
+    while below(rate.denominator * count) < rate.numerator:
+        count += 1
+    return count % 2 == 1

@@ -1,0 +1,66 @@
+"""The samples of the inversion test: the user's, or our own.
+
+Ours never depend on the input of a job, because the figure is public.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from importlib.resources import files
+from math import prod
+from typing import Any
+
+import numpy as np
+
+from quorate.errors import InvalidField
+from quorate.execute.models.numpy_arrays import NamedArrays
+from quorate.execute.models.outline import ModelPort
+
+SAMPLES_MIN, SAMPLES_MAX, OWN_ARRAYS = 16, 2000, 64
+
+
+def own_texts() -> list[str]:
+    return files(__package__).joinpath("samples.txt").read_text("utf-8").splitlines()
+
+
+def own_arrays(ports: Sequence[ModelPort]) -> dict[str, Any]:
+    """Random fields, some smooth and some rough, like pictures and sounds."""
+    dice, made = np.random.default_rng(0), {}
+    for port in ports:
+        shape = _one(port)
+        if shape is None or not port.dtype.startswith("float"):
+            fix = "give real inputs: --samples FILE.npy, with one in each row"
+            raise InvalidField(f"we have none for {port.name}, which is {port}", field="samples", fix=fix)
+        rough = smooth = dice.standard_normal((OWN_ARRAYS, *shape), np.float32)
+        for axis in range(-min(2, len(shape)), 0):
+            smooth = smooth.cumsum(axis) / shape[axis] ** 0.5
+        share = dice.uniform(size=(OWN_ARRAYS, *[1] * len(shape)))
+        made[port.name] = share * rough + (1 - share) * smooth
+    return made
+
+
+def rows_of(arrays: Mapping[str, Any], ports: Sequence[ModelPort]) -> list[NamedArrays]:
+    """Each array has one sample in each row."""
+    columns = {}
+    for port in ports:
+        array = arrays.get(port.name, np.zeros(0))
+        shape = _one(port) or (1, *array.shape[1:])
+        if not array.ndim or not array.size or prod(array.shape[1:]) != prod(shape) or not port.fits(shape):
+            said = f"{port.name} has the shape {list(array.shape)}"
+            raise InvalidField(said, field="samples", limit=f"rows of {port}", fix="put one input into each row")
+        columns[port.name] = array.astype(port.dtype).reshape(-1, *shape)
+    return [dict(zip(columns, row, strict=True)) for row in enough(list(zip(*columns.values(), strict=False)))]
+
+
+def enough(samples: Sequence[Any]) -> Sequence[Any]:
+    if len(samples) < SAMPLES_MIN:
+        raise InvalidField(f"{len(samples)} are given", field="samples", limit=f"at least {SAMPLES_MIN}", fix="add some")
+    return samples[:SAMPLES_MAX]
+
+
+def _one(port: ModelPort) -> tuple[int, ...] | None:
+    """The shape of one sample, if the model fixes it. A first axis of any length counts rows."""
+    if not port.shape:
+        return None
+    shape = (1 if isinstance(port.shape[0], str) else port.shape[0], *port.shape[1:])
+    return None if any(isinstance(axis, str) for axis in shape) else tuple(map(int, shape))
