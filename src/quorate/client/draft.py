@@ -13,6 +13,7 @@ from quorate.errors import (
     InvalidField,
 )
 from quorate.execute.kinds import kind_of
+from quorate.execute.models.split.orders import TailNeeds
 from quorate.model import job as model
 from quorate.model.call import ContractCall
 from quorate.model.dataset import DataUse
@@ -59,13 +60,13 @@ class ResourceLimits(msgspec.Struct, frozen=True, kw_only=True):
 @dataclass(frozen=True, kw_only=True)
 class SplitEnds:
     """What stays with the client when a job is the middle of a model. `model` names the budget that the job draws on.
-    `tail` has the last layers, and `rest` what else they need. `fingerprint` stands for the input before its noise."""
+    `tail` has the last layers, and `needs` what else they need. `fingerprint` stands for the input before its noise."""
 
     terms: SplitTerms
     model: Digest
     tail: bytes = field(repr=False)
     tail_digest: Digest
-    rest: bytes = field(repr=False)
+    needs: TailNeeds = field(repr=False)
     fingerprint: Digest = field(repr=False)
 
 

@@ -18,6 +18,7 @@ from quorate.adapters.keys import read_secret, write_secret
 from quorate.client.draft import SplitEnds
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BudgetSpent, MissingKey, MissingTail, PolicyRefused, WrongKey
+from quorate.execute.models.split.orders import Recovery, TailNeeds
 from quorate.model.split import epsilon_text
 from quorate.model.units import MIB, Count, Digest, Hash, JobId
 
@@ -39,16 +40,9 @@ class Spent(NamedTuple):
         return BUDGET_MILLI - self.epsilon_milli if self.jobs < JOBS_MAX else 0
 
 
-class Recovery(msgspec.Struct, frozen=True):
-    """What the inversion test found. With 0 `samples` it was too weak, and the input counts as readable."""
-
-    percent: int
-    samples: int
-
-
 class KeptSplit(msgspec.Struct, frozen=True):
     tail: Hash
-    rest: bytes
+    needs: TailNeeds
 
 
 class OwnSplits:
@@ -93,7 +87,7 @@ class OwnSplits:
         if not (path := self._folder / "tails" / ends.tail_digest.hex()).exists():
             with contextlib.suppress(PolicyRefused):  # another process was faster
                 write_secret(path, ends.tail, TAIL_BYTES_MAX)
-        kept = msgspec.json.encode(KeptSplit(ends.tail_digest, ends.rest))
+        kept = msgspec.json.encode(KeptSplit(ends.tail_digest, ends.needs))
         write_secret(self._folder / "splits" / job.hex(), kept, TAIL_BYTES_MAX)
 
     def of_job(self, job: JobId) -> KeptSplit:

@@ -7,16 +7,15 @@ would give the input back.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from math import prod
 from typing import Any
 
-import numpy as np
-import onnx
-
+from quorate.client.draft import Draft
 from quorate.client.shares.functions import relu, secret
 from quorate.client.shares.program import SharesProgram
 from quorate.errors import NotOnShares
-from quorate.execute.models.graph import parsed_model
-from quorate.execute.models.numpy_arrays import NamedArrays
+from quorate.execute.models.numpy_arrays import unpacked_arrays
+from quorate.execute.models.split.orders import FirstLayers
 
 PLACES = 5
 
@@ -27,32 +26,29 @@ def _gemm(left: Any, right: Any, bias: Any = 0, **of: Any) -> Any:
 
 
 OPERATORS: Mapping[str, Callable[..., Any]] = {
-    "Add": lambda left, right: left + right,
-    "Flatten": lambda x, axis=1: x.reshape(int(np.prod(x.shape[:axis])), -1),
+    "Add": lambda left, right, **_: left + right,
+    "Flatten": lambda x, axis=1: x.reshape(prod(x.shape[:axis]), -1),
     "Gemm": _gemm,
     "Identity": lambda x: x,
     "MatMul": lambda left, right: left @ right,
-    "Mul": lambda left, right: left * right,
-    "Relu": relu,
-    "Sub": lambda left, right: left - right,
+    "Mul": lambda left, right, **_: left * right,
+    "Relu": lambda x, **_: relu(x),
+    "Sub": lambda left, right, **_: left - right,
 }
 
 
-def first_layers(part: bytes, given: NamedArrays) -> tuple[SharesProgram, dict[str, Any]]:
-    """The function on shares that computes the first output of `part`, and its argument. Raises NotOnShares."""
-    graph = parsed_model(part).graph
-    if others := [node.op_type for node in graph.node if node.op_type not in OPERATORS]:
+def draft_on_shares(layers: FirstLayers, tensors: bytes, options: Mapping[str, Any]) -> Draft:
+    """The value of its result is the bottleneck, by its name. Raises NotOnShares."""
+    if others := [step.operator for step in layers.steps if step.operator not in OPERATORS]:
         said = f"the layers before the bottleneck use {others[0][:80]}"
         raise NotOnShares(said, field="privacy", limit=", ".join(OPERATORS), fix="--privacy split runs them here")
 
-    def layers(values: dict[str, Any]) -> Any:
-        values = dict(values)
-        for node in graph.node:
-            attributes = {one.name: onnx.helper.get_attribute_value(one) for one in node.attribute}
-            inputs = (values[name] for name in node.input if name)
-            values[node.output[0]] = OPERATORS[node.op_type](*inputs, **attributes)
-        return values[graph.output[0].name]
+    def first_layers(given: dict[str, Any]) -> dict[str, Any]:
+        values = dict(given)
+        for step in layers.steps:
+            values[step.output] = OPERATORS[step.operator](*(values[name] for name in step.inputs), **step.numbers)
+        return {step.output: values[step.output]}
 
-    weights = {tensor.name: onnx.numpy_helper.to_array(tensor) for tensor in graph.initializer}
-    hidden = {name: secret(array.astype(np.float64), places=PLACES) for name, array in {**weights, **given}.items()}
-    return SharesProgram(layers, {"places": PLACES}), hidden
+    arrays = unpacked_arrays(layers.weights) | unpacked_arrays(tensors)
+    hidden = {name: secret(array.astype(float), places=PLACES) for name, array in arrays.items()}
+    return SharesProgram(first_layers, {"places": PLACES, **options}).draft(hidden)

@@ -28,10 +28,10 @@ def input_read(order: ReadInput, outline: ModelOutline) -> InputRead:
     if order.form == "tensors":
         arrays = unpacked_arrays(given)
     elif order.form == "file" and (not given or given.startswith((NPY, NPZ))):
-        arrays = _saved_arrays(given) if given else {}
+        arrays = saved_arrays(given) if given else {}
     else:
         tokenizer = outline.metadata.get("tokenizer") or order.tokenizer.decode(errors="replace")
-        text = _text(given, bool(tokenizer))
+        text = text_in(given, bool(tokenizer))
         arrays, is_cut = TextReader(tokenizer).tokens(text, outline.inputs)
     if len(outline.inputs) == 1 and list(arrays) in ([ONLY], ["arr_0"]):
         arrays = {outline.inputs[0].name: next(iter(arrays.values()))}
@@ -40,7 +40,7 @@ def input_read(order: ReadInput, outline: ModelOutline) -> InputRead:
     return InputRead(encode(tensors), is_cut)
 
 
-def _saved_arrays(data: bytes) -> dict[str, Any]:
+def saved_arrays(data: bytes) -> dict[str, Any]:
     try:
         if data.startswith(NPY):
             return {ONLY: np.lib.format.read_array(io.BytesIO(data), allow_pickle=False)}
@@ -59,7 +59,7 @@ def _saved_arrays(data: bytes) -> dict[str, Any]:
         raise WrongTensor("it is damaged, or holds Python objects", field="input", fix=fix) from None
 
 
-def _text(data: bytes, has_tokenizer: bool) -> str:
+def text_in(data: bytes, has_tokenizer: bool) -> str:
     try:
         text = data.decode().removeprefix("\ufeff")
     except UnicodeDecodeError:

@@ -28,6 +28,7 @@ from quorate.execute.models.task import (
     ReadInput,
     RunModel,
 )
+from quorate.execute.models.split.orders import SplitOrder
 from quorate.model.codec import decode
 from quorate.model.tensors import Tensors
 from quorate.model.trap import RunStatus
@@ -36,7 +37,7 @@ from quorate.model.units import KIB
 if TYPE_CHECKING:
     from quorate.execute.models.onnxruntime_session import ModelSession
 
-_ORDERS = msgspec.msgpack.Decoder(ModelSetup | LoadModel | ReadInput | RunModel)
+_ORDERS = msgspec.msgpack.Decoder(ModelSetup | LoadModel | ReadInput | RunModel | SplitOrder)
 
 
 class _ToParent:
@@ -86,11 +87,12 @@ def _serve(parent: _ToParent) -> None:
     try:
         from quorate.execute.models.inputs import input_read
         from quorate.execute.models.onnxruntime_session import VERSION, ModelSession
+        from quorate.execute.models.split.serving import Splitter
 
         parent.say(frames.WorkerReady(_locked_in(setup), VERSION, ""))
     except (ImportError, QuorateError) as fault:
         return parent.say(frames.Unfit(str(fault)))
-    billed_ns = time.process_time_ns()
+    billed_ns, splitter = time.process_time_ns(), Splitter()
     while True:
         order = parent.read()
         try:
@@ -99,6 +101,8 @@ def _serve(parent: _ToParent) -> None:
                 parent.say(ModelLoaded(session.outline))
             elif isinstance(order, ReadInput):
                 parent.say(input_read(order, session.outline))
+            elif not isinstance(order, RunModel):
+                parent.say(splitter.answer(order))
             else:
                 ended, before_ns, billed_ns = _ran(session, order), billed_ns, time.process_time_ns()
                 cpu_ms, peak = 1 + (billed_ns - before_ns) // 10**6, resource.getrusage(resource.RUSAGE_SELF).ru_maxrss

@@ -8,9 +8,10 @@ from typing import Any, NamedTuple
 
 import onnx
 
-from quorate.client.split.crossings import OF_SHAPE, PRODUCTS, Crossings, reads
+from quorate.execute.models.split.crossings import OF_SHAPE, PRODUCTS, Crossings, reads
 from quorate.errors import BadCut
-from quorate.execute.models.numpy_arrays import NamedArrays
+from quorate.execute.models.numpy_arrays import NamedArrays, packed_arrays
+from quorate.execute.models.split.orders import FirstLayers, LayerStep
 from quorate.execute.models.onnxruntime_session import ModelSession
 
 SMALL_VALUES = 64
@@ -67,8 +68,18 @@ class Cutter:
             [name for name in tail.inputs if name not in returned],
         )
 
-    def between(self, starts: Sequence[str], end: str) -> bytes:
-        return self._model(self._stretch(starts, [end]), [end])
+    def between(self, start: str, end: str) -> bytes:
+        return self._model(self._stretch([start], [end]), [end])
+
+    def steps_to(self, end: str) -> FirstLayers:
+        """The nodes from the inputs to `end`, as plain data. Of their attributes it has the single numbers."""
+        steps, weights = [], {tensor.name: tensor for tensor in self.model.graph.initializer}
+        for node in self._stretch(self.crossings.inputs, [end]).nodes:
+            given = {one.name: onnx.helper.get_attribute_value(one) for one in node.attribute}
+            numbers = {name: value for name, value in given.items() if isinstance(value, int | float)}
+            steps.append(LayerStep(node.op_type, tuple(filter(None, node.input)), node.output[0], numbers))
+        used = [name for step in steps for name in step.inputs if name in weights]
+        return FirstLayers(tuple(steps), packed_arrays({name: onnx.numpy_helper.to_array(weights[name]) for name in used}))
 
     def _stretch(self, starts: Sequence[str], ends: Sequence[str]) -> _Stretch:
         """The nodes that make `ends` from `starts`, and the inputs that they need."""

@@ -6,21 +6,45 @@ Ours never depend on the input of a job, because the figure is public.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from importlib.resources import files
 from math import prod
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
-from quorate.errors import InvalidField
+from quorate.errors import InvalidField, UserError
+from quorate.execute.models.inputs import NPY, NPZ, saved_arrays, text_in
+from quorate.execute.models.split.orders import CutModelAt
+from quorate.execute.models.text import TextReader
 from quorate.execute.models.numpy_arrays import NamedArrays
-from quorate.execute.models.outline import ModelPort
+from quorate.execute.models.outline import ModelOutline, ModelPort
 
 SAMPLES_MIN, SAMPLES_MAX, OWN_ARRAYS = 16, 2000, 64
 
 
-def own_texts() -> list[str]:
-    return files(__package__).joinpath("samples.txt").read_text("utf-8").splitlines()
+class Samples(NamedTuple):
+    """`marks` are the tokens of an empty text, or None for arrays."""
+
+    rows: Sequence[NamedArrays]
+    marks: Any
+    are_own: bool
+
+
+def samples_of(order: CutModelAt, outline: ModelOutline) -> Samples:
+    """A text has one sample in each line."""
+    given, ports = order.samples, outline.inputs
+    tokenizer = outline.metadata.get("tokenizer") or order.tokenizer.decode(errors="replace")
+    try:
+        if given.startswith((NPY, NPZ)) or not (given or tokenizer):
+            arrays = saved_arrays(given) if given else own_arrays(ports)
+            named = {ports[0].name: next(iter(arrays.values()))} if len(ports) == len(arrays) == 1 else arrays
+            return Samples(rows_of(named, ports), None, not given)
+        lines = list(filter(str.strip, text_in(given or order.own_texts, bool(tokenizer)).splitlines()))
+        reader = TextReader(tokenizer)
+        rows = [reader.tokens(line, ports).arrays for line in enough(lines)]
+        return Samples(rows, reader.tokens("", ports).arrays[ports[0].name].ravel(), not given)
+    except UserError as fault:
+        fault.field = "samples" if fault.field == "input" else fault.field
+        raise
 
 
 def own_arrays(ports: Sequence[ModelPort]) -> dict[str, Any]:

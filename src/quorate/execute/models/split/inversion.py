@@ -11,6 +11,9 @@ from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 import numpy as np
+import numpy.fft  # numpy loads these late, and a jailed process can load nothing
+import numpy.ma
+import numpy.random
 
 from quorate.execute.models.numpy_arrays import NamedArrays
 

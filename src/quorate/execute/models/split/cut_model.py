@@ -1,0 +1,156 @@
+"""A model that is cut in three: what its head sends for an input, and what the inversion test recovers from that."""
+
+from __future__ import annotations
+
+import contextlib
+from functools import cached_property
+from math import prod
+from typing import Any
+
+import numpy as np
+
+from quorate.errors import BadCut, QuorateError, WideBottleneck, WrongTensor
+from quorate.execute.models.numpy_arrays import NamedArrays, packed_arrays
+from quorate.execute.models.onnxruntime_session import ModelSession
+from quorate.execute.models.split import inversion
+from quorate.execute.models.split.crossings import Crossings
+from quorate.execute.models.split.cutting import Cutter
+from quorate.execute.models.split.orders import Places, Recovery, TailNeeds
+from quorate.execute.models.split.samples import Samples
+from quorate.execute.models.split.tails import tail_input
+from quorate.model.split import BOTTLENECK_VALUES_MAX, RECOVERED_PERCENT_MAX
+
+BUCKET = 32
+"""Texts are padded to a multiple of so many tokens. That hides their length from the network, not from a provider."""
+ANSWERS_COMPARED = 24
+
+
+class CutModel:
+    """If noise of some `deviation` is to be added, the first cut is a bottleneck. Raises BadCut or WideBottleneck."""
+
+    def __init__(self, model: Any, samples: Samples, places: Places | None, deviation: float) -> None:
+        self._samples, self._are_own, self._deviation = samples.rows, samples.are_own, deviation
+        self.crossings = found = Crossings(model.graph)
+        self.cutter = Cutter(model, found, samples.rows[0])
+        self.is_text = samples.marks is not None
+        self._texts = inversion.Texts(samples.rows, found.inputs[0], samples.marks)
+        self.first, self.second = map(found.named, places or self._usual_places())
+        self.parts = self.cutter.parts(self.first, self.second)
+        self.shape = self.cutter.shapes[self.first]
+        if deviation and not (self._is_narrow(self.first) and self.parts.sent == [self.first]):
+            said = "a side input passes it" if self._is_narrow(self.first) else f"the cut has {prod(self.shape)} values"
+            fix = "cut at a bottleneck, or leave epsilon out: noise that hides more makes a model useless"
+            raise WideBottleneck(said, field="epsilon", limit=f"{BOTTLENECK_VALUES_MAX} values, and no more", fix=fix)
+        self._head = ModelSession(self.parts.head)
+
+    def _usual_places(self) -> Places:
+        """One layer at each end. With noise, the head ends at the first bottleneck."""
+        ends, last = self.crossings.ends, self.crossings.layers - 1
+        if last < 2:
+            said = f"the model has {last + 1} layers, and each of three parts needs one"
+            raise BadCut(said, field="cut", fix="name two tensors with --cut, or run the whole model")
+        narrow = (depth for depth in ends if depth < last and self._deviation and self._is_narrow(ends[depth]))
+        return next(narrow, 1), last
+
+    def _is_narrow(self, name: str) -> bool:
+        return prod(self.cutter.shapes[name]) <= BOTTLENECK_VALUES_MAX
+
+    @property
+    def narrow(self) -> str:
+        """Where the layers on shares end."""
+        return next(filter(self._is_narrow, self.crossings.depths))
+
+    # What is sent
+
+    def outgoing(self, given: NamedArrays, narrow: NamedArrays) -> tuple[dict[str, Any], TailNeeds]:
+        """The input of the middle, before any noise."""
+        for name in () if self.is_text else self.crossings.inputs:
+            if (shape := given[name].shape)[1:] != (tested := self._samples[0][name].shape)[1:]:
+                said = f"{name} is {list(shape)}, and the cut was tested with {list(tested)}"
+                raise WrongTensor(said, field="input", fix="give samples of its shape")
+        sent, needs = self._unpadded(given, self._after_shares(narrow) if narrow else self._head.run(given))
+        return self._padded(sent, needs) if self._bears_padding else (sent, needs)
+
+    def _after_shares(self, narrow: NamedArrays) -> dict[str, Any]:
+        if self.parts.held:
+            raise BadCut("the last layers need more of the input than its bottleneck", field="cut", fix="drop shares")
+        rest = ModelSession(self.cutter.between(self.narrow, self.first))
+        return rest.run({port.name: narrow[port.name].astype(port.dtype) for port in rest.outline.inputs})
+
+    def _unpadded(self, given: NamedArrays, made: NamedArrays) -> tuple[dict[str, Any], TailNeeds]:
+        known = {**given, **made}
+        sides = packed_arrays({name: known[name] for name in self.parts.held})
+        return {name: known[name] for name in self.parts.sent}, TailNeeds(sides, 0)
+
+    def _padded(self, sent: NamedArrays, needs: TailNeeds) -> tuple[dict[str, Any], TailNeeds]:
+        length = sent[self.first].shape[1]
+        padded = {
+            name: np.pad(array, [(0, -length % BUCKET if axis == 1 else 0) for axis in range(array.ndim)])
+            for name, array in sent.items()
+        }
+        return padded, TailNeeds(needs.sides, length if self._has_word_rows(self.second) else 0)
+
+    def _has_word_rows(self, name: str) -> bool:
+        ids, shape = self._samples[0][self._texts.ids].shape, self.cutter.shapes[name]
+        return self.is_text and len(shape) > len(ids) and shape[: len(ids)] == ids
+
+    @cached_property
+    def _bears_padding(self) -> bool:
+        """Whether the middle ignores rows that its mask leaves out. Only a trial can tell."""
+        if self._has_word_rows(self.first) and not set(self.crossings.masks).isdisjoint(self.parts.sent):
+            sample = max(self._samples, key=lambda text: -text[self._texts.ids].size % BUCKET)
+            plain = self._unpadded(sample, self._head.run(sample))
+            with contextlib.suppress(QuorateError, ValueError, IndexError):
+                one, other = self._answer(*plain), self._answer(*self._padded(*plain))
+                return one.shape == other.shape and bool(np.allclose(one, other, rtol=1e-5, atol=1e-5))
+        return False
+
+    @cached_property
+    def _later(self) -> tuple[ModelSession, ModelSession]:
+        return ModelSession(self.parts.middle), ModelSession(self.parts.tail)
+
+    def _answer(self, sent: NamedArrays, needs: TailNeeds) -> Any:
+        middle, tail = self._later
+        return next(iter(tail.run(tail_input(middle.run(sent), needs)).values()))
+
+    # What can be recovered
+
+    def _seen(self, given: NamedArrays) -> Any:
+        found = np.nan_to_num(self._head.run(given)[self.first])
+        return found / max(1, float(np.linalg.norm(found))) if self._deviation else found
+
+    @cached_property
+    def _attack(self) -> inversion.Attack:
+        if not self.is_text:
+            return inversion.on_arrays(self._samples, self._seen, self.crossings.inputs)
+        if self._has_word_rows(self.first) and (table := self.cutter.word_table()) is not None:
+            return inversion.on_each_word(self._texts, self._seen, table)
+        return inversion.on_all_words(self._texts, self._seen)
+
+    def recovery(self) -> Recovery:
+        """Without noise, a low figure counts only for the user's own arrays, at a cut that is smaller than they are.
+        Elsewhere it says more about the attack than about the cut."""
+        percent = self._attack.percent(self._deviation)
+        room = min(inversion.VALUES_MAX, sum(self._samples[0][name].size for name in self.crossings.inputs))
+        is_weak = not self._deviation and (self.is_text or self._are_own or prod(self.shape) >= room)
+        return Recovery(100, 0) if is_weak and percent <= RECOVERED_PERCENT_MAX else Recovery(percent, len(self._samples))
+
+    def _hiding_deviation(self) -> float:
+        """About the least noise under which the attack finds no more than is allowed."""
+        spread = float(self._attack.learnt.std(0).mean())
+        sizes = [spread * 2**power for power in range(-2, 8)]
+        return next((size for size in sizes if self._attack.percent(size) <= RECOVERED_PERCENT_MAX), sizes[-1])
+
+    def percent_kept(self) -> int:
+        """How much of the variance of the model's first output is left under noise. At 0, one answer for all inputs
+        would be as good."""
+        dice, deviation = np.random.default_rng(0), self._deviation or self._hiding_deviation()
+        clean, noisy = list[Any](), list[Any]()
+        for sample in self._samples[:ANSWERS_COMPARED]:
+            (sent, needs), seen = self._unpadded(sample, self._head.run(sample)), self._seen(sample)
+            blurred = (seen + deviation * dice.standard_normal(seen.shape)).astype(seen.dtype)
+            for answers, given in ((clean, sent), (noisy, sent | {self.first: blurred})):
+                answer = self._answer(given, needs)
+                answers.append(answer.reshape(-1, clean[0].shape[1] if clean else answer.shape[-1]).astype(np.float64))
+        truth = np.concatenate(clean)
+        return round(100 * max(0.0, inversion.explained(truth - np.concatenate(noisy), truth - truth.mean(0))))
