@@ -1,0 +1,83 @@
+"""`quorate model`: what a provider could learn from the middle of a model."""
+
+from __future__ import annotations
+
+from math import prod
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import epilogue
+
+if TYPE_CHECKING:
+    from quorate.client.split.splitting import Split
+
+EXAMPLES = "quorate model test encoder.onnx --cut 1,5 --samples docs.txt\nquorate model test topics.onnx --epsilon 64"
+PAGE = epilogue(
+    EXAMPLES, errors.UnreadableFile, errors.NotAModel, errors.BadCut, errors.BadEpsilon, errors.WideBottleneck
+)
+USELESS_PERCENT = 25
+
+app = App(name="model", help="Test what a provider could learn from a split model.", help_epilogue=PAGE)
+
+
+@app.command(help_epilogue=PAGE)
+def test(
+    model: Path,
+    /,
+    *,
+    cut: str | None = None,
+    samples: Path | None = None,
+    epsilon: float | None = None,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Try to recover inputs from what a provider would get. It needs no network and spends nothing.
+
+    A high figure proves that the provider can read the input. A low one shows only that this attack failed.
+
+    Parameters
+    ----------
+    model
+        An .onnx file.
+    cut
+        Two depths or names of tensors, such as 1,5 (default: one layer at each end).
+    samples
+        At least 16 inputs like yours: a text with one on each line, or a .npy with one in each row (default: our own).
+    epsilon
+        Test a bottleneck, with the noise of this epsilon.
+    """
+    from quorate.cli.split import places_of
+    from quorate.client.split.splitting import Split
+
+    split = Split(model, places_of(cut), epsilon, samples)
+    found, recovery, kept = split.found, split.recovery, split.kept_percent()
+    middle_percent = round(100 * found.work[1] / max(1, sum(found.work)))
+    if output.json:
+        about = {"tensors": found.names, "depths": found.depths, "layers": found.layers, "shape": found.shape}
+        figures = {"recovered_percent": recovery.percent, "samples": recovery.samples, "kept_percent": kept}
+        render.say_json(about | figures | {"multiply_adds": found.work, "middle_percent": middle_percent})
+        return 0
+    render.say(_verdict(split, kept))
+    places = f"after layers {found.depths[0]} and {found.depths[1]} of {found.layers}"
+    render.say_field("cut", f"{places}; {prod(found.shape):,} values of one sample are sent")
+    render.say_field("middle", f"{middle_percent} % of the multiply-adds")
+    whose = "The figure is the highest of all samples tried at this cut"
+    render.say_field("test", f"{whose}. A low one would not prove privacy; only an epsilon is a guarantee.")
+    return 0
+
+
+def _verdict(split: Split, kept: int) -> str:
+    from quorate.client.split.wording import WORDS_OF, epsilon_words, found_line
+    from quorate.model.split import RECOVERED_PERCENT_MAX
+
+    line, is_text = found_line(split.recovery, WORDS_OF[split.found.is_text]), split.found.is_text
+    effect = "makes the model useless" if kept < USELESS_PERCENT else f"leaves {kept} % of the output's variance"
+    if split.epsilon_milli:
+        return f"{line}; the noise of {epsilon_words(split.epsilon_milli)} {effect}"
+    if split.recovery.samples and split.recovery.percent > RECOVERED_PERCENT_MAX:
+        return f"{line}; noise that hides {'them' if is_text else 'it'} {effect}"
+    return line

@@ -1,0 +1,103 @@
+"""`run`, `submit` and `quote` with a `--privacy` that has `split`. The middle is an ordinary job with a model."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from quorate.cli import drafting, foreground, render
+from quorate.cli.answers import operators_line
+from quorate.cli.everywhere import OutputOptions
+from quorate.cli.options import JobOptions
+from quorate.cli.quoting import fitted_soon, print_quote_of
+from quorate.cli.summary import price_line
+from quorate.client.drafting.run import companions_of, is_model
+from quorate.errors import ContradictoryOptions
+from quorate.execute.models.split.orders import Places
+from quorate.execute.models.workers import require_packages
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.client.draft import Draft
+    from quorate.client.drafting.builder import Builder
+    from quorate.client.results import Result
+
+
+def places_of(cut: str | None) -> Places | None:
+    """`Split` refuses what is not two places. This is also where a missing extra is named."""
+    require_packages()
+    words = [word.strip() for word in (cut or "").split(",")]
+    places: Any = tuple(int(word) if word.isdecimal() and len(word) < 10 else word for word in words)
+    return None if cut is None else places
+
+
+class SplitCall:
+    """The model and the input of one command."""
+
+    def __init__(self, options: JobOptions, words: Sequence[str]) -> None:
+        self._options, self._request = options, drafting.request_of(options, words)
+        request, places = self._request, places_of(options.cut)
+        if request.container or not is_model(request.program):
+            raise ContradictoryOptions("only a model can be split", field="privacy", fix="name an .onnx file")
+        from quorate.client.split.splitting import Split
+
+        self._split = Split(
+            request.program,
+            places,
+            options.epsilon,
+            options.samples,
+            privacy=options.privacy or "",
+            allow=drafting.demands_of(options.allow).allow,
+            one_in=options.one_in,
+            memory_bytes=request.limits.memory_bytes or 0,
+            companions=companions_of(request),
+            note=request.note,
+        )
+        self._follows_shares = drafting.tier_asked(options).follows_shares
+
+    def _with_options(self, builder: Builder) -> Draft:
+        return drafting.with_options(builder.everyday(self._request.limits), self._options, self._request)
+
+    def draft(self, key: str, output: OutputOptions) -> Draft:
+        """The middle. With shares, the first job runs to its end before this returns."""
+        after = self._first_result(key, output) if self._follows_shares else None
+        return self._with_options(self._split.builder(self._request.inputs[0], after))
+
+    def _both(self) -> tuple[Draft, Draft]:
+        first = self._split.on_shares(self._request.inputs[0], **drafting.terms_on_shares(self._options))
+        second = self._with_options(self._split.second_job())
+        return replace(first, name=second.name), second
+
+    def _first_result(self, key: str, output: OutputOptions) -> Result:
+        if key:
+            raise ContradictoryOptions("it names one job, and shares,split makes two", field="key", fix="leave it out")
+        (first, second), results = self._both(), []
+
+        def tell(job: str, operators: tuple[str, ...]) -> None:
+            foreground.follow(job)
+            if not output.json:
+                render.note_field("shares", f"job {render.short(job)}: {operators_line(operators)}")
+
+        async def work(client: Client) -> int:
+            await fitted_soon(client, second)  # nobody is paid for the first job if the second would be refused
+            found = (await fitted_soon(client, first)).quote
+            if not output.json:
+                render.note_field("price", f"{price_line(found)} for the first layers")
+            results.append(await client.run(first, submitted=tell))
+            return 0
+
+        foreground.with_client(work)
+        return results[0]
+
+    def quote(self, share: int, details: bool, output: OutputOptions) -> int:
+        """With shares there are two quotes, one after the other."""
+        drafts = self._both() if self._follows_shares else (self.draft("", output),)
+
+        async def work(client: Client) -> int:
+            if output.json and len(drafts) > 1:
+                render.say_json({"jobs": [await client.quote((await fitted_soon(client, d)).draft, share) for d in drafts]})
+                return 0
+            return max([await print_quote_of(client, draft, share, details, output) for draft in drafts])
+
+        return foreground.with_client(work)

@@ -1,0 +1,69 @@
+"""The result of a split job: the client runs the tail, in its jailed worker, on what the provider has returned."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+from quorate.client.models.results import ModelResult, arrays_in
+from quorate.client.split.kept import KeptSplit, OwnSplits
+from quorate.errors import MalformedBytes, MissingExtra, MissingTail, QuorateError
+from quorate.model.output import Output
+from quorate.model.split import SplitTerms
+from quorate.model.tensors import Tensors
+from quorate.model.trap import RunStatus
+from quorate.model.units import JobId
+
+TAIL_S = 120.0
+
+
+class SplitResult(ModelResult):
+    """Its value is that of the whole model. Without the tail it has none: then only `activations` answers.
+    `left_milli` is what is left of the model's budget, in thousandths of epsilon."""
+
+    def __init__(self, middle: ModelResult, terms: SplitTerms, opened: Output | QuorateError, left_milli: int) -> None:
+        super().__init__(middle.outcome, opened, None)
+        self.labels, self.is_checked, self.check_line = middle.labels, middle.is_checked, middle.check_line
+        self.terms, self.left_milli, self._middle = terms, left_milli, middle
+
+    def activations(self) -> dict[str, Any]:
+        """What the provider has returned."""
+        return self._middle.value()
+
+
+async def split_result(middle: ModelResult, terms: SplitTerms, own: OwnSplits) -> ModelResult:
+    if not middle.ok:
+        return middle
+    try:
+        kept = own.of_job(JobId(middle.outcome.job))
+        answer = await _through_tail(middle.decrypt(), kept, own)
+    except (MissingTail, MalformedBytes, MissingExtra) as fault:
+        return SplitResult(middle, terms, fault, 0)
+    output = Output(status=middle.status, exit_code=0, stdout=answer, files=())
+    return SplitResult(middle, terms, output, own.spent(kept.model).left_milli)
+
+
+async def _through_tail(returned: bytes, kept: KeptSplit, own: OwnSplits) -> bytes:
+    arrays = arrays_in(returned)
+    from quorate.client.models.own_worker import with_worker
+    from quorate.execute.models.numpy_arrays import packed_arrays
+    from quorate.execute.models.split.tails import tail_input
+    from quorate.execute.models.task import ModelEnded, RunModel
+    from quorate.execute.models.workers import ModelWorker, WorkerStopped
+
+    order = RunModel(packed_arrays(tail_input(arrays, kept.needs)), Tensors.size_max)
+
+    def work(worker: ModelWorker) -> ModelEnded:
+        if worker.outline is None:
+            worker.loaded(own.tail(kept.tail))
+        try:
+            ended: ModelEnded = worker.ask(order, ModelEnded, TAIL_S)
+        except WorkerStopped as stop:
+            return ModelEnded(stop.status)
+        return ended
+
+    ended = await asyncio.wrap_future(with_worker(kept.tail, 0, work))
+    if ended.status is not RunStatus.SUCCESS:
+        said = f"the last layers cannot run on the provider's activations ({ended.status.replace('_', ' ')})"
+        raise MalformedBytes(said, field="result", fix="quorate explain names the provider")
+    return ended.output

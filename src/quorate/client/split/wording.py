@@ -1,0 +1,31 @@
+"""What people are told about a split. No line may call a low figure private."""
+
+from __future__ import annotations
+
+from quorate.client.split.kept import BUDGET_MILLI
+from quorate.execute.models.split.orders import Recovery
+from quorate.model.split import RECOVERED_PERCENT_MAX, WEAK_EPSILON_MILLI, SplitTerms, epsilon_text
+
+WORDS_OF = {True: "the words", False: "the input's variance"}
+
+
+def found_line(found: Recovery, what: str = "the input") -> str:
+    if not found.samples:
+        return "the attack is too weak to test this cut, so the input counts as readable"
+    if found.percent > RECOVERED_PERCENT_MAX:
+        return f"a provider could recover {found.percent} % of {what}"
+    return f"one linear attack recovered {found.percent} % of {what}; a better one may recover more"
+
+
+def cut_line(terms: SplitTerms) -> str:
+    found = found_line(Recovery(terms.recovered_percent, terms.samples))
+    return f"after layers {terms.first} and {terms.second} of {terms.layers}; {found}"
+
+
+def epsilon_words(milli: int) -> str:
+    return f"epsilon {epsilon_text(milli)}{' (weak)' * (milli > WEAK_EPSILON_MILLI)}"
+
+
+def privacy_line(terms: SplitTerms, left_milli: int) -> str:
+    left = f"{epsilon_text(left_milli)} of {epsilon_text(BUDGET_MILLI)} left for this model"
+    return f"{epsilon_words(terms.epsilon_milli)}, {left}; delta {terms.delta_ppb / 10**9:.5f}"
