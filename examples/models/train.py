@@ -1,4 +1,4 @@
-"""Trains three small models on data that it makes up, and saves each with an input and with samples. It needs no download.
+"""Trains three small models on data that it makes up, and saves each with an input and with samples.
 
     python train.py [topics] [shapes] [sounds]
 
@@ -142,7 +142,9 @@ class Chain:
 
 def topics_model(dice):
     made, topics = texts(6000, dice)
-    counts = np.array([np.bincount([WORDS.index(word) for word in text.split()], minlength=len(WORDS)) for text in made])
+    counts = np.array(
+        [np.bincount([WORDS.index(word) for word in text.split()], minlength=len(WORDS)) for text in made]
+    )
     table = np.linalg.qr(dice.normal(size=(len(WORDS), len(WORDS))))[0] * 8
     table[0] = 0
     layers = trained(counts / counts.sum(1, keepdims=True) @ table, topics, [6, 64, 64, len(TOPICS)], dice, narrow=1)

@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from quorate.client.functions.decorator import job
     from quorate.client.functions.returns import FunctionFailed
     from quorate.client.results import Result
+    from quorate.client.split.splitting import Split
     from quorate.errors import JobError, PeerError, QuorateError, UserError, WorldError
     from quorate.guest import progress
     from quorate.model.demands import Demands
@@ -65,6 +66,7 @@ __all__ = [
     "Receipt",
     "ResourceLimits",
     "Result",
+    "Split",
     "UserError",
     "WorldError",
     "aconnect",
@@ -88,6 +90,7 @@ _PLACES = {
     "Receipt": "quorate.model.outcome",
     "ResourceLimits": "quorate.client.draft",
     "Result": "quorate.client.results",
+    "Split": "quorate.client.split.splitting",
     "UserError": "quorate.errors",
     "WorldError": "quorate.errors",
     "aconnect": "quorate.client.client",

@@ -12,12 +12,12 @@ import os
 import re
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 import msgspec
 
 from quorate.cli import standard_input
-from quorate.cli.options import FOR_SHARES, JobOptions
+from quorate.cli.options import FOR_SHARES, FOR_SPLIT, JobOptions
 from quorate.cli.summary import FewNotes
 from quorate.cli.usage import WrongUsage
 from quorate.client.draft import Draft
@@ -31,11 +31,15 @@ from quorate.execute.wasm.guard import inspect
 from quorate.execute.wasm.policy import ENTRY_DEFAULT, check_program
 from quorate.model.demands import OWN_SEQUENCER, SIMULATED, Demands, operators_named
 from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.split import READABLE
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, KIB, MIB
 from quorate.model.workspace import path_fault
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_called, tier_named
 from quorate.verify.methods import chosen
+
+if TYPE_CHECKING:
+    from quorate.client.shares.jobs import PlanOptions
 
 STANDARD_INPUT = Path("-")
 SECONDS_MAX = 10**6
@@ -45,7 +49,12 @@ HOURS_MIN, HOURS_MAX = 0.001, 24
 def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
     """The job as a draft, not sealed yet. `words` are the program and its arguments. Raises a UserError."""
     request = request_of(options, words)
-    builder = builder_of(request).name(options.name)
+    return with_options(builder_of(request), options, request)
+
+
+def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> Draft:
+    """Gives the builder the options that any kind of program may have."""
+    builder.name(options.name)
     for path in options.dependency:
         builder.dependency(path)
     builder.timeouts(**clocks_of(options)).resources(**resources_of(options)).regions(*options.region)
@@ -79,7 +88,25 @@ def tier_asked(options: JobOptions) -> Tier:
     for name in () if tier.is_joint else FOR_SHARES:
         if getattr(options, name):
             raise ContradictoryOptions("given without --privacy shares", field=name, fix="add that, or leave it out")
+    for name in () if tier.is_split else FOR_SPLIT:
+        if getattr(options, name) is not None:
+            raise ContradictoryOptions("given without --privacy split", field=name, fix="add that, or leave it out")
     return tier
+
+
+def terms_on_shares(options: JobOptions) -> PlanOptions:
+    """The options that a job on shares can have."""
+    return {
+        "operators": operators_of(options.operators),
+        "budget_micro": budget_of(options.budget),
+        "run_ms": limits_of(options).run_ms,
+        "regions": options.region,
+        "allow": demands_of(options.allow).allow,
+        "no_ray": options.no_ray,
+        "timeouts": clocks_of(options),
+        "resources": resources_of(options),
+        "listed_name": options.name,
+    }
 
 
 def operators_of(names: str | None) -> tuple[str, ...]:
@@ -241,8 +268,8 @@ def _amount(name: str, count: int, unit: int = 1) -> int:
 
 def demands_of(allow: tuple[str, ...]) -> Demands:
     for name in allow:
-        if (not name.startswith(SIMULATED) and name != OWN_SEQUENCER) or len(name) > 128:
-            limit = f"{OWN_SEQUENCER}, or a name that begins with {SIMULATED}"
+        if (not name.startswith(SIMULATED) and name not in (OWN_SEQUENCER, READABLE)) or len(name) > 128:
+            limit = f"{OWN_SEQUENCER}, {READABLE}, or a name that begins with {SIMULATED}"
             raise InvalidField(repr(name[:40]), field="allow", limit=limit, fix="see quorate doctor")
     if len(allow) > 8:
         raise InvalidField(f"{len(allow)} names", field="allow", limit="8", fix="name fewer")

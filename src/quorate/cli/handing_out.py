@@ -14,7 +14,9 @@ from quorate.cli.answers import operators_line, print_result
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.files_out import require_place, write_whole
 from quorate.client.models.results import ModelResult
+from quorate.client.models.split_results import SplitResult
 from quorate.client.result_files import SavedFile, save_files
+from quorate.client.split.wording import privacy_line
 from quorate.client.wording.ends import RunTerms, limit_reached, program_error
 from quorate.doors.problems import exit_code
 from quorate.model.media import is_of_media
@@ -80,6 +82,8 @@ async def hand_out(
     if isinstance(found, ModelResult):
         parts, facts = shown_model(parts[0], found.labels, where)
         facts["checked"], check_line = found.is_checked, found.check_line
+    if isinstance(found, SplitResult):
+        facts |= {"split": found.terms, "epsilon_left_milli": found.left_milli}
     plaintext = stdout_of(parts)
     # The files come first, because a reader such as `head` may end this command.
     saved = save_files(files_of(parts), where.folder)
@@ -97,6 +101,8 @@ async def hand_out(
         )
     if where.folder is not None and not saved and error is None:
         render.note_field("note", "the program made no file for --out; > FILE saves its standard output")
+    if isinstance(found, SplitResult) and found.terms.epsilon_milli:
+        render.note_field("privacy", privacy_line(found.terms, found.left_milli))
     if ran and error is None:
         render.note_field("done", summary.end_line(view, saved, check_line))
     elif saved:

@@ -25,8 +25,8 @@ USELESS_PERCENT = 25
 app = App(name="model", help="Test what a provider could learn from a split model.", help_epilogue=PAGE)
 
 
-@app.command(help_epilogue=PAGE)
-def test(
+@app.command(name="test", help_epilogue=PAGE)
+def invert(
     model: Path,
     /,
     *,

@@ -20,6 +20,7 @@ from quorate.verify.methods import DEFAULT_FOR_ONE, DEFAULT_FOR_SEVERAL, METHODS
 WHAT = Group("What runs", sort_key=1)
 CHECKED = Group("Privacy and proof", sort_key=2)
 TABLES = Group("Data for shares", sort_key=2.5)
+SPLIT = Group("For --privacy split", sort_key=2.7)
 LIMITS = Group("Limits", sort_key=3)
 NEEDS = Group("The machine it runs on: matched with offers, not enforced", sort_key=4)
 CLOCKS = Group("Clocks and money", sort_key=5)
@@ -32,6 +33,7 @@ PROOF_HELP = (
 )
 OPERATORS_HELP = "Only these operators may get the job, such as acme,north,uni. quorate network members lists them."
 FOR_SHARES = ("secret", "places", "range", "categories", "decimal")
+FOR_SPLIT = ("cut", "epsilon", "samples")
 OPTION_OF_FIELD = {
     "memory_bytes": "--memory-mib",
     "run_ms": "--run-seconds",
@@ -110,7 +112,8 @@ class JobOptions(TableOptions):
 
     privacy: Annotated[str | None, Parameter(group=CHECKED)] = None
     """Who can read your data. sealed (the default): the providers that run the job. shares: none of three operators
-    alone, but any two of them together; PROGRAM is then a script with a @qs.program. none: everyone."""
+    alone, but any two of them together; PROGRAM is then a script with a @qs.program. split: both ends of a
+    model stay here, but what is sent may give the input away. Lists such as shares,split combine. none: everyone."""
     operators: Annotated[str | None, Parameter(group=CHECKED, help=OPERATORS_HELP)] = None
     public: Annotated[bool, Parameter(group=CHECKED)] = False
     """Seal nothing: everyone on the network may read script, files, input and result."""
@@ -125,8 +128,15 @@ class JobOptions(TableOptions):
     one_in: Annotated[int | None, Parameter(group=CHECKED)] = None
     """Run one job in N again: with rerun on another provider (default 10), for a model on this machine (default 20)."""
     allow: Annotated[tuple[str, ...], Parameter(group=CHECKED)] = ()
-    """Accept a simulated part by its name (sim-...), or own-sequencer: a ledger that your own side orders. Repeat it
-    for each name. By default none is accepted."""
+    """Accept a simulated part by its name (sim-...); own-sequencer: a ledger that your own side orders; or
+    readable-activations: a split that gives the input away. Repeat it for each name. By default none is accepted."""
+
+    cut: Annotated[str | None, Parameter(group=SPLIT)] = None
+    """Where the model is cut: two depths or names of tensors, such as 1,5 (default: one layer at each end)."""
+    epsilon: Annotated[float | None, Parameter(group=SPLIT)] = None
+    """Send a bottleneck of at most 16 values, with noise for this epsilon. Each model has a budget of 1000."""
+    samples: Annotated[Path | None, Parameter(group=SPLIT)] = None
+    """Inputs like yours for the inversion test, as for quorate model test (default: our own)."""
 
     hours: Annotated[float | None, Parameter(group=LIMITS)] = None
     """The longest that the program may run, in hours (default 1). Fuel and budget grow with it."""

@@ -64,7 +64,7 @@ def run(
     output: OutputOptions = PLAIN,
 ) -> int:
     """Run a program on other machines, print its output, and save the files that it made."""
-    from quorate.cli.drafting import draft_of, tier_asked
+    from quorate.cli.drafting import tier_asked
     from quorate.cli.handing_out import destination, hand_out, require_no_files
 
     if tier_asked(options).is_joint:
@@ -81,7 +81,7 @@ def run(
         from quorate.cli.here import run_here
 
         return run_here(words, options, key, where, output)
-    draft = draft_of(options, words)
+    draft = _draft(options, words, key, output)
 
     async def work(client: Client) -> int:
         job, _ = await submitted(client, draft, key, output)
@@ -91,6 +91,16 @@ def run(
         return await hand_out(client, view, where, output, ran=True, live=log)
 
     return with_client(work)
+
+
+def _draft(options: JobOptions, words: tuple[str, ...], key: str, output: OutputOptions) -> Draft:
+    from quorate.cli.drafting import draft_of, tier_asked
+
+    if tier_asked(options).is_split:
+        from quorate.cli.split import SplitCall
+
+        return SplitCall(options, words).draft(key, output)
+    return draft_of(options, words)
 
 
 async def finished(client: Client, job: str, output: OutputOptions, shown: Teller, live: LiveLog) -> JobView:
@@ -108,13 +118,13 @@ async def finished(client: Client, job: str, output: OutputOptions, shown: Telle
 
 def submit(*words: ProgramWords, options: JobOptions = NO_OPTIONS, key: Key = "", output: OutputOptions = PLAIN) -> int:
     """Start a job like `run`, but do not wait for it. Its id is the last word printed."""
-    from quorate.cli.drafting import draft_of, tier_asked
+    from quorate.cli.drafting import tier_asked
 
     if tier_asked(options).is_joint:
         from quorate.cli.shares import verbs
 
         return verbs.submit(verbs.call_of(options, words), key, output)
-    draft = draft_of(options, words)
+    draft = _draft(options, words, key, output)
 
     async def work(client: Client) -> int:
         job, sent = await submitted(client, draft, key, output)
@@ -178,5 +188,9 @@ def quote(
         from quorate.cli.shares import verbs
 
         return verbs.quote(verbs.call_of(options, words), per_mille(colluders), details, output)
+    if tier_asked(options).is_split:
+        from quorate.cli.split import SplitCall
+
+        return SplitCall(options, words).quote(per_mille(colluders), details, output)
     share, draft = per_mille(colluders), draft_of(options, words)
     return with_client(lambda client: print_quote_of(client, draft, share, details, output))

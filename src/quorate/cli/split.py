@@ -96,7 +96,9 @@ class SplitCall:
 
         async def work(client: Client) -> int:
             if output.json and len(drafts) > 1:
-                render.say_json({"jobs": [await client.quote((await fitted_soon(client, d)).draft, share) for d in drafts]})
+                render.say_json(
+                    {"jobs": [await client.quote((await fitted_soon(client, d)).draft, share) for d in drafts]}
+                )
                 return 0
             return max([await print_quote_of(client, draft, share, details, output) for draft in drafts])
 

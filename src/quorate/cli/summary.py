@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from quorate.cli import render
 from quorate.client.drafting.defaults import QUORUM
+from quorate.client.split.wording import cut_line
 from quorate.model.codec import decode
 from quorate.model.workspace import PACKAGES, RUN_INPUT, RunInput
 from quorate.verify.methods import method_of
@@ -43,7 +44,10 @@ def announce(draft: Draft, quote: Quote) -> None:
     """Says what is sent, who can read it, and what it may cost."""
     render.note_field("sealed" if draft.private else "public", sent_line(draft))
     if draft.model is not None:
-        render.note_field("model", f"{render.file_size(len(draft.module))}, not sealed: the provider can keep it")
+        size = render.file_size(len(draft.module)) + (" of its middle" if draft.split else "")
+        render.note_field("model", f"{size}, not sealed: the provider can keep it")
+    if draft.split:
+        render.note_field("split", cut_line(draft.split.terms))
     render.note_field("price", price_line(quote))
 
 
@@ -63,6 +67,8 @@ def sent_line(draft: Draft) -> str:
 
 def _contents(draft: Draft) -> str:
     """What the input holds. A module is no part of it, so it is not named."""
+    if draft.split:
+        return f"activations ({render.file_size(len(draft.input))}), there and back"
     if draft.input_media != RUN_INPUT:
         return _input_and_result(len(draft.input))
     sent = decode(draft.input, RunInput)

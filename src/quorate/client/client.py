@@ -35,6 +35,7 @@ from quorate.client.keyring import USER, Keyring, keyring_of
 from quorate.client.live import Live, LiveReader
 from quorate.client.membership import MemberVerbs
 from quorate.client.models.results import model_result
+from quorate.client.models.split_results import split_result
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
 from quorate.client.sealing import Parties
@@ -290,6 +291,9 @@ class Client(MemberVerbs, Watching):
             if view.elements > 1:
                 return Result(found, await read_array(found, keys, fetch, view.elements))
             output = await read_output(found, keys, fetch)
+            if keys and (terms := keys.job.core.split):
+                middle = await model_result(found, output, self._keyring, self._courier.get)
+                return await split_result(middle, terms, self._submitter.splits)
             if view.output_media == TENSORS:
                 return await model_result(found, output, self._keyring, self._courier.get)
             return Result(found, output)

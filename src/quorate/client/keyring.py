@@ -11,6 +11,8 @@
     client/data/<name>.key         the key of one data set, the names of its files and the digests of its chunks
     client/submitted/<digest>.ref  the job that was submitted under a client key of the user
 
+`models/split_files.py` lists the files of split models.
+
 The vault is on disk before anything that it has sealed is sent. No file is ever overwritten, but the key of a
 data set goes when its name gets other content.
 """
@@ -267,7 +269,7 @@ class Keyring:
 
     def drop(self, job: JobId) -> None:
         """Deletes the files of a job that was refused before anyone took it."""
-        for folder in ("names", "plans", "models"):
+        for folder in ("names", "plans", "models", "splits"):
             (self._folder / folder / job.hex()).unlink(missing_ok=True)
 
     def claim(self, key: str) -> ProcessLock:

@@ -14,7 +14,8 @@ from quorate.execute.pool.placement import PoolSettings
 from quorate.model.units import MIB
 
 MEMORY_BYTES = 1024 * MIB
-WORKERS_MAX = 2
+WORKERS_MAX = 3
+"""A split needs one for its head, one for its tail, and sometimes one to check its middle."""
 _T = TypeVar("_T")
 
 

@@ -21,6 +21,7 @@ from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
 from quorate.client.draws import Drawn, Notary
 from quorate.client.job_keys import KeyFinder
 from quorate.client.keyring import KeptModel, KeptPlaces, KeptPlan, Keyring
+from quorate.client.models.split_files import OwnSplits
 from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
 from quorate.doors import verbs
 from quorate.doors.problems import error_named
@@ -57,6 +58,7 @@ class Submitter:
         self._courier = courier
         self._draw = draw
         self.keys = KeyFinder(notary.identity, keyring, courier)
+        self.splits = OwnSplits(keyring.folder)
         self._there: set[Digest] = set()
         self._there_since_ns = time.time_ns()
         self._fresh: dict[JobId, tuple[Job, JobKeys]] = {}
@@ -146,6 +148,8 @@ class Submitter:
             raise InvalidField(str(colluders_per_mille), field="colluders", limit=limit, fix="such as 200")
         core = quoted_core(self._wary(draft), self._parties, Millis(time.time_ns() // 1_000_000))
         draft.tier.public.require_options(core)
+        if draft.split and draft.split.terms.epsilon_milli:
+            self.splits.affordable(draft.split.model, draft.split.terms.epsilon_milli)
         shown = draft.module if draft.tier.is_joint else b""
         return await self._courier.ask(verbs.quote, QuoteRequest(core, shown, colluders_per_mille))
 
@@ -173,7 +177,7 @@ class Submitter:
 
     async def _send_batch(self, drafts: Sequence[Draft], key: str, wait_ms: int = 0) -> Accepted:
         for draft in drafts:
-            if draft.tier.is_joint or draft.demands.operators:
+            if draft.tier.is_joint or draft.demands.operators or (draft.split and draft.split.terms.epsilon_milli):
                 await self._require_members(draft)
         sealed = await asyncio.to_thread(self._seal_all, drafts)
         if key:
@@ -206,6 +210,9 @@ class Submitter:
         vault = self._keyring.vault(self._draw) if any(draft.tier.wraps_keys for draft in drafts) else None
         now = Millis(time.time_ns() // 1_000_000)
         sealed = [seal(self._wary(draft), self._parties, now, self._draw, vault) for draft in drafts]
+        for each, draft in zip(sealed, drafts, strict=True):
+            if draft.split:
+                self.splits.begin(each.job_id, draft.split)
         fresh = {each.job_id: (each.job, each.keys) for each in sealed if each.keys is not None}
         if names := {each.job_id: draft.name for each, draft in zip(sealed, drafts, strict=True) if draft.name}:
             self._keyring.save_names(names)

@@ -106,7 +106,7 @@ def sights(timeline: Timeline, *, own: bool) -> list[Sight]:
     if tier.is_joint:
         rows += [Sight("One operator alone", "read", "share"), Sight("Any two operators together", "read", "could")]
     else:
-        rows.append(Sight(providers, "read", "read"))
+        rows.append(Sight(providers, "read", "could" if tier.is_split else "read"))
     if tier.wraps_keys and not tier.is_joint and any(not place.round for place in timeline.places):
         rows.append(Sight("A reserve, if your node helps it", "could", "could"))
     if tier.wraps_keys:

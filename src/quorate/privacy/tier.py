@@ -239,6 +239,8 @@ class Tier(NamedTuple):
     """The least device class of a node that takes such a job from its user."""
     is_split: bool = False
     """Whether the job is the middle of a model."""
+    follows_shares: bool = False
+    """Whether the client first runs a job on shares. No job names such a tier: see `CHAINS`."""
 
     @property
     def is_joint(self) -> bool:

@@ -16,7 +16,6 @@ from quorate.cli.shares.arguments import named, secrets_of, value_of
 from quorate.cli.shares.running import ReadyCall, previewed, quote, ready, run, submit
 from quorate.cli.shares.scripts import as_script, function_in
 from quorate.cli.usage import WrongUsage
-from quorate.client.shares.jobs import PlanOptions
 from quorate.client.shares.program import SharesProgram
 from quorate.errors import ContradictoryOptions, WrongArguments
 from quorate.model.job import PARTS
@@ -39,17 +38,7 @@ REASONS = {
 
 def call_of(options: JobOptions, words: Sequence[str]) -> ReadyCall:
     path = _script(options, words)
-    terms = PlanOptions(
-        operators=drafting.operators_of(options.operators),
-        budget_micro=drafting.budget_of(options.budget),
-        run_ms=drafting.limits_of(options).run_ms,
-        regions=options.region,
-        allow=drafting.demands_of(options.allow).allow,
-        no_ray=options.no_ray,
-        timeouts=drafting.clocks_of(options),
-        resources=drafting.resources_of(options),
-        listed_name=options.name,
-    )
+    terms = drafting.terms_on_shares(options)
     with as_script(path):
         program, arguments = _bound(path, options)
         terms["name"] = program.stated.get("name", path.name)

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import msgspec
 
-from quorate.client.draft import Draft, ResourceLimits
+from quorate.client.draft import Draft, ResourceLimits, SplitEnds
 from quorate.client.drafting.calls import Called, called
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, TRUST, AskedLimits
 from quorate.client.drafting.programs import check_use, linked, outline_of, program_of
@@ -132,6 +132,11 @@ class Builder:
         self._rest["model"], self._usual = start.terms, start.limits
         self.program(start.program, start.model).media(input=TENSORS, output=TENSORS)
         return self.public_input(start.tensors) if public else self.private_input(start.tensors).with_ownership_proof()
+
+    def ends(self, ends: SplitEnds) -> Builder:
+        """Makes the model the middle of a larger one. `quorate.Split` calls it."""
+        self._rest["split"] = ends
+        return self
 
     def any_program(self, *choices: tuple[Program, bytes]) -> Builder:
         """Several programs that do the same work, the best first. `Client.fit` takes one that providers have."""

@@ -58,24 +58,32 @@ def model_start(
 ) -> ModelStart:
     """`given` is as for `Builder.model`. `companions` replace the files beside the model. Raises a UserError or
     MissingExtra."""
+    model, beside = read_model(source, companions)
+    program = model_program(model)
+    outline, read = _read(program, model, ReadInput(*form_of(given), beside.get(TOKENIZER, b"")), memory_bytes)
+    return ModelStart(program, model, outline, read.tensors, read.is_cut, model_terms(outline, beside, one_in))
+
+
+def read_model(source: Source, companions: Mapping[str, bytes]) -> tuple[bytes, dict[str, bytes]]:
+    """The file, and its companions by their names."""
     require_packages()
-    if one_in is not None and (type(one_in) is not int or not 0 <= one_in <= ONE_IN_MAX):
-        raise InvalidField(repr(one_in), field="one-in", limit=f"1 to {ONE_IN_MAX}, or 0 for never")
     source = Path(source) if isinstance(source, str) else source
     try:
         model = content_of(source, "model", GUARD.module_bytes)
     except TooLarge as fault:
         raise TooLarge(fault.message, field="model", limit=fault.limit, fix="quantise it to 8 bits") from None
-    beside = {**(_beside(Path(source)) if isinstance(source, os.PathLike) else {}), **companions}
-    program = model_program(model)
-    outline, read = _read(program, model, ReadInput(*_form_of(given), beside.get(TOKENIZER, b"")), memory_bytes)
+    return model, {**(_beside(Path(source)) if isinstance(source, os.PathLike) else {}), **companions}
+
+
+def model_terms(outline: ModelOutline, beside: Mapping[str, bytes], one_in: int | None) -> ModelTerms:
+    if one_in is not None and (type(one_in) is not int or not 0 <= one_in <= ONE_IN_MAX):
+        raise InvalidField(repr(one_in), field="one-in", limit=f"1 to {ONE_IN_MAX}, or 0 for never")
     if outline.is_random and one_in:
         raise ContradictoryOptions(
             "the model draws random numbers, so two runs differ", field="one-in", fix="leave it out"
         )
     usual = 0 if outline.is_random else ONE_IN
-    terms = ModelTerms(labels_of(outline, beside.get(CONFIG, b"")), usual if one_in is None else one_in)
-    return ModelStart(program, model, outline, read.tensors, read.is_cut, terms)
+    return ModelTerms(labels_of(outline, beside.get(CONFIG, b"")), usual if one_in is None else one_in)
 
 
 def model_program(model: bytes) -> Program:
@@ -98,7 +106,7 @@ def _beside(model: Path) -> dict[str, bytes]:
     return {path.name: content_of(path, path.name, COMPANION_BYTES_MAX) for path in paths if path.is_file()}
 
 
-def _form_of(given: Any) -> tuple[bytes, InputForm]:
+def form_of(given: Any) -> tuple[bytes, InputForm]:
     if isinstance(given, str):
         return content_of(given.encode(errors="replace"), "input", INPUT_BYTES_MAX), "text"
     if isinstance(given, bytes | bytearray | os.PathLike):

@@ -98,9 +98,9 @@ def is_model(program: str | os.PathLike[str]) -> bool:
     return Path(program).suffix == MODEL_SUFFIX
 
 
-def started(request: RunRequest) -> ModelStart:
-    """Checks the model of the request, and reads its input."""
-    from quorate.client.drafting.models import COMPANIONS, model_start
+def companions_of(request: RunRequest) -> dict[str, bytes]:
+    """The files that are given for a model. Refuses what a model cannot use."""
+    from quorate.client.drafting.models import COMPANIONS
 
     files = {file.path: file.content for file in gathered(request.files, ())}
     for name, given in (
@@ -115,7 +115,14 @@ def started(request: RunRequest) -> ModelStart:
         if given:
             fix = "give its input with --input; several arrays go into one .npz"
             raise ContradictoryOptions("a model has no use for it", field=name, fix=fix)
-    memory_bytes = request.limits.memory_bytes or 0
+    return files
+
+
+def started(request: RunRequest) -> ModelStart:
+    """Checks the model of the request, and reads its input."""
+    from quorate.client.drafting.models import model_start
+
+    files, memory_bytes = companions_of(request), request.limits.memory_bytes or 0
     start = model_start(
         request.program, request.inputs[0], one_in=request.one_in, companions=files, memory_bytes=memory_bytes
     )

@@ -17,27 +17,28 @@ from typing import Any, Literal, TypeVar
 from weakref import WeakSet
 
 import msgspec
-import numpy as np
 
 from quorate.client.draft import Draft, SplitEnds
 from quorate.client.drafting.builder import NO_DEMANDS, Builder
 from quorate.client.drafting.models import TOKENIZER, ModelStart, form_of, model_program, model_terms, read_model
 from quorate.client.drafting.sources import Source, content_of
-from quorate.client.models.own_worker import MEMORY_BYTES, with_worker
+from quorate.client.model_worker import MEMORY_BYTES, with_worker
+from quorate.client.models import split_files
 from quorate.client.results import Result
-from quorate.client.split import kept, noise
+from quorate.client.split import noise
 from quorate.client.split.wording import WORDS_OF, found_line
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import BadCut, BadEpsilon, ContradictoryOptions, NotAModel, ReadableActivations, WideBottleneck
 from quorate.execute.frames import Frame
-from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
 from quorate.execute.models.outline import ModelOutline
 from quorate.execute.models.split import orders
 from quorate.execute.models.task import InputRead, ReadInput
 from quorate.execute.models.workers import ModelWorker, WorkerStopped
+from quorate.model.codec import encode
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.program import Program
 from quorate.model.split import BOTTLENECK_VALUES_MAX, READABLE, RECOVERED_PERCENT_MAX, SplitTerms, epsilon_text
+from quorate.model.tensors import Tensor, Tensors
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.node.config import home_folder
 from quorate.privacy.tiers import tier_called
@@ -96,8 +97,8 @@ class Split:
         """Rounded down, which adds noise."""
         if self.epsilon is None:
             return 0
-        if not isinstance(self.epsilon, int | float) or not 0.001 <= self.epsilon <= kept.BUDGET_MILLI / 1000:
-            limit = f"0.001 to {epsilon_text(kept.BUDGET_MILLI)}"
+        if not isinstance(self.epsilon, int | float) or not 0.001 <= self.epsilon <= split_files.BUDGET_MILLI / 1000:
+            limit = f"0.001 to {epsilon_text(split_files.BUDGET_MILLI)}"
             raise BadEpsilon(str(self.epsilon)[:40], field="epsilon", limit=limit, fix="a smaller one adds more noise")
         return math.floor(self.epsilon * 1000 + 1e-6)
 
@@ -166,10 +167,10 @@ class Split:
         home, order = home_folder(str(self.home or "")), self._order
         terms = msgspec.msgpack.encode((TEST_VERSION, self.found.names, self.epsilon_milli, order.tokenizer))
         cut, samples = digest("split", self.digest, terms), blob_digest(order.samples)
-        if samples.hex() not in (known := kept.recoveries(home, cut)):
+        if samples.hex() not in (known := split_files.recoveries(home, cut)):
             self.note("trying to recover inputs from this cut; that is done once")
             known[samples.hex()] = self._ask(orders.TryInversion(), orders.Recovery)
-            kept.keep_recovery(home, cut, samples, known[samples.hex()])
+            split_files.keep_recovery(home, cut, samples, known[samples.hex()])
         return max(known.values(), key=lambda one: (bool(one.samples), one.percent, one.samples))
 
     def kept_percent(self) -> int:
@@ -195,6 +196,8 @@ class Split:
         if tier_called(self.privacy).follows_shares != (after is not None):
             fix = "with privacy shares,split: draft(input, after=compute.run(model.on_shares(input)))"
             raise ContradictoryOptions("needed after shares, and only then", field="after", fix=fix)
+        from quorate.execute.models.numpy_arrays import packed_arrays
+
         self._require_allowed()
         head = orders.RunHead(self._tensors(given), packed_arrays(after.value()) if after else b"")
         return self._builder(self._ask(head, orders.HeadRan), bytes.fromhex(after.job) if after else b"")
@@ -212,7 +215,8 @@ class Split:
 
     def second_job(self) -> Builder:
         """What the job after shares will be like, for its quote. Its input is zeros."""
-        zeros = packed_arrays({self.found.names[0]: np.zeros(self.found.shape, np.float32)})
+        name, shape = self.found.names[0], self.found.shape
+        zeros = encode(Tensors((Tensor(name, "float32", shape, bytes(4 * math.prod(shape))),)))
         return self._builder(orders.HeadRan(zeros, orders.TailNeeds(b"", 0)), bytes(DIGEST_BYTES))
 
     def _tensors(self, given: Any) -> bytes:
@@ -245,6 +249,10 @@ class Split:
 
     def _noised(self, clean: bytes) -> bytes:
         """Name, shape and type are sent as they are, so they must not depend on the input."""
+        import numpy as np
+
+        from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
+
         name, shape = self.found.names[0], self.found.shape
         values = unpacked_arrays(clean)[name]
         if values.shape != shape or values.size > BOTTLENECK_VALUES_MAX or values.dtype.kind != "f":

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.client.split.kept import BUDGET_MILLI
+from quorate.client.models.split_files import BUDGET_MILLI
 from quorate.execute.models.split.orders import Recovery
 from quorate.model.split import RECOVERED_PERCENT_MAX, WEAK_EPSILON_MILLI, SplitTerms, epsilon_text
 

@@ -9,6 +9,7 @@ from quorate.client.wording.units import short
 from quorate.dashboard import job_words, opening
 from quorate.dashboard.page import Asking, Download, Headline, Page, done
 from quorate.errors import InvalidField, MissingKey, WorldError
+from quorate.model.split import split_lines
 from quorate.model.views import JobView
 from quorate.privacy.tiers import tier_called
 from quorate.receipt.verify import STEPS, to_json
@@ -29,6 +30,7 @@ async def show(asking: Asking) -> Page:
         "job": job,
         "timeline": timeline,
         "tier": tier_called(job.privacy),
+        "split_lines": split_lines(job.split),
         "found": found,
         "live": live,
         "sights": job_words.sights(timeline, own=job.requester == client.parties.requester.hex()),

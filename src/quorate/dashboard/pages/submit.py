@@ -106,6 +106,9 @@ def _request(asking: Asking, folder: Path) -> RunRequest:
     if tier.is_joint:
         said = "a script for shares runs on this machine with your rights, so no page starts it"
         raise PolicyRefused(said, field="privacy", fix="quorate run SCRIPT --file TABLE --privacy shares")
+    if tier.is_split:
+        fix = f"quorate run MODEL.onnx --input FILE --privacy {tier.name}"
+        raise PolicyRefused("this page cannot cut and test a model", field="privacy", fix=fix)
     if len(programs := asking.files("program")) != 1:
         raise InvalidField(f"{len(programs)} are chosen", field="program", limit="1", fix="choose one file")
     try:

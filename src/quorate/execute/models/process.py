@@ -18,6 +18,7 @@ import msgspec
 
 from quorate.errors import MalformedBytes, QuorateError, TooLarge, UserError, WrongTensor
 from quorate.execute import frames, jail
+from quorate.execute.models.split.orders import SplitOrder
 from quorate.execute.models.task import (
     EXIT_NO_MEMORY,
     WARM_S,
@@ -28,7 +29,6 @@ from quorate.execute.models.task import (
     ReadInput,
     RunModel,
 )
-from quorate.execute.models.split.orders import SplitOrder
 from quorate.model.codec import decode
 from quorate.model.tensors import Tensors
 from quorate.model.trap import RunStatus

@@ -16,6 +16,8 @@ from quorate.privacy.tiers.shares import SHARES
 from quorate.privacy.tiers.split import split_over
 
 TIERS = (OPEN, SEALED, SHARES, split_over(SEALED))
+CHAINS = (split_over(SEALED)._replace(name="shares,split", follows_shares=True),)
+"""A user can name these too. Each is two jobs, one after the other."""
 PLANNED = {
     "enclave": "the data would be open inside attested hardware only",
 }
@@ -41,13 +43,12 @@ def tier_of_keys(keys: JobKeys | None) -> Tier:
 def tier_called(word: str) -> Tier:
     """The tier that a user names. `public` and `private` mean the two tiers that hide nothing from a provider. A
     combination is a list with commas, in any order."""
-    for tier in TIERS:
-        if sorted(map(str.strip, word.split(","))) == sorted(tier.name.split(",")) or (
-            word == tier.level and not tier.privacy
-        ):
+    words = sorted(map(str.strip, word.split(",")))
+    for tier in (*TIERS, *CHAINS):
+        if words == sorted(tier.name.split(",")) or (word == tier.level and not tier.privacy):
             return tier
     said = f"{word} is not built, and nothing weaker is used instead" if word in PLANNED else f"no tier {word[:40]!r}"
-    raise PolicyRefused(said, field="privacy", fix=f"choose among {', '.join(tier.name for tier in TIERS)}")
+    raise PolicyRefused(said, field="privacy", fix=f"choose among {', '.join(tier.name for tier in (*TIERS, *CHAINS))}")
 
 
 def tier_named(level: Level, privacy: tuple[str, ...]) -> Tier:

@@ -133,12 +133,14 @@ class CutModel:
         percent = self._attack.percent(self._deviation)
         room = min(inversion.VALUES_MAX, sum(self._samples[0][name].size for name in self.crossings.inputs))
         is_weak = not self._deviation and (self.is_text or self._are_own or prod(self.shape) >= room)
-        return Recovery(100, 0) if is_weak and percent <= RECOVERED_PERCENT_MAX else Recovery(percent, len(self._samples))
+        return (
+            Recovery(100, 0) if is_weak and percent <= RECOVERED_PERCENT_MAX else Recovery(percent, len(self._samples))
+        )
 
     def _hiding_deviation(self) -> float:
         """About the least noise under which the attack finds no more than is allowed."""
         spread = float(self._attack.learnt.std(0).mean())
-        sizes = [spread * 2**power for power in range(-2, 8)]
+        sizes = [spread * (1 << power) / 4 for power in range(10)]
         return next((size for size in sizes if self._attack.percent(size) <= RECOVERED_PERCENT_MAX), sizes[-1])
 
     def percent_kept(self) -> int:

@@ -8,11 +8,11 @@ from typing import Any, NamedTuple
 
 import onnx
 
-from quorate.execute.models.split.crossings import OF_SHAPE, PRODUCTS, Crossings, reads
 from quorate.errors import BadCut
 from quorate.execute.models.numpy_arrays import NamedArrays, packed_arrays
-from quorate.execute.models.split.orders import FirstLayers, LayerStep
 from quorate.execute.models.onnxruntime_session import ModelSession
+from quorate.execute.models.split.crossings import OF_SHAPE, PRODUCTS, Crossings, reads
+from quorate.execute.models.split.orders import FirstLayers, LayerStep
 
 SMALL_VALUES = 64
 """Types are inferred without the weights above this size, which would only be copied."""
@@ -79,7 +79,9 @@ class Cutter:
             numbers = {name: value for name, value in given.items() if isinstance(value, int | float)}
             steps.append(LayerStep(node.op_type, tuple(filter(None, node.input)), node.output[0], numbers))
         used = [name for step in steps for name in step.inputs if name in weights]
-        return FirstLayers(tuple(steps), packed_arrays({name: onnx.numpy_helper.to_array(weights[name]) for name in used}))
+        return FirstLayers(
+            tuple(steps), packed_arrays({name: onnx.numpy_helper.to_array(weights[name]) for name in used})
+        )
 
     def _stretch(self, starts: Sequence[str], ends: Sequence[str]) -> _Stretch:
         """The nodes that make `ends` from `starts`, and the inputs that they need."""

@@ -13,10 +13,10 @@ import numpy as np
 
 from quorate.errors import InvalidField, UserError
 from quorate.execute.models.inputs import NPY, NPZ, saved_arrays, text_in
-from quorate.execute.models.split.orders import CutModelAt
-from quorate.execute.models.text import TextReader
 from quorate.execute.models.numpy_arrays import NamedArrays
 from quorate.execute.models.outline import ModelOutline, ModelPort
+from quorate.execute.models.split.orders import CutModelAt
+from quorate.execute.models.text import TextReader
 
 SAMPLES_MIN, SAMPLES_MAX, OWN_ARRAYS = 16, 2000, 64
 
@@ -78,7 +78,9 @@ def rows_of(arrays: Mapping[str, Any], ports: Sequence[ModelPort]) -> list[Named
 
 def enough(samples: Sequence[Any]) -> Sequence[Any]:
     if len(samples) < SAMPLES_MIN:
-        raise InvalidField(f"{len(samples)} are given", field="samples", limit=f"at least {SAMPLES_MIN}", fix="add some")
+        raise InvalidField(
+            f"{len(samples)} are given", field="samples", limit=f"at least {SAMPLES_MIN}", fix="add some"
+        )
     return samples[:SAMPLES_MAX]
 
 

@@ -41,6 +41,7 @@ class Spent(NamedTuple):
 
 
 class KeptSplit(msgspec.Struct, frozen=True):
+    model: Hash
     tail: Hash
     needs: TailNeeds
 
@@ -87,7 +88,7 @@ class OwnSplits:
         if not (path := self._folder / "tails" / ends.tail_digest.hex()).exists():
             with contextlib.suppress(PolicyRefused):  # another process was faster
                 write_secret(path, ends.tail, TAIL_BYTES_MAX)
-        kept = msgspec.json.encode(KeptSplit(ends.tail_digest, ends.needs))
+        kept = msgspec.json.encode(KeptSplit(ends.model, ends.tail_digest, ends.needs))
         write_secret(self._folder / "splits" / job.hex(), kept, TAIL_BYTES_MAX)
 
     def of_job(self, job: JobId) -> KeptSplit:

@@ -6,7 +6,7 @@ import asyncio
 from typing import Any
 
 from quorate.client.models.results import ModelResult, arrays_in
-from quorate.client.split.kept import KeptSplit, OwnSplits
+from quorate.client.models.split_files import KeptSplit, OwnSplits
 from quorate.errors import MalformedBytes, MissingExtra, MissingTail, QuorateError
 from quorate.model.output import Output
 from quorate.model.split import SplitTerms
@@ -45,7 +45,7 @@ async def split_result(middle: ModelResult, terms: SplitTerms, own: OwnSplits) -
 
 async def _through_tail(returned: bytes, kept: KeptSplit, own: OwnSplits) -> bytes:
     arrays = arrays_in(returned)
-    from quorate.client.models.own_worker import with_worker
+    from quorate.client.model_worker import with_worker
     from quorate.execute.models.numpy_arrays import packed_arrays
     from quorate.execute.models.split.tails import tail_input
     from quorate.execute.models.task import ModelEnded, RunModel
