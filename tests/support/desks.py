@@ -404,6 +404,7 @@ class BoxedDesk:
             ending=ending_of(vote),
             vote=vote,
             delivered=tuple(delivered for delivered, _ in copies),
+            evidence=(),
             paid_micro=MicroCredits(30),
             settlement=b"",
         )

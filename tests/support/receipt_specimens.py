@@ -24,6 +24,7 @@ from tests.world.test_validators import private_job, seated
 from tests.world.world import World, play
 
 from quorate import Job
+from quorate.cohort.selection import panel_order
 from quorate.crypto import edwards25519 as curve
 from quorate.crypto.batch import _size_and_root, sign_bodies
 from quorate.crypto.digests import body_digest, value_digest
@@ -34,9 +35,11 @@ from quorate.model.codec import decode, encode
 from quorate.model.dataset import DataUse
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
-from quorate.model.offer import ON_RAY
+from quorate.model.offer import ON_RAY, TierPrice
 from quorate.model.outcome import Receipt
 from quorate.model.resources import asked
+from quorate.model.split import READABLE, SplitTerms, split_lines
+from quorate.model.tensors import TENSORS
 from quorate.model.transaction import Expire
 from quorate.receipt.exam import Exam, signed_parts
 from quorate.receipt.verify import STEPS, to_json
@@ -78,7 +81,7 @@ class Signers(Town):
 
 
 def specimens() -> Iterator[Specimen]:
-    for some in (of_the_table, of_other_settlers, of_other_jobs, of_validators, of_calls, of_shares):
+    for some in (of_the_table, of_other_settlers, of_other_jobs, of_splits, of_validators, of_calls, of_shares):
         yield from some()
 
 
@@ -166,6 +169,22 @@ def of_other_jobs() -> Iterator[Specimen]:
         yield Specimen(f"only_{name}_holds", _restamped(Forge(town), receipt, signature), STEP["signatures"], "hybrid")
 
 
+def of_splits() -> Iterator[Specimen]:
+    model = replace(Town(providers=1).core(TRUST).program, kind="model", profile="pure", entry="run", given=())
+    town = Town(providers=1, offer={"capabilities": model.capabilities, "tiers": (TierPrice("split", 1000),)})
+    job = {"program": model, "privacy": ("split",), "input_media": TENSORS, "output_media": TENSORS}
+    for name, terms in {
+        "obfuscate": SplitTerms("obfuscate", 1, 5, 6, 0, 100, 0, 0, b""),
+        "bottleneck": SplitTerms("bottleneck", 1, 3, 4, 48, 9, 100_000, 10_000, b""),
+        "after_shares": SplitTerms("bottleneck", 3, 5, 6, 64, 3, 250, 10_000, bytes(range(32))),
+    }.items():
+        allowed = replace(NO_DEMANDS, allow=(READABLE,))
+        receipt = town.receipt(town.run(town.job(TRUST, private=True, split=terms, demands=allowed, **job)))
+        yield Specimen(name, receipt)
+        silent = tuple(line for line in receipt.trust if line != split_lines(terms)[1])
+        yield Specimen(f"{name}_without_its_figure", replace(receipt, trust=silent), STEP["trust"], name)
+
+
 def _played(story: Callable[[World], Awaitable[Receipt]], **cast: Any) -> tuple[Receipt, Forge]:
     found = []
 
@@ -213,11 +232,12 @@ def of_calls() -> Iterator[Specimen]:
     receipt, forge = _played(_call, providers=4)
     yield Specimen("call", receipt)
     panel, call = Exam(receipt).opened.panel, Exam(receipt).settlement.call
+    latest = panel_order((at.to_bytes(32) for at in range(10_000)), panel.beacon)[-1:]
     *others, deposit, transfer = payments_of(receipt)
     for name, changes in {
         "the_ledger_named_other_members": {"roster": replace(panel.roster, entries=panel.roster.entries[1:])},
         "a_member_of_the_panel_was_passed_over": {"passed_over": (panel.roster.entries[0].provider,)},
-        "the_beacon_orders_the_panel_otherwise": {"passed_over": tuple(bytes([at]) * 32 for at in range(64))},
+        "the_beacon_orders_the_panel_otherwise": {"passed_over": latest},
         "the_panel_is_younger_than_the_call": {"drawn_ms": 2**60},
     }.items():
         yield Specimen(name, with_escrow(forge, receipt, panel=replace(panel, **changes)), STEP["roster"], "call")

@@ -29,9 +29,8 @@ from quorate.client.elements import lines_of
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
 from quorate.execute.wasm.guard import inspect
 from quorate.execute.wasm.policy import ENTRY_DEFAULT, check_program
-from quorate.model.demands import OWN_SEQUENCER, SIMULATED, Demands, operators_named
+from quorate.model.demands import allowed_parts, operators_named
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.split import READABLE
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, KIB, MIB
 from quorate.model.workspace import path_fault
 from quorate.privacy.tier import Tier
@@ -69,7 +68,8 @@ def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> 
     if options.no_ray:
         builder.no_ray()
     if options.allow:
-        builder.demands(demands_of(options.allow))
+        builder.allow(*options.allow)
+    builder.privacy(*tier_asked(options).privacy)
     if operators := operators_of(options.operators):
         builder.operators(*operators)
     has_model = is_model(request.program)  # --one-in is then the client's own check
@@ -101,7 +101,7 @@ def terms_on_shares(options: JobOptions) -> PlanOptions:
         "budget_micro": budget_of(options.budget),
         "run_ms": limits_of(options).run_ms,
         "regions": options.region,
-        "allow": demands_of(options.allow).allow,
+        "allow": allowed_parts(options.allow),
         "no_ray": options.no_ray,
         "timeouts": clocks_of(options),
         "resources": resources_of(options),
@@ -264,24 +264,6 @@ def _amount(name: str, count: int, unit: int = 1) -> int:
     if not 1 <= count <= most:
         raise InvalidField(str(count), field=name, limit=f"1 to {most}", fix="choose a number in between")
     return count * unit
-
-
-def demands_of(allow: tuple[str, ...]) -> Demands:
-    for name in allow:
-        if (not name.startswith(SIMULATED) and name not in (OWN_SEQUENCER, READABLE)) or len(name) > 128:
-            limit = f"{OWN_SEQUENCER}, {READABLE}, or a name that begins with {SIMULATED}"
-            raise InvalidField(repr(name[:40]), field="allow", limit=limit, fix="see quorate doctor")
-    if len(allow) > 8:
-        raise InvalidField(f"{len(allow)} names", field="allow", limit="8", fix="name fewer")
-    return Demands(
-        require_post_quantum=False,
-        jail_layers_min=(),
-        allow=tuple(sorted(set(allow))),
-        reputation_min=0,
-        operators=(),
-        shunned=(),
-        no_ray=False,
-    )
 
 
 def _give_proof(builder: Builder, options: JobOptions, has_model: bool = False) -> None:

@@ -48,7 +48,7 @@ class SplitCall:
             options.epsilon,
             options.samples,
             privacy=options.privacy or "",
-            allow=drafting.demands_of(options.allow).allow,
+            allow=options.allow,
             one_in=options.one_in,
             memory_bytes=request.limits.memory_bytes or 0,
             companions=companions_of(request),

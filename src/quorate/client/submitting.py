@@ -15,6 +15,7 @@ from dataclasses import replace
 
 import msgspec
 
+from quorate.client.attesting import EVIDENCE_WAIT_MS, attested
 from quorate.client.courier import Courier
 from quorate.client.draft import Draft, ModelTerms
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
@@ -23,16 +24,19 @@ from quorate.client.job_keys import KeyFinder
 from quorate.client.keyring import KeptModel, KeptPlaces, KeptPlan, Keyring
 from quorate.client.models.split_files import OwnSplits
 from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
+from quorate.crypto.digests import KEY_BYTES
 from quorate.doors import verbs
 from quorate.doors.problems import error_named
 from quorate.doors.verbs import JobName, NamedBlob
 from quorate.errors import IdempotencyConflict, InvalidField, PeerError, QuorateError, UnknownJob, UserError, WorldError
 from quorate.model.demands import OPERATORS_MAX
+from quorate.model.enclave import EvidenceOrder
 from quorate.model.job import Job
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobWraps, Order, QuoteRequest, Submission, Wraps
 from quorate.model.units import KIB, MIB, Digest, JobId, MicroCredits, Millis
 from quorate.model.views import Ids, JobView, Quote
 from quorate.privacy.tier import JobKeys, SealedJob
+from quorate.privacy.tiers import tier_of
 
 BATCH_JOBS = 64
 BATCH_BYTES = 8 * MIB
@@ -177,7 +181,8 @@ class Submitter:
 
     async def _send_batch(self, drafts: Sequence[Draft], key: str, wait_ms: int = 0) -> Accepted:
         for draft in drafts:
-            if draft.tier.is_joint or draft.demands.operators or (draft.split and draft.split.terms.epsilon_milli):
+            spends = draft.split and draft.split.terms.epsilon_milli
+            if draft.tier.is_joint or draft.tier.enclave or draft.demands.operators or spends:
                 await self._require_members(draft)
         sealed = await asyncio.to_thread(self._seal_all, drafts)
         if key:
@@ -310,33 +315,48 @@ class Submitter:
             raise QuorateError("a draw that was not asked for", field="draws")
         jobs = [JobId(draw.job) for draw in answer.draws]
         known = {job: self._fresh.pop(job) if job in self._fresh else await self._loaded(job) for job in jobs}
-        wraps, faults = await asyncio.to_thread(self._wrap_all, answer, known)
+        wraps, faults, unattested = await asyncio.to_thread(self._wrap_all, answer, known)
+        if unattested:
+            order = EvidenceOrder(tuple(unattested), self._draw(KEY_BYTES), EVIDENCE_WAIT_MS)
+            gathered = await self._courier.ask(verbs.evidence, order, EVIDENCE_WAIT_MS)
+            for job in (job for job in unattested if job in gathered.waiting):
+                try:
+                    drawn = await asyncio.to_thread(attested, known[job][0], unattested[job], order.nonce, gathered)
+                    wraps.append(self._wraps(*known[job], drawn))
+                except QuorateError as fault:
+                    faults[job] = fault
         for job in faults:
             await self._give_up(job)
         if wraps:
             await self._courier.ask(verbs.wrap, Wraps(jobs=tuple(wraps)))
             self._finish(JobId(each.job) for each in wraps)
-        for fault in faults.values():
-            raise fault
+        for refusal in faults.values():
+            raise refusal
 
     def _wrap_all(
         self, answer: Draws, known: dict[JobId, tuple[Job, JobKeys]]
-    ) -> tuple[list[JobWraps], dict[JobId, QuorateError]]:
-        """The wrapped keys for each valid draw, and the error of each invalid one."""
+    ) -> tuple[list[JobWraps], dict[JobId, QuorateError], dict[JobId, Drawn]]:
+        """The wrapped keys for each valid draw, the error of each invalid one, and the valid draws whose members must
+        show evidence first."""
+        unattested: dict[JobId, Drawn] = {}
         wraps: list[JobWraps] = []
         faults: dict[JobId, QuorateError] = {}
         try:
             evidence = self._notary.evidence(answer)
         except QuorateError as fault:
-            return [], {JobId(draw.job): fault for draw in answer.draws}
+            return [], {JobId(draw.job): fault for draw in answer.draws}, {}
         for draw in answer.draws:
             job = JobId(draw.job)
             try:
                 value, keys = known[job]
-                wraps.append(self._wraps(value, keys, self._notary.check(draw, evidence, value, job)))
+                drawn = self._notary.check(draw, evidence, value, job)
+                if tier_of(value.core).enclave:
+                    unattested[job] = drawn
+                else:
+                    wraps.append(self._wraps(value, keys, drawn))
             except QuorateError as fault:
                 faults[job] = fault
-        return wraps, faults
+        return wraps, faults, unattested
 
     def _wraps(self, job: Job, keys: JobKeys, drawn: Drawn) -> JobWraps:
         if job.parts:

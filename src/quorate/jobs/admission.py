@@ -113,6 +113,9 @@ def require_honoured(core: JobCore) -> None:
     """Refuses the options that the kind of program cannot honour. A quote does so too."""
     kind = kind_of(core.program)
     tier_of(core).public.require_options(core)
+    if not tier_of(core).enclave and (method_of(core.proof).needs_enclave or core.demands.enclave_code):
+        field = "enclave_code" if core.demands.enclave_code else "proof"
+        raise ContradictoryOptions("it needs an enclave, and the job has none", field=field, fix="--privacy enclave")
     operators_named(core.demands.operators)
     kind.require_options(core)
     if method_of(core.proof).places > 1 and not kind.is_repeatable(core.program):

@@ -15,6 +15,7 @@ from quorate.model.job import Job, JobCore
 from quorate.model.offer import ON_RAY, TIER_CLASSES, Offer, tiers_of
 from quorate.model.program import Program
 from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import method_of
 
 
 class Misfit(NamedTuple):
@@ -46,8 +47,10 @@ def broken_terms(job: Job, terms: Agreement, roster: Roster) -> Misfit | None:
     """What agreement and roster do against the job's tier or its choice of operators, as a whole sentence. The ledger
     asks this too. Raises PolicyRefused for a privacy tier that is not built."""
     tier, demands = tier_of(job.core), job.core.demands
-    if (terms.results, terms.by_neighbourhood) != (tier.results, tier.is_joint):
+    if (terms.results, terms.by_neighbourhood, terms.attested) != (tier.results, tier.is_joint, bool(tier.enclave)):
         return Misfit("terms", "privacy", "the agreement draws or delivers otherwise than the privacy tier")
+    if method_of(terms.proof).needs_enclave and not terms.attested:
+        return Misfit("terms", "proof", "the proof needs an enclave, and the job has none")
     if len(job.parts) != (terms.proof.replicas if tier.is_joint else 0):
         return Misfit("terms", "parts", f"the input has {len(job.parts)} parts")
     for entry in roster.entries if demands.operators or demands.shunned else ():
@@ -105,6 +108,13 @@ def _privacy(core: JobCore, offer: Offer) -> str:
     return f"does not offer privacy tier {', '.join(lacking)}" if lacking else tier_of(core).public.unfit(offer)
 
 
+def _enclave_code(core: JobCore, offer: Offer) -> str:
+    wanted, has = core.demands.enclave_code, offer.enclave.measurement if offer.enclave else b""
+    if not wanted or has == wanted:
+        return ""
+    return f"has the enclave code {has.hex()[:8]}, the job demands {wanted.hex()[:8]}: use one version of Quorate"
+
+
 def _jail(core: JobCore, offer: Offer) -> str:
     lacking = [layer for layer in core.demands.jail_layers_min if layer not in offer.isolation]
     return f"lacks jail layers {', '.join(lacking)}" if lacking else ""
@@ -126,6 +136,7 @@ RULES: tuple[tuple[str, str, Callable[[JobCore, Offer], str]], ...] = (
     ("resources", "resources", _resources),
     ("region", "regions", _region),
     ("privacy", "privacy", _privacy),
+    ("enclave code", "enclave_code", _enclave_code),
     ("jail", "jail_layers_min", _jail),
     ("ray", "no_ray", _ray),
     ("simulated", "allow", _simulated),

@@ -58,8 +58,9 @@ export function checkRosterFits(roster: v.Roster, terms: v.Agreement, job: v.Job
     need(wanted, `provider ${short(provider)} belongs to ${operator}, whom the job excludes`);
   }
   const joint = results > 1;
+  need(terms.proof.method !== "attestation", "the proof needs an enclave, and the job has none");
   need(
-    terms.results === results && terms.by_neighbourhood === joint,
+    terms.results === results && terms.by_neighbourhood === joint && !terms.attested,
     "the agreement draws or delivers otherwise than the privacy tier",
   );
   need(job.parts.length === (joint ? terms.proof.replicas : 0), `the input has ${job.parts.length} parts`);
@@ -125,6 +126,7 @@ function covered(core: v.JobCore, offer: v.Offer): Record<string, boolean> {
     regions: !core.regions.length || core.regions.includes(offer.region),
     privacy: within(core.privacy, tiers) && (!tierOf(core).wraps_keys || offer.seal_key.length > 0),
     jail_layers_min: within(demands.jail_layers_min, offer.isolation),
+    enclave_code: !demands.enclave_code.length || same(demands.enclave_code, offer.enclave?.measurement),
     no_ray: !demands.no_ray || !offer.capabilities.includes(ON_RAY),
     "list of allowed simulations": within(offer.simulated, demands.allow),
   };

@@ -75,7 +75,6 @@ def start(*, foreground: bool = False, kept: KeptOptions = NONE_GIVEN, output: O
         Stay here and print the logs. Ctrl-C or SIGTERM stops the node.
     """
     from quorate.node.site import control
-    from quorate.node.site.configs import Switches
 
     if foreground and output.json:
         raise errors.ContradictoryOptions("logs are not JSON", field="json", fix="ask quorate node status --json")
@@ -85,7 +84,7 @@ def start(*, foreground: bool = False, kept: KeptOptions = NONE_GIVEN, output: O
     os.environ.pop(INVITATION_VARIABLE, None)
     if kept.containers:
         require_containers()
-    home, switches = _own_site(), Switches(keep_days=kept.keep, containers=kept.containers, door=kept.tcp_door())
+    home, switches = _own_site(), kept.switches()
     if foreground:
         control.serve_here(home, switches)
     on_interruption("interrupted; the processes that were started are stopped again")

@@ -19,7 +19,7 @@ from weakref import WeakSet
 import msgspec
 
 from quorate.client.draft import Draft, SplitEnds
-from quorate.client.drafting.builder import NO_DEMANDS, Builder
+from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.models import TOKENIZER, ModelStart, form_of, model_program, model_terms, read_model
 from quorate.client.drafting.sources import Source, content_of
 from quorate.client.model_worker import MEMORY_BYTES, with_worker
@@ -245,7 +245,7 @@ class Split:
         sent = self._noised(ran.sent) if self.epsilon_milli else ran.sent
         start = ModelStart(*middle, outline, sent, False, model_terms(outline, self._read[1], self.one_in))
         builder = Builder().started_model(start, public=False).privacy(*tier_called(self.privacy).privacy).ends(ends)
-        return builder.demands(msgspec.structs.replace(NO_DEMANDS, allow=tuple(sorted(set(self.allow)))))
+        return builder.allow(*self.allow)
 
     def _noised(self, clean: bytes) -> bytes:
         """Name, shape and type are sent as they are, so they must not depend on the input."""

@@ -20,6 +20,7 @@ class RuntimeKind(ProgramKind):
     word = RUNTIME
     suffix = ".py"
     reads_data = True
+    runs_in_enclave = True
     profiles = (COMMAND,)
 
     def self_tests(self) -> tuple[KnownProgram, ...]:

@@ -39,7 +39,16 @@ from quorate.jobs.member.state import (
     assignment_of,
     close_of,
 )
-from quorate.jobs.member.statements import ack, cancel_ack, claim, delivery, opens_its_place, started, valid_openings
+from quorate.jobs.member.statements import (
+    ack,
+    cancel_ack,
+    claim,
+    delivery,
+    final_evidence,
+    opens_its_place,
+    started,
+    valid_openings,
+)
 from quorate.model.assignment import Assignment, CancelOrder
 from quorate.model.claim import DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import decode
@@ -164,7 +173,7 @@ def _unopenable(state: LeaseState, event: Unopenable, now: Millis) -> LeaseStep:
 
 
 def _ran(state: LeaseState, event: Ran, now: Millis) -> LeaseStep:
-    state = _to(state, "committed", now, body=event.body, nonce=event.nonce)
+    state = _to(state, "committed", now, body=event.body, nonce=event.nonce, final=event.final)
     return state, (Send(state.node, claim(state).commit),)
 
 
@@ -178,9 +187,8 @@ def _asked_again(state: LeaseState, event: Received, now: Millis) -> LeaseStep:
     if event.sender != state.node:
         return state, ()
     if isinstance(value, RoundClose) and _paid(state):
-        return state, tuple(
-            Send(state.node, owed, after_save=False) for owed in (claim(state).opening, delivery(state))
-        )
+        owed = (Send(state.node, each, after_save=False) for each in (claim(state).opening, delivery(state)))
+        return state, (*final_evidence(state), *owed)
     if isinstance(value, CancelOrder):
         return _ordered_to_stop(state, now)
     if isinstance(value, Assignment) and body_digest("assignment", event.evidence.body) == state.assignment_id:
@@ -258,8 +266,8 @@ def _closed(state: LeaseState, close: RoundClose, signed: Signed, now: Millis) -
     told = (state.node, *(member for member in close.members if member != order.member))
     state, effects = _deliver_if_accepted(state, now)
     state, posts = forcing.show_if_closed(state)
-    shown = claim(state).opening
-    return state, (*(Send(member, shown, after_save=False) for member in told), *effects, *posts)
+    shown = (Send(member, claim(state).opening, after_save=False) for member in told)
+    return state, (*final_evidence(state), *shown, *effects, *posts)
 
 
 def _other_opening(state: LeaseState, event: Received, value: Opening, now: Millis) -> LeaseStep:

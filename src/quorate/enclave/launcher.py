@@ -1,0 +1,140 @@
+"""The launcher plays the chip of the SIMULATED enclave: it measures the code, starts the enclave, and signs reports.
+
+The enclave runs from the first challenge until no agreement can need its keys any more. The code is measured again for
+each report. Once it has changed, the enclave is ended and never started again by this launcher.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Awaitable, Callable
+from functools import lru_cache, partial
+from pathlib import Path
+
+from quorate.attestation.binding import ReportBinding
+from quorate.attestation.families import verify
+from quorate.attestation.policy import EvidencePolicy
+from quorate.attestation.simulated_chip import SimulatedChip
+from quorate.crypto.wrapping import wrap
+from quorate.enclave import child, orders
+from quorate.enclave.code import PACKAGE, measure
+from quorate.errors import QuorateError, WorldError
+from quorate.model.attestation import Attestation
+from quorate.model.claim import ClaimBody
+from quorate.model.enclave import EnclaveChallenge, MemberEvidence
+from quorate.model.offer import SIM_ENCLAVE, EnclaveOffer
+from quorate.model.units import DAY_MS, Digest, NodeId
+from quorate.privacy.vouching import binding_of
+
+CHANGED = "the code of its enclave has changed"
+ANSWER_S = 60.0
+"""An enclave that takes longer to show a key is ended."""
+MEASURED_S = 1.0
+"""Challenges within this time share one measurement. Final evidence always gets its own."""
+BACKDATED_DAYS = 30
+"""Evidence is judged at the start of its job, which may be older than this process."""
+
+
+def launcher_of(setup: orders.EnclaveSetup, now_ms: Callable[[], int], package: Path = PACKAGE) -> Launcher:
+    return Launcher(partial(child.launch, package, setup), package, now_ms)
+
+
+class Launcher:
+    """`offer` is None until the self-test has passed, and again once the code has changed. `changed` is then called."""
+
+    def __init__(
+        self, launch: Callable[[], Awaitable[orders.Enclave]], package: Path, now_ms: Callable[[], int]
+    ) -> None:
+        self.offer: EnclaveOffer | None = None
+        self.enclave: orders.Enclave | None = None
+        self.changed: Callable[[], None] = lambda: None
+        self._launch, self._package, self._now_ms = launch, package, now_ms
+        self._code, self._measured_s = b"", 0.0
+        self._needed_until_ms = 0
+        self._has_changed = False
+        self._chip = lru_cache(maxsize=1)(partial(SimulatedChip, os.urandom(32)))
+
+    async def self_test(self) -> str:
+        """Starts the enclave, verifies its evidence, has it open a secret and run a program. Returns what failed."""
+        secret = os.urandom(32)
+        try:
+            self._code = await asyncio.to_thread(measure, self._package)
+            binding = ReportBinding(os.urandom(32), await self._key(orders.TRIAL), orders.TRIAL.program)
+            policy = EvidencePolicy(allow=frozenset({SIM_ENCLAVE}), binding=binding)
+            found = verify(self._report(binding), policy, self._now_ms())
+            async with asyncio.timeout(ANSWER_S):
+                answer = await self.ask(orders.TryOut(wrap(binding.key, secret, orders.TRIAL_INFO)))
+        except (QuorateError, OSError) as fault:
+            return str(fault) or type(fault).__name__
+        finally:
+            await self.close()
+        if answer != orders.TriedOut(secret):
+            return "it did not open a secret and run a program"
+        self.offer = EnclaveOffer(SIM_ENCLAVE, Digest(bytes.fromhex(found.root_key)), found.measurement)
+        return ""
+
+    async def answer(self, member: NodeId, asked: EnclaveChallenge) -> MemberEvidence:
+        """Call it for one challenge at a time. Raises WorldError or OSError."""
+        self._needed_until_ms = max(self._needed_until_ms, asked.until_ms)
+        if self.enclave is None or asyncio.get_running_loop().time() >= self._measured_s + MEASURED_S:
+            await self._require_same_code()
+        key = await self._key(orders.ShowKey(asked.agreement, asked.program))
+        report = self._report(binding_of(asked.agreement, member, asked.nonce, key, asked.program))
+        return MemberEvidence(asked.agreement, member, asked.nonce, None, key, report)
+
+    async def vouch(self, order: orders.RunSealed, program: Digest, body: ClaimBody, key: bytes) -> MemberEvidence:
+        """The final evidence of a run. Raises WorldError."""
+        await self._require_same_code()
+        report = self._report(binding_of(order.agreement, order.member, body, key, program))
+        return MemberEvidence(order.agreement, order.member, b"", body, key, report)
+
+    async def ask(self, order: orders.EnclaveOrder) -> orders.EnclaveAnswer:
+        """Raises WorldError if the enclave does not run. Its keys are gone then."""
+        enclave = self.enclave
+        try:
+            if enclave is None:
+                raise WorldError(child.ENDED)
+            return await enclave.ask(order)
+        except WorldError:
+            if enclave is self.enclave:
+                await self.close()
+            raise WorldError(CHANGED if self._has_changed else child.ENDED) from None
+
+    async def close_if_unused(self) -> None:
+        if self._now_ms() > self._needed_until_ms:
+            await self.close()
+
+    async def close(self) -> None:
+        enclave, self.enclave = self.enclave, None
+        if enclave is not None:
+            await enclave.close()
+
+    async def _key(self, order: orders.ShowKey) -> bytes:
+        self.enclave = self.enclave or await self._launch()
+        try:
+            async with asyncio.timeout(ANSWER_S):
+                shown = await self.ask(order)
+        except TimeoutError:
+            await self.close()
+            raise
+        if not isinstance(shown, orders.ShownKey):
+            raise WorldError("its enclave shows no key")
+        return shown.public
+
+    async def _require_same_code(self) -> None:
+        try:
+            found = await asyncio.to_thread(measure, self._package)
+        except FileNotFoundError:
+            found = b""
+        self._measured_s = asyncio.get_running_loop().time()
+        if found != self._code and not self._has_changed:
+            self.offer, self._has_changed = None, True
+            self.changed()
+            await self.close()
+        if self._has_changed:
+            raise WorldError(CHANGED)
+
+    def _report(self, binding: ReportBinding) -> Attestation:
+        dated_ms = (self._now_ms() // DAY_MS - BACKDATED_DAYS) * DAY_MS
+        return self._chip(dated_ms).attest(self._code, binding.report_data())

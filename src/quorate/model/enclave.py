@@ -1,0 +1,56 @@
+"""What is said about the enclaves of a job: a challenge to a member, and its evidence (ADR 0103).
+
+Neither is signed by its sender. The evidence inside carries the signature of the enclave's root.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import msgspec
+
+from quorate.model.attestation import Attestation
+from quorate.model.claim import ClaimBody
+from quorate.model.codec import Value
+from quorate.model.units import MIB, Bytes32, Count, Hash, Job32, KeyBytes, Ms, Node
+
+Many = msgspec.Meta(max_length=4096)
+
+
+class EnclaveChallenge(Value, frozen=True, tag="enclave_challenge"):
+    """The requester's node asks a member for evidence of its enclave. The enclave should keep its key for this
+    agreement and program until `until_ms`."""
+
+    agreement: Hash
+    program: Hash
+    nonce: Bytes32
+    until_ms: Ms
+
+
+class MemberEvidence(Value, frozen=True, tag="member_evidence"):
+    """Evidence that the enclave of a member holds `key` for one agreement. It answers `nonce`, or it is final. Final
+    evidence has an empty nonce, and vouches for `claim`. That is the member's claim, but for its field `evidence`,
+    which is empty here and names this value there."""
+
+    agreement: Hash
+    member: Node
+    nonce: Annotated[bytes, msgspec.Meta(max_length=32)]
+    claim: ClaimBody | None
+    key: KeyBytes
+    attestation: Attestation
+
+
+class EvidenceOrder(Value, frozen=True, tag="evidence_order"):
+    """A client's fresh nonce for the drawn members of these jobs. The answer may wait up to `wait_ms`."""
+
+    jobs: Annotated[tuple[Job32, ...], msgspec.Meta(max_length=64)]
+    nonce: Bytes32
+    wait_ms: Count
+
+
+class GatheredEvidence(Value, frozen=True, tag="gathered_evidence"):
+    """What the members have answered; the node has not verified it. `waiting` has the jobs that still need keys."""
+
+    size_max = 32 * MIB
+    waiting: Annotated[tuple[Job32, ...], Many]
+    evidence: Annotated[tuple[MemberEvidence, ...], Many]
