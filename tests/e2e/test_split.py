@@ -54,8 +54,13 @@ def family(pid: int) -> list[int]:
 def memories(network: Network) -> Iterator[bytes]:
     """All that the processes of the providers could have written to, their workers and enclaves too."""
     for pid in (pid for name in network.providers for pid in family(network.process(name).pid)):
-        with contextlib.suppress(ProcessLookupError, FileNotFoundError), Path(f"/proc/{pid}/mem").open("rb", 0) as memory:
-            for found in re.finditer(r"^(\w+)-(\w+) rw.*\n(?:.*\n)*?Rss: +(\d+)", Path(f"/proc/{pid}/smaps").read_text(), re.M):
+        with (
+            contextlib.suppress(ProcessLookupError, FileNotFoundError),
+            Path(f"/proc/{pid}/mem").open("rb", 0) as memory,
+        ):
+            for found in re.finditer(
+                r"^(\w+)-(\w+) rw.*\n(?:.*\n)*?Rss: +(\d+)", Path(f"/proc/{pid}/smaps").read_text(), re.M
+            ):
                 start, end = int(found[1], 16), int(found[2], 16)
                 with contextlib.suppress(OSError):
                     yield os.pread(memory.fileno(), end - start, start) if int(found[3]) else b""
