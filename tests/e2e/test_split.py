@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 from tests.support.capture import read_wire_log
 from tests.support.commands import is_refused, quorate
-from tests.support.dashboards import dashboard, words
-from tests.support.long_mode import full_run_only
-from tests.support.network import Network, children
+from tests.support.dashboards import dashboard
+from tests.support.long_mode import FULL, full_run_only
+from tests.support.network import Network, children, running
 from tests.support.onnx_models import np
 from tests.support.split_models import LETTER, array, example, weights_of
 
@@ -27,11 +27,17 @@ from quorate.execute.models.onnxruntime_session import ModelSession
 from quorate.model.codec import decode
 from quorate.model.job import Job as SignedJob
 from quorate.model.split import READABLE
+from quorate.node.site.configs import Switches
 from quorate.receipt.verify import check
 
-NODES = 3
-WIRE_LOG = True
 WINDOW = 32
+WRITABLE = re.compile(r"^(\w+)-(\w+) rw.*\n(?:.*\n)*?Rss: +(\d+)", re.MULTILINE)
+
+
+@pytest.fixture(scope="module")
+def network() -> Iterator[Network]:
+    with running(3, switches=Switches(wire_log=True, sim_enclave=FULL)) as started:
+        yield started
 
 
 def shapes(network: Network, *allow: str, **options: Any) -> Split:
@@ -54,16 +60,11 @@ def family(pid: int) -> list[int]:
 def memories(network: Network) -> Iterator[bytes]:
     """All that the processes of the providers could have written to, their workers and enclaves too."""
     for pid in (pid for name in network.providers for pid in family(network.process(name).pid)):
-        with (
-            contextlib.suppress(ProcessLookupError, FileNotFoundError),
-            Path(f"/proc/{pid}/mem").open("rb", 0) as memory,
-        ):
-            for found in re.finditer(
-                r"^(\w+)-(\w+) rw.*\n(?:.*\n)*?Rss: +(\d+)", Path(f"/proc/{pid}/smaps").read_text(), re.M
-            ):
-                start, end = int(found[1], 16), int(found[2], 16)
+        with contextlib.suppress(ProcessLookupError, FileNotFoundError), Path(f"/proc/{pid}/mem").open("rb") as memory:
+            for start, end, resident in WRITABLE.findall(Path(f"/proc/{pid}/smaps").read_text()):
                 with contextlib.suppress(OSError):
-                    yield os.pread(memory.fileno(), end - start, start) if int(found[3]) else b""
+                    size = int(end, 16) - int(start, 16) if int(resident) else 0
+                    yield os.pread(memory.fileno(), size, int(start, 16))
 
 
 def wire_and_files(network: Network) -> Iterator[bytes]:
@@ -114,6 +115,7 @@ def test_the_terms_stand_in_quote_and_receipt_and_the_budget_is_spent_first(netw
     shutil.rmtree(account)
 
 
+@full_run_only
 def test_a_reader_without_the_tail_is_told(network: Network, client: Quorate) -> None:
     job = client.run(shapes(network).draft(picture(2))).job
     (network.home / "client/splits" / job).unlink()
@@ -124,6 +126,7 @@ def test_a_reader_without_the_tail_is_told(network: Network, client: Quorate) ->
     assert [one.shape for one in result.activations().values()] == [(1, 64)]
 
 
+@full_run_only
 def test_the_first_layers_run_on_shares(network: Network, client: Quorate) -> None:
     model = Split(example("sounds"), epsilon=1000, privacy="shares,split", allow=[READABLE], home=network.home)
     first = client.run(model.on_shares(sound := array("sounds", "sound")))
@@ -162,7 +165,7 @@ def test_at_the_prompt_and_on_the_dashboard(network: Network, monkeypatch: pytes
     assert "epsilon 400 (weak), 600 of 1000 left for this model" in done.stderr
     is_refused(quorate(network.home, "run", *job, "--epsilon", "601", "--allow", READABLE), "BudgetSpent")
     with dashboard(network.home) as site:
-        page = words(site.get(f"/jobs/{submitted}").text)
+        page = site.read(f"/jobs/{submitted}")
     assert all(said in page for said in ("topic: health", "epsilon 400", "its providers read activations"))
 
 

@@ -136,12 +136,13 @@ class Lan:
         self._ends.callback(host.close)
         return host
 
-    def host(self, name: str, *, delay_ms: int = 0, ipv4: bool = True) -> Host:
-        """A host on the bridge. Its cable takes `delay_ms` each way, so the delays of two hosts add up."""
+    def host(self, name: str, *, delay_ms: int = 0, bytes_per_s: int = 0, ipv4: bool = True) -> Host:
+        """A host on the bridge. Its cable takes `delay_ms` each way, so the delays of two hosts add up. Such a cable
+        can also be limited to `bytes_per_s`."""
         number = len(self.hosts)
         host, port = self._bare(name), f"port{number}"
         if delay_ms:
-            self._slow_cable(port, delay_ms)
+            self._slow_cable(port, delay_ms, bytes_per_s)
         else:
             self._switch.ip(f"link add {port} type veth peer name plug")
         self._switch.ip(f"link set {port} master lan up", "link set plug down", f"link set plug netns {host.pid}")
@@ -154,9 +155,10 @@ class Lan:
             names.write(f"{host.address or host.address6} {name}.test\n")
         return host
 
-    def _slow_cable(self, port: str, delay_ms: int) -> None:
+    def _slow_cable(self, port: str, delay_ms: int, bytes_per_s: int) -> None:
         """Two taps with wirefilter between them, because a kernel may lack netem."""
-        cable = f"dpipe vde_plug tap://{port} = wirefilter --delay {delay_ms} = vde_plug tap://plug"
+        narrow = f" --bandwidth {bytes_per_s}" if bytes_per_s else ""
+        cable = f"dpipe vde_plug tap://{port} = wirefilter --delay {delay_ms}{narrow} = vde_plug tap://plug"
         _output(self._switch.run("sh", "-c", f"{cable} </dev/null >/dev/null 2>&1 &"))
         until(lambda: {f"{port}:", "plug:"} <= set(self._switch.ip("link show").split()), 60)
 

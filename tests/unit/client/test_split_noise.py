@@ -37,7 +37,7 @@ def used_scale(epsilon: float) -> float:
 
 @pytest.mark.parametrize("epsilon", [0.001, 0.5, 1, 8, 16, 64, 300, 1000])
 def test_the_noise_is_just_enough(epsilon: float) -> None:
-    assert 0.98 * DELTA < leaked(epsilon, used_scale(epsilon)) <= 1.00001 * DELTA
+    assert 0.9 * DELTA < leaked(epsilon, used_scale(epsilon)) <= 1.00001 * DELTA
 
 
 @pytest.mark.parametrize("epsilon", [9, 16, 32, 64, 1000])

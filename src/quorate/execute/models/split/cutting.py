@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import islice
 from math import prod
 from typing import Any, NamedTuple
 
@@ -156,9 +157,14 @@ def _types(model: Any) -> dict[str, int]:
 
 def _shapes(model: Any, names: Sequence[str], sample: NamedArrays) -> dict[str, tuple[int, ...]]:
     """The model is run, because many exported models compute their shapes."""
-    probe = onnx.ModelProto(graph=onnx.GraphProto())
+    if not names:
+        return {}
+    make, steps, pieces = onnx.helper.make_node, [], []
     for name in names:
-        probe.graph.node.append(onnx.helper.make_node("Shape", [name], [f"shape of {name}"]))
-        probe.graph.output.append(onnx.helper.make_tensor_value_info(f"shape of {name}", onnx.TensorProto.INT64, None))
-    found = ModelSession(model.SerializeToString() + probe.SerializeToString()).run(sample)  # protobuf merges the two
-    return {name: tuple(found[f"shape of {name}"].tolist()) for name in names}
+        steps += [make("Shape", [name], [f"shape of {name}"]), make("Shape", [f"shape of {name}"], [f"rank of {name}"])]
+        pieces += [f"rank of {name}", f"shape of {name}"]
+    output = onnx.helper.make_tensor_value_info("all shapes", onnx.TensorProto.INT64, None)
+    probe = onnx.GraphProto(node=[*steps, make("Concat", pieces, [output.name], axis=0)], output=[output])
+    merged = model.SerializeToString() + onnx.ModelProto(graph=probe).SerializeToString()  # protobuf joins the two
+    numbers = iter(ModelSession(merged).run(sample)[output.name].tolist())
+    return {name: tuple(islice(numbers, next(numbers))) for name in names}
