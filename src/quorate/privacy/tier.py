@@ -246,10 +246,9 @@ class Tier(NamedTuple):
     """Whether the job is the middle of a model."""
     follows_shares: bool = False
     """Whether the client first runs a job on shares. No job names such a tier: see `CHAINS`."""
-
-    @property
-    def simulated(self) -> tuple[str, ...]:
-        return (self.enclave,) if self.enclave.startswith(SIMULATED) else ()
+    step_ms: int = 0
+    """If not 0, the job hides its usage. Clients send such jobs only at multiples of this time. A member tells nothing
+    during the run, and answers after a multiple of it."""
 
     @property
     def is_joint(self) -> bool:
