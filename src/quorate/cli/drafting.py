@@ -65,8 +65,6 @@ def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> 
         builder.media(input=options.input_type, output=options.output_type)
     if budget := budget_of(options.budget):
         builder.budget(budget)
-    if (tier := tier_asked(options)).step_ms:
-        builder.privacy(*tier.privacy)
     if options.no_ray:
         builder.no_ray()
     if options.allow:

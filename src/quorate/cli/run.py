@@ -36,7 +36,7 @@ ProgramWords = Annotated[str, Parameter(name="PROGRAM", group=WHAT, help=PROGRAM
 Key = Annotated[str, Parameter(group=CLOCKS, help=KEY_HELP)]
 
 NO_OPTIONS = JobOptions()
-REFUSALS = (*FILES, *ASKED, *PAID, errors.NoCrowd, errors.NoTicket, errors.TicketSpent, *WORLD)
+REFUSALS = (*FILES, *ASKED, *PAID, errors.ReadableActivations, errors.BudgetSpent, errors.NoCrowd, errors.NoTicket, errors.TicketSpent, *WORLD)
 RUN_PAGE = epilogue(
     "quorate run sales.py --file sales.csv\nquorate run words.wasm < book.txt > counts.txt\n"
     "quorate run main.go --dir notes --out results\nquorate run train.py --hours 6 -- --epochs 20\n"
@@ -196,15 +196,15 @@ def quote(
     details
         Also show the escrow, the providers, other choices, and what you still trust. --json always has them.
     """
-    from quorate.cli.drafting import draft_of, tier_asked
+    from quorate.cli.drafting import tier_asked
 
     if tier_asked(options).is_joint:
         from quorate.cli.shares import verbs
 
         return verbs.quote(verbs.call_of(options, words), per_mille(colluders), details, output)
-    if tier_asked(options).is_split:
+    if tier_asked(options).follows_shares:
         from quorate.cli.split import SplitCall
 
-        return SplitCall(options, words).quote(per_mille(colluders), details, output)
-    share, draft = per_mille(colluders), draft_of(options, words)
+        return SplitCall(options, words).quote_both(per_mille(colluders), details, output)
+    share, draft = per_mille(colluders), _draft(options, words, "", output)
     return _asking(lambda client: print_quote_of(client, draft, share, details, output), draft, options, output, None)

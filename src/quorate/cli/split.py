@@ -65,6 +65,8 @@ class SplitCall:
         return self._with_options(self._split.builder(self._request.inputs[0], after))
 
     def _both(self) -> tuple[Draft, Draft]:
+        if self._options.anonymous:
+            raise ContradictoryOptions("a ticket pays one job, and this is two", field="anonymous", fix="leave it out")
         first = self._split.on_shares(self._request.inputs[0], **drafting.terms_on_shares(self._options))
         second = self._with_options(self._split.second_job())
         return replace(first, name=second.name), second
@@ -90,16 +92,15 @@ class SplitCall:
         foreground.with_client(work)
         return results[0]
 
-    def quote(self, share: int, details: bool, output: OutputOptions) -> int:
-        """With shares there are two quotes, one after the other."""
-        drafts = self._both() if self._follows_shares else (self.draft("", output),)
+    def quote_both(self, share: int, details: bool, output: OutputOptions) -> int:
+        """The quotes of the job on shares and of the middle, one after the other."""
+        drafts = self._both()
 
         async def work(client: Client) -> int:
-            if output.json and len(drafts) > 1:
-                render.say_json(
-                    {"jobs": [await client.quote((await fitted_soon(client, d)).draft, share) for d in drafts]}
-                )
-                return 0
-            return max([await print_quote_of(client, draft, share, details, output) for draft in drafts])
+            if not output.json:
+                return max([await print_quote_of(client, draft, share, details, output) for draft in drafts])
+            fitted = [(await fitted_soon(client, draft)).draft for draft in drafts]
+            render.say_json({"jobs": [await client.quote(draft, share) for draft in fitted]})
+            return 0
 
         return foreground.with_client(work)

@@ -251,6 +251,10 @@ class Tier(NamedTuple):
     during the run, and answers after a multiple of it."""
 
     @property
+    def simulated(self) -> tuple[str, ...]:
+        return (self.enclave,) if self.enclave.startswith(SIMULATED) else ()
+
+    @property
     def is_joint(self) -> bool:
         """Whether the members compute together, each on its own part of the input. They are then of different
         neighbourhoods. There is one round and no reserve, because no part may go to a second member."""

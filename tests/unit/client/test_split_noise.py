@@ -79,6 +79,15 @@ def test_epsilons_add_up_until_the_budget_is_spent(tmp_path: Path) -> None:
     assert Spent(JOBS_MAX, JOBS_MAX).left_milli == 0, "deltas add up too"
 
 
+def test_a_fresh_name_brings_no_fresh_budget(tmp_path: Path) -> None:
+    (tmp_path / "as/clinic").mkdir(parents=True)
+    for folder in (".", "as/clinic"):
+        (tmp_path / folder / "identity.key").touch()
+    for folder in (".", "as/clinic", "tickets/a", "as/clinic/tickets/b"):
+        OwnSplits(tmp_path / folder).spend(MODEL, 1000)
+    assert OwnSplits(tmp_path).spent(MODEL) == Spent(4, 4000)
+
+
 @pytest.mark.parametrize("content", [b"-5", b"x", b"\xff"])
 def test_a_damaged_account_is_not_taken_for_a_fresh_one(tmp_path: Path, content: bytes) -> None:
     OwnSplits(tmp_path).spend(MODEL, 64_000)

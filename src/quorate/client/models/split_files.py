@@ -16,6 +16,7 @@ import msgspec
 
 from quorate.adapters.keys import read_secret, write_secret
 from quorate.client.draft import SplitEnds
+from quorate.client.keyring import PSEUDONYMS
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BudgetSpent, MissingKey, MissingTail, PolicyRefused, WrongKey
 from quorate.execute.models.split.orders import Recovery, TailNeeds
@@ -47,13 +48,17 @@ class KeptSplit(msgspec.Struct, frozen=True):
 
 
 class OwnSplits:
-    """The files in the folder of one user."""
+    """The files in the folder of one identity. Pseudonyms and tickets draw on the budgets of their owner: the inputs
+    are the same person's."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
+        while folder.parent.name in (PSEUDONYMS, "tickets") and (folder.parents[1] / "identity.key").exists():
+            folder = folder.parents[1]
+        self._budgets = folder / "budgets"
 
     def spent(self, model: Digest) -> Spent:
-        folder = self._folder / "budgets" / model.hex()
+        folder = self._budgets / model.hex()
         jobs = max((int(path.name) for path in folder.glob("[0-9]*") if path.name.isdecimal()), default=0)
         return Spent(jobs, _read(folder / str(jobs), Count) if jobs else 0)
 
@@ -74,7 +79,7 @@ class OwnSplits:
         """Only one process can make the next file of an account, so two never spend the same rest."""
         while True:
             after = self.affordable(model, epsilon_milli)
-            path = self._folder / "budgets" / model.hex() / str(after.jobs)
+            path = self._budgets / model.hex() / str(after.jobs)
             try:
                 return write_secret(path, b"%d\n" % after.epsilon_milli)
             except PolicyRefused:
