@@ -36,7 +36,17 @@ ProgramWords = Annotated[str, Parameter(name="PROGRAM", group=WHAT, help=PROGRAM
 Key = Annotated[str, Parameter(group=CLOCKS, help=KEY_HELP)]
 
 NO_OPTIONS = JobOptions()
-REFUSALS = (*FILES, *ASKED, *PAID, errors.ReadableActivations, errors.BudgetSpent, errors.NoCrowd, errors.NoTicket, errors.TicketSpent, *WORLD)
+REFUSALS = (
+    *FILES,
+    *ASKED,
+    *PAID,
+    errors.ReadableActivations,
+    errors.BudgetSpent,
+    errors.NoCrowd,
+    errors.NoTicket,
+    errors.TicketSpent,
+    *WORLD,
+)
 RUN_PAGE = epilogue(
     "quorate run sales.py --file sales.csv\nquorate run words.wasm < book.txt > counts.txt\n"
     "quorate run main.go --dir notes --out results\nquorate run train.py --hours 6 -- --epochs 20\n"

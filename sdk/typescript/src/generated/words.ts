@@ -132,6 +132,25 @@ export const WORDS = {
     "The Pedersen commitment and the ownership proof do not withstand quantum computers. The salted digest and the sealing do."
    ],
    "split": ""
+  },
+  {
+   "name": "split,enclave",
+   "level": "private",
+   "privacy": [
+    "enclave",
+    "split"
+   ],
+   "wraps_keys": true,
+   "results": 1,
+   "who_sees": "The input and the result of this job are activations of a model, whose two ends stay with the requester. Activations can give away what went into the model and what comes out. SIMULATED enclave: its operator can read everything. Input, result and log are open only in a process of its own and in its workers. The provider's process sees ciphertext, but no hardware enforces that.",
+   "asked": "{drawn} drawn members could get the input key for their enclaves; {asked} were asked to run the job, whether their claims counted or not.",
+   "dispute": "A wrong private result cannot be slashed, because the job shows its input to no jury (R12).",
+   "caveats": [
+    "The private key of the simulated root is public, so anybody can make its evidence.",
+    "The ledger does not verify evidence. Sizes, times and the status of the run are not hidden.",
+    "The Pedersen commitment and the ownership proof do not withstand quantum computers. The salted digest and the sealing do."
+   ],
+   "split": ""
   }
  ],
  "kinds": [
