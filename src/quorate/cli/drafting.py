@@ -12,12 +12,12 @@ import os
 import re
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 import msgspec
 
 from quorate.cli import standard_input
-from quorate.cli.options import FOR_SHARES, JobOptions
+from quorate.cli.options import FOR_SHARES, FOR_SPLIT, JobOptions
 from quorate.cli.summary import FewNotes
 from quorate.cli.usage import WrongUsage
 from quorate.client.draft import Draft
@@ -29,13 +29,16 @@ from quorate.client.elements import lines_of
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
 from quorate.execute.wasm.guard import inspect
 from quorate.execute.wasm.policy import ENTRY_DEFAULT, check_program
-from quorate.model.demands import operators_named
+from quorate.model.demands import allowed_parts, operators_named
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, KIB, MIB
 from quorate.model.workspace import path_fault
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_called, tier_named
 from quorate.verify.methods import chosen
+
+if TYPE_CHECKING:
+    from quorate.client.shares.jobs import PlanOptions
 
 STANDARD_INPUT = Path("-")
 SECONDS_MAX = 10**6
@@ -45,7 +48,12 @@ HOURS_MIN, HOURS_MAX = 0.001, 24
 def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
     """The job as a draft, not sealed yet. `words` are the program and its arguments. Raises a UserError."""
     request = request_of(options, words)
-    builder = builder_of(request).name(options.name)
+    return with_options(builder_of(request), options, request)
+
+
+def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> Draft:
+    """Gives the builder the options that any kind of program may have."""
+    builder.name(options.name)
     for path in options.dependency:
         builder.dependency(path)
     builder.timeouts(**clocks_of(options)).resources(**resources_of(options)).regions(*options.region)
@@ -57,8 +65,6 @@ def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
         builder.media(input=options.input_type, output=options.output_type)
     if budget := budget_of(options.budget):
         builder.budget(budget)
-    if (tier := tier_asked(options)).step_ms:
-        builder.privacy(*tier.privacy)
     if options.no_ray:
         builder.no_ray()
     if options.allow:
@@ -87,7 +93,25 @@ def tier_asked(options: JobOptions) -> Tier:
     for name in () if tier.is_joint else FOR_SHARES:
         if getattr(options, name):
             raise ContradictoryOptions("given without --privacy shares", field=name, fix="add that, or leave it out")
+    for name in () if tier.is_split else FOR_SPLIT:
+        if getattr(options, name) is not None:
+            raise ContradictoryOptions("given without --privacy split", field=name, fix="add that, or leave it out")
     return tier
+
+
+def terms_on_shares(options: JobOptions) -> PlanOptions:
+    """The options that a job on shares can have."""
+    return {
+        "operators": operators_of(options.operators),
+        "budget_micro": budget_of(options.budget),
+        "run_ms": limits_of(options).run_ms,
+        "regions": options.region,
+        "allow": allowed_parts(options.allow),
+        "no_ray": options.no_ray,
+        "timeouts": clocks_of(options),
+        "resources": resources_of(options),
+        "listed_name": options.name,
+    }
 
 
 def operators_of(names: str | None) -> tuple[str, ...]:

@@ -36,7 +36,17 @@ ProgramWords = Annotated[str, Parameter(name="PROGRAM", group=WHAT, help=PROGRAM
 Key = Annotated[str, Parameter(group=CLOCKS, help=KEY_HELP)]
 
 NO_OPTIONS = JobOptions()
-REFUSALS = (*FILES, *ASKED, *PAID, errors.NoCrowd, errors.NoTicket, errors.TicketSpent, *WORLD)
+REFUSALS = (
+    *FILES,
+    *ASKED,
+    *PAID,
+    errors.ReadableActivations,
+    errors.BudgetSpent,
+    errors.NoCrowd,
+    errors.NoTicket,
+    errors.TicketSpent,
+    *WORLD,
+)
 RUN_PAGE = epilogue(
     "quorate run sales.py --file sales.csv\nquorate run words.wasm < book.txt > counts.txt\n"
     "quorate run main.go --dir notes --out results\nquorate run train.py --hours 6 -- --epochs 20\n"
@@ -68,7 +78,7 @@ def run(
     output: OutputOptions = PLAIN,
 ) -> int:
     """Run a program on other machines, print its output, and save the files that it made."""
-    from quorate.cli.drafting import draft_of, tier_asked
+    from quorate.cli.drafting import tier_asked
     from quorate.cli.handing_out import destination, hand_out, require_no_files
 
     if tier_asked(options).is_joint:
@@ -85,7 +95,7 @@ def run(
         from quorate.cli.here import run_here
 
         return run_here(words, options, key, where, output)
-    draft = draft_of(options, words)
+    draft = _draft(options, words, key, output)
 
     async def work(client: Client) -> int:
         job, _ = await submitted(client, draft, key, output)
@@ -107,6 +117,16 @@ def _asking(
     return with_fresh_identity(work, draft, options, output, key)
 
 
+def _draft(options: JobOptions, words: tuple[str, ...], key: str, output: OutputOptions) -> Draft:
+    from quorate.cli.drafting import draft_of, tier_asked
+
+    if tier_asked(options).is_split:
+        from quorate.cli.split import SplitCall
+
+        return SplitCall(options, words).draft(key, output)
+    return draft_of(options, words)
+
+
 async def finished(client: Client, job: str, output: OutputOptions, shown: Teller, live: LiveLog) -> JobView:
     """Waits until the job has a result, and passes the program's log on. Only a terminal gets it live: pipes and files
     get nothing but what was agreed on. Raises the error that ended the job."""
@@ -122,13 +142,13 @@ async def finished(client: Client, job: str, output: OutputOptions, shown: Telle
 
 def submit(*words: ProgramWords, options: JobOptions = NO_OPTIONS, key: Key = "", output: OutputOptions = PLAIN) -> int:
     """Start a job like `run`, but do not wait for it. Its id is the last word printed."""
-    from quorate.cli.drafting import draft_of, tier_asked
+    from quorate.cli.drafting import tier_asked
 
     if tier_asked(options).is_joint:
         from quorate.cli.shares import verbs
 
         return verbs.submit(verbs.call_of(options, words), key, output)
-    draft = draft_of(options, words)
+    draft = _draft(options, words, key, output)
 
     async def work(client: Client) -> int:
         job, sent = await submitted(client, draft, key, output)
@@ -187,11 +207,15 @@ def quote(
     details
         Also show the escrow, the providers, other choices, and what you still trust. --json always has them.
     """
-    from quorate.cli.drafting import draft_of, tier_asked
+    from quorate.cli.drafting import tier_asked
 
     if tier_asked(options).is_joint:
         from quorate.cli.shares import verbs
 
         return verbs.quote(verbs.call_of(options, words), per_mille(colluders), details, output)
-    share, draft = per_mille(colluders), draft_of(options, words)
+    if tier_asked(options).follows_shares:
+        from quorate.cli.split import SplitCall
+
+        return SplitCall(options, words).quote_both(per_mille(colluders), details, output)
+    share, draft = per_mille(colluders), _draft(options, words, "", output)
     return _asking(lambda client: print_quote_of(client, draft, share, details, output), draft, options, output, None)
