@@ -1,7 +1,7 @@
 """What it costs to watch a node: lists with many stored jobs, quiet streams, and status reads beside other work.
 
-The first 3,000 jobs really run. The rest of the 100,000 are copies of one of them, with other ids and times, which are
-written into the store of the stopped node. The node restarts before each list, so that it reads the jobs from disk.
+Of the 100,000 jobs, the newest 200 really run. The rest are copies of one of them, with other ids and times, which are
+written into the store of the stopped node. Each node restarts before its lists, so that it reads the jobs from disk.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ import resource
 import socket
 import statistics
 import time
-from collections.abc import Callable
+from collections import defaultdict
+from collections.abc import Callable, Iterator
 from multiprocessing.sharedctypes import Synchronized
 from pathlib import Path
 
@@ -36,7 +37,10 @@ from quorate.node.rows import pack, unpack
 from quorate.node.site import control, localnet
 from quorate.ports import Row
 
-PROVIDERS, WATCHERS, READS, BATCH = 3, 1_000, 1_500, 100
+PROVIDERS, WATCHERS, READS, BATCH = 3, 1_000, 1_000, 100
+ROUNDS, SETTLING_S = 3, 3
+STORED = {200: 200, 3_000: 3_000, 100_000: 200}
+"""How many jobs each node lists from, and how many of them have really run."""
 PAUSE_S = 0.002
 Figures = dict[str, float]
 
@@ -72,20 +76,33 @@ async def copy_jobs(home: Path, count: int) -> None:
     await store.close()
 
 
-def lists(home: Path) -> Figures:
-    figures, stored = Figures(), 0
-    for run, copied in ((200, 0), (2_800, 0), (0, 97_000)):
-        with quorate.connect(home) as client:
-            for _ in range(0, run, 200):
-                drained_s(client, trust_drafts(200))
-        control.down(home)
-        asyncio.run(copy_jobs(home, copied))
-        localnet.up(home, nodes=1)
-        stored += run + copied
-        figures[f"list_{stored}_ms"] = statistics.median(reads_ms(home, "/v1/jobs?limit=20", 200))
-    figures["search_of_100000_ms"] = statistics.median(reads_ms(home, "/v1/jobs?text=nowhere", 3))
-    ratios = {f"list_ratio_{jobs}": figures[f"list_{jobs}_ms"] / figures["list_200_ms"] for jobs in (3_000, stored)}
-    return figures | ratios | {"list_ratio_goal_max": 1.5}
+def filled(home: Path, run: int, copied: int) -> int:
+    """Returns the id of the restarted node's process."""
+    with quorate.connect(home) as client:
+        for _ in range(0, run, 200):
+            drained_s(client, trust_drafts(200))
+    control.down(home)
+    asyncio.run(copy_jobs(home, copied))
+    return next(one.pid for one in localnet.up(home, nodes=1).processes if one.name == "node")
+
+
+def lists() -> Figures:
+    """The three nodes are asked in turn, so that a change in the machine's speed meets them alike."""
+    with contextlib.ExitStack() as running:
+        homes = {jobs: running.enter_context(network(1)).home for jobs in STORED}
+        pids = {jobs: filled(home, STORED[jobs], jobs - STORED[jobs]) for jobs, home in homes.items()}
+        took: dict[int, list[float]] = {jobs: [] for jobs in STORED}
+        began = {jobs: processor_s(pid) for jobs, pid in pids.items()}
+        for _ in range(40):
+            for jobs, home in homes.items():
+                took[jobs] += reads_ms(home, "/v1/jobs?limit=20", 10)
+        used = {jobs: processor_s(pid) - began[jobs] for jobs, pid in pids.items()}
+        figures = {f"list_{jobs}_ms": statistics.median(times) for jobs, times in took.items()}
+        figures["search_of_100000_ms"] = statistics.median(reads_ms(homes[100_000], "/v1/jobs?text=nowhere", 3))
+    for jobs in (3_000, 100_000):
+        figures[f"list_ratio_{jobs}"] = figures[f"list_{jobs}_ms"] / figures["list_200_ms"]
+        figures[f"list_processor_{jobs}_by_200"] = used[jobs] / used[200]
+    return figures | {"list_ratio_goal_max": 1.5}
 
 
 def watchers(running: Network, job: str) -> Figures:
@@ -126,31 +143,38 @@ def send(home: Path, make: Callable[[int], list[Draft]], at_once: int, sent: Syn
             sent.value += at_once
 
 
+@contextlib.contextmanager
+def sending(home: Path, make: Callable[[int], list[Draft]], at_once: int) -> Iterator[Synchronized[int]]:
+    context = multiprocessing.get_context("spawn")
+    sent = context.Value("q", lock=False)
+    sender = context.Process(target=send, args=(home, make, at_once, sent), daemon=True)
+    sender.start()
+    while sender.is_alive() and not sent.value:
+        time.sleep(0.05)
+    yield sent
+    assert sender.is_alive()
+    sender.kill()
+    sender.join()
+
+
 def status_reads(home: Path, job: str) -> Figures:
     """Another process sends the next job, or the next batch, as soon as the last one is settled. One reader waits for
     each answer, so a stall of the node counts as one slow read, however long it lasts."""
-
-    def p99_ms() -> float:
-        return statistics.quantiles(reads_ms(home, f"/v1/jobs/{job}", READS), n=100)[-1]
-
-    figures, context = {"p99_idle_ms": p99_ms(), "p99_ratio_goal_max": 5}, multiprocessing.get_context("spawn")
-    for name, make, at_once in (
-        ("public", trust_drafts, 1),
-        ("private", quorum_drafts, 1),
-        ("batch", trust_drafts, BATCH),
-    ):
-        sent = context.Value("q", lock=False)
-        sender = context.Process(target=send, args=(home, make, at_once, sent), daemon=True)
-        sender.start()
-        while sender.is_alive() and not sent.value:
-            time.sleep(0.05)
-        began, before, took_ms = time.monotonic(), sent.value, p99_ms()
-        assert sender.is_alive()
-        figures[f"{name}_jobs_per_s"] = (sent.value - before) / (time.monotonic() - began)
-        figures |= {f"p99_{name}_ms": took_ms, f"p99_ratio_{name}": took_ms / figures["p99_idle_ms"]}
-        sender.kill()
-        sender.join()
-    return figures
+    loads = {"public": (trust_drafts, 1), "private": (quorum_drafts, 1), "batch": (trust_drafts, BATCH)}
+    path, took, rates = f"/v1/jobs/{job}", defaultdict[str, list[float]](list), defaultdict[str, list[float]](list)
+    for _ in range(ROUNDS):  # in turn, so that a change in the machine's speed meets all alike
+        time.sleep(SETTLING_S)
+        took["idle"] += reads_ms(home, path, READS)
+        for name, (make, at_once) in loads.items():
+            with sending(home, make, at_once) as sent:
+                began, before = time.monotonic(), sent.value
+                took[name] += reads_ms(home, path, READS)
+                rates[name].append((sent.value - before) / (time.monotonic() - began))
+    figures = {f"p99_{name}_ms": statistics.quantiles(times, n=100)[-1] for name, times in took.items()}
+    for name in loads:
+        figures[f"{name}_jobs_per_s"] = statistics.mean(rates[name])
+        figures[f"p99_ratio_{name}"] = figures[f"p99_{name}_ms"] / figures["p99_idle_ms"]
+    return figures | {"p99_ratio_goal_max": 5}
 
 
 def beside_a_waiting_job(running: Network) -> Figures:
@@ -164,8 +188,7 @@ def main() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     with network(PROVIDERS) as running:
         machine, figures = facts(running.home), beside_a_waiting_job(running)
-    with network(1) as running:
-        figures |= lists(running.home)
+    figures |= lists()
     rounded = {name: round(value, 2) for name, value in figures.items()}
     print(json.dumps({"figures": rounded, "machine": machine, "peers": {}}))
 

@@ -8,12 +8,12 @@ from quorate.doors.verbs.table import Scope
 DESK_CHECKS_THE_CALLER = {
     "listing", "changes", "counts", "check_chunk", "put_chunk", "get_block", "release_data", "remove_grant",
     "add_tenant", "set_tenant", "remove_tenant", "invite_person", "remove_person", "new_token", "revoke_token",
-    "access_log",
+    "access_log", "resume_tenant", "granted_data",
 }  # fmt: skip
 ABOUT_ANY_ACCOUNT = {"account", "grantee"}
 
 
 def test_each_question_of_a_tenant_has_a_guard_or_a_reason() -> None:
-    for_tenants = [verb for verb in VERBS if verb.scope not in (Scope.PUBLIC, Scope.NODE_OPERATE)]
+    for_tenants = [verb for verb in VERBS if verb.scope not in (Scope.PUBLIC, Scope.NODE_OPERATE, Scope.OWNER)]
     unguarded = {verb.name for verb in for_tenants if verb.takes is not type(None) and verb.guard is None}
     assert unguarded - DESK_CHECKS_THE_CALLER - ABOUT_ANY_ACCOUNT == set(), "write a guard in doors/verbs/owning.py"

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple, TypeAlias, TypeVar
 
 from quorate.crypto.batch import Verifier, draw_salts, sign_bodies
 from quorate.crypto.checkpoints import Lineage, agreed_checkpoint
@@ -41,6 +41,7 @@ the connection."""
 LEAF_OVERHEAD_BYTES = 700
 PLAIN_OVERHEAD_BYTES = 64
 _KEYS = noun(KeyBundle)
+Body: TypeAlias = tuple[str, Digest, bytes]
 
 
 class Letter(NamedTuple):
@@ -123,6 +124,16 @@ class Directory(Mapping[NodeId, KeyBundle]):
         return len(self._pinned) + len(self._met)
 
 
+def body_of(value: Value) -> Body:
+    name, body = noun(value), encode(value)
+    return name, body_digest(name, body), body
+
+
+def evidence_among(values: Iterable[Value]) -> dict[int, Value]:
+    """The values that need a signature, by their `id()`."""
+    return {id(value): value for value in values if noun(value) not in PLAIN}
+
+
 class Postbox:
     """Signs for one identity, and verifies on one network."""
 
@@ -144,23 +155,23 @@ class Postbox:
 
     def sign(self, values: Sequence[Value]) -> list[Signed]:
         """Signs `values`, as many as possible with one stamp. Each is evidence on its own."""
-        return [
-            signed
-            for start in range(0, len(values), BATCH_MAX)
-            for signed in self._signed_at_once(values[start : start + BATCH_MAX])
-        ]
+        return self.keep_stamps(self.signing([body_of(value) for value in values])())
 
-    def _signed_at_once(self, values: Sequence[Value]) -> list[Signed]:
-        encoded = ((noun(value), encode(value)) for value in values)
-        bodies = [(name, body_digest(name, body), body) for name, body in encoded]
-        signed, stamp = sign_bodies(self.identity, self.network, bodies, draw_salts(self._draw, len(bodies)))
-        self.stamps.add_own(stamp)
-        return signed
+    def signing(self, bodies: Sequence[Body]) -> Callable[[], list[tuple[list[Signed], Stamp]]]:
+        """The work of signing. It changes nothing, so any thread may do it. Pass its answer to `keep_stamps`."""
+        parts = [bodies[start : start + BATCH_MAX] for start in range(0, len(bodies), BATCH_MAX)]
+        salted = [(part, draw_salts(self._draw, len(part))) for part in parts]
+        return lambda: [sign_bodies(self.identity, self.network, part, salts) for part, salts in salted]
+
+    def keep_stamps(self, batches: Sequence[tuple[list[Signed], Stamp]]) -> list[Signed]:
+        for _, stamp in batches:
+            self.stamps.add_own(stamp)
+        return [signed for batch, _ in batches for signed in batch]
 
     def sign_evidence(self, values: Iterable[Value]) -> dict[int, Signed]:
         """Signs those of `values` that are evidence, with one signature. The keys of the answer are the `id()` of the
         values."""
-        distinct = {id(value): value for value in values if noun(value) not in PLAIN}
+        distinct = evidence_among(values)
         return dict(zip(distinct, self.sign(tuple(distinct.values())), strict=True))
 
     def seal(

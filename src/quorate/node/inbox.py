@@ -8,14 +8,13 @@ may be longer than the memory that is still free, so one peer cannot fill the me
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple
 
 from quorate.model.units import MIB, NodeId
-from quorate.node.turn import Turn
+from quorate.node.turn import Work
 
-Work = Callable[[Turn], None]
 MAIL_BYTES_MAX = 256 * MIB
 """The most bytes of mail from all peers together. One peer alone can use half of it, two peers a third each."""
 ITEM_BYTES = 4_096

@@ -8,10 +8,12 @@ from typing import NamedTuple
 
 from quorate.crypto.checkpoints import Lineage
 from quorate.errors import QuorateError
-from quorate.mail.postbox import Outgoing, Postbox
+from quorate.mail.postbox import Outgoing, Postbox, body_of, evidence_among
+from quorate.model.codec import Value
 from quorate.model.evidence import Signed
 from quorate.model.units import NodeId
 from quorate.node.complaints import Complaints, ends_node
+from quorate.node.pacing import Pacing
 from quorate.ports import Chain, Handler, Transport
 
 log = logging.getLogger("quorate.node")
@@ -26,6 +28,16 @@ class Outbox(NamedTuple):
     lineage: Lineage
     complaints: Complaints
     arrived: Handler
+    pacing: Pacing
+
+    async def sign(self, values: Iterable[Value]) -> list[Signed]:
+        """Like `Postbox.sign`, while the door stays open."""
+        bodies = await self.pacing.each(map(body_of, values))
+        return self.postbox.keep_stamps(await self.pacing.aside(self.postbox.signing(bodies))) if bodies else []
+
+    async def sign_evidence(self, values: Iterable[Value]) -> dict[int, Signed]:
+        distinct = evidence_among(values)
+        return dict(zip(distinct, await self.sign(distinct.values()), strict=True))
 
     def sealed(
         self, letters: Sequence[Outgoing], signed: dict[int, Signed], parcels: dict[NodeId, list[bytes]]

@@ -1,22 +1,62 @@
-"""Decides how long a node works without a break, and how long it rests between its turns."""
+"""Decides how long a node works without a break, and how long it rests between its turns.
+
+The door shares the node's loop. So long work comes in steps, and gives way between them. No other turn begins
+meanwhile, and the door sees each machine only between two of its events.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import asyncio
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
 
 from quorate.model.units import Millis
+
+T = TypeVar("T")
 
 TURN_ITEMS_MIN, TURN_ITEMS_MAX = 32, 256
 TURN_MS = 100
 """Until this time a turn may take more than the least number of items. They then share its signature and its save."""
 BATCH_MACHINES_MIN, BATCH_MS, LINGER_MS = 12, 200, 20
 """After a turn that has changed so many machines, the node pauses between its turns for a while."""
+ROUNDS_OF_A_READ = 3
+"""The loop goes round so often to receive a question, to answer it, and to send the answer."""
 
 
 class Pacing:
+    """Only a node that `gives_way` breaks its work."""
+
     def __init__(self, now: Callable[[], Millis]) -> None:
         self._now = now
         self._batch_until = 0
+        self._signer = ThreadPoolExecutor(1, "signer")  # its own, so that no signature waits behind a disk
+        self.gives_way = True
+
+    async def work_through(self, steps: Iterable[object]) -> None:
+        """Gives way whenever the clock has moved on by its millisecond."""
+        began = self._now()
+        for _ in steps:
+            if self.gives_way and self._is_due(began):
+                for _ in range(ROUNDS_OF_A_READ):
+                    await asyncio.sleep(0)
+                began = self._now()
+
+    def _is_due(self, began: Millis) -> bool:
+        return self._now() != began
+
+    async def aside(self, signing: Callable[[], T]) -> T:
+        """A signature takes up to 5 ms in one piece, but does not need Python's lock."""
+        return await asyncio.get_running_loop().run_in_executor(self._signer, signing) if self.gives_way else signing()
+
+    async def each(self, items: Iterable[T]) -> list[T]:
+        """Like `list`, for items that take time to make."""
+        made: list[T] = []
+        await self.work_through(map(made.append, items))
+        return made
+
+    def close(self) -> None:
+        self._signer.shutdown(wait=False)
 
     def linger_ms(self, changed: int, waiting: int) -> int:
         """A node that works on a batch lets the next turn fill up. A job alone never waits for this."""

@@ -36,6 +36,8 @@ class Role:
     """If a method raises an error, the node undoes everything that it did, writes a line in its log, and goes on."""
 
     name: ClassVar[str] = ""
+    gives_way: ClassVar[bool] = False
+    """Whether other tasks may run between two letters of a turn (`node/pacing.py`)."""
 
     def letters(self) -> Mapping[type[Value], LetterReader]:
         """The letters that this role reads, and what reads them. Several roles may read the same kind of letter."""

@@ -21,9 +21,8 @@ from quorate.model.codec import decode
 from quorate.model.evidence import Hello, ServiceState
 from quorate.model.leaving import AskObligations, Obligations
 from quorate.model.units import Digest, NodeId
-from quorate.node.inbox import Work
 from quorate.node.role import Role
-from quorate.node.turn import Turn, in_turn
+from quorate.node.turn import Turn, Work, in_turn
 from quorate.ports import Chain, Entropy, Row, Store
 
 log = logging.getLogger("quorate.node")

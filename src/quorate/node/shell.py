@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import partial
 from typing import NamedTuple, TypeVar
 
@@ -36,7 +36,7 @@ from quorate.node.complaints import Complaints, ends_node
 from quorate.node.data_shelf import DataShelf
 from quorate.node.disk import Disk
 from quorate.node.fetching import Fetcher, Shelf
-from quorate.node.inbox import Inbox, Message, Work
+from quorate.node.inbox import Inbox, Message
 from quorate.node.kept import KeptEvidence
 from quorate.node.membership import Membership
 from quorate.node.outbox import Outbox
@@ -51,7 +51,7 @@ from quorate.node.serving import Service
 from quorate.node.telemetry.spans import Telemetry
 from quorate.node.timers import Alarm, SteadyClock, TimerKey, Timers
 from quorate.node.transactions import Transactions, signed_first
-from quorate.node.turn import Turn
+from quorate.node.turn import Turn, Work, attempted
 from quorate.node.voices import Voices
 from quorate.ports import Chain, Chunks, Clock, Copies, Entropy, Store, Transport
 
@@ -132,11 +132,14 @@ class Shell:
         }
         self._inbox = Inbox()
         self.telemetry = Telemetry({"quorate_inbox_items": lambda: len(self._inbox)})
-        self._outbox = Outbox(self.postbox, ports.transport, ports.chain, self.lineage, self.complaints, self._arrived)
+        self.pacing = Pacing(self.now)
+        self._outbox = Outbox(
+            self.postbox, ports.transport, ports.chain, self.lineage, self.complaints, self._arrived, self.pacing
+        )
         self._idle_saves = asyncio.Semaphore(SAVES_IN_FLIGHT_MAX)
+        self._signing = asyncio.Lock()
         self._background: set[asyncio.Task[None]] = set()
         self.presence = Presence(self.peers)
-        self.pacing = Pacing(self.now)
         self._closing = False
         self._failed: BaseException | None = None
 
@@ -145,6 +148,7 @@ class Shell:
     def take(self, role: OneRole) -> OneRole:
         """Gives the node one more role."""
         self.roles.append(role)
+        self.pacing.gives_way &= role.gives_way
         for kind, reader in role.letters().items():
             self.read(kind, reader)
         return role
@@ -209,8 +213,6 @@ class Shell:
 
     def _retain(self, turn: Turn) -> None:
         """Notes how long the things of this turn stay, removes old ones, and adds the side rows if the turn saves."""
-        for note_end in turn.ended.values():
-            note_end()
         if turn.blobs:
             self.calendar.use(blob_things(map(blob_digest, turn.blobs)), self.calendar.usual_days)
         self.sweeper.sweep(turn)
@@ -239,6 +241,7 @@ class Shell:
         await self._outbox.deliver(self.postbox.seal([Outgoing(peer, goodbye) for peer in sorted(self.peers())], {}))
         for role in self.roles:
             await role.close()
+        self.pacing.close()
         await self.ports.transport.close()
         await self.ports.store.close()
 
@@ -283,17 +286,7 @@ class Shell:
     def attempt(self, source: bytes, work: Work, turn: Turn) -> bool:
         """Does `work` for `turn`. If it fails, undoes all of its changes and returns False. `source` is the peer or job
         that it belongs to."""
-        part = Turn()
-        try:
-            work(part)
-        except Exception as fault:
-            part.undo()
-            if ends_node(fault):
-                raise
-            self.complaints.note(source, fault)
-            return False
-        turn.take(part)
-        return True
+        return all(attempted(self.complaints, source, work, turn))
 
     async def _turns(self) -> None:
         await self._turn(self._restore)
@@ -302,23 +295,23 @@ class Shell:
             self._wake.clear()
             await self._turn(self._drain)
 
-    def _drain(self, turn: Turn) -> None:
+    def _drain(self, turn: Turn) -> Iterator[object]:
         """Handles only a part of a long queue at a time, so that signs of life and clocks are not delayed."""
         until = self.now() + TURN_MS
         for done, item in enumerate(self._inbox.take(TURN_ITEMS_MAX), 1):
             if isinstance(item, Message):
-                self._open(item.sender, item.data, turn)
+                yield from self._open(item.sender, item.data, turn)
             else:
-                self.attempt(self.node_id, item, turn)
+                yield from attempted(self.complaints, self.node_id, item, turn)
             if done >= TURN_ITEMS_MIN and self.now() >= until:
                 break
         if self._inbox:
             self._wake.set()
 
-    async def _turn(self, fill: Work) -> None:
+    async def _turn(self, fill: Callable[[Turn], Iterable[object] | None]) -> None:
         await self._idle_saves.acquire()
         turn = Turn()
-        fill(turn)
+        await self.pacing.work_through(fill(turn) or ())
         self.telemetry.count("quorate_turns_total")
         for role in self.roles:
             role.end_of_turn(turn)
@@ -326,8 +319,9 @@ class Shell:
             self._members_changed(turn)
         for key, due in turn.due.items():
             self.timers.set(key, due())
-        self._post_now(turn)
+        await self._post_now(turn)
         self.stamps.drop_brought()
+        await self.pacing.each(note_end() for note_end in turn.ended.values())
         self._retain(turn)
         if turn.saves_side_rows or turn.later or turn.posts or turn.after:
             self.spawn(self._finish(turn))
@@ -335,9 +329,9 @@ class Shell:
             self._idle_saves.release()
         await asyncio.sleep(self.pacing.linger_ms(len(turn.due), len(self._inbox)) / 1000)
 
-    def _post_now(self, turn: Turn) -> None:
+    async def _post_now(self, turn: Turn) -> None:
         if turn.now:
-            signed = self.postbox.sign_evidence(letter.value for letter in turn.now)
+            signed = await self._outbox.sign_evidence(letter.value for letter in turn.now)
             self.spawn(self._outbox.deliver(self._outbox.sealed(turn.now, signed, turn.parcels_now)))
 
     async def _finish(self, turn: Turn) -> None:
@@ -354,16 +348,18 @@ class Shell:
         finally:
             self._idle_saves.release()
         if turn.later or turn.posts:
-            own = (value for wish in turn.posts for value in signed_first(wish.post))
-            signed = self.postbox.sign_evidence((*(letter.value for letter in turn.later), *own))
-            for listener in turn.signed:
-                listener(signed)
-            letters = (*turn.later, *self.transactions.letters(turn.posts, signed))
+            async with self._signing:  # or the letters of a later turn would overtake these
+                own = (value for wish in turn.posts for value in signed_first(wish.post))
+                signed = await self._outbox.sign_evidence((*(letter.value for letter in turn.later), *own))
+                for listener in turn.signed:
+                    listener(signed)
+                letters = (*turn.later, *await self.transactions.letters(turn.posts, signed, self._outbox))
             await self._outbox.deliver(self._outbox.sealed(letters, signed, turn.parcels_later))
-        for work in turn.after:
-            pending = work()
-            if pending is not None:
-                self.errand(self.node_id, pending)
+        await self.pacing.work_through(map(self._go_on, turn.after))
+
+    def _go_on(self, work: Callable[[], Awaitable[None] | None]) -> None:
+        if (pending := work()) is not None:
+            self.errand(self.node_id, pending)
 
     async def _clockwork(self) -> None:
         """Sends due ticks to machines, and notices peers that come and go."""
@@ -439,7 +435,7 @@ class Shell:
         if self._inbox.post(Message(sender, message)):
             self._wake.set()
 
-    def _open(self, sender: NodeId, message: bytes, turn: Turn) -> None:
+    def _open(self, sender: NodeId, message: bytes, turn: Turn) -> Iterator[None]:
         try:
             mail = self.postbox.open(sender, message)
         except Exception as fault:
@@ -451,6 +447,7 @@ class Shell:
             for role in self.roles:
                 role.parcel(parcel)
         for letter in mail.letters:
+            yield
             if counter := self.voices.readers.get(letter.noun):
                 self.attempt(sender, partial(counter, letter), turn)
             else:

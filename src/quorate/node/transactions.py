@@ -18,6 +18,7 @@ from quorate.model.evidence import Proven, Signed, quoted
 from quorate.model.transaction import NOT_NOW, Answer, Cancel, Equivocation, Settle
 from quorate.model.units import Digest, Millis
 from quorate.node.kept import KeptEvidence
+from quorate.node.outbox import Outbox
 from quorate.node.retention.calendar import Thing
 from quorate.node.timers import Alarm
 from quorate.node.turn import Asker, Turn, Wish
@@ -78,7 +79,7 @@ class Transactions:
             self._kept.keep((post.transaction.first, post.transaction.second))
         turn.posts.append(Wish(asker, key, post))
 
-    def letters(self, wishes: Iterable[Wish], signed: dict[int, Signed]) -> Iterable[Outgoing]:
+    async def letters(self, wishes: Iterable[Wish], signed: dict[int, Signed], outbox: Outbox) -> list[Outgoing]:
         """The letters with the transactions of a turn. This node's own signed statements are filled in."""
         ready: list[tuple[Wish, Value, Signed]] = []
         quoting: list[tuple[Wish, Value]] = []
@@ -94,14 +95,14 @@ class Transactions:
             else:
                 ready.append((wish, wish.post.transaction, signed[id(wish.post.transaction)]))
         # Transactions that quote statements of this turn need a second signature, which covers all of them.
-        later = self._postbox.sign([transaction for _, transaction in quoting])
+        later = await outbox.sign(transaction for _, transaction in quoting)
         ready += [(*wish, statement) for wish, statement in zip(quoting, later, strict=True)]
         due = Millis(self._now() + self._patience_ms(len(ready)))
         for wish, transaction, statement in ready:
             key = body_digest(statement.noun, statement.body)
             self.pending[key] = Pending(wish.asker, wish.key, transaction, statement.body, due)
-            yield Outgoing(self._chain.address, transaction, signed=statement)
         self._again.set(self._due())
+        return [Outgoing(self._chain.address, transaction, signed=statement) for _, transaction, statement in ready]
 
     def needs(self) -> Iterable[Thing]:
         """What the node needs to repeat its transactions."""

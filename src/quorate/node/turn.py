@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, MutableMapping
-from typing import NamedTuple, Protocol, TypeVar
+from collections.abc import Awaitable, Callable, Generator, Iterator, MutableMapping
+from types import GeneratorType
+from typing import NamedTuple, Protocol, TypeAlias, TypeVar
 
 from quorate.errors import QuorateError
 from quorate.mail.postbox import Outgoing
@@ -13,6 +14,7 @@ from quorate.model.effects import Post
 from quorate.model.evidence import Signed
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, Millis, NodeId
+from quorate.node.complaints import Complaints, ends_node
 from quorate.node.timers import TimerKey
 
 K = TypeVar("K")
@@ -120,13 +122,44 @@ class Turn:
                 own.setdefault(peer, []).extend(parcels)
 
 
-async def in_turn(put: Callable[[Callable[[Turn], None]], None], work: Callable[[Turn], V]) -> V:
+Work: TypeAlias = Callable[[Turn], Iterator[None] | None]
+
+
+def attempted(complaints: Complaints, source: bytes, work: Work, turn: Turn) -> Iterator[bool]:
+    """Does `work` for `turn`, and yields True after each of its steps. If it fails, undoes all of its changes and
+    yields False at last. `source` is the peer or job that it belongs to."""
+    part = Turn()
+    try:
+        if isinstance(steps := work(part), GeneratorType):
+            yield from (True for _ in steps)
+    except Exception as fault:
+        part.undo()
+        if ends_node(fault):
+            raise
+        complaints.note(source, fault)
+        yield False
+    else:
+        turn.take(part)
+        yield True
+
+
+async def in_turn(put: Callable[[Work], None], work: Callable[[Turn], V]) -> V:
     """Runs `work` in the next turn. Returns its result after the turn is saved, or raises its exception."""
+
+    def one_step(turn: Turn) -> Generator[None, None, V]:
+        yield from ()
+        return work(turn)
+
+    return await in_steps(put, one_step)
+
+
+async def in_steps(put: Callable[[Work], None], work: Callable[[Turn], Generator[None, None, V]]) -> V:
+    """The same for long work, which yields where the node may give way. An error still undoes all of its steps."""
     done: asyncio.Future[V] = asyncio.get_running_loop().create_future()
 
-    def inside(turn: Turn) -> None:
+    def inside(turn: Turn) -> Iterator[None]:
         try:
-            result = work(turn)
+            result = yield from work(turn)
         except Exception as fault:
             if not done.done():
                 done.set_exception(fault)

@@ -65,7 +65,7 @@ def brought(town: Town, courier: Identity, value: Value) -> bytes:
 def turn_of(sequencer: Sequencer, *mail: tuple[Identity, bytes]) -> Turn:
     turn = Turn()
     for courier, message in mail:
-        sequencer.node._open(NodeId(courier.node_id), message, turn)
+        list(sequencer.node._open(NodeId(courier.node_id), message, turn))
     sequencer.end_of_turn(turn)
     return turn
 

@@ -89,7 +89,7 @@ async def wait(desk: JobDesk, caller: Caller, ask: Await) -> JobList:
         caller.require(Scope.RESULTS_READ, "wait for results")
     states = await desk.wait(ask)
     ready = await _results(desk, states) if ask.results else ()
-    return JobList(tuple(desk.view(state, notes=False) for state in states), ready)
+    return JobList(await desk.views(states), ready)
 
 
 @verb("GET", "/v1/jobs/{job}", Scope.JOBS_READ)

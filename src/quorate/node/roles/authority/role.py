@@ -75,6 +75,7 @@ class _Saved(Generic[R]):
 
 class AuthorityRole(Role):
     name = "authority"
+    gives_way = True
 
     def __init__(self, node: Shell, office: Office) -> None:
         if node.node_id != node.genesis.joining.authority:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from functools import partial
 
 from quorate.access.caller import Caller
@@ -32,7 +32,7 @@ from quorate.node.roles.requester.data import DataDesk
 from quorate.node.roles.requester.history import Accounts
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.requester.watching import WatchDesk
-from quorate.node.turn import Turn, in_turn
+from quorate.node.turn import Turn, in_steps, in_turn
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
@@ -79,20 +79,26 @@ class JobDesk:
         if submission.blobs:
             await self.blobs.put_many(submission.blobs)
         await self._require_blobs(jobs, {blob_digest(data) for data in submission.blobs})
-        begun = await in_turn(self._node.put, lambda turn: self._begin_all(submission.orders, turn))
+        begun = await in_steps(self._node.put, partial(self._begin_all, submission.orders))
         return Accepted(jobs=tuple(begun), draws=views.NO_DRAWS)
 
     async def _all_admitted(self, submission: Submission) -> list[Job]:
-        """Checks all jobs, in parts. Between two parts, the node does other things, and forgets the stamps that were
-        brought. So each part brings its own."""
+        """Checks all jobs, in parts. Between two jobs, the node may do other things, and forget the stamps that were
+        brought. So each job brings its own."""
         stamps, jobs = {value_digest(stamp): stamp for stamp in submission.stamps}, list[Job]()
+
+        def admitted(order: Order) -> Job:
+            if (stamp := stamps.get(Digest(order.job.stamp))) and self._node.stamps.find(
+                Digest(order.job.stamp)
+            ) is None:
+                self._node.stamps.bring((stamp,), self.node_id)
+            return self._admitted(order)
+
         for start in range(0, len(submission.orders), CHECKED_AT_ONCE):
             if start:
                 await asyncio.sleep(0)
             part = submission.orders[start : start + CHECKED_AT_ONCE]
-            named = dict.fromkeys(Digest(order.job.stamp) for order in part)
-            self._node.stamps.bring((stamps[key] for key in named if key in stamps), self.node_id)
-            jobs += [self._admitted(order) for order in part]
+            jobs += await self._node.pacing.each(map(admitted, part))
         self._node.stamps.bring(submission.stamps, self.node_id)
         self._node.kept.keep(order.job for order in submission.orders)
         return jobs
@@ -136,11 +142,16 @@ class JobDesk:
             if not has(digest):
                 raise _not_sent(field)
 
-    def _begin_all(self, orders: Sequence[Order], turn: Turn) -> list[JobId]:
+    def _begin_all(self, orders: Sequence[Order], turn: Turn) -> Generator[None, None, list[JobId]]:
         self._node.service.require_serving()  # it may have been drained while the orders were checked
         for order in orders:
             self._already(order)  # check all orders first, so that a conflict starts no job
-        return [self._already(order) or self._begin(order, turn) for order in orders]
+            yield
+        begun = []
+        for order in orders:
+            begun.append(self._already(order) or self._begin(order, turn))
+            yield
+        return begun
 
     def _already(self, order: Order) -> JobId | None:
         job_id = JobId(body_digest("job", order.job.body))
@@ -194,12 +205,13 @@ class JobDesk:
                 if {wrap.member for wrap in entry.wraps} != set(expected):
                     raise InvalidField("they are not for the members of the draw", field="wraps")
 
-        def inside(turn: Turn) -> None:
+        def inside(turn: Turn) -> Generator[None, None, None]:
             for entry in wraps.jobs:
                 given = tuple(Wrap(wrap.member, wrap.sealed) for wrap in entry.wraps)
                 self._jobs.step(entry.job, Wrapped(given), turn)
+                yield
 
-        await in_turn(self._node.put, inside)
+        await in_steps(self._node.put, inside)
 
     # Jobs
 
@@ -219,6 +231,9 @@ class JobDesk:
 
     def view(self, state: JobState, *, notes: bool = True) -> JobView:
         return views.view_of(state, self._node.ports.clock.now_ms(), notes=notes)
+
+    async def views(self, states: Iterable[JobState]) -> tuple[JobView, ...]:
+        return tuple(await self._node.pacing.each(self.view(state, notes=False) for state in states))
 
     def live(self, state: JobState, after: Mapping[StreamName, int]) -> LiveView:
         return self._requester.live.view(state, after, self._node.heard, self._node.now())

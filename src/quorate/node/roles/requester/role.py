@@ -66,6 +66,7 @@ class Requester(Role):
     """Carries out the effects of the machine in `jobs/requester/lifecycle.py`."""
 
     name = "requester"
+    gives_way = True
 
     def __init__(self, node: Shell, device_class: str = "Gateway") -> None:
         self.node = node

@@ -1,0 +1,66 @@
+"""A node that gives way to its door between all steps of its work. In the world it never does so by itself, because
+work takes no time there."""
+
+from __future__ import annotations
+
+import asyncio
+from itertools import count
+
+import pytest
+from tests.world.test_restore import BUSY, RUSH
+from tests.world.world import World, play
+
+from quorate.errors import InvalidField
+from quorate.model.submission import Order
+from quorate.model.units import JobId
+from quorate.node.pacing import Pacing
+from quorate.node.roles.requester.desk import JobDesk
+from quorate.node.turn import Turn
+
+
+@pytest.fixture(autouse=True)
+def always(monkeypatch: pytest.MonkeyPatch) -> None:
+    aside = Pacing.aside
+
+    async def slowly(pacing: Pacing, signing: object) -> object:
+        await asyncio.sleep(0.004 * pacing.gives_way)
+        return await aside(pacing, signing)
+
+    monkeypatch.setattr(Pacing, "_is_due", lambda pacing, began: True)
+    monkeypatch.setattr(Pacing, "aside", slowly)
+
+
+def test_jobs_and_money_stay_right_through_crashes() -> None:
+    async def story(world: World) -> None:
+        work = asyncio.ensure_future(world.work(30, RUSH))
+        for _ in range(3):
+            await asyncio.sleep(0.7)
+            await world.nodes[0].kill()
+            await world.nodes[0].start()
+        await work
+
+    assert play(story, weather=BUSY).ends() == {"completed": 30}
+
+
+def test_others_run_between_the_jobs_of_a_batch_and_it_still_begins_whole_or_not(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    begin, calls, seen = JobDesk._begin, count(1), list[int]()
+
+    def failing(desk: JobDesk, order: Order, turn: Turn) -> JobId:
+        if next(calls) == 4:
+            raise InvalidField("refused late", field="job")
+        asyncio.get_running_loop().call_soon(lambda: seen.append(len(desk._jobs.live)))
+        return begin(desk, order, turn)
+
+    async def story(world: World) -> None:
+        with pytest.raises(InvalidField, match="refused late"):
+            await world.customers[0].submit_many([world.draft(b"%d" % number, "trust") for number in range(5)])
+        assert seen == [1, 2, 3]
+        await asyncio.sleep(5)
+        assert await world.customers[0].list() == ()
+        assert not world.money.open
+        assert not world.computers["sequencer"].node.pacing.gives_way
+
+    monkeypatch.setattr(JobDesk, "_begin", failing)
+    play(story, providers=1)
