@@ -25,6 +25,7 @@ from quorate.mail.orders import own_registration
 from quorate.model.access import JoinTenant, SignInOrder
 from quorate.model.access_views import TenantInvitationOrder, TenantOrder, TokenOrder
 from quorate.model.admission_views import InvitationOrder, RemovalOrder
+from quorate.model.enclave import EvidenceOrder
 from quorate.model.money import MoneyOrder
 from quorate.model.submission import Await, JobIds
 from quorate.model.views import Ids
@@ -131,6 +132,7 @@ ROWS = {
     "quote": Row("jobs:read"),
     "submit": Row("jobs:submit", foreign="NotAllowed"),
     "draws": Row("jobs:submit", lambda scene: JobIds((scene.id,), 0), "UnknownJob"),
+    "evidence": Row("jobs:submit", lambda scene: EvidenceOrder((scene.id,), bytes(32), 0), "UnknownJob"),
     "wrap": Row("jobs:submit", foreign="UnknownJob"),
     "wait": Row("jobs:read", foreign="UnknownJob"),
     **dict.fromkeys(("listing", "changes", "counts", "providers", "held_data"), plain("jobs:read")),

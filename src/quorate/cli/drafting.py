@@ -29,7 +29,7 @@ from quorate.client.elements import lines_of
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
 from quorate.execute.wasm.guard import inspect
 from quorate.execute.wasm.policy import ENTRY_DEFAULT, check_program
-from quorate.model.demands import OWN_SEQUENCER, SIMULATED, Demands, operators_named
+from quorate.model.demands import operators_named
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, KIB, MIB
 from quorate.model.workspace import path_fault
@@ -60,7 +60,8 @@ def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
     if options.no_ray:
         builder.no_ray()
     if options.allow:
-        builder.demands(demands_of(options.allow))
+        builder.allow(*options.allow)
+    builder.privacy(*tier_asked(options).privacy)
     if operators := operators_of(options.operators):
         builder.operators(*operators)
     has_model = is_model(request.program)  # --one-in is then the client's own check
@@ -237,24 +238,6 @@ def _amount(name: str, count: int, unit: int = 1) -> int:
     if not 1 <= count <= most:
         raise InvalidField(str(count), field=name, limit=f"1 to {most}", fix="choose a number in between")
     return count * unit
-
-
-def demands_of(allow: tuple[str, ...]) -> Demands:
-    for name in allow:
-        if (not name.startswith(SIMULATED) and name != OWN_SEQUENCER) or len(name) > 128:
-            limit = f"{OWN_SEQUENCER}, or a name that begins with {SIMULATED}"
-            raise InvalidField(repr(name[:40]), field="allow", limit=limit, fix="see quorate doctor")
-    if len(allow) > 8:
-        raise InvalidField(f"{len(allow)} names", field="allow", limit="8", fix="name fewer")
-    return Demands(
-        require_post_quantum=False,
-        jail_layers_min=(),
-        allow=tuple(sorted(set(allow))),
-        reputation_min=0,
-        operators=(),
-        shunned=(),
-        no_ray=False,
-    )
 
 
 def _give_proof(builder: Builder, options: JobOptions, has_model: bool = False) -> None:

@@ -42,6 +42,8 @@ RUN_PAGE = epilogue(
     "quorate run risk.py --privacy shares --file clients.csv --arg weights=0.2,-0.5",
     *REFUSALS,
     errors.IdempotencyConflict,
+    errors.NoAttestedMachine,
+    errors.NoEvidence,
     *ENDED,
     done="the program ended well; its output is on standard output",
 )

@@ -36,6 +36,7 @@ from quorate.market.fitting import broken_terms, misfit
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.codec import decode
 from quorate.model.demands import OWN_SEQUENCER, Demands
+from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Signed
 from quorate.model.job import Job
 from quorate.model.network import Genesis
@@ -48,11 +49,13 @@ from quorate.verify.methods import method_of
 
 class Drawn(NamedTuple):
     """A verified draw: the agreement's digest, and the offers of the members who may get the key of the job, in draw
-    order."""
+    order. So many are `needed` for a result. `evidence` is that of their enclaves, once it is verified."""
 
     agreement: Digest
     offers: tuple[Offer, ...]
     operators: tuple[str, ...] = ()
+    needed: int = 1
+    evidence: tuple[MemberEvidence, ...] = ()
 
 
 class DrawEvidence(NamedTuple):
@@ -116,7 +119,7 @@ class Notary:
                 raise PolicyRefused(found.sentence, field=found.field, fix="check your node: it broke the job's terms")
             members = _members(roster, terms, agreement, opened)
             offers = tuple(self._offer(entry, evidence, (terms, opened, job)) for entry in members)
-            return Drawn(agreement, offers, tuple(entry.operator for entry in members))
+            return Drawn(agreement, offers, tuple(entry.operator for entry in members), method_of(terms.proof).least)
 
     def _terms(self, draw: Draw, job: Job, job_id: JobId) -> Agreement:
         signed, core = draw.agreement, job.core

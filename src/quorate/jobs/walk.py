@@ -239,6 +239,7 @@ def conclude(ballots: Sequence[Ballot], verdict: Verdict, settlement: Settlement
             Delivered(member, openings[member].body.result_digest, openings[member].body.log_digest)
             for member in agreed
         ),
+        evidence=(),
         paid_micro=settlement.paid_micro,
         settlement=value_digest(settlement),
     )

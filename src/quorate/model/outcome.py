@@ -11,6 +11,7 @@ from quorate.errors import NotFinished
 from quorate.model.agreement import Roster
 from quorate.model.claim import Opening, Vote
 from quorate.model.codec import Part, Value
+from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
@@ -44,13 +45,14 @@ class Outcome(Value, frozen=True, tag="outcome"):
     """How the job ended, the accepted vote, each agreeing member's copy of the result, and the sum that the members
     were paid. `settlement` is the digest of the ledger's settlement, which the receipt proves. It is empty until the
     job is settled. The outcome does not name the receipt, because a receipt is signed again for each request and so has
-    no fixed digest."""
+    no fixed digest. `evidence` has the final evidence of the agreeing members, if they ran in enclaves."""
 
     job: Job32
     agreement: Hash
     ending: Ending
     vote: Vote | None
     delivered: Annotated[tuple[Delivered, ...], Many]
+    evidence: Annotated[tuple[MemberEvidence, ...], Many]
     paid_micro: Micro
     settlement: Annotated[bytes, msgspec.Meta(max_length=DIGEST_BYTES)]
 
@@ -79,7 +81,8 @@ class Receipt(Value, frozen=True, tag="receipt"):
     bundles to verify it. It also lists every trust assumption, and every simulated part (first, so that no reader
     misses it). `outcome` is the agreed output of a contract call. It is empty for other jobs, or if the node has no
     copy. `handovers` lead from the genesis to the validators that signed its checkpoints. `program` is the plan of
-    members that compute together, and empty for other jobs."""
+    members that compute together, and empty for other jobs. For a job in enclaves, `evidence` has that for the wrap
+    of each assignment, and then that for each opening."""
 
     size_max = 16 * MIB
     simulated: Annotated[tuple[Word, ...], Many]
@@ -93,6 +96,7 @@ class Receipt(Value, frozen=True, tag="receipt"):
     agreement: Signed
     escrow: Proven
     rounds: Annotated[tuple[RoundRecord, ...], Many]
+    evidence: Annotated[tuple[MemberEvidence, ...], Many]
     deliveries: Annotated[tuple[Signed, ...], Many]
     verdict: Verdict
     outcome: Annotated[bytes, msgspec.Meta(max_length=POSTED_RESULT_BYTES_MAX)]

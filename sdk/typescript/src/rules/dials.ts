@@ -29,6 +29,15 @@ const METHODS: Record<Proof["method"], (proof: Proof) => Method> = {
     needed: () => 1,
     trusted: () => "Proof trust: one provider says that the result is right, and nobody checked it.",
   }),
+  attestation: () => ({
+    places: 1,
+    least: 1,
+    rule: "attestation: 1 claim with the evidence of its enclave",
+    width: () => 1,
+    needed: () => 1,
+    trusted: () =>
+      "Proof attestation: one enclave vouches for the result. Whoever holds the key of its root can vouch for any result.",
+  }),
   rerun: ({ one_in }) => ({
     places: 2,
     least: 1,

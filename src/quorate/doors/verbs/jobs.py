@@ -14,6 +14,7 @@ from quorate.doors.verbs.table import HEX, Caller, Scope, verb
 from quorate.errors import InvalidField, QuorateError, UnknownJob
 from quorate.model.claim import INLINE_BYTES_MAX
 from quorate.model.codec import encode
+from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobSecrets, QuoteRequest, Submission, Wraps
 from quorate.model.units import DIGEST_BYTES, MIB, Digest, JobId
@@ -73,6 +74,13 @@ async def draws(desk: JobDesk, caller: Caller, ask: JobIds) -> Draws:
     """Who was drawn for private jobs, with the evidence."""
     _require_short_wait(ask.wait_ms)
     return await desk.draws(ask)
+
+
+@verb("POST", "/v1/evidence", Scope.JOBS_SUBMIT, weight=10)
+async def evidence(desk: JobDesk, caller: Caller, ask: EvidenceOrder) -> GatheredEvidence:
+    """Sends a nonce to the enclaves of the drawn members, and returns their evidence."""
+    _require_short_wait(ask.wait_ms)
+    return await desk.evidence(ask)
 
 
 @verb("POST", "/v1/wraps", Scope.JOBS_SUBMIT, status=204)
