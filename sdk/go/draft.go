@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"quorate/fault"
+	"quorate/internal/crypto"
 	"quorate/internal/must"
 	"quorate/internal/terms"
 	"quorate/values"
@@ -15,7 +16,7 @@ import (
 const (
 	mebibyte, scriptName, runInput = 1 << 20, "main.py", "application/vnd.quorate.run-input+cbor"
 	budgetMicro, expirySlackMs     = 100_000_000, 600_000
-	resultKeyBytes                 = 1216
+	resultKeyBytes, dataBytesPerMs = 1216, 1_000
 )
 
 // Draft is a job before it is sealed. Each method returns a new one. A mistake is reported by Submit or Quote. Unless
@@ -67,7 +68,7 @@ func (d Draft) with(field string) Draft {
 		why = "given to a call of a contract"
 	case d.core.Call == nil && field == "deposit":
 		why = "only a call of a contract has one"
-	case d.core.Program.Profile == "pure" && slices.Contains([]string{"files", "environment", "arguments"}, field):
+	case d.core.Program.Profile == "pure" && slices.Contains([]string{"files", "environment", "arguments", "data"}, field):
 		why = "a program without imports has none"
 	}
 	if why != "" && d.err == nil {
@@ -97,6 +98,15 @@ func (d Draft) Files(files map[string][]byte) Draft {
 	}
 	slices.SortFunc(d.workspace.Files, func(a, b values.RunFile) int { return strings.Compare(a.Path, b.Path) })
 	return d.with("files")
+}
+
+// Data lets the program read the files of these sets. Their keys are part of the input, and as private as it is.
+func (d Draft) Data(sets ...values.DataSet) Draft {
+	d.workspace.Data, d.core.Data = sets, nil
+	for _, set := range sets {
+		d.core.Data = append(d.core.Data, crypto.UseOf(set))
+	}
+	return d.with("data")
 }
 
 // Environment takes entries of the form NAME=value.
@@ -191,7 +201,7 @@ func (d Draft) build(nowMs int64) (values.JobCore, []byte) {
 	if core.Elements > 1 {
 		usual.Fuel, usual.OutputBytes = 1e9, min(mebibyte, values.ArrayOutputBytesMax/core.Elements)
 	}
-	if len(d.workspace.Files)+len(d.workspace.Environment)+len(d.arguments) > 0 {
+	if len(d.workspace.Files)+len(d.workspace.Environment)+len(d.arguments)+len(core.Data) > 0 {
 		d.workspace.Name, core.InputMedia = cmp.Or(d.workspace.Name, "program"), runInput
 		input = values.Encode(checked(values.RunInput{Workspace: d.workspace, Arguments: d.arguments, Inputs: d.inputs}))
 	} else if core.Elements > 1 {
@@ -200,7 +210,11 @@ func (d Draft) build(nowMs int64) (values.JobCore, []byte) {
 	core.Limits = filled(core.Limits, usual)
 	clocks, runMs := &core.Timeouts, core.Limits.RunMs
 	clocks.MatchMs, clocks.VerifyMs = cmp.Or(clocks.MatchMs, 30_000), cmp.Or(clocks.VerifyMs, 60_000)
-	clocks.TransferMs = cmp.Or(clocks.TransferMs, 300_000+5_000*int64(len(d.code)/mebibyte))
+	transferMs := 300_000 + 5_000*int64(len(d.code)/mebibyte)
+	for _, use := range core.Data {
+		transferMs += use.SizeBytes / dataBytesPerMs
+	}
+	clocks.TransferMs = cmp.Or(clocks.TransferMs, transferMs)
 	clocks.RunMs = cmp.Or(clocks.RunMs, max(runMs, min(core.Elements*runMs, 600_000)))
 	core.StartedMs = nowMs
 	core.ExpiresMs = nowMs + clocks.MatchMs + terms.RoundsMax*(clocks.TransferMs+clocks.RunMs+clocks.VerifyMs) + expirySlackMs

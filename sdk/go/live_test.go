@@ -125,6 +125,31 @@ func TestATenantRunsLargeJobsArraysAndCommands(t *testing.T) {
 	equal(t, must.Get(c.List(ctx, Parameters{"text": "talk"})).Jobs[0].Job, id)
 }
 
+func TestTheLiveLog(t *testing.T) {
+	c := tenant()
+	endless := Job(given("talk.wasm")).PrivateInput(given("endless.input")).Limits(values.JobLimits{Fuel: 5e12, RunMs: 300_000})
+	id, heard := must.Get(c.Submit(ctx, endless.Trust())), ""
+	for text, err := range c.Follow(ctx, id[:12]) {
+		heard += string(must.Get(text, err).Data)
+		time.Sleep(2 * lookEvery)
+		must.Get(c.Cancel(ctx, id))
+	}
+	equal(t, heard, "hello")
+	for text, err := range c.Follow(ctx, strings.Repeat("0", 64)) {
+		refused(t, fault.UnknownJob)(text, err)
+	}
+}
+
+func TestADataSet(t *testing.T) {
+	c, long := tenant(), append(make([]byte, 4<<20), "the end"...)
+	data := must.Get(c.AddData(ctx, map[string][]byte{"b/long": long, "a": []byte("first")}))
+	peek := Job(given("peek.wasm")).PrivateInput(given("peek.input")).Data(data).Trust()
+	equal(t, must.Get(c.run(peek)).Text(), "firstthe end")
+	must.OK(c.RemoveData(ctx, data))
+	refused(t, fault.UnknownData)(c.run(peek))
+	refused(t, fault.InvalidField)(c.AddData(ctx, map[string][]byte{"../a": nil}))
+}
+
 func TestAPythonScript(t *testing.T) {
 	script := Python([]byte("open('out', 'w').write(open('in').read().upper())"), "python-small")
 	result := must.Get(owner().run(script.Files(map[string][]byte{"in": []byte("go")}).Trust()))

@@ -12,12 +12,14 @@ from random import Random
 
 import pytest
 from tests.support import guests, plan_vectors, published_receipts
+from tests.support.data_sets import PEEK, peek
 from tests.support.documents import blocks, run_document
 from tests.support.long_mode import FRESH, full_run_only, long_mode_only
 from tests.support.network import QUICK_REFUNDS, running
 from tests.support.repository import ROOT
 from tests.support.runtimes import runtimes_visible
 from tests.support.sites import homes
+from wasmtime import wat2wasm
 
 from quorate.client.joining import join_tenant
 from quorate.client.keyring import Keyring
@@ -54,6 +56,9 @@ def test_at_a_real_node(tmp_path: Path) -> None:
     files = {
         "talk.wasm": guests.TALKER,
         "talk.input": guests.talk(b"hello\n", 1),
+        "endless.input": guests.talk(b"hello"),
+        "peek.wasm": bytes(wat2wasm(PEEK)),
+        "peek.input": peek("a", 0, 9) + peek("b/long", 4 * 2**20, 9),
         "talk.log": b"hello\nthe end\n",
         "spin.wasm": guests.spin(1).build().module,
         "counter.mhb": assemble((ROOT / "examples/contracts/counter.mha").read_text()),

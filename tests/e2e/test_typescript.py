@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 from tests.support import plan_vectors, published_receipts, typescript
+from tests.support.data_sets import PEEK, peek
 from tests.support.documents import blocks, run_document
 from tests.support.guests import GUESTS, REVERSE, TALKER, private, talk
 from tests.support.long_mode import FRESH, full_run_only, long_mode_only
@@ -22,6 +23,7 @@ from tests.support.repository import ROOT, repository_files
 from tests.support.runtimes import runtimes_visible
 from tests.support.sites import homes
 from tests.support.typescript import SDK, TOOLS, in_node, run
+from wasmtime import wat2wasm
 
 import quorate
 from quorate.crypto.digests import value_digest
@@ -125,6 +127,11 @@ def test_arrays_arguments_the_live_log_and_cancelling(network: Network) -> None:
     programs = {"totals": (GUESTS / "csv_total.wasm").read_bytes().hex(), "talker": TALKER.hex()}
     told = in_node("stories", "commands", {"home": network.home, "endless": talk(b"hello").hex(), **programs})
     assert told == {"sums": ["4;6\n", "5;6\n"], "live": "hello"}
+
+
+def test_a_data_set_is_sent_read_and_removed(network: Network) -> None:
+    given = {"program": wat2wasm(PEEK).hex(), "input": (peek("a", 0, 9) + peek("b/long", 4 * 2**20, 9)).hex()}
+    assert in_node("stories", "dataSet", {"home": network.home, **given}) == "firstthe end"
 
 
 def test_a_contract_is_deployed_and_called(network: Network) -> None:

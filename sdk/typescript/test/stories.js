@@ -46,6 +46,18 @@ export async function commands({ home, totals, talker, endless }) {
   return { sums: sums.elements().map(({ output }) => text(output)), live };
 }
 
+export async function dataSet({ home, program, input }) {
+  const [q, long] = [await connect({ home }), new Uint8Array(4 * 2 ** 20 + 7)];
+  long.set(new TextEncoder().encode("the end"), 4 * 2 ** 20);
+  const data = await q.addData({ "b/long": long, a: "first" });
+  const draft = job(bytes(program)).privateInput(bytes(input)).data(data).trust();
+  const result = await q.wait(await q.submit(draft));
+  await q.removeData(data);
+  await assert.rejects(q.submit(draft), quorate.UnknownData);
+  await assert.rejects(q.addData({ "../a": "" }), quorate.InvalidField);
+  return result.text();
+}
+
 export async function script({ home }) {
   const q = await connect({ home });
   const source =

@@ -7,8 +7,9 @@ import { type Bytes, hex, idOf, joined, same } from "../model/bytes.js";
 import { decode, decodeState } from "../model/codec.js";
 import { agreedProof } from "../rules/dials.js";
 import { need } from "../rules/need.js";
+import { addData, removeData } from "./data.js";
 import { type Door, pause } from "./door.js";
-import { type Draft, proofOf } from "./draft.js";
+import { type Data, type Draft, proofOf } from "./draft.js";
 import { checkDraw, wrapsFor } from "./draws.js";
 import { type Keyring, unlessBadSeal } from "./keyring.js";
 import { contractOf } from "./programs.js";
@@ -165,6 +166,16 @@ export class Client {
 
   status(job: string): Promise<v.JobView> {
     return this.#view(job);
+  }
+
+  /** Seals files, by their paths, and sends them once for many jobs. Keep the answer secret: it has their key. */
+  addData(files: Record<string, Data>): Promise<v.DataSet> {
+    return addData(this.door, files);
+  }
+
+  /** The node deletes a set of `addData` as soon as no job needs it. */
+  removeData(data: v.DataSet): Promise<void> {
+    return removeData(this.door, data);
   }
 
   /** Newest first. Give `next` of the answer as the `cursor` of the following page. */

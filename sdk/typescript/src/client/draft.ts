@@ -1,5 +1,6 @@
 /** A draft is a job before it is sealed. It never changes: each method returns a new one. */
 import { hexToBytes } from "@noble/hashes/utils.js";
+import { useOf } from "../crypto/data.js";
 import { ContradictoryOptions, InvalidField, UnknownFunction, WrongArguments } from "../generated/errors.js";
 import { RUNTIMES } from "../generated/programs.js";
 import type * as v from "../generated/values.js";
@@ -26,6 +27,7 @@ interface Work {
 interface Choices {
   input?: { level: "public" | "private"; items: Bytes[] };
   files?: Record<string, Data>;
+  data?: v.DataSet[];
   environment?: Record<string, string>;
   arguments?: string[];
   proof?: v.Proof;
@@ -63,6 +65,11 @@ function bytesOf(data: Data, field: string): Bytes {
   if (data instanceof Uint8Array) return data;
   throw new InvalidField("neither bytes nor text", { field, fix: "give a Uint8Array or a string" });
 }
+
+export const inOrder = (files: [string, Data][]): v.RunFile[] =>
+  files
+    .map(([path, data]) => ({ path, content: bytesOf(data, "files") }))
+    .sort((one, other) => compare(one.path, other.path));
 
 export function proofOf(replicas: number, threshold: number): v.Proof {
   if (replicas > 1) return { method: "quorum", replicas, threshold, one_in: 1 };
@@ -182,6 +189,11 @@ export class Draft {
     return this.#with("files", files);
   }
 
+  /** Data sets of `Client.addData`. Their keys are part of the input, and as private as it is. */
+  data(...sets: v.DataSet[]): Draft {
+    return this.#with("data", sets);
+  }
+
   environment(variables: Record<string, string>): Draft {
     return this.#with("environment", variables);
   }
@@ -245,10 +257,11 @@ export class Draft {
       privacy_level: chosen.input?.level ?? (called ? "public" : "private"),
       proof: called?.proof ?? chosen.proof ?? RERUN,
       budget_micro: chosen.budget ?? 100_000_000n,
+      data: (chosen.data ?? []).map(useOf),
       regions: chosen.regions ?? [],
       demands: { ...NO_DEMANDS, ...chosen.demands },
       started_ms: nowMs, expires_ms: nowMs + lifeMs,
-      arguments: [], output_media: "", data: [], resources: PLAIN, privacy: [], split: null, priority: 0,
+      arguments: [], output_media: "", resources: PLAIN, privacy: [], split: null, priority: 0,
       wrap_authority: "client", dispute_disclosure: "none",
     };
     return { core, input, code, name: chosen.name ?? "" };
@@ -258,7 +271,7 @@ export class Draft {
     if (field in this.#chosen) throw new ContradictoryOptions("given twice", { field, fix: "give it once" });
     if (this.#work.called && !["timeouts", "budget", "name"].includes(field))
       throw new ContradictoryOptions("given to a call of a contract", { field, fix: "leave it out" });
-    if (this.#work.program.profile === "pure" && ["files", "environment", "arguments"].includes(field)) {
+    if (this.#work.program.profile === "pure" && ["files", "environment", "arguments", "data"].includes(field)) {
       throw new ContradictoryOptions("a program without imports has none", {
         field,
         fix: "build it as a WASI command",
@@ -270,14 +283,11 @@ export class Draft {
   #packed(): { input: Bytes; input_media: string } {
     const [{ script, called }, chosen] = [this.#work, this.#chosen];
     const items = chosen.input?.items ?? [called?.input ?? NONE];
-    if (!script && !chosen.files && !chosen.environment && !chosen.arguments)
+    if (!script && !chosen.files && !chosen.environment && !chosen.arguments && !chosen.data)
       return { input: items.length > 1 ? encode({ type: "array_input", items }) : items[0], input_media: "" };
-    const files = Object.entries(chosen.files ?? {})
-      .concat(script ? [[SCRIPT, script]] : [])
-      .map(([path, data]) => ({ path, content: bytesOf(data, "files") }))
-      .sort((one, other) => compare(one.path, other.path));
+    const files = inOrder(Object.entries(chosen.files ?? {}).concat(script ? [[SCRIPT, script]] : []));
     const environment = Object.entries(chosen.environment ?? {}).map((entry) => entry.join("="));
-    const workspace = { name: script ? SCRIPT : "program", environment, files, data: [] };
+    const workspace = { name: script ? SCRIPT : "program", environment, files, data: chosen.data ?? [] };
     const input = encode({ type: "run_input", workspace, arguments: chosen.arguments ?? [], inputs: items });
     return { input, input_media: "application/vnd.quorate.run-input+cbor" };
   }
@@ -292,7 +302,8 @@ export class Draft {
       ...this.#work.limits,
       ...this.#chosen.limits,
     };
-    const transfer_ms = 300_000n + 5_000n * BigInt(Math.floor(this.#work.code.length / MIB));
+    const dataMs = (this.#chosen.data ?? []).reduce((sum, set) => sum + BigInt(useOf(set).size_bytes) / 1_000n, 0n);
+    const transfer_ms = 300_000n + dataMs + 5_000n * BigInt(Math.floor(this.#work.code.length / MIB));
     const run_ms = max(limits.run_ms, min(elements * limits.run_ms, 600_000n));
     return {
       limits,

@@ -19,7 +19,7 @@ type Direction = "encrypt" | "decrypt";
 export const outKey = (contentKey: Bytes): Bytes => hkdf(sha256, contentKey, undefined, utf8("quorate v1 out"), 32);
 export const sealPublic = (seed: Bytes): Bytes => xwing.keygen(seed).publicKey;
 
-async function cipher(direction: Direction, key: Bytes, additionalData: Bytes) {
+export async function cipher(direction: Direction, key: Bytes, additionalData: Bytes) {
   if (!crypto.subtle)
     throw new UnsupportedMachine("this page has no WebCrypto", { fix: "serve it over HTTPS or from localhost" });
   const loaded = await crypto.subtle.importKey("raw", key as BufferSource, "AES-GCM", false, [direction]);
