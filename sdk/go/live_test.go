@@ -130,7 +130,9 @@ func TestTheLiveLog(t *testing.T) {
 	endless := Job(given("talk.wasm")).PrivateInput(given("endless.input")).Limits(values.JobLimits{Fuel: 5e12, RunMs: 300_000})
 	id, heard := must.Get(c.Submit(ctx, endless.Trust())), ""
 	for text, err := range c.Follow(ctx, id[:12]) {
-		heard += string(must.Get(text, err).Data)
+		if must.Get(text, err).Stream == "stdout" {
+			heard += string(text.Data)
+		}
 		time.Sleep(2 * lookEvery)
 		must.Get(c.Cancel(ctx, id))
 	}
@@ -147,7 +149,7 @@ func TestADataSet(t *testing.T) {
 	equal(t, must.Get(c.run(peek)).Text(), "firstthe end")
 	must.OK(c.RemoveData(ctx, data))
 	refused(t, fault.UnknownData)(c.run(peek))
-	refused(t, fault.InvalidField)(c.AddData(ctx, map[string][]byte{"../a": nil}))
+	refused(t, fault.InvalidField)(c.AddData(ctx, map[string][]byte{strings.Repeat("a", 2000): nil}))
 }
 
 func TestAPythonScript(t *testing.T) {

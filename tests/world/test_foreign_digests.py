@@ -103,3 +103,22 @@ def test_a_peer_gets_from_the_node_only_what_its_own_open_job_needs(tmp_path: Pa
             assert await served(digest) == await served(result) == set()
 
     play(story, providers=5, nodes=2, weather=Weather(run_ms_min=3_000, run_ms_max=3_000))
+
+
+def test_a_member_still_gets_its_input_from_a_node_that_has_forgotten_asking_it() -> None:
+    async def story(world: World) -> None:
+        node, given = world.nodes[0], noise(3_000_000)
+        job = await world.submit(world.draft(given, "trust", private=False))
+        await until(lambda: state_of(world, job).rounds, 0.0001)
+        member = world.computers["p00"].node
+        await world.computers["sequencer"].kill()
+        await node.kill()
+        await node.start()
+        await asyncio.sleep(3)
+        assert not node.role.jobs.live[bytes.fromhex(job)].rounds
+        assert await member.fetcher.ranges.holds(node.node_id, blob_digest(given))
+        assert not await world.nodes[1].node.fetcher.ranges.holds(node.node_id, blob_digest(given))
+        await world.computers["sequencer"].start()
+        assert await world.result(job) == given[::-1]
+
+    play(story, providers=1, nodes=2)

@@ -54,7 +54,7 @@ export async function dataSet({ home, program, input }) {
   const result = await q.wait(await q.submit(draft));
   await q.removeData(data);
   await assert.rejects(q.submit(draft), quorate.UnknownData);
-  await assert.rejects(q.addData({ "../a": "" }), quorate.InvalidField);
+  await assert.rejects(q.addData({ ["a".repeat(2000)]: "" }), quorate.InvalidField);
   return result.text();
 }
 

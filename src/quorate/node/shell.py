@@ -92,7 +92,7 @@ class Shell:
         self.network = network
         self.identity = identity
         self.node_id = identity.node_id
-        self._wake = asyncio.Event()
+        self._wake, self._restored = asyncio.Event(), asyncio.Event()
         self.calendar = Calendar(SideRows(ports.store), ports.clock, genesis.created_ms)
         self.sweeper = Sweeper(self.calendar, keep_days, self._wake.set)
         self.ports = ports._replace(blobs=DatedBlobs(ports.blobs, self.calendar, self.sweeper, self._save_dates_soon))
@@ -290,6 +290,7 @@ class Shell:
 
     async def _turns(self) -> None:
         await self._turn(self._restore)
+        self._restored.set()
         while not self._closing:
             await self._wake.wait()
             self._wake.clear()
@@ -486,5 +487,6 @@ class Shell:
         def lends(name: Digest) -> bool:
             return any(role.lends(peer, name) for role in self.roles)
 
+        await self._restored.wait()  # a peer that hears no does not ask again
         found = await self.ports.blobs.read_range(digest, offset, size) if lends(digest) else None
         return self.data.read_range(digest, offset, size, lends) if found is None else found

@@ -16,7 +16,7 @@ export async function addData(door: Door, given: Record<string, Data>): Promise<
   const sealed = await sealData(key, joined(contents.map(({ content }) => content)));
   const files = contents.map(({ path, content }) => ({ path, size_bytes: content.length }));
   const data = { key, files, chunks: sealed.map(blobDigest) };
-  // A path that no job could have is refused before anything is sent.
+  // A set that is too large for a job is refused before anything is sent.
   const workspace = { name: "", environment: [], files: [], data: [data] };
   encode({ type: "run_input", workspace, arguments: [], inputs: [new Uint8Array()] });
   await door.ask("hold_data", { body: { type: "data_order", label: labelOf(data), chunks: chunkList(data) } });

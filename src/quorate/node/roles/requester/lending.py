@@ -16,7 +16,8 @@ from quorate.node.turn import Turn
 class Lending:
     """A member gets what its job needs, while that job is open. Everybody gets programs and states of contracts."""
 
-    def __init__(self, live: Mapping[bytes, JobState], calendar: Calendar) -> None:
+    def __init__(self, live: Mapping[bytes, JobState], calendar: Calendar, began_ms: int) -> None:
+        self._began_ms = began_ms
         self._live = live
         self._calendar = calendar
         self._needs: dict[bytes, set[Digest]] = {}
@@ -24,13 +25,19 @@ class Lending:
 
     def allows(self, peer: NodeId, digest: Digest) -> bool:
         states = (self._live.get(job) for job in self._jobs.get(digest, ()))
-        return any(state and _was_asked(state, peer) for state in states) or self._calendar.is_held(digest)
+        return any(state and self._may_work(state, peer) for state in states) or self._calendar.is_held(digest)
+
+    def _may_work(self, state: JobState, peer: NodeId) -> bool:
+        """A node asks members before it has saved whom. So for a job from before its start, the roster has to do."""
+        if state.roster and state.submitted_ms < self._began_ms:
+            return any(entry.provider == peer for entry in state.roster.entries)
+        return any(slot.member == peer for one in state.rounds for slot in one.slots)
 
     def changed(self, state: JobState, turn: Turn) -> None:
         job = state.job_id
         if state.stage == "done":
             turn.after.append(partial(self._forget, job))
-        elif state.rounds and job not in self._needs:
+        elif state.roster and job not in self._needs:
             value = state.value
             self._needs[job] = {*(digest for _, digest in blobs_of(value)), *(use.digest for use in value.core.data)}
             for digest in self._needs[job]:
@@ -41,7 +48,3 @@ class Lending:
             self._jobs[digest].remove(job)
             if not self._jobs[digest]:
                 del self._jobs[digest]
-
-
-def _was_asked(state: JobState, peer: NodeId) -> bool:
-    return any(slot.member == peer for one in state.rounds for slot in one.slots)

@@ -93,7 +93,7 @@ class Requester(Role):
         self._parcels = Parcels(node.ports.blobs)
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self.challenges = EvidenceDesk(node, self.jobs.live)
-        self._lending = Lending(self.jobs.live, node.calendar)
+        self._lending = Lending(self.jobs.live, node.calendar, node.now())
         self.history = JobHistory(self.jobs, node.ports.store)
         self.by_agreement: dict[bytes, JobId] = {}
         self._agreements: dict[bytes, Signed] = {}
