@@ -32,6 +32,7 @@ PROCESSES = (  # begun in this order, so that no long file is left for the end
     "tests/e2e",
     "tests/docs/test_documents.py",
     "tests/unit/client/test_here.py",
+    "tests/unit/client/test_split.py",
     "tests/contract/test_transport.py",
     "tests/contract/test_transport_zenoh.py",
     "tests/contract/test_transport_changes.py",

@@ -240,18 +240,19 @@ class Tier(NamedTuple):
     enclave: str = ""
     """The family of the enclave in which the member's side runs, or empty. The client then wraps only for keys that
     evidence vouches for, and each claim needs final evidence (`privacy/vouching.py`)."""
-
-    @property
-    def simulated(self) -> tuple[str, ...]:
-        return (self.enclave,) if self.enclave.startswith(SIMULATED) else ()
-
     consumer_class: str = "Minimal"
     """The least device class of a node that takes such a job from its user."""
     is_split: bool = False
     """Whether the job is the middle of a model."""
+    follows_shares: bool = False
+    """Whether the client first runs a job on shares. No job names such a tier: see `CHAINS`."""
     step_ms: int = 0
     """If not 0, the job hides its usage. Clients send such jobs only at multiples of this time. A member tells nothing
     during the run, and answers after a multiple of it."""
+
+    @property
+    def simulated(self) -> tuple[str, ...]:
+        return (self.enclave,) if self.enclave.startswith(SIMULATED) else ()
 
     @property
     def is_joint(self) -> bool:

@@ -17,7 +17,9 @@ from quorate.privacy.tiers.sealed import SEALED
 from quorate.privacy.tiers.shares import SHARES
 from quorate.privacy.tiers.split import split_over
 
-TIERS = (OPEN, SEALED, PADDED, SHARES, ENCLAVE, split_over(SEALED))
+TIERS = (OPEN, SEALED, PADDED, SHARES, ENCLAVE, split_over(SEALED), split_over(ENCLAVE))
+CHAINS = (split_over(SEALED)._replace(name="shares,split", follows_shares=True),)
+"""A user can name these too. Each is two jobs, one after the other."""
 
 
 def tier_of(core: JobCore) -> Tier:
@@ -44,13 +46,12 @@ def tier_of_keys(keys: JobKeys | None) -> Tier:
 def tier_called(word: str) -> Tier:
     """The tier that a user names. `public` and `private` mean the two tiers that hide nothing from a provider. A
     combination is a list with commas, in any order."""
-    for tier in TIERS:
-        if sorted(map(str.strip, word.split(","))) == sorted(tier.name.split(",")) or (
-            word == tier.level and not tier.privacy
-        ):
+    words = sorted(map(str.strip, word.split(",")))
+    for tier in (*TIERS, *CHAINS):
+        if words == sorted(tier.name.split(",")) or (word == tier.level and not tier.privacy):
             return tier
     said = f"no tier {word[:40]!r}, and nothing weaker is used instead"
-    raise PolicyRefused(said, field="privacy", fix=f"choose among {', '.join(tier.name for tier in TIERS)}")
+    raise PolicyRefused(said, field="privacy", fix=f"choose {' or '.join(tier.name for tier in (*TIERS, *CHAINS))}")
 
 
 def tier_named(level: Level, privacy: tuple[str, ...]) -> Tier:
