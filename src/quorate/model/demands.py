@@ -11,6 +11,7 @@ import msgspec
 from quorate.errors import InvalidField
 from quorate.model.codec import Part
 from quorate.model.members import check_name
+from quorate.model.split import READABLE
 from quorate.model.units import COHORT_MAX, Measurement, Ms, Word
 
 ProofMethod = Literal["trust", "rerun", "quorum", "attestation"]
@@ -81,8 +82,8 @@ class Demands(Part, frozen=True):
 def allowed_parts(names: Collection[str]) -> tuple[str, ...]:
     """The field `allow` for these names. Raises InvalidField."""
     for name in names:
-        if (not name.startswith(SIMULATED) and name != OWN_SEQUENCER) or len(name) > 128:
-            limit = f"{OWN_SEQUENCER}, or a name that begins with {SIMULATED}"
+        if (not name.startswith(SIMULATED) and name not in (OWN_SEQUENCER, READABLE)) or len(name) > 128:
+            limit = f"{OWN_SEQUENCER}, {READABLE}, or a name that begins with {SIMULATED}"
             raise InvalidField(repr(name[:40]), field="allow", limit=limit, fix="see quorate doctor")
     if len(names) > 8:
         raise InvalidField(f"{len(names)} names", field="allow", limit="8", fix="name fewer")
