@@ -85,8 +85,6 @@ def tier_asked(options: JobOptions) -> Tier:
         name = "public" if options.public else "private"
         fix = f"give one of them: with --{name}, {plain.words.note.format(providers='the providers')}"
         raise ContradictoryOptions(f"given with --privacy {options.privacy}", field=name, fix=fix)
-    if options.anonymous and tier.is_split:
-        raise ContradictoryOptions(f"given with --privacy {tier.name}", field="anonymous", fix="give one of them")
     if options.metadata and (options.metadata != "plain") != bool(tier.step_ms):
         if tier is not tier_named("private", ()):
             fix = "only a sealed job can be padded; leave out one of them"

@@ -69,7 +69,6 @@ def require_nameless(draft: Draft, key: str = "") -> None:
     for field, given, why in (
         ("key", key, "the node reads it, and each anonymous job has an identity of its own"),
         ("name", draft.listed_name, "the node reads it"),
-        ("split", draft.split, "a fresh identity would begin a fresh budget of epsilon"),
         ("shares", draft.tier.is_joint, "a fresh identity would not know which operators you shun"),
         ("data", draft.data, "the node knows who has added a data set"),
     ):
