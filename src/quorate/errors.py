@@ -230,6 +230,38 @@ class BadTable(UserError):
     pass
 
 
+class BadProposal(UserError):
+    """A proposal is damaged, forged or too old, or it is not for this user."""
+
+
+class RevealingPlan(UserError):
+    """The answer of a proposal would show an owner's rows."""
+
+
+class OwnerShape(UserError):
+    """An owner has other rows or columns than the proposal states."""
+
+
+class OwnerRange(UserError):
+    """An owner has a number outside the range that the proposal states."""
+
+
+class RowsNotAligned(UserError):
+    """The tables of a join do not have the same keys."""
+
+
+class OwnersMissing(UserError):
+    """Too few owners have answered so far."""
+
+
+class KeysGiven(UserError):
+    """An owner gives its keys to one job, and cannot take them back."""
+
+
+class NotAsProposed(UserError):
+    """A job or its draw is not what an owner has signed."""
+
+
 class UnknownFunction(UserError):
     pass
 
@@ -392,6 +424,10 @@ class JobError(QuorateError):
 
 class JobFailed(JobError):
     pass
+
+
+class OwnerWithdrew(JobError):
+    """Too few owners of a proposal are left."""
 
 
 class SessionFailed(JobFailed):

@@ -9,7 +9,7 @@
 
     older.run(qs.table("patients.csv"), 65)
 
-docs/shares.md is the guide. The code is in `client/shares/`.
+docs/shares.md is the guide, and docs/owners.md that for the tables of several owners. The code is in `client/shares/`.
 """
 
 from quorate.errors import MissingExtra
@@ -19,6 +19,8 @@ try:
 except ImportError:
     raise MissingExtra("numpy", "shares") from None
 
+from quorate.client.owners.calls import gather, join, propose, propose_average, read_proposal, withdraw
+from quorate.client.owners.proposing import expect
 from quorate.client.shares import library
 from quorate.client.shares.functions import (
     abs,
@@ -82,8 +84,11 @@ __all__ = [
     "cumsum",
     "dot",
     "exp",
+    "expect",
+    "gather",
     "histogram",
     "inv",
+    "join",
     "library",
     "log",
     "lookup",
@@ -95,7 +100,10 @@ __all__ = [
     "one_hot",
     "outer",
     "program",
+    "propose",
+    "propose_average",
     "public",
+    "read_proposal",
     "relu",
     "repeat",
     "rescale",
@@ -110,4 +118,5 @@ __all__ = [
     "table",
     "var",
     "where",
+    "withdraw",
 ]  # fmt: skip

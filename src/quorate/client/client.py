@@ -39,7 +39,7 @@ from quorate.client.results import Result, read_array, read_array_log, read_log,
 from quorate.client.sealing import Parties
 from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted, attempted
 from quorate.client.sessions.reading import OwnSessions
-from quorate.client.submitting import Submitter
+from quorate.client.submitting import ProposerTools, Submitter
 from quorate.client.watching import Watching
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.doors import verbs
@@ -129,6 +129,7 @@ class Client(MemberVerbs, Watching):
         self._submitter = Submitter(parties, notary, keyring, courier, self._draw)
         self.access = Access(courier, parties.requester, self.send)
         self.grants = Granting(parties, notary.identity, courier, self._submitter.keys, self._draw)
+        self.proposer = ProposerTools(notary, keyring, courier, self._submitter, self._draw)
         self.shares = OwnSessions(parties.network, keyring, courier, self._submitter.keys)
 
     async def __aenter__(self) -> Client:

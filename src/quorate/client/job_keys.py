@@ -18,6 +18,7 @@ from quorate.errors import BadCommitment, BadSeal, MissingKey, UnknownJob
 from quorate.model.codec import decode
 from quorate.model.grant import GRANTEE_DOMAIN, Grantee
 from quorate.model.job import Job
+from quorate.model.owners import has_owners
 from quorate.model.submission import JobSecrets
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.privacy.tier import JobKeys
@@ -64,14 +65,15 @@ class KeyFinder:
         return found
 
     async def can_wrap(self, job: JobId) -> bool:
-        """Shares are wrapped only where they were dealt. Only that machine knows whether a draw is the second."""
+        """Shares are wrapped only where they were dealt. Only that machine knows whether a draw is the second. With
+        several owners, the proposer's key alone would spoil the job."""
         try:
             keys = await self.of(job)
             if keys.job.parts:
                 self._keyring.plan(job)
         except (MissingKey, UnknownJob):  # the second for somebody who may only watch it
             return False
-        return bool(keys.input_secret)
+        return bool(keys.input_secret) and not has_owners(keys.job.core)
 
     def _own(self, job: JobId, secrets: JobSecrets) -> JobKeys | None:
         nonce = decode(secrets.body, Job).core.nonce

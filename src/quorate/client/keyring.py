@@ -8,6 +8,7 @@
     client/plans/<job>             the plan of a job on shares, and the steps that finish its result
     client/places/<job>            who got which of its shares, by a draw that the client has checked
     client/shunned/<operator>      the job in which this operator gave a wrong share; delete the file to forgive it
+    client/proposals/<id>.<step>   what this user has done about a proposal of several owners; each step once
     client/data/<name>.key         the key of one data set, the names of its files and the digests of its chunks
     client/submitted/<digest>.ref  the job that was submitted under a client key of the user
 
@@ -233,6 +234,31 @@ class Keyring:
             return msgspec.msgpack.decode(read_secret(path, KEPT_BYTES_MAX), type=kind)
         except (msgspec.MsgspecError, UnicodeDecodeError):
             raise WrongKey(f"{path} is damaged", field="key", fix="restore it from a copy") from None
+
+    def has_paper(self, proposal: Digest, step: str) -> bool:
+        return self._paper_path(proposal, step).exists()
+
+    def paper(self, proposal: Digest, step: str) -> bytes:
+        """Empty if the step has not been taken."""
+        path = self._paper_path(proposal, step)
+        return read_secret(path, KEPT_BYTES_MAX) if path.exists() else b""
+
+    def keep_paper(self, proposal: Digest, step: str, data: bytes) -> bytes:
+        """Returns what holds: `data`, or what an earlier or a faster process has kept."""
+        with contextlib.suppress(PolicyRefused):
+            write_secret(self._paper_path(proposal, step), data, KEPT_BYTES_MAX)
+        return read_secret(self._paper_path(proposal, step), KEPT_BYTES_MAX)
+
+    def proposals_with(self, step: str) -> list[Digest]:
+        found = (self._folder / "proposals").glob(f"{'[0-9a-f]' * 64}.{step}")
+        return sorted(Digest(bytes.fromhex(path.stem)) for path in found)
+
+    def _paper_path(self, proposal: Digest, step: str) -> Path:
+        return self._folder / "proposals" / f"{proposal.hex()}.{step}"
+
+    def pseudonym(self, purpose: str) -> Keyring | None:
+        folder = self._folder / PSEUDONYMS / purpose
+        return Keyring(folder) if is_name(purpose) and (folder / "identity.key").exists() else None
 
     def shun(self, operator: str, job: JobId) -> None:
         if is_name(operator):

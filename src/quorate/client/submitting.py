@@ -12,6 +12,7 @@ import time
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 import msgspec
 
@@ -28,6 +29,7 @@ from quorate.doors.verbs import JobName, NamedBlob
 from quorate.errors import IdempotencyConflict, InvalidField, PeerError, QuorateError, UnknownJob, UserError, WorldError
 from quorate.model.demands import OPERATORS_MAX
 from quorate.model.job import Job
+from quorate.model.owners import plan_in
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobWraps, Order, QuoteRequest, Submission, Wraps
 from quorate.model.units import KIB, MIB, Digest, JobId, MicroCredits, Millis
 from quorate.model.views import Ids, JobView, Quote
@@ -81,6 +83,19 @@ class Submitter:
             if views and views[0].ended and not views[0].has_result:
                 raise error_named(views[0].error or "JobFailed", views[0].detail)
         return job
+
+    async def submit_unwrapped(self, draft: Draft) -> JobId:
+        """For a job that needs the keys of others too."""
+        job = JobId((await self._send_batch([draft], "")).jobs[0])
+        del self._fresh[job]
+        return job
+
+    async def own_wraps(self, job: JobId, answer: Draws) -> JobWraps:
+        """Checks the draw and wraps this client's key, but sends nothing."""
+        wraps, faults = await asyncio.to_thread(self._wrap_all, answer, {job: await self._loaded(job)})
+        if faults:
+            raise faults[job]
+        return wraps[0]
 
     @contextlib.asynccontextmanager
     async def _claimed(self, key: str) -> AsyncIterator[None]:
@@ -211,7 +226,7 @@ class Submitter:
             self._keyring.save_names(names)
         for each, draft in zip(sealed, drafts, strict=True):
             if each.job.parts:
-                self._keyring.save_plan(each.job_id, KeptPlan(draft.module, draft.finish))
+                self._keyring.save_plan(each.job_id, KeptPlan(plan_in(each.job.core, draft.module), draft.finish))
         self._fresh |= fresh
         return sealed
 
@@ -348,6 +363,16 @@ class Submitter:
         """Cancels a job whose draw was refused. A dishonest node may ignore this, but it never gets the key."""
         with contextlib.suppress(QuorateError):
             await self._courier.ask(verbs.cancel, JobName(job.hex()))
+
+
+class ProposerTools(NamedTuple):
+    """What the proposer of a job of several owners needs of its client: it takes the steps of a submission itself."""
+
+    notary: Notary
+    keyring: Keyring
+    courier: Courier
+    submitter: Submitter
+    draw: Callable[[int], bytes]
 
 
 def _batches(drafts: Sequence[Draft]) -> Iterator[Sequence[Draft]]:

@@ -53,7 +53,7 @@ def quoted(
         "replicas": core.proof.replicas,
         "elements": core.elements,
         "needed": method_of(proof).least,
-        "who_sees": _who_sees(core),
+        "who_sees": (*tier_of(core).public.owners(core, program), *_who_sees(core)),
         "privacy": privacy_dial(core),
         "proof": proof_dial(proof),
         "sentences": tuple(line for line in _sentences(core) if line),

@@ -6,7 +6,8 @@ from __future__ import annotations
 from quorate.model.agreement import Roster
 from quorate.model.codec import Value
 from quorate.model.evidence import Proven, Signed
-from quorate.model.units import Count, Hash, KeyBytes, Node, Word
+from quorate.model.owners import WrapBytes
+from quorate.model.units import Count, Hash, Node, Word
 
 
 class Assignment(Value, frozen=True, tag="assignment"):
@@ -18,7 +19,7 @@ class Assignment(Value, frozen=True, tag="assignment"):
     round: Count
     member: Node
     cohort: Hash
-    wrap: KeyBytes
+    wrap: WrapBytes
 
 
 class Brief(Value, frozen=True, tag="brief"):

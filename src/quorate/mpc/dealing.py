@@ -45,12 +45,27 @@ def deal(plan: Plan, inputs: Sequence[np.ndarray], seed: bytes) -> tuple[bytes, 
     return first, field.to_bytes(value_at(line, 2)), field.to_bytes(value_at(line, 3))
 
 
+def deal_key(plan: Plan, seed: bytes) -> tuple[bytes, ...]:
+    """What the proposer of several owners deals: only the key of the tags."""
+    circuit = check(plan)
+    return _all_three(_result_key(seed, circuit.primes, order_of(circuit).key_elements), seed)
+
+
+def deal_own(inputs: Sequence[np.ndarray], lanes: int, seed: bytes) -> tuple[bytes, ...]:
+    """What one of several owners deals."""
+    return _all_three(field.of_integers(np.concatenate([array.ravel() for array in inputs]), lanes), seed)
+
+
+def _all_three(secret: Residues, seed: bytes) -> tuple[bytes, ...]:
+    """Place 1 gets its shares too, and no seed. So a provider can join the parts of all owners without numpy."""
+    line = {0: secret, 1: Noise(seed, "first shares").residues(*secret.shape)}
+    return field.to_bytes(line[1]), field.to_bytes(value_at(line, 2)), field.to_bytes(value_at(line, 3))
+
+
 def read_part(place: int, part: bytes, lanes: int, count: int) -> Residues:
-    """The shares of place 1 are random anyway, so its part is only their seed."""
-    if place == 1:
-        shares = Noise(part, "part").residues(lanes, count) if len(part) == KEY_BYTES else None
-    else:
-        shares = field.of_bytes(part, lanes, count)
+    """The shares of place 1 are random anyway, so a single owner sends only their seed."""
+    is_seed = place == 1 and len(part) == KEY_BYTES
+    shares = Noise(part, "part").residues(lanes, count) if is_seed else field.of_bytes(part, lanes, count)
     if shares is None:
         raise Abort("part")
     return shares

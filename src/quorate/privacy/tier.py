@@ -90,12 +90,13 @@ class SealedJob(NamedTuple):
 
 class Place(NamedTuple):
     """The place of a run: the executor, its seal key, and the agreement. Where each member has its own input,
-    `number` is its place in the draw, from 1 on."""
+    `number` is its place in the draw, from 1 on, and `program` says whose inputs are in it."""
 
     member: NodeId
     agreement: Digest
     seal_key: SealKey
     number: int = 0
+    program: bytes = b""
 
 
 class OpenedInput(NamedTuple):
@@ -118,10 +119,11 @@ class Sealed(NamedTuple):
 
 class PlanInputs(msgspec.Struct, frozen=True):
     """The plain input of a session, before it is dealt: the plan, and each of its inputs as little-endian integers of
-    64 bits. It never leaves the client."""
+    64 bits. It never leaves the client. With several owners, `of_owners` has their sealed parts for each place."""
 
     plan: bytes
     arrays: tuple[bytes, ...]
+    of_owners: tuple[bytes, ...] = ()
 
 
 class Dealing(NamedTuple):
@@ -191,6 +193,10 @@ class PublicSide(Protocol):
         """What the members will exchange, or None if each runs alone. Raises a QuorateError if `program` is not that of
         the job, or if they cannot run it."""
         return None
+
+    def owners(self, core: JobCore, program: bytes, wraps: Sequence[bytes] = ()) -> tuple[str, ...]:
+        """Who owns the data and who learns the answer, if there are several owners. `wraps` were sent to the members."""
+        return ()
 
     def unfit(self, offer: Offer) -> str:
         """Why the provider cannot serve this tier, or an empty text. The text continues "the provider ..."."""

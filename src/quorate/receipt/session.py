@@ -38,7 +38,9 @@ def session_lines(exam: Exam) -> tuple[str, ...]:
     claims = {exam.operators[one.member]: one.body for record in receipt.rounds for one in record.openings}
     times = [body.cpu_bucket_ms for body in claims.values()]
     sizes = [part.size_bytes for part in exam.job.parts]
+    wraps = [one.wrap for asked in exam.assignments for one in asked]
     lines = (
+        *tier.public.owners(core, receipt.program, wraps),
         tier.words.split.format(operators=f"{', '.join(first)} and {last}"),
         f"By the plan, each operator sends {session.sent_bytes:,} bytes to the others in {session.rounds} round(s).",
         f"The client sent them {' + '.join(f'{size:,}' for size in sizes)} bytes, {_times(sizes)} the largest part.",

@@ -18,6 +18,7 @@ from quorate.cli.help_pages import FOUND, PAID, WORLD, epilogue
 from quorate.cli.naming import JobArgument, job_named
 from quorate.cli.options import LibraryOptions
 from quorate.cli.prepared import PreparedApp
+from quorate.cli.shares.owners import add_owner_commands
 from quorate.model.session import TWO_CAN_READ
 
 if TYPE_CHECKING:
@@ -57,6 +58,7 @@ app = PreparedApp(
     help=WHO,
     help_epilogue=epilogue("quorate shares list\nquorate shares mean patients.csv --column age", *REFUSALS),
 )
+add_owner_commands(app)
 
 
 def _function(example: str) -> Callable[[F], F]:

@@ -21,11 +21,12 @@ from quorate.client.keyring import Keyring
 from quorate.client.results import FetchBlob, Result
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
 from quorate.doors import verbs
-from quorate.errors import BadCommitment, InvalidField, MissingKey, PeerError, SessionFailed, UnknownBlob
+from quorate.errors import BadCommitment, InvalidField, MissingKey, OwnerRange, PeerError, SessionFailed, UnknownBlob
 from quorate.model.claim import ClaimBody
 from quorate.model.codec import decode
 from quorate.model.outcome import Outcome
 from quorate.model.output import Log, Output
+from quorate.model.owners import has_owners
 from quorate.model.plan import Plan
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest, JobId, MicroCredits
@@ -113,6 +114,8 @@ class OwnSessions:
         if joined is None:
             what = f"no two of the {len(copies)} delivered shares of the result fit together"
             raise SessionFailed(what, field="job", fix=f"quorate shares blame {job.hex()[:12]}")
+        if has_owners(keys.job.core):
+            _require_possible(kept.plan, joined.outputs)
         signed = (place for place in joined.wrong if passed.get(place) == named[place])
         result = SharesResult(outcome, joined.outputs, kept.finish)
         result.operators, result.wrong = places.operators, tuple(places.operators[place - 1] for place in signed)
@@ -127,6 +130,9 @@ class OwnSessions:
         keys = None if view.is_public else await self._keys.of(job_id)
         if keys is None or not keys.job.parts:
             raise InvalidField("it did not run on shares", field="job", fix="quorate explain shows who said what")
+        if has_owners(keys.job.core):
+            said = "a replay needs the numbers of all its owners, which nobody has"
+            raise InvalidField(said, field="job", fix="quorate explain shows who said what")
         claims, places = await self._claims(job_id), self._keyring.places(job_id)
         dealing = tier_of_keys(keys).owner.dealing(keys, [await get(digest) for digest in keys.job.inputs])
         return SessionEvidence(
@@ -192,6 +198,17 @@ class OwnSessions:
                 elif (output := decode(plain, Output)).status == RunStatus.SUCCESS or unchecked:
                     found[place] = owner.share_in(keys, place, output)
         return found
+
+
+def _require_possible(plan: bytes, outputs: tuple[Any, ...]) -> None:
+    """Nobody but its owner sees a number. So one outside its range shows only if the answer is outside its own."""
+    from quorate.mpc.plans.checker import check
+
+    circuit = check(decode(plan, Plan))
+    for gate, output in zip((circuit.gates[at] for at in circuit.outputs), outputs, strict=True):
+        if int(output.min()) < gate.low or int(output.max()) > gate.high:
+            said = "no numbers within the ranges give this answer, so an owner has exceeded its range"
+            raise OwnerRange(said, field="result", fix="nothing shows which one; propose anew with owners you trust")
 
 
 async def _joined(keys: JobKeys, plan: bytes, shares: Mapping[int, bytes]) -> JoinedOutputs | None:

@@ -50,6 +50,14 @@ class PlanOptions(TypedDict, total=False):
 
 def draft_of(plan: Plan, arrays: Sequence[NDArray[Any]], finish: bytes = b"", **options: Unpack[PlanOptions]) -> Draft:
     """Raises a UserError for a plan that the checker refuses, arrays that are not as it states, or a wrong option."""
+    draft = plan_draft(plan, encode(plan), **options)
+    require_inputs(plan, arrays)
+    given = PlanInputs(draft.module, tuple(array.astype("<i8", copy=False).tobytes() for array in arrays))
+    return replace(draft, input=msgspec.msgpack.encode(given), finish=finish)
+
+
+def plan_draft(plan: Plan, code: bytes, **options: Unpack[PlanOptions]) -> Draft:
+    """A draft without its input. `code` is the program: the plan, or a value that holds it."""
     if unknown := options.keys() - PlanOptions.__optional_keys__:
         limit = ", ".join(sorted(PlanOptions.__optional_keys__))
         raise InvalidField("no such option", field=min(unknown), limit=limit, fix="use one of them")
@@ -57,8 +65,7 @@ def draft_of(plan: Plan, arrays: Sequence[NDArray[Any]], finish: bytes = b"", **
     if 0 < len(operators) < PARTS:
         limit, fix = f"at least {PARTS}, of different neighbourhoods", "quorate network members lists them"
         raise InvalidField(f"{len(operators)} named", field="operators", limit=limit, fix=fix)
-    cost, code, tier = cost_of(check(plan)), encode(plan), tier_named("private", ("shares",))
-    require_inputs(plan, arrays)
+    cost, tier = cost_of(check(plan)), tier_named("private", ("shares",))
     if (size := sealed_bytes(cost.part_bytes)) > INPUT_BYTES_MAX:
         limit, fix = f"{INPUT_BYTES_MAX:,} bytes", "use fewer rows or columns"
         raise TooLarge(f"the shares of one operator take {size:,} bytes", field="input", limit=limit, fix=fix)
@@ -70,7 +77,6 @@ def draft_of(plan: Plan, arrays: Sequence[NDArray[Any]], finish: bytes = b"", **
         run_ms=run_ms,
         output_bytes=max(cost.result_bytes, DEFAULT_LIMITS.output_bytes),
     )
-    given = PlanInputs(code, tuple(array.astype("<i8", copy=False).tobytes() for array in arrays))
     builder = (
         Builder()
         .program(Program("plan", blob_digest(code), len(code), "pure", "run", "none", (), ()), code)
@@ -90,4 +96,4 @@ def draft_of(plan: Plan, arrays: Sequence[NDArray[Any]], finish: bytes = b"", **
         builder.no_ray()
     if (budget := options.get("budget_micro")) is not None:
         builder.budget(budget)
-    return replace(builder.build(), input=msgspec.msgpack.encode(given), finish=finish, name=options.get("name", ""))
+    return replace(builder.build(), name=options.get("name", ""))

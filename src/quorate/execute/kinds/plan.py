@@ -12,6 +12,7 @@ from quorate.execute.kind import Guest, KnownProgram, ProgramKind
 from quorate.execute.parties.task import PartyTask
 from quorate.model.codec import decode
 from quorate.model.job import JobCore
+from quorate.model.owners import plan_in
 from quorate.model.plan import Plan
 from quorate.model.program import Program
 
@@ -54,6 +55,7 @@ class PlanKind(ProgramKind):
         self.require_options(core)
         assert guest.trio is not None
         task = super().task(key, core, guest)
+        task = msgspec.structs.replace(task, module=plan_in(core, task.module))
         cost = cost_of(check(decode(task.module, Plan)))
         for field, needed, allowed in (
             ("fuel", cost.fuel, core.limits.fuel),

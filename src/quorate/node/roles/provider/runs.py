@@ -85,7 +85,9 @@ class Runs:
         further = await self._further(state, kind)
         if modules is None or blob is None or further is None:
             return Ended(lease.Unopenable("blob_missing"))
-        place = Place(self._node.node_id, state.agreement_id, self._seal_key, state.number)
+        place = Place(
+            self._node.node_id, state.agreement_id, self._seal_key, state.number, modules[0].code if job.parts else b""
+        )
         try:
             opened = tier.open(job, place, state.order.wrap, blob)
             guest = guest_of(job.core, opened.plaintext, modules, further)

@@ -8,8 +8,9 @@ from quorate.crypto.digests import remembered_digest
 from quorate.crypto.sealing import log_tag, result_tag, seal_to
 from quorate.crypto.signing import RandomBytes
 from quorate.execute.engine import Execution
-from quorate.model.codec import decode
+from quorate.model.codec import decode, encode
 from quorate.model.job import Job
+from quorate.model.owners import has_owners
 from quorate.model.plan import Plan, PlanInput, PlanStep
 from quorate.model.session import SessionRecord
 from quorate.privacy.claims import claim, plain_outcome
@@ -18,9 +19,20 @@ from quorate.privacy.tiers.sealed import SealedMember, output_info
 from quorate.privacy.tiers.shares.parts import open_part, share_proof
 
 
+def _for_a_proposer(execution: Execution, record: SessionRecord) -> Execution:
+    """A single owner gets more, because all data is its own. With one operator, a proposer could read other owners'
+    numbers from an unchecked share of a false product, and test guesses at them against the digests of messages."""
+    share, log = execution.output if execution.opened else b"", encode(msgspec.structs.replace(record, lines=()))
+    return msgspec.structs.replace(execution, output=share, log=log)
+
+
 class SharesMember(SealedMember):
     def open(self, job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
-        return open_part(job, place, wrapped, blob)
+        if not has_owners(job.core):
+            return open_part(job, place, wrapped, blob)
+        from quorate.privacy.tiers.shares.owners import open_parts
+
+        return open_parts(job, place, wrapped, blob)
 
     def seal(self, job: Job, place: Place, opened: OpenedInput, execution: Execution, draw: RandomBytes) -> Sealed:
         """Each member has another share and another record. So they vote on what they have in common: the plan, and
@@ -28,6 +40,8 @@ class SharesMember(SealedMember):
         member has sent follow from the plan, and need no rounding."""
         assert opened.secret is not None
         record = decode(execution.log, SessionRecord)
+        if has_owners(job.core):
+            execution = _for_a_proposer(execution, record)
         common = job.core.program.digest + execution.opened
         context = opened.tag_key, remembered_digest(job), place.agreement
         proof = share_proof(opened.secret.content_key, str(execution.status), execution.output)

@@ -7,8 +7,9 @@ from hmac import compare_digest
 from itertools import combinations
 
 import msgspec
+from msgspec.structs import replace
 
-from quorate.crypto.digests import KEY_BYTES
+from quorate.crypto.digests import KEY_BYTES, blob_digest
 from quorate.crypto.sealing import SALT_BYTES, InputSecret
 from quorate.crypto.signing import RandomBytes
 from quorate.errors import BadSeal
@@ -26,9 +27,14 @@ class SharesOwner(SealedOwner):
     def hide(self, plaintext: bytes, core: Digest, draw: RandomBytes) -> HiddenInput:
         """Each call deals fresh shares, so the shares of two attempts never fit together."""
         secret = InputSecret(draw(KEY_BYTES), draw(SALT_BYTES))
-        dealt = _dealt(msgspec.msgpack.decode(plaintext, type=PlanInputs), parts.deal_seed(secret.content_key))
+        given = msgspec.msgpack.decode(plaintext, type=PlanInputs)
+        dealt = _dealt(given, parts.deal_seed(secret.content_key))
         sealed = (parts.seal_part(secret.content_key, number, part, core) for number, part in enumerate(dealt, 1))
         named, blobs = zip(*sealed, strict=True)
+        if given.of_owners:
+            blobs = tuple(others + own for others, own in zip(given.of_owners, blobs, strict=True))
+            pairs = zip(named, blobs, strict=True)
+            named = tuple(replace(part, digest=blob_digest(blob), size_bytes=len(blob)) for part, blob in pairs)
         return HiddenInput(secret, parts.parts_digest(named), blobs, named)
 
     def secret_for(self, keys: JobKeys, number: int) -> bytes:
@@ -52,8 +58,10 @@ def _dealt(given: PlanInputs, seed: bytes) -> Sequence[bytes]:
     # Every node imports the tiers, and only a client that deals needs numpy.
     import numpy as np
 
-    from quorate.mpc.dealing import deal
+    from quorate.mpc.dealing import deal, deal_key
 
     plan = decode(given.plan, Plan)
+    if given.of_owners:
+        return deal_key(plan, seed)
     pairs = zip(given.arrays, plan.inputs, strict=True)
     return deal(plan, [np.frombuffer(data, "<i8").reshape(named.shape) for data, named in pairs], seed)

@@ -65,12 +65,17 @@ def open_part(job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInpu
 
 
 def opened_with(job: Job, number: int, secrets: bytes, blob: bytes) -> OpenedInput:
+    opened = opened_part(job.parts[number - 1], remembered_digest(job.core), number, secrets, blob)
+    check_out_key(opened.tag_key, Digest(job.out_key_commitment))
+    return opened
+
+
+def opened_part(part: InputPart, sealed_for: Digest, number: int, secrets: bytes, blob: bytes) -> OpenedInput:
     if len(secrets) != SECRET_BYTES:
         raise BadSeal(f"{len(secrets)} bytes", field="wrapped secret", limit=f"{SECRET_BYTES} bytes")
     key, salt, tag_key, *seeds = (secrets[at : at + KEY_BYTES] for at in range(0, SECRET_BYTES, KEY_BYTES))
-    part, secret = job.parts[number - 1], InputSecret(key, salt)
-    plain = open_input(blob, secret, remembered_digest(job.core), part.key_commitment)
-    check_out_key(tag_key, Digest(job.out_key_commitment))
+    secret = InputSecret(key, salt)
+    plain = open_input(blob, secret, sealed_for, part.key_commitment)
     if salted(salt, plain) != part.salted:
         raise BadCommitment("not of this part", field="salted")
     peers = (peer for peer in PLACES if peer != number)

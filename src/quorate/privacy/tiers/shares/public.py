@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from quorate.crypto.digests import KEY_BYTES, blob_digest
 from quorate.crypto.sealing import sealed_bytes
 from quorate.errors import BadCommitment, BadPlan, ContradictoryOptions, InvalidField
 from quorate.model.codec import decode
 from quorate.model.job import PARTS, Job, JobCore
+from quorate.model.owners import has_owners, plan_in
 from quorate.model.plan import Plan
 from quorate.model.units import Digest
 from quorate.model.views import SessionQuote
@@ -43,11 +46,21 @@ class SharesPublic(SealedPublic):
 
         if (blob_digest(program), len(program)) != (core.program.digest, core.program.size_bytes):
             raise BadPlan("these bytes are not the plan of the job", field="program", fix="send the plan with it")
-        circuit = check(decode(program, Plan))
+        circuit = check(decode(plan_in(core, program), Plan))
         cost = cost_of(circuit)
         if core.limits.fuel != (fuel := bucket(cost.fuel, FUEL_BUCKET_MIN)):
             raise BadPlan(str(core.limits.fuel), field="fuel", limit=f"{fuel}, by the plan", fix="leave it out")
-        return SessionQuote(cost.rounds, cost.sent_bytes, sealed_bytes(KEY_BYTES) + 2 * sealed_bytes(cost.part_bytes))
+        part_bytes = sealed_bytes(cost.part_bytes)
+        first_bytes = part_bytes if self.owners(core, program) else sealed_bytes(KEY_BYTES)
+        return SessionQuote(cost.rounds, cost.sent_bytes, first_bytes + 2 * part_bytes)
+
+    def owners(self, core: JobCore, program: bytes, wraps: Sequence[bytes] = ()) -> tuple[str, ...]:
+        """Raises a QuorateError unless each owner that is said to have signed has done so."""
+        if not has_owners(core):
+            return ()
+        from quorate.privacy.tiers.shares.owners import checked_gathering, owners_lines
+
+        return owners_lines(checked_gathering(core, program), wraps)
 
     def result_tag(self, job: Job, agreement: Digest, output: bytes, disclosed: bytes) -> Digest:
         raise InvalidField("no operator saw it, so none has voted on it", field="output", fix="leave it out")

@@ -1,0 +1,145 @@
+"""Plans whose inputs belong to several owners, and what their answer can show of one owner's rows.
+
+An owner can share numbers outside its range, and those would break a mask. So such a plan opens nothing before its end.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import product
+from math import prod
+from typing import NamedTuple
+
+from quorate.errors import BadPlan, RevealingPlan
+from quorate.model.plan import Plan, PlanInput, PlanStep
+from quorate.mpc.plans.circuit import MASKED, Circuit, Gate
+from quorate.mpc.plans.schedule import order_of
+
+PRESENT = PlanInput((1,), 0, 1)
+"""The last input of each owner. It is 1, and operators take zeros for all inputs of an owner that has dropped out."""
+FACTORS_MAX = 3
+"""With more factors, a plan could single out the rows that have one value."""
+TERMS_MAX = 4096
+Term = tuple[int, ...]
+"""A product of columns in one row, by the numbers of their inputs."""
+_NO_COLUMN = frozenset[Term]({()})
+
+
+def owned_plan(plan: Plan, inputs_of: Sequence[Sequence[int]]) -> Plan:
+    """Sorts the inputs by their owners, and adds the output that counts the owners. That count is a product, so even
+    the parties of a plain sum talk: they check the owners' shares, and make the tags of the result."""
+    inputs: list[PlanInput] = []
+    numbers, marks = {}, []
+    for own in inputs_of:
+        numbers |= {at: len(inputs) + place for place, at in enumerate(own)}
+        inputs += [*(plan.inputs[at] for at in own), PRESENT]
+        marks.append(len(inputs) - 1)
+
+    def moved(values: tuple[int, ...]) -> tuple[int, ...]:
+        return tuple(numbers.get(at, at + len(marks)) for at in values)
+
+    steps = [PlanStep(step.operation, moved(step.operands), step.attributes) for step in plan.steps]
+    end = len(inputs) + len(plan.constants) + len(steps)
+    steps += [PlanStep("concatenate", tuple(marks), (0,)), PlanStep("dot", (end, end), ())]
+    return Plan(tuple(inputs), plan.constants, tuple(steps), (*moved(plan.outputs), end + 1))
+
+
+def sum_plan(owners: int, each: PlanInput) -> Plan:
+    """Adds one row of numbers from each owner. Only this plan keeps its meaning if an owner drops out."""
+    steps = PlanStep("concatenate", tuple(range(owners)), (0,)), PlanStep("sum", (owners,), (0,))
+    return owned_plan(Plan((each,) * owners, (), steps, (owners + 1,)), [(at,) for at in range(owners)])
+
+
+def require_closed(circuit: Circuit) -> None:
+    if any(gate.kind in MASKED for gate in circuit.gates):
+        said = "it compares or rounds, which opens masked values that an owner out of its range could unmask"
+        raise BadPlan(said, field="plan", fix="use sums and products, narrower ranges, or a column of 0 and 1")
+    if order_of(circuit).silent:
+        raise BadPlan("its operators would not check the shares of the owners", field="plan", fix="propose it anew")
+
+
+class _Rows(NamedTuple):
+    """A value with one entry for each row of `table` along `axis`, made of these terms of that row alone."""
+
+    table: int
+    axis: int
+    terms: frozenset[Term]
+
+
+def sums_in(circuit: Circuit, tables: Sequence[int | None]) -> frozenset[Term]:
+    """Terms whose sums over all rows decide the whole answer. `tables` numbers the table of each input that is a
+    column. Raises RevealingPlan if the plan returns rows, or treats one row otherwise than the next."""
+    walk = _Walk(circuit.gates)
+    for gate in circuit.gates:
+        table = tables[gate.attributes[0]] if gate.kind == "input" else None
+        walk.values.append(walk.after(gate) if table is None else _Rows(table, 0, frozenset({gate.attributes})))
+    _require(not any(walk.values[at] for at in circuit.outputs), "it hands the proposer a number for each row")
+    return frozenset(walk.sums - _NO_COLUMN)
+
+
+def _require(holds: object, fault: str = "it picks single rows, or treats some otherwise than the others") -> None:
+    if not holds:
+        raise RevealingPlan(fault, field="plan", fix="a study may only add up all rows in the same way")
+
+
+class _Walk:
+    """`values` has None for a value without rows. Such a value follows from `sums` and from public numbers."""
+
+    def __init__(self, gates: Sequence[Gate]) -> None:
+        self._gates = gates
+        self.values: list[_Rows | None] = []
+        self.sums: set[Term] = set()
+
+    def after(self, gate: Gate) -> _Rows | None:
+        given = [(self._gates[at], self.values[at]) for at in gate.operands]
+        if not any(rows for _, rows in given):
+            return None
+        if gate.kind == "matmul":  # like x[:, :, None] * y[None], summed over the middle
+            (x, left), (y, right) = given
+            spread = [(x._replace(shape=(*x.shape, 1)), left), (y, right)]
+            return self._summed(_combined(spread, multiplies=True), 1)
+        if gate.kind in ("add", "subtract", "multiply", "dot", "concatenate"):
+            rows = _combined(given, multiplies=gate.kind in ("multiply", "dot"))
+            _require(gate.kind != "concatenate" or rows.axis != gate.attributes[0])
+            return self._summed(rows, len(gate.shape)) if gate.kind == "dot" else rows
+        x, first = given[0]
+        assert first is not None  # the indexes of `take` are a constant
+        return self._summed(first, gate.attributes[0]) if gate.kind == "sum" else _moved(gate, x, first)
+
+    def _summed(self, rows: _Rows, axis: int) -> _Rows | None:
+        if axis != rows.axis:
+            return rows._replace(axis=rows.axis - (axis < rows.axis))
+        self.sums |= rows.terms
+        _require(len(self.sums) <= TERMS_MAX, f"it takes more than {TERMS_MAX} sums")
+        return None
+
+
+def _combined(given: Sequence[tuple[Gate, _Rows | None]], *, multiplies: bool) -> _Rows:
+    """Values that meet element by element. Their last axes are the same ones."""
+    places = {(rows.table, rows.axis - len(x.shape), x.shape[rows.axis]) for x, rows in given if rows}
+    _require(len(places) == 1, "it combines different rows with each other")
+    table, back, _ = places.pop()
+    for x in (x for x, rows in given if not rows):
+        _require(len(x.shape) < -back or x.shape[back] == 1 or (not x.secret and x.low == x.high))
+    each = [rows.terms if rows else _NO_COLUMN for _, rows in given]
+    if multiplies:
+        _require(prod(map(len, each)) <= TERMS_MAX, f"it takes more than {TERMS_MAX} sums")
+        each = [frozenset(tuple(sorted(one + other)) for one, other in product(*each))]
+        _require(max(map(len, each[0])) <= FACTORS_MAX, f"it multiplies more than {FACTORS_MAX} values of a row")
+    return _Rows(table, max(len(x.shape) for x, _ in given) + back, frozenset().union(*each))
+
+
+def _moved(gate: Gate, x: Gate, rows: _Rows) -> _Rows:
+    more_axes = len(gate.shape) - len(x.shape)
+    if gate.kind == "transpose":
+        return rows._replace(axis=gate.attributes.index(rows.axis))
+    if gate.kind == "broadcast":
+        return rows._replace(axis=rows.axis + more_axes)
+    if gate.kind == "reshape":
+        kept = prod(x.shape[: rows.axis]), x.shape[rows.axis]
+        axes = [at for at, length in enumerate(gate.shape) if (prod(gate.shape[:at]), length) == kept]
+        _require(axes)
+        return rows._replace(axis=axes[0])
+    along = gate.attributes[0]
+    _require(gate.kind in ("slice", "take", "cumsum") and along != rows.axis)
+    return rows._replace(axis=rows.axis + more_axes * (along < rows.axis))

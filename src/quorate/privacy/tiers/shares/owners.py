@@ -1,0 +1,157 @@
+"""A job of several owners: what everybody checks of its program, and how a member opens its part.
+
+The blob of a place is the sealed part of each owner that joined, and then that of the proposer, which has only the key
+of the result's tags. Each owner wraps its own keys. A pair seed is the digest of one seed from each, so no owner knows it,
+and two members that were given the keys of different owners cannot talk.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from io import BytesIO
+from itertools import islice
+from math import prod
+
+from quorate.crypto.digests import digest, remembered_digest, value_digest
+from quorate.crypto.sealing import sealed_bytes
+from quorate.crypto.signing import node_id, verify
+from quorate.crypto.wrapping import WrapInfo, seal_key_digest, unwrap, wrap, wrap_info
+from quorate.errors import BadCommitment, BadPlan, BadSeal, BadSignature, OwnerShape
+from quorate.model.codec import decode
+from quorate.model.job import Job, JobCore
+from quorate.model.offer import Offer
+from quorate.model.owners import CONSENT_DOMAIN, Gathering, OwnerKeys, Proposal, SignedConsent
+from quorate.model.plan import Plan
+from quorate.model.units import Digest, NodeId
+from quorate.mpc.plans.checker import check
+from quorate.mpc.plans.owned import PRESENT, require_closed
+from quorate.mpc.plans.schedule import ELEMENT_BYTES
+from quorate.privacy.tier import OpenedInput, Place
+from quorate.privacy.tiers.sealed import input_info
+from quorate.privacy.tiers.shares import parts
+
+TWO_OF_THEM = "Any two of the operators together could read every owner's numbers."
+
+
+class OwnedInputs:
+    """Which inputs of a proposal's plan each owner gives, and how many bytes of shares. Raises BadPlan."""
+
+    def __init__(self, proposal: Proposal) -> None:
+        self.proposal, self.id = proposal, value_digest(proposal)
+        self.plan = plan = decode(proposal.plan, Plan)
+        self.circuit = check(plan)
+        require_closed(self.circuit)
+        numbers = iter(range(len(plan.inputs)))
+        self.numbers = [tuple(islice(numbers, owner.inputs)) for owner in proposal.owners]
+        counted = sum(owner.inputs for owner in proposal.owners) == len(plan.inputs)
+        if not counted or any(plan.inputs[own[-1]] != PRESENT for own in self.numbers):
+            raise BadPlan("its inputs are not those of the owners", field="plan", fix="propose it anew")
+        elements = (sum(prod(plan.inputs[at].shape) for at in own) for own in self.numbers)
+        self.plain_bytes = [ELEMENT_BYTES * self.circuit.primes * count for count in elements]
+
+    def require_consent(self, signed: SignedConsent) -> None:
+        """Raises a PeerError, or OwnerShape for parts of another size than the plan takes."""
+        consent, owners = signed.consent, self.proposal.owners
+        if consent.proposal != self.id or consent.owner >= len(owners):
+            raise BadCommitment("it is for another proposal", field="consent")
+        owner = owners[consent.owner]
+        if node_id(signed.bundle) != owner.account:
+            raise BadSignature(f"it is not signed by {owner.name}", field="consent")
+        named = CONSENT_DOMAIN, self.proposal.network, value_digest(consent)
+        verify(owner.account, signed.bundle, *named, signed.signature)
+        due = sealed_bytes(self.plain_bytes[consent.owner])
+        for size in sorted({part.size_bytes for part in consent.parts} - {due}):
+            said, fix = f"its shares have {size:,} bytes", "it must join with the rows and columns of the proposal"
+            raise OwnerShape(said, field=f"owner {owner.name}", limit=f"{due:,} bytes", fix=fix)
+
+
+def checked_gathering(core: JobCore, program: bytes) -> Gathering:
+    """Raises a QuorateError unless the job is on the terms that each consent has signed."""
+    gathering = decode(program, Gathering)
+    proposal, inputs = gathering.proposal, OwnedInputs(gathering.proposal)
+    for field, stated, proposed in (
+        ("network", core.network, proposal.network),
+        ("requester", core.requester, proposal.proposer),
+        ("operators", core.demands.operators, proposal.operators),
+        ("allow", core.demands.allow, ()),
+    ):
+        if stated != proposed:
+            raise BadCommitment("the job has another than its proposal", field=field)
+    positions = [signed.consent.owner for signed in gathering.consents]
+    if positions != sorted(set(positions)):
+        raise BadCommitment("they are not in order, or one comes twice", field="consents")
+    for signed in gathering.consents:
+        inputs.require_consent(signed)
+    return gathering
+
+
+def owners_lines(gathering: Gathering, wraps: Sequence[bytes]) -> tuple[str, ...]:
+    """For quote and receipt. `wraps` are those that the members were sent. Members compute only if they have the same."""
+    proposal, joined = gathering.proposal, [signed.consent.owner for signed in gathering.consents]
+    states = dict.fromkeys(joined, "signed the proposal")
+    for given in (decode(one, OwnerKeys).owners for one in wraps):
+        states |= {at: "signed the proposal and gave its keys" for at, key in zip(joined, given, strict=False) if key}
+    proposer = next((f"{one.name}, " for one in proposal.owners if one.account == proposal.proposer), "")
+    return (
+        f"The data has {len(proposal.owners)} owners, of which at least {proposal.least} must give their keys. Only "
+        f"the proposer ({proposer}key {proposal.proposer.hex()[:16]}) learns the answer.",
+        *(
+            f"Owner {one.name} (key {one.account.hex()[:16]}) {states.get(at, 'has not joined')}."
+            for at, one in enumerate(proposal.owners)
+        ),
+        "The proposer chose these names. Nothing proves that different keys are different people, or that an owner's "
+        "numbers are true and within their range.",
+    )
+
+
+def _info(job: Job, agreement: Digest, owner: NodeId, member: NodeId, public: bytes) -> bytes:
+    named = job.core.network, remembered_digest(job), agreement
+    return wrap_info(WrapInfo(*named, sender=owner, recipient=member, key=seal_key_digest(public), role="input"))
+
+
+def owner_wraps(job: Job, agreement: Digest, owner: NodeId, key: bytes, offers: Sequence[Offer]) -> tuple[bytes, ...]:
+    """One owner's secrets for the three places. They open in this agreement of this job, and nowhere else."""
+    return tuple(
+        wrap(one.seal_key, parts.member_secret(key, at), _info(job, agreement, owner, one.provider, one.seal_key))
+        for at, one in enumerate(offers, 1)
+    )
+
+
+def open_parts(job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
+    """The shares of all owners as one part, with zeros for those without keys. Raises a PeerError."""
+    gathering, keys, stream = decode(place.program, Gathering), decode(wrapped, OwnerKeys), BytesIO(blob)
+    proposal = gathering.proposal
+    try:
+        inputs = OwnedInputs(proposal)
+    except BadPlan as fault:
+        raise BadCommitment(str(fault), field="plan") from None
+    if len(keys.owners) != len(gathering.consents):
+        raise BadSeal("they are not those of the consents", field="wrap")
+    found: dict[int, OpenedInput] = {}
+    for signed, sealed in zip(gathering.consents, keys.owners, strict=True):
+        at, part = signed.consent.owner, signed.consent.parts[place.number - 1]
+        piece = stream.read(part.size_bytes)
+        if sealed and at < len(proposal.owners):
+            info = _info(job, place.agreement, proposal.owners[at].account, place.member, place.seal_key.public)
+            found[at] = parts.opened_part(part, inputs.id, place.number, unwrap(place.seal_key, sealed, info), piece)
+    if len(found) < proposal.least:
+        raise BadSeal(f"the keys of {len(found)} owners", field="wrap", limit=f"at least {proposal.least}")
+    secrets = unwrap(
+        place.seal_key, keys.proposer, input_info(job, place.agreement, place.member, place.seal_key.public)
+    )
+    own = parts.opened_with(job, place.number, secrets, stream.read())
+    if any(len(one.plaintext) != inputs.plain_bytes[at] for at, one in found.items()):
+        raise BadSeal("an owner's shares have another size than the plan takes", field="parts")
+    if sum(inputs.plain_bytes) > job.core.limits.memory_bytes:  # the zeros would fill this process
+        raise BadSeal("the shares do not fit into the memory of the job", field="parts")
+    pieces = [found[at].plaintext if at in found else bytes(size) for at, size in enumerate(inputs.plain_bytes)]
+    seeds = {
+        peer: digest("owners pair seed", seed, *(bytes([at]) + one.seeds[peer] for at, one in found.items()))
+        for peer, seed in own.seeds.items()
+    }
+    return own._replace(plaintext=_lane_by_lane([*pieces, own.plaintext], inputs.circuit.primes), seeds=seeds)
+
+
+def _lane_by_lane(pieces: Sequence[bytes], lanes: int) -> bytes:
+    views = [(memoryview(piece), len(piece) // lanes) for piece in pieces]
+    return b"".join(view[lane * size : (lane + 1) * size] for lane in range(lanes) for view, size in views)
