@@ -8,9 +8,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
 from random import Random
-from types import SimpleNamespace
+from types import ModuleType, SimpleNamespace
 from unittest.mock import patch
 
 from starlette.types import ASGIApp, Message
@@ -103,10 +105,14 @@ def customer(
         return Client(parties, notary, Keyring(folder), door or InnerDoor(computer))
 
 
+def _with_numpy() -> list[ModuleType]:
+    return [import_module("quorate.client.owners.papers")] if find_spec("numpy") else []
+
+
 @contextmanager
 def virtual_time() -> Iterator[None]:
     """Clients read the time of the loop."""
     with ExitStack() as patches:
-        for module in (client, grants, submitting):
+        for module in (client, grants, submitting, *_with_numpy()):
             patches.enter_context(patch.object(module, "time", VirtualTime))
         yield

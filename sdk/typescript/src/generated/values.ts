@@ -220,6 +220,18 @@ export interface Assignment {
 }
 
 /**
+ * The evidence of one enclave. `certificates` are DER, in any order. `collateral` is what the vendor says about its
+ * chips at present: Intel's JSON, or AMD's list of revoked certificates. It may be empty.
+ */
+export interface Attestation {
+  readonly type: "attestation";
+  readonly family: "amd-snp" | "arm-cca" | "intel-sgx" | "intel-tdx" | "nvidia-h100" | "sim-enclave";
+  readonly report: Uint8Array;
+  readonly certificates: ReadonlyArray<Uint8Array>;
+  readonly collateral: Uint8Array;
+}
+
+/**
  * Asks for the states of jobs. The answer comes when all jobs have ended (with `final`: are settled), or after
  * `wait_ms`. With `results`, it includes the available results.
  */
@@ -1089,6 +1101,7 @@ export interface JobCore {
   readonly ownership_key: Uint8Array;
   readonly privacy: ReadonlyArray<"enclave" | "shares" | "split">;
   readonly privacy_level: "private" | "public";
+  readonly split: SplitTerms | null;
   readonly proof: Proof;
   readonly budget_micro: bigint;
   readonly timeouts: Timeouts;
@@ -1997,6 +2010,23 @@ export interface Slashed {
 }
 
 /**
+ * What the requester says about a split. Of the model's `layers`, those up to `first` ran before the job, and those
+ * after `second` run after it. An attack on `samples` inputs has recovered `recovered_percent`; 0 samples mean that it
+ * was too weak to tell. `follows` is empty, or the job on shares that ran the first layers.
+ */
+export interface SplitTerms {
+  readonly mode: "bottleneck" | "obfuscate";
+  readonly first: number;
+  readonly second: number;
+  readonly layers: number;
+  readonly samples: number;
+  readonly recovered_percent: number;
+  readonly epsilon_milli: number;
+  readonly delta_ppb: number;
+  readonly follows: Uint8Array;
+}
+
+/**
  * `signer` has signed network, signer, suite, size and root. `suite` must be the one of the signer's key bundle.
  */
 export interface Stamp {
@@ -2559,6 +2589,7 @@ export interface JobView {
   readonly notes: ReadonlyArray<NoteView>;
   readonly name: string;
   readonly requester: string;
+  readonly split: SplitTerms | null;
 }
 
 /**
@@ -3101,6 +3132,7 @@ export interface Nouns {
   ask_offer: AskOffer;
   ask_standing: AskStanding;
   assignment: Assignment;
+  attestation: Attestation;
   await: Await;
   block: Block;
   block_entry: BlockEntry;

@@ -159,7 +159,7 @@ class Papers:
             raise BadProposal("it has expired", field="proposal", fix="ask the proposer for a new one")
 
     def has(self, name: str) -> bool:
-        return os.path.isfile(self.folder / name)  # noqa: PTH113  # it never raises
+        return os.path.isfile(self.folder / name)  # it never raises
 
     def read(self, name: str, kind: type[V]) -> V:
         return decode(content_of(self.folder / name, name, kind.size_max), kind)

@@ -232,7 +232,7 @@ async def _operators(client: Client, plan: Plan, named: str | Sequence[str] | No
 
     quote = await quoted(chosen)
     offered = () if chosen else sorted({offer.operator for offer in quote.offers})
-    for chosen in islice(combinations(offered, PARTS), TRIED_MAX):  # noqa: B020  # some may share a neighbourhood
+    for chosen in islice(combinations(offered, PARTS), TRIED_MAX):  # some may share a neighbourhood
         if not (quote := await quoted(chosen)).error:
             break
     if quote.error:
