@@ -195,7 +195,7 @@ class PublicSide(Protocol):
         return None
 
     def owners(self, core: JobCore, program: bytes, wraps: Sequence[bytes] = ()) -> tuple[str, ...]:
-        """Who owns the data and who learns the answer, if there are several owners. `wraps` were sent to the members."""
+        """Who owns the data and who learns the answer, if there are several owners. The members got `wraps`."""
         return ()
 
     def unfit(self, offer: Offer) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable
 from dataclasses import dataclass, fields
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -12,7 +13,7 @@ from cyclopts import Parameter
 from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
-from quorate.cli.help_pages import PAID, WORLD, epilogue
+from quorate.cli.help_pages import PAID, WORLD, Kind, epilogue
 
 if TYPE_CHECKING:
     from quorate.cli.prepared import PreparedApp
@@ -41,9 +42,7 @@ class AverageOptions:
     places: int | None = None
     """The decimal places to keep (default: 6)."""
     epsilon: float | None = None
-    """With --clip: the owners add Gaussian noise for this epsilon."""
-    delta: float | None = None
-    """The delta of the noise (default: 0.00001)."""
+    """With --clip: the owners add Gaussian noise for this epsilon, and a delta of 0.00001."""
 
 
 @Parameter(name="*")
@@ -71,8 +70,8 @@ def propose(
 ) -> int:
     """Propose a computation over the tables of several owners. Only you will learn the answer.
 
-    It makes a folder. Share it with the other owners, or send its files back and forth. It holds no secret but the names
-    of the columns.
+    It makes a folder. Share it with the other owners, or send its files back and forth. It holds no secret but the
+    names of the columns.
 
     Parameters
     ----------
@@ -140,6 +139,8 @@ class JoinOptions:
     """The seconds to wait for the job. If none comes, run the command again later."""
     allow: tuple[str, ...] = ()
     """repeated-data: give numbers that you have given to another proposal."""
+    epsilon_budget: float = 10
+    """The most epsilon that all your averages with noise may spend together."""
 
 
 def join(
@@ -154,6 +155,7 @@ def join(
     from quorate.client.owners.calls import joiner_of, require_agreed
 
     joiner, how, job = joiner_of(proposal), how or JoinOptions(), ""
+    joiner.epsilon_budget = how.epsilon_budget
     if how.agree:
         require_agreed(joiner, how.agree)
     if not (joiner.has_joined or output.json):
@@ -163,12 +165,14 @@ def join(
     again = f"quorate shares join {proposal}"
     if table is not None or joiner.has_joined:
         joiner.join(table, how.allow)
+        if joiner.work.deviation and not output.json:
+            _field("epsilon", f"{joiner.epsilon_spent:.3g} of {how.epsilon_budget:g} spent in all your averages")
         foreground.on_interruption(f"interrupted; to go on: {again}")
         waiting = f"up to {how.wait:g} s for the proposer's job"
         job = foreground.run(lambda: joiner.keys_when_drawn(how.wait, lambda: render.note_field("waiting", waiting)))
     if output.json:
         about = {"proposal": joiner.reading.id, "reading": joiner.reading.lines}
-        render.say_json({**about, "joined": joiner.has_joined, "job": job or None})
+        render.say_json({**about, "joined": joiner.has_joined, "job": job or None, "epsilon": joiner.epsilon_spent})
     elif job:
         _field("keys", f"job {render.short(job)} is as proposed, and its operators get your keys: {joiner.name}.keys")
     elif joiner.has_joined:
@@ -267,15 +271,14 @@ def withdraw(proposal: ProposalFolder, *, output: OutputOptions = PLAIN) -> int:
 
 
 def add_owner_commands(app: PreparedApp) -> None:
-    examples = (
-        "quorate shares propose study.py --with clinic-b\nquorate shares propose average --with a,b,c --size 9 --clip 1"
-    )
-    keys = (errors.NotAsProposed, errors.KeysGiven)
-    gathered = (errors.OwnersMissing, errors.SessionFailed, *PAID, *WORLD)
-    for number, (command, example, kinds) in enumerate((
-        (propose, examples, (*READ, errors.BadPlan, errors.UnknownAccount, *PAID, *WORLD)),
-        (join, "quorate shares join study.proposal labs.csv", (*READ, *TABLE, *keys)),
-        (gather, "quorate shares gather study.proposal patients.csv", (*READ, *TABLE, *gathered)),
-        (withdraw, "quorate shares withdraw study.proposal", (*READ, errors.KeysGiven)),
-    )):  # fmt: skip
-        app.command(command, help_epilogue=epilogue(example, *kinds), sort_key=100 + number)
+    proposals = "propose study.py --with clinic-b\nquorate shares propose average --with a,b,c --size 1000 --clip 1"
+    keys = errors.NotAsProposed, errors.KeysGiven, errors.BudgetSpent, errors.PolicyRefused
+    gathered = errors.OwnersMissing, errors.SessionFailed, *PAID, *WORLD
+    pages: dict[Callable[..., int], tuple[str, tuple[Kind, ...]]] = {
+        propose: (proposals, (errors.BadPlan, errors.UnknownAccount, *PAID, *WORLD)),
+        join: ("join study.proposal labs.csv", (*TABLE, *keys)),
+        gather: ("gather study.proposal patients.csv", (*TABLE, *gathered)),
+        withdraw: ("withdraw study.proposal", (errors.KeysGiven,)),
+    }
+    for number, (command, (example, kinds)) in enumerate(pages.items(), 100):
+        app.command(command, help_epilogue=epilogue(f"quorate shares {example}", *READ, *kinds), sort_key=number)

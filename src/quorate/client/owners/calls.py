@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
@@ -20,6 +20,7 @@ from quorate.client.keyring import USER, keyring_of
 from quorate.client.owners import proposing
 from quorate.client.owners.gathering import KEYS_MINUTES, WAIT_S, Gathered, Gatherer
 from quorate.client.owners.joining import Joiner
+from quorate.client.owners.noising import EPSILON_BUDGET
 from quorate.client.owners.papers import FolderName
 from quorate.client.owners.proposing import AverageTerms, OwnerNames, ProposalTerms, Proposed, named_owners
 from quorate.client.owners.reading import ProposalReading
@@ -38,7 +39,7 @@ def propose(study: SharesProgram, folder: FolderName, owners: OwnerNames, **opti
 
 def propose_average(folder: FolderName, owners: OwnerNames, size: int, **options: Any) -> ProposalReading:
     """Proposes the mean of one vector from each of `owners`. Options: `range` or `clip`; `places`; `least`, the fewest
-    owners to go on with; `epsilon` and `delta` for noise; and those of `propose`."""
+    owners to go on with; `epsilon` for noise; and those of `propose`."""
     named = named_owners(owners)
     terms = AverageTerms(size, **{name: options.pop(name) for name in options.keys() & set(AverageTerms._fields)})
     return _proposed(proposing.average_of(list(named), terms), folder, named, options)
@@ -74,8 +75,11 @@ def join(
     folder: FolderName, table: Any = None, *, agree: str, wait_s: float = WAIT_S, allow: Collection[str] = (), **at: Any
 ) -> str:
     """Joins the proposal whose id is `agree` with a table or a vector. Then it waits for the job, checks it, gives it
-    the keys, and returns its id. If none comes, it returns an empty text: call it again. Also takes `home`, `user`."""
+    the keys, and returns its id. If none comes, it returns an empty text: call it again. Further options are
+    `epsilon_budget`, the most that all your averages with noise may spend, `home` and `user`."""
+    budget = at.pop("epsilon_budget", EPSILON_BUDGET)
     joiner = joiner_of(folder, **at)
+    joiner.epsilon_budget = budget
     require_agreed(joiner, agree)
     joiner.join(table, allow)
     return _run(lambda: joiner.keys_when_drawn(wait_s))
@@ -114,7 +118,7 @@ def _with_client(work: Callable[[Client], Awaitable[T]], home: Home = None, user
     return _run(inside)
 
 
-def _run(work: Callable[[], Any]) -> Any:
+def _run(work: Callable[[], Coroutine[Any, Any, T]]) -> T:
     try:
         asyncio.get_running_loop()
     except RuntimeError:

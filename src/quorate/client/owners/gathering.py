@@ -16,7 +16,7 @@ import msgspec
 from quorate.client.client import Client
 from quorate.client.draft import Draft
 from quorate.client.owners.joining import Joiner, require_aligned
-from quorate.client.owners.papers import JOB, LOOK_S, FolderName, JobFile, JoinedFile, Papers
+from quorate.client.owners.papers import JOB, LOOK_S, FolderName, Papers
 from quorate.client.results import Result
 from quorate.client.shares.jobs import plan_draft
 from quorate.doors import verbs
@@ -25,6 +25,7 @@ from quorate.errors import BadProposal, OwnerRange, OwnersMissing, OwnerWithdrew
 from quorate.model.codec import decode, encode
 from quorate.model.job import PARTS
 from quorate.model.owners import OWNERS_MEDIA, Gathering, OwnerKeys
+from quorate.model.proposal_files import JobFile, JoinedFile
 from quorate.model.submission import Draws, JobIds, JobWraps, MemberWrap, Wraps
 from quorate.model.units import JobId
 from quorate.model.views import Quote

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import secrets
 from collections.abc import Callable, Collection
 from typing import Any
 
@@ -16,25 +17,17 @@ import numpy as np
 
 from quorate.client.draws import Drawn, Notary
 from quorate.client.keyring import Keyring
+from quorate.client.owners.noising import EPSILON_BUDGET, epsilon_of_all
 from quorate.client.owners.numbers import OwnNumbers, numbers_of
-from quorate.client.owners.papers import (
-    JOB,
-    LOOK_S,
-    FolderName,
-    JobFile,
-    JoinedFile,
-    LastWord,
-    LastWordFile,
-    Papers,
-    put,
-    signed_by,
-)
+from quorate.client.owners.papers import JOB, LOOK_S, FolderName, Papers, put, signed_by
 from quorate.client.owners.reading import ProposalReading, ProposedWork
+from quorate.client.split.noise import gaussian
 from quorate.crypto.digests import KEY_BYTES, blob_digest, body_digest, value_digest
 from quorate.crypto.signing import RandomBytes
 from quorate.errors import (
     BadCommitment,
     BadProposal,
+    BudgetSpent,
     InvalidField,
     KeysGiven,
     NotAsProposed,
@@ -47,7 +40,8 @@ from quorate.errors import (
 from quorate.model.codec import decode, encode
 from quorate.model.job import Job
 from quorate.model.owners import CONSENT_DOMAIN, Consent, Gathering, SignedConsent, has_owners
-from quorate.model.units import JobId
+from quorate.model.proposal_files import JobFile, JoinedFile, LastWord, LastWordFile
+from quorate.model.units import Digest, JobId
 from quorate.mpc.dealing import deal_own
 from quorate.privacy.tiers import tier_named, tier_of
 from quorate.privacy.tiers.shares import parts
@@ -82,6 +76,7 @@ class Joiner:
                 said, field="proposal", fix="send the proposer your id from quorate key show, or use --as"
             )
         self.work, self.position, self.name = ProposedWork(papers), position, papers.names[position]
+        self.epsilon_budget = EPSILON_BUDGET
 
     @property
     def reading(self) -> ProposalReading:
@@ -112,7 +107,11 @@ class Joiner:
 
     def _sealed(self, numbers: OwnNumbers, allow: Collection[str]) -> bytes:
         papers, identity, key = self.papers, self._notary.identity, self._draw(KEY_BYTES)
-        dealt = deal_own([*numbers.arrays, np.ones(1, np.int64)], papers.inputs.circuit.primes, parts.deal_seed(key))
+        dealt = deal_own(
+            [*map(self._noised, numbers.arrays), np.ones(1, np.int64)],
+            papers.inputs.circuit.primes,
+            parts.deal_seed(key),
+        )
         named, blobs = zip(*(parts.seal_part(key, at, one, papers.id) for at, one in enumerate(dealt, 1)), strict=True)
         consent = Consent(papers.id, self.position, named, numbers.rows)
         for at in range(len(papers.names)) if papers.sheet.key else ():
@@ -120,16 +119,48 @@ class Joiner:
             with contextlib.suppress(QuorateError):  # the proposer reports a damaged file
                 other = papers.joined(at)
             require_aligned(papers, [consent, other.signed.consent] if other else [])
-        if self.position in self.work.others:
+        if papers.sheet.epsilon_milli:
+            self._spend()
+        elif self.position in self.work.others:
             self._note_use(numbers, allow)
         signature = identity.sign(CONSENT_DOMAIN, self._notary.network, value_digest(consent))
         file = JoinedFile(SignedConsent(consent, identity.bundle, signature), blobs)
         return msgspec.msgpack.encode(_KeptJoin(key, list(numbers.prints), encode(file)))
 
+    def _noised(self, array: Any) -> Any:
+        if not (deviation := self.work.deviation):
+            return array
+        noise, asked = [gaussian(deviation, secrets.randbelow) for _ in range(array.size)], self.work.columns[0]
+        return np.clip(array + np.array(noise, np.int64), asked.low, asked.high)
+
+    @property
+    def epsilon_spent(self) -> float:
+        """In all averages with noise that this user has joined and not left."""
+        return epsilon_of_all(each) if (each := self._epsilons()) else 0
+
+    def _epsilons(self) -> list[int]:
+        return [int(self._keyring.paper(one, "epsilon")) for one in self._standing("epsilon")]
+
+    def _standing(self, step: str) -> list[Digest]:
+        return [one for one in self._keyring.proposals_with(step) if self._keyring.paper(one, "decided") != WITHDRAWN]
+
+    def _spend(self) -> None:
+        epsilon_milli, lock = self.papers.sheet.epsilon_milli, self._keyring.claim("the account of epsilon")
+        try:
+            is_paid = self._keyring.has_paper(self.papers.id, "epsilon")
+            after = epsilon_of_all(self._epsilons() + [epsilon_milli] * (not is_paid))
+            if not round(after, 3) <= self.epsilon_budget:
+                said = f"with this average you would have spent {after:.3g}"
+                fix = "stay out, or raise it with --epsilon-budget"
+                raise BudgetSpent(said, field="epsilon", limit=f"{self.epsilon_budget:g}", fix=fix)
+            self._keyring.keep_paper(self.papers.id, "epsilon", b"%d" % epsilon_milli)
+        finally:
+            lock.release()
+
     def _note_use(self, numbers: OwnNumbers, allow: Collection[str]) -> None:
         for mark in (f"used-{one.hex()[:32]}" for one in numbers.prints):
-            for earlier in () if REPEATED in allow else self._keyring.proposals_with(mark):
-                if earlier != self.papers.id and self._keyring.paper(earlier, "decided") != WITHDRAWN:
+            for earlier in () if REPEATED in allow else self._standing(mark):
+                if earlier != self.papers.id:
                     said = f"you gave these numbers to proposal {earlier.hex()[:12]}, and answers can be subtracted"
                     raise RevealingPlan(said, field="table", fix=f"if you accept that: --allow {REPEATED}")
             self._keyring.keep_paper(self.papers.id, mark, b"1")

@@ -14,24 +14,18 @@ import contextlib
 import os
 import time
 from pathlib import Path
-from typing import Annotated, ClassVar, TypeVar
-
-import msgspec
+from typing import TypeVar
 
 from quorate.client.drafting.sources import content_of
-from quorate.client.shares.tables.columns import PLACES_MAX
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.crypto.signing import Identity, node_id, verify
 from quorate.errors import BadCommitment, BadProposal, BadSignature, QuorateError, UnreadableFile
-from quorate.model.codec import Part, Value, decode, encode
+from quorate.model.codec import Value, decode, encode
 from quorate.model.identity import KeyBundle
-from quorate.model.job import INPUT_BYTES_MAX, PARTS
-from quorate.model.owners import Proposal, SignedConsent
-from quorate.model.plan import INPUTS_MAX
-from quorate.model.program import ShownProgram
-from quorate.model.signature import SignatureBytes
-from quorate.model.submission import Draws
-from quorate.model.units import KIB, MIB, Bytes32, Count, Digest, Hash, KeyBytes, NodeId, Small, Word
+from quorate.model.job import PARTS
+from quorate.model.owners import Proposal
+from quorate.model.proposal_files import JoinedFile, LastWord, LastWordFile, ProposalFile
+from quorate.model.units import Digest, NodeId
 from quorate.privacy.tiers.shares.owners import OwnedInputs
 
 V = TypeVar("V", bound=Value)
@@ -39,63 +33,6 @@ FolderName = str | os.PathLike[str]
 PROPOSAL, JOB = "proposal", "job"
 LOOK_S = 0.2
 """How often somebody who waits looks into the folder."""
-
-
-class ProposedColumn(Part, frozen=True):
-    name: Word
-    places: Annotated[int, msgspec.Meta(ge=0, le=PLACES_MAX)]
-    categories: Annotated[tuple[Word, ...], msgspec.Meta(max_length=256)]
-
-
-class ProposalSheet(Value, frozen=True, tag="proposal_sheet"):
-    """What owners need and operators do not see. `columns` are the inputs of the plan, but the last of each owner. With
-    a `key`, rows are matched by that column. `clip` is 0, or the longest vector of an average, in its last places."""
-
-    salt: Bytes32
-    columns: Annotated[tuple[ProposedColumn, ...], msgspec.Meta(max_length=INPUTS_MAX)]
-    key: Word
-    clip: Count
-    epsilon_milli: Small
-    delta_ppb: Small
-
-
-class ProposalFile(Value, frozen=True, tag="proposal_file"):
-    size_max: ClassVar[int] = 12 * MIB
-
-    proposal: Proposal
-    sheet: ProposalSheet
-    bundle: KeyBundle
-    signature: SignatureBytes
-
-
-class JoinedFile(Value, frozen=True, tag="joined_file"):
-    size_max: ClassVar[int] = PARTS * INPUT_BYTES_MAX
-
-    signed: SignedConsent
-    parts: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=PARTS, max_length=PARTS)]
-
-
-class JobFile(Value, frozen=True, tag="job_file"):
-    size_max: ClassVar[int] = 48 * MIB
-
-    job: bytes
-    program: ShownProgram
-    draws: Draws
-
-
-class LastWord(Value, frozen=True, tag="last_word"):
-    """An owner's wraps for the three places of a job. Without wraps, it withdraws."""
-
-    proposal: Hash
-    wraps: Annotated[tuple[KeyBytes, ...], msgspec.Meta(max_length=PARTS)]
-
-
-class LastWordFile(Value, frozen=True, tag="last_word_file"):
-    size_max: ClassVar[int] = 32 * KIB
-
-    word: LastWord
-    bundle: KeyBundle
-    signature: SignatureBytes
 
 
 def now_ms() -> int:

@@ -17,17 +17,8 @@ import numpy as np
 
 from quorate.client.client import Client
 from quorate.client.money import account_named
-from quorate.client.owners.papers import (
-    PROPOSAL,
-    FolderName,
-    Papers,
-    ProposalFile,
-    ProposalSheet,
-    ProposedColumn,
-    now_ms,
-    put,
-    signed_by,
-)
+from quorate.client.owners.noising import DEVIATIONS_OF_ROOM, own_deviation
+from quorate.client.owners.papers import PROPOSAL, FolderName, Papers, now_ms, put, signed_by
 from quorate.client.owners.reading import ProposedWork
 from quorate.client.sessions.finishing import Earlier, packed
 from quorate.client.shares.functions import whole_number
@@ -37,13 +28,14 @@ from quorate.client.shares.tables import DataTable, column_of, table
 from quorate.client.shares.tables.columns import FOUND_PLACES_MAX
 from quorate.crypto.digests import KEY_BYTES, value_digest
 from quorate.doors.problems import error_named
-from quorate.errors import InvalidField, NameTaken, UnknownAccount, WrongArguments
+from quorate.errors import BadEpsilon, InvalidField, NameTaken, UnknownAccount, WrongArguments
 from quorate.model.codec import encode
 from quorate.model.demands import operators_named
 from quorate.model.grant import DID, account_of
 from quorate.model.job import PARTS
 from quorate.model.owners import OWNERS_MAX, DataOwner, Proposal
 from quorate.model.plan import VALUE_ELEMENTS_MAX, Plan, PlanInput
+from quorate.model.proposal_files import ProposalFile, ProposalSheet, ProposedColumn
 from quorate.model.units import Millis, NodeId
 from quorate.model.views import Quote
 from quorate.mpc.plans.checker import check
@@ -51,6 +43,7 @@ from quorate.mpc.plans.owned import owned_plan, require_closed, sum_plan
 
 HOURS, HOURS_MAX = 72, 24 * 30
 TRIED_MAX = 64
+EPSILON_MAX = 1000
 OwnerNames = Mapping[str, str] | Sequence[str]
 
 
@@ -65,9 +58,9 @@ class ExpectedTable:
 def expect(
     rows: int, columns: Mapping[str, Sequence[Any]], *, key: str = "", places: Mapping[str, int] | None = None
 ) -> Any:
-    """The default of a study's parameter: an owner's table of `rows` rows. Each column has its (lowest, highest), or the
-    list of its texts. Numbers are whole unless `places` names them. With a `key`, the rows of all owners are matched by
-    that column, which must have the same values in each table."""
+    """The default of a study's parameter: an owner's table of `rows` rows. Each column has its (lowest, highest), or
+    the list of its texts. Numbers are whole unless `places` names them. With a `key`, the rows of all owners are
+    matched by that column, which must have the same values in each table."""
     listed = {name: one for name, one in columns.items() if all(isinstance(end, str) for end in one)}
     ranges = {name: one for name, one in columns.items() if name not in listed}
     count = whole_number(rows, "rows", VALUE_ELEMENTS_MAX)
@@ -85,7 +78,6 @@ class Proposed(NamedTuple):
     key: str = ""
     clip: int = 0
     epsilon_milli: int = 0
-    delta_ppb: int = 0
 
 
 def study_of(program: SharesProgram) -> Proposed:
@@ -125,14 +117,13 @@ def _copy(stand_in: DataTable) -> DataTable:
 
 class AverageTerms(NamedTuple):
     """Vectors of `size` numbers with `places`. They lie in `range`, or owners shorten them to the length `clip`. With
-    `epsilon` and `delta`, owners add Gaussian noise."""
+    `epsilon`, owners add Gaussian noise."""
 
     size: int
     range: Sequence[float] | None = None
     places: int = 6
     clip: float | None = None
     epsilon: float | None = None
-    delta: float = 1e-5
 
 
 def average_of(names: Sequence[str], terms: AverageTerms) -> Proposed:
@@ -142,14 +133,25 @@ def average_of(names: Sequence[str], terms: AverageTerms) -> Proposed:
     if terms.clip is not None and not 1 <= terms.clip * 10**places < 2**50:
         raise InvalidField(str(terms.clip), field="clip", limit=f"{10.0**-places:g} or more", fix="such as 1")
     clip = math.floor(Fraction(str(terms.clip or 0)) * 10**places)
-    low, high = -clip, clip
+    epsilon_milli = 0 if terms.epsilon is None else _epsilon_milli(terms.epsilon, clip)
+    high = clip + (epsilon_milli and DEVIATIONS_OF_ROOM * own_deviation(clip, epsilon_milli, 2))
+    low = -high
     if terms.range is not None:
         stated = column_of(terms.range[:1], "values", places, terms.range)
         low, high = stated.low, stated.high
     plan = sum_plan(len(names), PlanInput((1, whole_number(terms.size, "size", VALUE_ELEMENTS_MAX)), low, high))
     steps = [("f", "output", 0, Fraction(1, 10**places)), ("i", "output", 1, Fraction(1))]
     finish = packed([*steps, ("f", "divide", (Earlier(0), Earlier(1)), {})], Earlier(2))
-    return Proposed(plan, finish, {name: [ProposedColumn("values", places, ())] for name in names}, "", clip)
+    return Proposed(
+        plan, finish, {name: [ProposedColumn("values", places, ())] for name in names}, "", clip, epsilon_milli
+    )
+
+
+def _epsilon_milli(epsilon: float, clip: int) -> int:
+    if not (clip and 0.001 <= epsilon <= EPSILON_MAX):
+        limit = f"0.001 to {EPSILON_MAX}, together with clip"
+        raise BadEpsilon(f"{epsilon:g}", field="epsilon", limit=limit, fix="such as --clip 1 --epsilon 2")
+    return math.floor(Fraction(str(epsilon)) * 1000)
 
 
 def named_owners(owners: OwnerNames) -> dict[str, str]:

@@ -7,6 +7,7 @@ import re
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from quorate.client.owners.noising import DELTA, DEVIATIONS_OF_ROOM, own_deviation
 from quorate.client.owners.papers import Papers
 from quorate.client.shares.tables import Column
 from quorate.errors import BadProposal, RevealingPlan
@@ -56,19 +57,28 @@ class ProposedWork:
         """The fewest owners in the answer, beside the proposer."""
         return self.proposal.least - (len(self.own) - len(self.others))
 
+    @property
+    def deviation(self) -> int:
+        """Of each owner's noise, in last places. 0 without noise."""
+        epsilon_milli = self.sheet.epsilon_milli
+        return epsilon_milli and own_deviation(self.sheet.clip, epsilon_milli, self.least_others)
+
     def _of_average(self) -> frozenset[Term]:
         sheet = self.sheet
         _require(len(set(sheet.columns)) == 1 and not sheet.key, "its owners have different units")
-        _require(bool(sheet.epsilon_milli) == bool(sheet.delta_ppb) <= bool(sheet.clip), "its noise is incomplete")
+        _require(bool(sheet.clip) or not sheet.epsilon_milli, "it has noise, but no clipping")
         if self.least_others < 2:
             said = "the proposer could subtract its own vector, and would have that of one other owner"
             raise RevealingPlan(said, field="least", limit="2 owners beside the proposer", fix="raise it")
+        if sheet.epsilon_milli:  # an owner that had to cut its noise off would add too little
+            room, given = sheet.clip + (DEVIATIONS_OF_ROOM - 1) * self.deviation, self.columns[0]
+            _require(given.low <= -room and room <= given.high < 2**60, "its range does not fit its noise")
         return frozenset()
 
     def _of_study(self) -> frozenset[Term]:
         plan, sheet = self.papers.inputs.plan, self.sheet
         _require(self.proposal.least == len(self.own), "only an average can go on without an owner")
-        _require(not (sheet.clip or sheet.epsilon_milli or sheet.delta_ppb), "only an average has clipping and noise")
+        _require(not (sheet.clip or sheet.epsilon_milli), "only an average has clipping and noise")
         tables: list[int | None] = [None] * len(plan.inputs)
         for position, own in enumerate(self.own):
             _require(len({self.columns[at].name.casefold() for at in own}) == len(own), "it asks for a column twice")
@@ -120,7 +130,9 @@ class ProposedWork:
         sheet, unit = self.sheet, 10 ** self.sheet.columns[0].places
         words = f"The sum of one vector from each of at least {self.proposal.least} of {len(self.own)} owners."
         words += f" Each shortens its vector to a length of at most {sheet.clip / unit:g}." if sheet.clip else ""
-        return words + (" Each adds Gaussian noise." if sheet.epsilon_milli else "")
+        return words + (
+            f" Each adds Gaussian noise of deviation {self.deviation / unit:g}." if sheet.epsilon_milli else ""
+        )
 
     def _study(self) -> str:
         terms = sorted(self.sums, key=lambda term: (len(term), term))
@@ -151,7 +163,7 @@ class ProposedWork:
         epsilon = sheet.epsilon_milli / 1000
         return (
             f"{words} The noise gives epsilon {epsilon:g}{' (weak)' if epsilon > 10 else ''} and delta "
-            f"{sheet.delta_ppb / 10**9:g} for your whole vector, if those add theirs. If they work with the proposer, "
+            f"{DELTA:g} for your whole vector, if those add theirs. If they work with the proposer, "
             f"only your own noise hides you, which is 1/{self.least_others} of that variance."
         )
 

@@ -29,7 +29,8 @@ def owned_plan(plan: Plan, inputs_of: Sequence[Sequence[int]]) -> Plan:
     """Sorts the inputs by their owners, and adds the output that counts the owners. That count is a product, so even
     the parties of a plain sum talk: they check the owners' shares, and make the tags of the result."""
     inputs: list[PlanInput] = []
-    numbers, marks = {}, []
+    numbers: dict[int, int] = {}
+    marks = []
     for own in inputs_of:
         numbers |= {at: len(inputs) + place for place, at in enumerate(own)}
         inputs += [*(plan.inputs[at] for at in own), PRESENT]

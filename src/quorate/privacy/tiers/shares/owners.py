@@ -1,8 +1,8 @@
 """A job of several owners: what everybody checks of its program, and how a member opens its part.
 
 The blob of a place is the sealed part of each owner that joined, and then that of the proposer, which has only the key
-of the result's tags. Each owner wraps its own keys. A pair seed is the digest of one seed from each, so no owner knows it,
-and two members that were given the keys of different owners cannot talk.
+of the result's tags. Each owner wraps its own keys. A pair seed is the digest of one seed from each, so no owner knows
+it, and two members that were given the keys of different owners cannot talk.
 """
 
 from __future__ import annotations
@@ -29,8 +29,6 @@ from quorate.mpc.plans.schedule import ELEMENT_BYTES
 from quorate.privacy.tier import OpenedInput, Place
 from quorate.privacy.tiers.sealed import input_info
 from quorate.privacy.tiers.shares import parts
-
-TWO_OF_THEM = "Any two of the operators together could read every owner's numbers."
 
 
 class OwnedInputs:
@@ -86,7 +84,7 @@ def checked_gathering(core: JobCore, program: bytes) -> Gathering:
 
 
 def owners_lines(gathering: Gathering, wraps: Sequence[bytes]) -> tuple[str, ...]:
-    """For quote and receipt. `wraps` are those that the members were sent. Members compute only if they have the same."""
+    """For quote and receipt. The members were sent `wraps`. They compute only if these are of the same owners."""
     proposal, joined = gathering.proposal, [signed.consent.owner for signed in gathering.consents]
     states = dict.fromkeys(joined, "signed the proposal")
     for given in (decode(one, OwnerKeys).owners for one in wraps):
