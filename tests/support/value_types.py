@@ -28,6 +28,7 @@ from quorate.model.demands import Proof
 from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import ARRAY_FUEL_MAX, ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_MAX, Job, JobCore
 from quorate.model.network import Genesis
+from quorate.model.owners import Proposal
 from quorate.model.program import Program
 from quorate.model.signature import Signature
 from quorate.model.split import SplitTerms
@@ -232,6 +233,11 @@ def _of_split(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
     return {"mode": "bottleneck" if made["epsilon_milli"] else "obfuscate", "follows": filler(place, 32 * full)}
 
 
+def _of_proposal(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
+    owners = tuple(msgspec.structs.replace(one, name=f"clinic-{at}") for at, one in enumerate(made["owners"]))
+    return {"owners": owners, "least": 2, "operators": ("acme", "north", "uni")}
+
+
 def _of_bundle(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
     return {"suite": Suite.ED25519, "ed25519": filler(place, 32), "ml_dsa": b""}
 
@@ -317,6 +323,7 @@ BOUND: dict[type, Any] = {
     Program: _of_program,
     Proof: _of_proof,
     JobCore: _of_core,
+    Proposal: _of_proposal,
     SplitTerms: _of_split,
     Genesis: _of_genesis,
     Job: _unbound,

@@ -94,6 +94,11 @@ def dots(x: Residues, weights: Residues) -> Residues:
 
 def total(x: Residues, axis: int, *, running: bool = False) -> Residues:
     """Sums of up to 2^29 elements each, or all their partial sums. Axis 0 is the lane."""
+    if axis == 1 and x.ndim == 3 and x.shape[2] >= numpy_kernels.PIECE and not running:  # the vectors of owners
+        out = np.empty((len(x), x.shape[2]), np.uint64)
+        for lane, prime in enumerate(PRIMES[: len(x)]):
+            numpy_kernels.rows_added(x[lane], out[lane], prime)
+        return out
     add = np.cumsum if running else np.sum
     return combine((1 << 31, add(x >> 31, axis)), (1, add(x & ((1 << 31) - 1), axis)))
 
