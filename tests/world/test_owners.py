@@ -42,8 +42,14 @@ Story = Callable[[World], Any]
 NAMES = [f"o{at}" for at in range(10)]
 
 
-def played(story: Story) -> None:
-    play(story, providers=4, shares=True)
+def played(story: Story, nodes: int = 1) -> None:
+    async def tidy(world: World) -> None:
+        await story(world)
+        for client in world.customers:  # or their jobs would wait half an hour for keys
+            for view in await client.list():
+                await client.wait_settled(view.job) if view.ended else await client.cancel(view.job)
+
+    play(tidy, providers=3, shares=True, nodes=nodes)
 
 
 def vector(name: str) -> Any:
@@ -69,8 +75,8 @@ def test_rows_are_matched_by_key_and_quote_and_receipt_name_the_owners() -> None
         assert "Owner b (key" in (await made.gatherer().quote()).who_sees[2]
         await made.drawn(LEFT)
         await restart(world.nodes[0])
-        with pytest.raises(errors.WorldError):  # a user who only waits must not wrap the proposer's key alone
-            await made.client.wait((await made.client.list())[0].job, timeout_s=3)
+        with pytest.raises(TimeoutError):  # a user who only waits must not wrap the proposer's key alone
+            await asyncio.wait_for(made.client.wait((await made.client.list())[0].job), 3)
         found = await made.finished(["b"])
         assert (found.value, found.owners) == (PRODUCT, ("a", "b"))
         assert (await made.gatherer().gather()).job == found.job, "a second call starts no second job"
@@ -236,9 +242,8 @@ def test_an_owner_gives_no_key_to_another_job_than_it_signed(cheat: str, monkeyp
         with pytest.raises(errors.NotAsProposed, match=CHEATS[cheat][1]):
             made.owner("o0").give_keys()
         assert not (made.folder / "o0.keys").exists()
-        monkeypatch.setattr(public, "owners", lambda *_: ())
 
-    play(story, providers=4, shares=True, nodes=2)
+    played(story, nodes=2)
 
 
 def test_an_owner_checks_the_draw_and_gives_its_keys_once() -> None:
@@ -290,7 +295,9 @@ async def left_for_the_proposer(made: Round, job: str) -> tuple[list[bytes], lis
     async def from_any_member(digest: bytes) -> bytes:
         return next(filter(None, [await computer.node.ports.blobs.get(digest) for computer in held]), b"")
 
-    results = await sessions._opened(keys, "result", {at: one for one, at in sealed.items()}, from_any_member, unchecked=True)
+    results = await sessions._opened(
+        keys, "result", {at: one for one, at in sealed.items()}, from_any_member, unchecked=True
+    )
     logs = await sessions._opened(keys, "log", {at: one.log_digest for at, one in claims.items()}, get)
     return list(results.values()), list(logs.values())
 
@@ -315,8 +322,14 @@ def test_places_that_got_other_owners_share_no_seed_and_keys_open_in_one_agreeme
         state, program = state_of(world, job), made.gatherer().papers.read("job", JobFile).program
         wrap = state.wraps[1]
         (member,) = (one for one in world.computers.values() if one.node_id == wrap.member)
-        place, keys = Place(wrap.member, state.agreement_id, member.role._seal_key, 2, program), decode(wrap.sealed, OwnerKeys)
-        blob, opens = await made.client.proposer.courier.get(state.value.input_of(2)), tier_of(state.value.core).member.open
+        place, keys = (
+            Place(wrap.member, state.agreement_id, member.role._seal_key, 2, program),
+            decode(wrap.sealed, OwnerKeys),
+        )
+        blob, opens = (
+            await made.client.proposer.courier.get(state.value.input_of(2)),
+            tier_of(state.value.core).member.open,
+        )
         fewer = encode(replace(keys, owners=(b"", *keys.owners[1:])))
         assert opens(state.value, place, wrap.sealed, blob).seeds[3] != opens(state.value, place, fewer, blob).seeds[3]
         proposer = tier_of(state.value.core).owner.dealing(await made.client.proposer.submitter.keys.of(state.job_id))
@@ -359,7 +372,7 @@ def test_the_same_numbers_go_to_a_second_proposal_only_by_name() -> None:
         with pytest.raises(errors.BadProposal, match="expired"):
             third.owner("b").join(RIGHT, [joining.REPEATED])
 
-    play(story, providers=3, shares=True, nodes=2)
+    played(story, nodes=2)
 
 
 def test_no_changed_byte_of_a_file_is_taken_or_ends_a_process() -> None:
@@ -373,7 +386,9 @@ def test_no_changed_byte_of_a_file_is_taken_or_ends_a_process() -> None:
             whole, taken = (made.folder / name).read_bytes(), 0
             for _ in range(sample(15, in_ci=150)):
                 at = dice.randrange(len(whole))
-                (made.folder / name).write_bytes(whole[:at] + bytes([whole[at] ^ 1 << dice.randrange(8)]) + whole[at + 1 :])
+                (made.folder / name).write_bytes(
+                    whole[:at] + bytes([whole[at] ^ 1 << dice.randrange(8)]) + whole[at + 1 :]
+                )
                 try:
                     taken += bool(read())
                 except errors.QuorateError:
@@ -408,7 +423,10 @@ def test_noise_has_the_size_that_epsilon_asks_for_and_the_account_refuses() -> N
 @pytest.mark.parametrize("model", ["logistic", "network"])
 def test_three_owners_train_nearly_the_pooled_model(model: str) -> None:
     example = runpy.run_path(str(ROOT / "examples/owners/federated.py"))
-    tables, trained, loss = [example["invented_rows"](site, model) for site in example["SITES"]], *map(example.get, ("trained", "loss"))
+    tables, trained, loss = (
+        [example["invented_rows"](site, model) for site in example["SITES"]],
+        *map(example.get, ("trained", "loss")),
+    )
     everybody = [np.concatenate(columns) for columns in zip(*tables, strict=True)]
 
     async def story(world: World) -> None:
