@@ -11,6 +11,7 @@ The parts, in the order in which a job passes them:
     mpc/          three parties compute on shares
     execute/      a program under hard limits, in a jailed process
     privacy/      how an input is opened for a run and its result sealed
+    enclave/      the SIMULATED enclave of a provider
     verify/       Claim -> Verdict
     market/       Job -> Agreement
     cohort/       Agreement -> Assignment

@@ -50,6 +50,7 @@
     │   ├── NotFinished           the result is asked for before there is one
     │   ├── IdempotencyConflict   one client key, two different bodies
     │   ├── CohortTooLarge        more replicas than the roster has operators
+    │   ├── NoAttestedMachine     a job asks for an enclave, and only simulated ones exist
     │   ├── UnaffordableJob       the balance or budget does not cover the escrow
     │   ├── OtherVersion          a network or receipt of another version of the protocol
     │   ├── InvitationRefused     an invitation is unknown, used, expired, revoked, or for another role
@@ -88,7 +89,7 @@
     │   ├── WrongResult           the client has run the model again, and got other numbers
     │   └── BadSeal               a ciphertext that does not open or is not committed to its key
     ├── JobError              the job ended without a result; the receipt says why
-    │   ├── JobFailed  SessionFailed  JobRejected  JobCancelled
+    │   ├── JobFailed  SessionFailed  NoEvidence  JobRejected  JobCancelled
     │   ├── StateConflict         another call was settled on the same head of a contract first
     │   ├── TransferRefused       a contract pays an id that no account has
     │   └── MatchTimeout  TransferTimeout  RunTimeout  VerifyTimeout
@@ -365,6 +366,10 @@ class IdempotencyConflict(UserError):
     pass
 
 
+class NoAttestedMachine(UserError):
+    pass
+
+
 class CohortTooLarge(UserError):
     pass
 
@@ -379,6 +384,26 @@ class TooFewCredits(UserError):
 
 class StakeLocked(UserError):
     """The stake is lent, or it backs an offer."""
+
+
+class TicketSpent(UserError):
+    """The ticket was redeemed before."""
+
+
+class TicketExpired(UserError):
+    """The ticket, or its key, is of an old epoch."""
+
+
+class UnknownTicketKey(UserError):
+    """No key on the ledger has signed the ticket."""
+
+
+class NoCrowd(UserError):
+    """Nobody else has bought such tickets at this node, so they would hide nobody."""
+
+
+class NoTicket(UserError):
+    """The user has no unused ticket."""
 
 
 class UnaffordableJob(UserError):
@@ -555,6 +580,10 @@ class JobFailed(JobError):
 
 class OwnerWithdrew(JobError):
     """Too few owners of a proposal are left."""
+
+
+class NoEvidence(JobFailed):
+    """Too few of the drawn enclaves have answered the nonce. The job was cancelled before any key was given out."""
 
 
 class SessionFailed(JobFailed):

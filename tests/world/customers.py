@@ -26,6 +26,7 @@ from quorate.client.courier import Courier, DoorKey
 from quorate.client.draws import Notary
 from quorate.client.keyring import Keyring
 from quorate.client.sealing import Parties
+from quorate.client.tickets import trading
 from quorate.crypto.signing import Identity
 from quorate.doors import routes
 from quorate.model.network import Genesis
@@ -42,6 +43,9 @@ class InnerDoor(Courier):
         self._authorization = token and f"Bearer {token}"
         self._tcp = tcp
         self._app: tuple[object, ASGIApp] = (None, None)  # type: ignore[assignment]
+
+    def apart(self, key: DoorKey | None = None) -> InnerDoor:
+        return type(self)(self._computer, key, tcp=self._tcp)
 
     async def _answer(
         self, method: str, path: str, body: bytes | None, patience_s: float, session: str = ""
@@ -113,6 +117,6 @@ def _with_numpy() -> list[ModuleType]:
 def virtual_time() -> Iterator[None]:
     """Clients read the time of the loop."""
     with ExitStack() as patches:
-        for module in (client, grants, submitting, *_with_numpy()):
+        for module in (client, grants, submitting, trading, *_with_numpy()):
             patches.enter_context(patch.object(module, "time", VirtualTime))
         yield

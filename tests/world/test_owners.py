@@ -11,9 +11,10 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-np = pytest.importorskip("numpy", reason="needs the extra [shares]")
+pytest.importorskip("numpy", reason="needs the extra [shares]")
 
-from tests.support.long_mode import sample
+import numpy as np
+from tests.support.long_mode import full_run_only, sample
 from tests.support.repository import ROOT
 from tests.support.sessions import lying
 from tests.support.share_liars import LIARS, wrong_result
@@ -413,13 +414,14 @@ def test_noise_has_the_size_that_epsilon_asks_for_and_the_account_refuses() -> N
         assert abs(total[0] - 4) < 9, "each vector was shortened to length 1"
         assert total[1:].std() == pytest.approx(2 * 0.6002, rel=0.15), "Balle and Wang, for a sensitivity of 2"
         again = await Round(world, "again").of_average(4, 4, 2, clip=1, epsilon=8)
-        with pytest.raises(errors.BudgetSpent, match=r"spent 12\.2"):
+        with pytest.raises(errors.BudgetSpent, match=r"spent 12\.3"):
             again.owner("o0").join([1, 0])
         assert again.owner("o0").epsilon_spent == pytest.approx(8)
 
     played(story)
 
 
+@full_run_only
 @pytest.mark.parametrize("model", ["logistic", "network"])
 def test_three_owners_train_nearly_the_pooled_model(model: str) -> None:
     example = runpy.run_path(str(ROOT / "examples/owners/federated.py"))

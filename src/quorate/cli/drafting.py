@@ -29,7 +29,7 @@ from quorate.client.elements import lines_of
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
 from quorate.execute.wasm.guard import inspect
 from quorate.execute.wasm.policy import ENTRY_DEFAULT, check_program
-from quorate.model.demands import OWN_SEQUENCER, SIMULATED, Demands, operators_named
+from quorate.model.demands import operators_named
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, KIB, MIB
 from quorate.model.workspace import path_fault
@@ -57,10 +57,13 @@ def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
         builder.media(input=options.input_type, output=options.output_type)
     if budget := budget_of(options.budget):
         builder.budget(budget)
+    if (tier := tier_asked(options)).step_ms:
+        builder.privacy(*tier.privacy)
     if options.no_ray:
         builder.no_ray()
     if options.allow:
-        builder.demands(demands_of(options.allow))
+        builder.allow(*options.allow)
+    builder.privacy(*tier_asked(options).privacy)
     if operators := operators_of(options.operators):
         builder.operators(*operators)
     has_model = is_model(request.program)  # --one-in is then the client's own check
@@ -76,6 +79,11 @@ def tier_asked(options: JobOptions) -> Tier:
         name = "public" if options.public else "private"
         fix = f"give one of them: with --{name}, {plain.words.note.format(providers='the providers')}"
         raise ContradictoryOptions(f"given with --privacy {options.privacy}", field=name, fix=fix)
+    if options.metadata and (options.metadata != "plain") != bool(tier.step_ms):
+        if tier is not tier_named("private", ()):
+            fix = "only a sealed job can be padded; leave out one of them"
+            raise ContradictoryOptions(f"given with privacy {tier.name}", field="metadata", fix=fix)
+        tier = tier_called(options.metadata)
     for name in () if tier.is_joint else FOR_SHARES:
         if getattr(options, name):
             raise ContradictoryOptions("given without --privacy shares", field=name, fix="add that, or leave it out")
@@ -237,24 +245,6 @@ def _amount(name: str, count: int, unit: int = 1) -> int:
     if not 1 <= count <= most:
         raise InvalidField(str(count), field=name, limit=f"1 to {most}", fix="choose a number in between")
     return count * unit
-
-
-def demands_of(allow: tuple[str, ...]) -> Demands:
-    for name in allow:
-        if (not name.startswith(SIMULATED) and name != OWN_SEQUENCER) or len(name) > 128:
-            limit = f"{OWN_SEQUENCER}, or a name that begins with {SIMULATED}"
-            raise InvalidField(repr(name[:40]), field="allow", limit=limit, fix="see quorate doctor")
-    if len(allow) > 8:
-        raise InvalidField(f"{len(allow)} names", field="allow", limit="8", fix="name fewer")
-    return Demands(
-        require_post_quantum=False,
-        jail_layers_min=(),
-        allow=tuple(sorted(set(allow))),
-        reputation_min=0,
-        operators=(),
-        shunned=(),
-        no_ray=False,
-    )
 
 
 def _give_proof(builder: Builder, options: JobOptions, has_model: bool = False) -> None:

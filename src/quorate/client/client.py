@@ -17,6 +17,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
 from os import PathLike
 from types import TracebackType
+from typing import Self
 
 from quorate.client.access import Access
 from quorate.client.address import courier_for
@@ -41,6 +42,7 @@ from quorate.client.sealing import Parties
 from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted, attempted
 from quorate.client.sessions.reading import OwnSessions
 from quorate.client.submitting import ProposerTools, Submitter
+from quorate.client.tickets.trading import Tickets
 from quorate.client.watching import Watching
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.doors import verbs
@@ -132,9 +134,10 @@ class Client(MemberVerbs, Watching):
         self.access = Access(courier, parties.requester, self.send)
         self.grants = Granting(parties, notary.identity, courier, self._submitter.keys, self._draw)
         self.proposer = ProposerTools(notary, keyring, courier, self._submitter, self._draw)
+        self.tickets = Tickets(notary, keyring, courier, self._draw)
         self.shares = OwnSessions(parties.network, keyring, courier, self._submitter.keys)
 
-    async def __aenter__(self) -> Client:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(
@@ -337,6 +340,10 @@ class Client(MemberVerbs, Watching):
     async def data(self, name: str) -> DataSet:
         """The data set of this name, for the workspace of a job. It holds the key. Raises UnknownData."""
         return self._keyring.data(name).data
+
+    async def take_data(self, grant: str, name: str) -> DataView:
+        """Lets your jobs use a data set that you were granted, under this name."""
+        return await self._data.take(grant, name)
 
     async def list_data(self) -> tuple[DataView, ...]:
         return await self._data.listing()

@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from quorate.access.credentials import signed_in
+from quorate.access.credentials import OWN_SOCKET, signed_in
 from quorate.client.connection import Broken, Connection, HttpAnswer, place_of
 from quorate.crypto.signing import Identity
 from quorate.doors import verbs
@@ -45,23 +45,27 @@ A = TypeVar("A")
 
 
 class DoorKey(NamedTuple):
-    """The keys that sign in, and where. `node` is hexadecimal, or empty for any node of the network."""
+    """The keys that sign in, and where. `node` is hexadecimal, or empty for any node of the network. `url` is
+    the address that the client dials."""
 
     identity: Identity
     network: Digest
     node: str
+    url: str
 
     def answer(self, challenge: SignIn) -> SignInOrder:
         """A door must not get a signature with which it could sign in at another one."""
         if challenge.network != self.network or self.node not in ("", challenge.node.hex()):
             raise WrongNetwork("another node answers than the one that invited you", field="door", fix="ask its owner")
-        return signed_in(self.identity, challenge)
+        return signed_in(self.identity, challenge, self.url)
 
 
 class Courier:
     """The connections of one client to one node."""
 
     def __init__(self, door: Path | DoorAddress, key: DoorKey | None = None) -> None:
+        self._address = door
+        self.url = OWN_SOCKET if isinstance(door, Path) else door.url
         self._door = door if isinstance(door, Path) else place_of(door)
         if isinstance(self._door, Path):
             check_socket_path(self._door)
@@ -71,6 +75,16 @@ class Courier:
         self._signing = asyncio.Lock()
         self._idle: list[Connection] = []
         self._places = asyncio.Semaphore(CONNECTIONS_MAX)
+
+    def apart(self, key: DoorKey | None = None) -> Courier:
+        """A courier to the same door that shares no connection and no session with this one."""
+        return Courier(self._address, key)
+
+    async def __aenter__(self) -> Courier:
+        return self
+
+    async def __aexit__(self, *ended: object) -> None:
+        await self.close()
 
     async def close(self) -> None:
         self._drop_idle()

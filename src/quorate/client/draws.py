@@ -36,23 +36,27 @@ from quorate.market.fitting import broken_terms, misfit
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.codec import decode
 from quorate.model.demands import OWN_SEQUENCER, Demands
+from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Signed
 from quorate.model.job import Job
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer
 from quorate.model.signature import Stamp
 from quorate.model.submission import Draw, Draws
+from quorate.model.ticket import TicketSales, TicketsSold
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.verify.methods import method_of
 
 
 class Drawn(NamedTuple):
     """A verified draw: the agreement's digest, and the offers of the members who may get the key of the job, in draw
-    order."""
+    order. So many are `needed` for a result. `evidence` is that of their enclaves, once it is verified."""
 
     agreement: Digest
     offers: tuple[Offer, ...]
     operators: tuple[str, ...] = ()
+    needed: int = 1
+    evidence: tuple[MemberEvidence, ...] = ()
 
 
 class DrawEvidence(NamedTuple):
@@ -103,6 +107,19 @@ class Notary:
             {},
         )
 
+    def sales(self, answer: TicketSales) -> list[TicketsSold]:
+        """The issuer's keys, as the ledger has proven them. Raises PeerError."""
+        self.evidence(Draws((), answer.handovers, (), (), (), answer.stamps))
+        with self._lock:
+            for bundle in self._lineage.keys.values():
+                self._postbox.directory.add(bundle)
+            for proven in answer.events:
+                self._postbox.check_proven(proven, self._lineage)
+        found = [decode(proven.event, TicketsSold) for proven in answer.events]
+        if any(one.key.issuer != answer.issuer for one in found):
+            raise BadCommitment("a key of another node", field="tickets", fix="check your node")
+        return found
+
     def check(self, draw: Draw, evidence: DrawEvidence, job: Job, job_id: JobId) -> Drawn:
         """The members of `draw`. If it raises PeerError or PolicyRefused, do not wrap the key."""
         with self._lock:
@@ -116,7 +133,7 @@ class Notary:
                 raise PolicyRefused(found.sentence, field=found.field, fix="check your node: it broke the job's terms")
             members = _members(roster, terms, agreement, opened)
             offers = tuple(self._offer(entry, evidence, (terms, opened, job)) for entry in members)
-            return Drawn(agreement, offers, tuple(entry.operator for entry in members))
+            return Drawn(agreement, offers, tuple(entry.operator for entry in members), method_of(terms.proof).least)
 
     def _terms(self, draw: Draw, job: Job, job_id: JobId) -> Agreement:
         signed, core = draw.agreement, job.core

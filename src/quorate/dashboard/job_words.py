@@ -10,8 +10,8 @@ from quorate.client.client import Client
 from quorate.client.wording.ends import limit_reached, more_time
 from quorate.client.wording.units import duration, money, short
 from quorate.dashboard.page import Care, Headline, Tone, sentence
-from quorate.model.owners import OWNERS_MEDIA
 from quorate.model.job import JobLimits
+from quorate.model.owners import OWNERS_MEDIA
 from quorate.model.views import JobView
 from quorate.model.watch_views import StepView, Timeline
 from quorate.privacy.tiers import tier_called

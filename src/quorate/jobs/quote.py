@@ -116,7 +116,7 @@ def _line(core: JobCore, entry: RosterEntry, offer: Offer) -> OfferLine:
         attempt_micro=offer.prices.attempt_micro,
         memory_bytes_max=offer.memory_bytes_max,
         fuel_max=offer.fuel_max,
-        simulated=offer.simulated,
+        simulated=(*offer.simulated, *tier_of(core).simulated),
     )
 
 
@@ -182,8 +182,8 @@ def _sentences(core: JobCore) -> tuple[str, ...]:
 
 
 def privacy_dial(core: JobCore) -> tuple[Setting, ...]:
-    """Every privacy tier. Tiers that are not built here are refused at admission."""
-    return _dial(tier_of(core).name, {tier.name: tier.words.summary for tier in tiers.TIERS}, tiers.PLANNED)
+    """Every privacy tier."""
+    return _dial(tier_of(core).name, {tier.name: tier.words.summary for tier in tiers.TIERS}, {})
 
 
 def proof_dial(proof: Proof) -> tuple[Setting, ...]:

@@ -13,6 +13,7 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import Value, noun, noun_in
+from quorate.model.enclave import EnclaveChallenge, MemberEvidence
 from quorate.model.evidence import Hello, Proven
 from quorate.model.leaving import AskObligations, Goodbye, Obligations
 from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, WindowsOpened
@@ -20,6 +21,7 @@ from quorate.model.live import AskLog, LogPart, Pulse
 from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
 from quorate.model.settlement import Settlement
+from quorate.model.ticket import AskTickets, TicketNews
 from quorate.model.transaction import Answer, AskContract, AskOffer, AskStanding, ContractHead, Standing
 from quorate.model.validators import AskEngine, AskHandovers, EngineAnswer, Handover, ValidatorPulse
 
@@ -32,6 +34,7 @@ _LETTERS: tuple[type[Value], ...] = (
     Commit,
     Delivery,
     DeliveryAck,
+    MemberEvidence,
     Opening,
     RoundAbort,
     RoundClose,
@@ -49,13 +52,16 @@ _PLAIN: tuple[type[Value], ...] = (
     AskObligations,
     AskOffer,
     AskStanding,
+    AskTickets,
     Brief,
     ContractHead,
     Delivery,
+    EnclaveChallenge,
     EngineAnswer,
     Goodbye,
     Hello,
     LogPart,
+    MemberEvidence,
     MemberNews,
     Obligations,
     Opening,
@@ -63,13 +69,14 @@ _PLAIN: tuple[type[Value], ...] = (
     Pulse,
     Standing,
     Started,
+    TicketNews,
     AskHandovers,
     Handover,
     ValidatorPulse,
 )
 PLAIN: frozenset[str] = frozenset(noun(kind) for kind in _PLAIN)
 """The nouns of statements that are not signed."""
-_ANSWERS: tuple[type[Value], ...] = (AccountNews, Answer, ContractHead, Obligations, Standing)
+_ANSWERS: tuple[type[Value], ...] = (AccountNews, Answer, ContractHead, Obligations, Standing, TicketNews)
 LEDGER_ANSWERS: frozenset[str] = frozenset(noun(kind) for kind in _ANSWERS)
 """The nouns of what the ledger says without a proof. Enough validators must send the same bytes."""
 TRANSACTIONS: frozenset[str] = frozenset(KINDS)

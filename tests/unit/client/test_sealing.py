@@ -177,6 +177,7 @@ def returned(sealed: SealedJob, desk: BoxedDesk, shelf: Shelf, output: bytes) ->
         ending="completed",
         vote=vote,
         delivered=tuple(delivered),
+        evidence=(),
         paid_micro=MicroCredits(0),
         settlement=b"",
     )

@@ -10,7 +10,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-np = pytest.importorskip("numpy", reason="needs the extra [shares]")
+pytest.importorskip("numpy", reason="needs the extra [shares]")
+
+import numpy as np
 
 import quorate.shares as qs
 from quorate.client.owners.noising import epsilon_of_all

@@ -265,7 +265,7 @@ export class Client {
       await Promise.allSettled([this.cancel(hex(id))]);
       throw fault;
     }
-    await this.door.ask("wrap", { body: { type: "wraps", jobs: [{ job: id, wraps }] } }, signal);
+    await this.door.ask("wrap", { body: { type: "wraps", jobs: [{ job: id, wraps, evidence: [] }] } }, signal);
   }
 
   async #view(job: string, signal?: AbortSignal): Promise<v.JobView> {

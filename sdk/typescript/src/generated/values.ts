@@ -11,8 +11,9 @@ export interface Accepted {
 }
 
 /**
- * `owner` lets `to` use `object` at `node`: the id of a job, the digest of a blob, or a contract with the name of its
- * `function`. For a private result, `sealed` has its keys, wrapped for `to`. The id of a grant is its digest.
+ * `owner` lets `to` use `object` at `node`: the id of a job, the digest of a blob or of a data set, or a contract with
+ * the name of its `function`. For a private result, `sealed` has its keys, wrapped for `to`. For a data set it has the
+ * digest of `GrantOrder.data`. The id of a grant is its digest.
  */
 export interface AccessGrant {
   readonly type: "grant";
@@ -20,7 +21,7 @@ export interface AccessGrant {
   readonly node: Uint8Array;
   readonly owner: Uint8Array;
   readonly to: Uint8Array;
-  readonly kind: "blob" | "function" | "job" | "result";
+  readonly kind: "blob" | "data" | "function" | "job" | "result";
   readonly object: Uint8Array;
   readonly function: string;
   readonly sealed: Uint8Array;
@@ -59,7 +60,7 @@ export interface Ack {
  * fixes the choice of a re-run before any claim is made (R13). `engine` is empty if each member may run another one
  * (`execute.kinds`). `roster` is the digest of the roster. For a contract call it is the contract's id, and the ledger
  * names the members. A delivery has the `results` of so many agreeing members. With `by_neighbourhood`, the draw takes
- * one member of each neighbourhood.
+ * one member of each neighbourhood. If it is `attested`, each claim names the evidence of an enclave.
  */
 export interface Agreement {
   readonly type: "agreement";
@@ -73,6 +74,7 @@ export interface Agreement {
   readonly reserves: number;
   readonly results: number;
   readonly by_neighbourhood: boolean;
+  readonly attested: boolean;
   readonly timeouts: Timeouts;
   readonly price_max_micro: bigint;
   readonly attempt_max_micro: bigint;
@@ -206,6 +208,17 @@ export interface AskStanding {
 }
 
 /**
+ * A node asks the ledger for its own valid keys. The answer repeats `nonce`. `after` is a transaction of this node: a
+ * validator that has not applied it yet stays silent.
+ */
+export interface AskTickets {
+  readonly type: "ask_tickets";
+  readonly network: Uint8Array;
+  readonly after: Uint8Array | null;
+  readonly nonce: Uint8Array;
+}
+
+/**
  * Signed by the requester's node. `cohort` is a salted digest of the members that were drawn for the round. `wrap` is
  * the wrapped input key, and empty for a public job.
  */
@@ -289,6 +302,19 @@ export interface Brief {
   readonly agreement: Signed;
   readonly escrow: Proven;
   readonly roster: Roster;
+}
+
+/**
+ * Pays the amount of `key` for a signature of `blinded`. It expires like a transfer. The money comes back with the end
+ * of the key if the issuer has not signed.
+ */
+export interface BuyTicket {
+  readonly type: "buy_ticket";
+  readonly network: Uint8Array;
+  readonly key: Uint8Array;
+  readonly epoch: bigint;
+  readonly blinded: Uint8Array;
+  readonly expires_ms: bigint;
 }
 
 /**
@@ -432,8 +458,7 @@ export interface ChunkList {
 /**
  * The content of a claim: the vote, the digests of the member's sealed result and log, the usage in buckets (memory,
  * processor time, input and output), and the active jail layers. `evidence` is the digest of other evidence for the
- * claim, such as a proof of the run, the report of an enclave or the transcript of a session. It is empty if the proof
- * method needs none.
+ * claim, which is the final attestation of an enclave. It is empty unless the agreement is attested.
  */
 export interface ClaimBody {
   readonly type: "claim_body";
@@ -621,6 +646,7 @@ export interface DeliveryAck {
  * What the requester demands: post-quantum signatures, jail layers, a least reputation. `allow` names the simulated
  * parts that it accepts, and whether its own side may order the ledger. If there are `operators`, only they may run
  * the job. The `shunned` operators may not. With `no_ray`, no provider may whose offer names a Ray cluster.
+ * `enclave_code` is the measurement that an enclave must report. It is empty for a job without one.
  */
 export interface Demands {
   readonly require_post_quantum: boolean;
@@ -630,6 +656,7 @@ export interface Demands {
   readonly operators: ReadonlyArray<string>;
   readonly shunned: ReadonlyArray<string>;
   readonly no_ray: boolean;
+  readonly enclave_code: Uint8Array;
 }
 
 /**
@@ -781,6 +808,28 @@ export interface ElementOutcome {
 }
 
 /**
+ * The requester's node asks a member for evidence of its enclave. The enclave should keep its key for this agreement
+ * and program until `until_ms`.
+ */
+export interface EnclaveChallenge {
+  readonly type: "enclave_challenge";
+  readonly agreement: Uint8Array;
+  readonly program: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly until_ms: bigint;
+}
+
+/**
+ * The enclave of a provider: the family of its evidence, the digest of the root that signs it, and the measurement of
+ * its code.
+ */
+export interface EnclaveOffer {
+  readonly family: string;
+  readonly root: Uint8Array;
+  readonly measurement: Uint8Array;
+}
+
+/**
  * Transaction: a validator signs the validators that the ledger has chosen for `era`.
  */
 export interface Endorse {
@@ -848,6 +897,16 @@ export interface EscrowOpened {
 }
 
 /**
+ * A client's fresh nonce for the drawn members of these jobs. The answer may wait up to `wait_ms`.
+ */
+export interface EvidenceOrder {
+  readonly type: "evidence_order";
+  readonly jobs: ReadonlyArray<Uint8Array>;
+  readonly nonce: Uint8Array;
+  readonly wait_ms: bigint;
+}
+
+/**
  * Asks for a refund of the escrow. Anyone may send it after `settle_by_ms`. Valid openings in the evidence still earn
  * attempt fees.
  */
@@ -901,6 +960,15 @@ export interface ForceRound {
 export interface FunctionSignature {
   readonly name: string;
   readonly parameters: ReadonlyArray<Parameter>;
+}
+
+/**
+ * What the members have answered; the node has not verified it. `waiting` has the jobs that still need keys.
+ */
+export interface GatheredEvidence {
+  readonly type: "gathered_evidence";
+  readonly waiting: ReadonlyArray<Uint8Array>;
+  readonly evidence: ReadonlyArray<MemberEvidence>;
 }
 
 /**
@@ -960,13 +1028,15 @@ export interface Goodbye {
 }
 
 /**
- * A grant with the keys of its owner, and their signature over its digest.
+ * A grant with the keys of its owner, and their signature over its digest. `data` has the key, the files and the
+ * chunks of a granted data set, wrapped for the recipient.
  */
 export interface GrantOrder {
   readonly type: "grant_order";
   readonly grant: AccessGrant;
   readonly bundle: KeyBundle;
   readonly signature: Uint8Array;
+  readonly data: Uint8Array;
 }
 
 /**
@@ -1099,7 +1169,7 @@ export interface JobCore {
   readonly elements: number;
   readonly result_key: Uint8Array;
   readonly ownership_key: Uint8Array;
-  readonly privacy: ReadonlyArray<"enclave" | "shares" | "split">;
+  readonly privacy: ReadonlyArray<"enclave" | "padded" | "shares" | "split">;
   readonly privacy_level: "private" | "public";
   readonly split: SplitTerms | null;
   readonly proof: Proof;
@@ -1157,9 +1227,13 @@ export interface JobSecrets {
   readonly granted: ReadonlyArray<Uint8Array>;
 }
 
+/**
+ * For a job in enclaves, `evidence` has that of each member whose wrap is not empty, in the same order.
+ */
 export interface JobWraps {
   readonly job: Uint8Array;
   readonly wraps: ReadonlyArray<MemberWrap>;
+  readonly evidence: ReadonlyArray<MemberEvidence>;
 }
 
 /**
@@ -1296,6 +1370,21 @@ export interface LogPart {
 }
 
 /**
+ * Evidence that the enclave of a member holds `key` for one agreement. It answers `nonce`, or it is final. Final
+ * evidence has an empty nonce, and vouches for `claim`. That is the member's claim, but for its field `evidence`,
+ * which is empty here and names this value there.
+ */
+export interface MemberEvidence {
+  readonly type: "member_evidence";
+  readonly agreement: Uint8Array;
+  readonly member: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly claim: ClaimBody | null;
+  readonly key: Uint8Array;
+  readonly attestation: Attestation;
+}
+
+/**
  * Changes of members, in order, each with its proof.
  */
 export interface MemberNews {
@@ -1310,7 +1399,7 @@ export interface MemberWrap {
 }
 
 /**
- * A signed `transfer`, `deposit` or `take_stake`, with the stamp and keys of its signer.
+ * A signed `transfer`, `deposit`, `take_stake` or `buy_ticket`, with the stamp and keys of its signer.
  */
 export interface MoneyOrder {
   readonly type: "money_order";
@@ -1346,10 +1435,10 @@ export interface Obligations {
 
 /**
  * `capabilities` has the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`.
- * `isolation` has the active jail layers. `simulated` is empty on real machines. In the self-test, a guest filled
- * `memory_bytes_max`. Cores and storage were measured at the start. The operator states the bandwidth; nothing
- * measures it. The self-test looks for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the
- * ledger does.
+ * `isolation` has the active jail layers. `simulated` names parts that every job would rely on, and is empty on real
+ * machines. Only jobs that ask for it use the `enclave`. In the self-test, a guest filled `memory_bytes_max`. Cores
+ * and storage were measured at the start. The operator states the bandwidth; nothing measures it. The self-test looks
+ * for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the ledger does.
  */
 export interface Offer {
   readonly type: "offer";
@@ -1362,6 +1451,7 @@ export interface Offer {
   readonly capabilities: ReadonlyArray<string>;
   readonly isolation: ReadonlyArray<string>;
   readonly simulated: ReadonlyArray<string>;
+  readonly enclave: EnclaveOffer | null;
   readonly device_class: "Backbone" | "Community" | "Gateway" | "Inference" | "Minimal";
   readonly region: string;
   readonly memory_bytes_max: bigint;
@@ -1417,7 +1507,7 @@ export interface Order {
  * How the job ended, the accepted vote, each agreeing member's copy of the result, and the sum that the members were
  * paid. `settlement` is the digest of the ledger's settlement, which the receipt proves. It is empty until the job is
  * settled. The outcome does not name the receipt, because a receipt is signed again for each request and so has no
- * fixed digest.
+ * fixed digest. `evidence` has the final evidence of the agreeing members, if they ran in enclaves.
  */
 export interface Outcome {
   readonly type: "outcome";
@@ -1426,6 +1516,7 @@ export interface Outcome {
   readonly ending: "cancelled" | "completed" | "failed" | "rejected" | "timed_out";
   readonly vote: Vote | null;
   readonly delivered: ReadonlyArray<Delivered>;
+  readonly evidence: ReadonlyArray<MemberEvidence>;
   readonly paid_micro: bigint;
   readonly settlement: Uint8Array;
 }
@@ -1628,7 +1719,7 @@ export interface Program {
  * means the network's share. A re-run repeats one job in `one_in`.
  */
 export interface Proof {
-  readonly method: "quorum" | "rerun" | "trust";
+  readonly method: "attestation" | "quorum" | "rerun" | "trust";
   readonly replicas: number;
   readonly threshold: number;
   readonly one_in: number;
@@ -1677,7 +1768,8 @@ export interface QuoteRequest {
  * to verify it. It also lists every trust assumption, and every simulated part (first, so that no reader misses it).
  * `outcome` is the agreed output of a contract call. It is empty for other jobs, or if the node has no copy.
  * `handovers` lead from the genesis to the validators that signed its checkpoints. `program` is the plan of members
- * that compute together, and empty for other jobs.
+ * that compute together, and empty for other jobs. For a job in enclaves, `evidence` has that for the wrap of each
+ * assignment, and then that for each opening.
  */
 export interface Receipt {
   readonly type: "receipt";
@@ -1692,12 +1784,39 @@ export interface Receipt {
   readonly agreement: Signed;
   readonly escrow: Proven;
   readonly rounds: ReadonlyArray<RoundRecord>;
+  readonly evidence: ReadonlyArray<MemberEvidence>;
   readonly deliveries: ReadonlyArray<Signed>;
   readonly verdict: Verdict;
   readonly outcome: Uint8Array;
   readonly settlement: Proven | null;
   readonly bundles: ReadonlyArray<KeyBundle>;
   readonly stamps: ReadonlyArray<Stamp>;
+}
+
+/**
+ * Pays the amount of `key` to the signer. `signature` covers `prefix`, the key and the signer's own id, so the ticket
+ * is worth nothing to anybody else. `nonce` tells a second redemption from a copy of the first.
+ */
+export interface RedeemTicket {
+  readonly type: "redeem_ticket";
+  readonly network: Uint8Array;
+  readonly key: Uint8Array;
+  readonly epoch: bigint;
+  readonly prefix: Uint8Array;
+  readonly signature: Uint8Array;
+  readonly nonce: Uint8Array;
+}
+
+/**
+ * A fresh identity brings its `register` and its `redeem_ticket` under one stamp, and the solution of its puzzle.
+ */
+export interface Redemption {
+  readonly type: "redemption";
+  readonly registration: Signed;
+  readonly ticket: Signed;
+  readonly stamp: Stamp;
+  readonly bundle: KeyBundle;
+  readonly solution: bigint;
 }
 
 /**
@@ -1949,12 +2068,14 @@ export interface Settlement {
 }
 
 /**
- * A challenge of one node. It can be answered once, until `expires_ms`.
+ * A challenge of one node. It can be answered once, until `expires_ms`. The node leaves `door` empty. The signer
+ * writes the address that it has dialled there, so a server at another address cannot pass the answer on.
  */
 export interface SignIn {
   readonly type: "sign_in";
   readonly network: Uint8Array;
   readonly node: Uint8Array;
+  readonly door: string;
   readonly nonce: Uint8Array;
   readonly expires_ms: bigint;
 }
@@ -1967,6 +2088,17 @@ export interface SignInOrder {
   readonly sign_in: SignIn;
   readonly bundle: KeyBundle;
   readonly signature: Uint8Array;
+}
+
+/**
+ * The issuer's answer to the `buy_ticket` of `buyer` with the digest `purchase`. The ledger checks it.
+ */
+export interface SignTicket {
+  readonly type: "sign_ticket";
+  readonly network: Uint8Array;
+  readonly buyer: Uint8Array;
+  readonly purchase: Uint8Array;
+  readonly blind_signature: Uint8Array;
 }
 
 /**
@@ -2150,6 +2282,55 @@ export interface Tensor {
 export interface Tensors {
   readonly type: "tensors";
   readonly tensors: ReadonlyArray<Tensor>;
+}
+
+/**
+ * The RSA key with which a requester's node signs its tickets of one epoch and amount. The node posts it, and the
+ * ledger takes only one. `sealed_prime` is for that node alone, which so keeps the key through any loss of its store.
+ * The digest of this value names the key.
+ */
+export interface TicketKey {
+  readonly type: "ticket_key";
+  readonly network: Uint8Array;
+  readonly issuer: Uint8Array;
+  readonly epoch: bigint;
+  readonly amount_micro: bigint;
+  readonly modulus: Uint8Array;
+  readonly sealed_prime: Uint8Array;
+}
+
+/**
+ * The newest event of each key. Their proofs arrive as `Proven`.
+ */
+export interface TicketNews {
+  readonly type: "ticket_news";
+  readonly network: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly sales: ReadonlyArray<TicketsSold>;
+}
+
+/**
+ * The valid keys of a node, each as its newest `tickets_sold` with all that proves it. `puzzle_bits` is the difficulty
+ * of the puzzle for a redemption.
+ */
+export interface TicketSales {
+  readonly type: "ticket_sales";
+  readonly issuer: Uint8Array;
+  readonly puzzle_bits: number;
+  readonly events: ReadonlyArray<Proven>;
+  readonly handovers: ReadonlyArray<Handover>;
+  readonly stamps: ReadonlyArray<Stamp>;
+}
+
+/**
+ * An event for each new key and each signed ticket. So many tickets were `sold` under `key`, to so many `buyers`.
+ * Accounts that have redeemed a ticket do not count as buyers.
+ */
+export interface TicketsSold {
+  readonly type: "tickets_sold";
+  readonly key: TicketKey;
+  readonly sold: bigint;
+  readonly buyers: bigint;
 }
 
 /**
@@ -2479,7 +2660,7 @@ export interface GrantView {
   readonly id: string;
   readonly owner: string;
   readonly to: string;
-  readonly kind: "blob" | "function" | "job" | "result";
+  readonly kind: "blob" | "data" | "function" | "job" | "result";
   readonly object: string;
   readonly function: string;
   readonly expires_ms: bigint;
@@ -3050,7 +3231,8 @@ export interface TenantOrder {
 }
 
 /**
- * A tenant. `pool` is its account on the ledger, from which the open invitations will take `promised_micro`.
+ * A tenant. `pool` is its account on the ledger, from which the open invitations will take `promised_micro`. After a
+ * restore it is `paused`: its people cannot sign in.
  */
 export interface TenantView {
   readonly name: string;
@@ -3061,6 +3243,23 @@ export interface TenantView {
   readonly credits_micro: bigint;
   readonly pool: string;
   readonly promised_micro: bigint;
+  readonly paused: boolean;
+}
+
+/**
+ * The amount of a ticket.
+ */
+export interface TicketAmount {
+  readonly amount_micro: bigint;
+}
+
+/**
+ * Whether a node `sells` tickets, and the difficulty of its puzzle: one of 2^bits tries solves it. Tickets that it has
+ * sold stay good.
+ */
+export interface TicketTerms {
+  readonly sells: boolean;
+  readonly puzzle_bits: number;
 }
 
 /**
@@ -3131,12 +3330,14 @@ export interface Nouns {
   ask_obligations: AskObligations;
   ask_offer: AskOffer;
   ask_standing: AskStanding;
+  ask_tickets: AskTickets;
   assignment: Assignment;
   attestation: Attestation;
   await: Await;
   block: Block;
   block_entry: BlockEntry;
   brief: Brief;
+  buy_ticket: BuyTicket;
   call_arguments: CallArguments;
   call_outcome: CallOutcome;
   call_roll: CallRoll;
@@ -3166,15 +3367,18 @@ export interface Nouns {
   draw_panel: DrawPanel;
   draw_shares: DrawShares;
   draws: Draws;
+  enclave_challenge: EnclaveChallenge;
   endorse: Endorse;
   engine_answer: EngineAnswer;
   envelope: Envelope;
   equivocation: Equivocation;
   escrow_opened: EscrowOpened;
+  evidence_order: EvidenceOrder;
   expire: Expire;
   force_commit: ForceCommit;
   force_reveal: ForceReveal;
   force_round: ForceRound;
+  gathered_evidence: GatheredEvidence;
   genesis: Genesis;
   goodbye: Goodbye;
   grant_order: GrantOrder;
@@ -3193,6 +3397,7 @@ export interface Nouns {
   key_bundle: KeyBundle;
   log: Log;
   log_part: LogPart;
+  member_evidence: MemberEvidence;
   member_news: MemberNews;
   money_order: MoneyOrder;
   obligations: Obligations;
@@ -3212,6 +3417,8 @@ export interface Nouns {
   pulse: Pulse;
   quote_request: QuoteRequest;
   receipt: Receipt;
+  redeem_ticket: RedeemTicket;
+  redemption: Redemption;
   register: Register;
   registered: Registered;
   remove: Remove;
@@ -3228,6 +3435,7 @@ export interface Nouns {
   settlement: Settlement;
   sign_in: SignIn;
   sign_in_order: SignInOrder;
+  sign_ticket: SignTicket;
   signature: Signature;
   signed: Signed;
   slashed: Slashed;
@@ -3239,6 +3447,10 @@ export interface Nouns {
   take_seat: TakeSeat;
   take_stake: TakeStake;
   tensors: Tensors;
+  ticket_key: TicketKey;
+  ticket_news: TicketNews;
+  ticket_sales: TicketSales;
+  tickets_sold: TicketsSold;
   transfer: TransferCredits;
   validator_pulse: ValidatorPulse;
   validator_set: ValidatorSet;
@@ -3288,9 +3500,14 @@ export interface Verbs {
    */
   back_up: { takes: {  }; gives: BackupView };
   /**
-   * Unpacks and checks a backup as a restore would, and changes nothing. A restore needs a stopped node.
+   * Unpacks and checks a backup as a restore would, and changes nothing.
    */
   check_backup: { takes: { name: string }; gives: BackupView };
+  /**
+   * Sets a drained node back to one of its backups, and restarts it. Its tokens and grants end, and its tenants are
+   * paused. The answer is a new backup of the state before.
+   */
+  restore: { takes: { name: string }; gives: BackupView };
   /**
    * Which of these blobs the caller has to send. A tenant also has to send those that only others have sent.
    */
@@ -3324,7 +3541,7 @@ export interface Verbs {
    */
   counts: { takes: { per?: "hour" | "minute"; last?: number }; gives: Counts };
   /**
-   * The data sets that the node keeps, and how many chunks each lacks.
+   * The data sets that the node keeps for the caller, also granted ones, and how many chunks each lacks.
    */
   held_data: { takes: {  }; gives: ReadonlyArray<HeldData> };
   /**
@@ -3356,6 +3573,10 @@ export interface Verbs {
    */
   changes: { takes: { after?: string }; gives: AsyncIterable<JobView> };
   /**
+   * Sends a nonce to the enclaves of the drawn members, and returns their evidence.
+   */
+  evidence: { takes: { body: EvidenceOrder }; gives: GatheredEvidence };
+  /**
    * The genesis, whose digest is the network id.
    */
   genesis: { takes: {  }; gives: Genesis };
@@ -3379,6 +3600,10 @@ export interface Verbs {
    * Ends a grant of the caller's tenant. What was read stays read.
    */
   remove_grant: { takes: { name: string }; gives: GrantView };
+  /**
+   * A grant of a data set to the caller, with the wrapped key of that set.
+   */
+  granted_data: { takes: { name: string }; gives: GrantOrder };
   /**
    * The invitations, in the order in which they expire. Each stays for at least 30 days after that.
    */
@@ -3481,15 +3706,19 @@ export interface Verbs {
    */
   quote: { takes: { body: QuoteRequest }; gives: Quote };
   /**
+   * Gives a fresh key an account with the amount of its ticket. The key can then sign in, and sees only its own jobs.
+   */
+  redeem_ticket: { takes: { body: Redemption }; gives: void };
+  /**
    * Removes a member for ever. Every node cuts it off, and it gets no further certificate.
    */
   remove_member: { takes: { body: RemovalOrder }; gives: RemovalView };
   /**
-   * Begins a session of 15 minutes for a key that has joined a tenant.
+   * Begins a session of 15 minutes for a key that has joined a tenant, or redeemed a ticket.
    */
   sign_in: { takes: { body: SignInOrder }; gives: SessionView };
   /**
-   * What a key signs to sign in. Check its network and node first.
+   * What a key signs to sign in. Check its network and node, and write the address that you dial into `door`.
    */
   challenge: { takes: {  }; gives: SignIn };
   /**
@@ -3520,6 +3749,31 @@ export interface Verbs {
    * Takes a role away. The person's sessions, streams, tokens and invitations end with it.
    */
   remove_person: { takes: { tenant: string; account: string }; gives: TenantView };
+  /**
+   * Lets the people of a tenant sign in again after a restore. Callers who belong to a tenant may not.
+   */
+  resume_tenant: { takes: { tenant: string }; gives: TenantView };
+  /**
+   * Puts the node's key for this epoch and amount on the ledger, unless it is there.
+   */
+  open_ticket_sale: { takes: { body: TicketAmount }; gives: TicketSales };
+  /**
+   * Whether the node sells tickets, and how hard its puzzle is.
+   */
+  ticket_terms: { takes: {  }; gives: TicketTerms };
+  /**
+   * Changes whether the node sells tickets, and how hard its puzzle is.
+   */
+  set_ticket_terms: { takes: { body: TicketTerms }; gives: TicketTerms };
+  /**
+   * The node's keys for tickets, and how many accounts have bought under each. Check the proofs first.
+   */
+  ticket_sales: { takes: {  }; gives: TicketSales };
+  /**
+   * Pays for a ticket with a `buy_ticket`, and gets its blind signature. The same order again pays nothing, and gets the
+   * same signature.
+   */
+  buy_ticket: { takes: { body: MoneyOrder }; gives: SignTicket };
   /**
    * The valid tokens, without their secrets.
    */

@@ -64,6 +64,7 @@ function checkAcks(exam: Exam, { round, acks }: RoundRecord, orders: Assignment[
 
 export function checkBallots(exam: Exam): string {
   exam.receipt.rounds.forEach(checkRound);
+  need(!exam.receipt.evidence.length, "it has evidence that nothing checks");
   need(exam.ballots().length === exam.receipt.rounds.length, "a round without any evidence");
   return `${exam.ballots().flatMap(({ seats }) => seats).length} commitments, ${exam.openings().length} openings`;
 }

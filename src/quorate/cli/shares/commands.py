@@ -19,6 +19,7 @@ from quorate.cli.naming import JobArgument, job_named
 from quorate.cli.options import LibraryOptions
 from quorate.cli.prepared import PreparedApp
 from quorate.cli.shares.owners import add_owner_commands
+from quorate.model.demands import allowed_parts
 from quorate.model.session import TWO_CAN_READ
 
 if TYPE_CHECKING:
@@ -101,7 +102,7 @@ def _compute(name: str, options: LibraryOptions, public: str = "", **arguments: 
     terms = PlanOptions(
         operators=drafting.operators_of(options.operators),
         budget_micro=drafting.budget_of(options.budget),
-        allow=drafting.demands_of(options.allow).allow,
+        allow=allowed_parts(options.allow),
         name=name,
     )
     call = running.ready(program, arguments, terms, public)

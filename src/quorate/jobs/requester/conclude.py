@@ -22,6 +22,7 @@ from quorate.jobs.requester.statements import openings
 from quorate.model.assignment import Assignment
 from quorate.model.claim import RoundAbort, RoundClose
 from quorate.model.codec import decode
+from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
@@ -72,6 +73,7 @@ def receipt(
         agreement=state.agreement_signed,
         escrow=state.escrow,
         rounds=tuple(_record(past, own) for past in state.rounds),
+        evidence=_evidence(state),
         deliveries=tuple(signed for signed in own if signed.noun == "delivery_ack"),
         verdict=verdict_of(state.terms, state.agreement_id, (), None, reexecuted=False),
         outcome=shown if state.value.core.call else b"",
@@ -121,6 +123,13 @@ def _record(past: Round, own: Sequence[Signed]) -> RoundRecord:
         abort=aborts.get(past.number),
         openings=tuple(openings(past).values()),
     )
+
+
+def _evidence(state: JobState) -> tuple[MemberEvidence, ...]:
+    first = {found.member: found for found in state.evidence}
+    slots = {slot.member: slot for past in state.rounds for slot in past.slots}
+    final = (slots[member].final for past in state.rounds for member in openings(past))
+    return tuple(filter(None, (*map(first.get, slots), *final)))
 
 
 def _assigned(signed: Signed) -> tuple[int, NodeId]:

@@ -63,6 +63,8 @@ def _escrow(state: LeaseState, offer: Offer, lineage: Lineage, postbox: Postbox)
 def _job(state: LeaseState, offer: Offer, now_ms: Millis) -> str:
     job, terms = state.job, state.terms
     tier_of(job.core).public.verify(job)
+    if terms.attested and not state.order.wrap:
+        return "the client has no evidence of its enclave"
     if terms.engine != agreed_engine(job.core.program.kind, offer.engine):
         return "another engine version"
     if job.core.expires_ms + CLOCK_SKEW_MS_MAX < now_ms:

@@ -8,7 +8,7 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
@@ -40,6 +40,7 @@ from quorate.model.claim import (
 from quorate.model.codec import Value, decode, encode, noun
 from quorate.model.dataset import DataUse
 from quorate.model.effects import Check, Effect, Fetch, Post, Run, Send, Stop
+from quorate.model.enclave import EnclaveChallenge
 from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import Obligations
 from quorate.model.ledger_events import WindowsOpened
@@ -64,6 +65,7 @@ from quorate.node.role import LetterReader, Role, RoleCondition
 from quorate.node.roles.provider.ageing import LEASE_AGEING
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.checking import refusal_of
+from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.held import HeldBlobs
 from quorate.node.roles.provider.promise import Promise
 from quorate.node.roles.provider.pulses import Pulses
@@ -75,6 +77,9 @@ from quorate.node.shell import Shell
 from quorate.node.telemetry.meters import by_stage
 from quorate.node.turn import Turn
 from quorate.ports import Row
+
+if TYPE_CHECKING:
+    from quorate.enclave.launcher import Launcher
 
 log = logging.getLogger("quorate.node")
 
@@ -103,6 +108,7 @@ class Duty(NamedTuple):
     measure: Callable[[Engine], Awaitable[Offer]]
     runtimes: RuntimeShelf | None = None
     parties: PartyWorkers | None = None
+    enclave: Launcher | None = None
 
 
 class Provider(Role):
@@ -112,7 +118,8 @@ class Provider(Role):
 
     def __init__(self, node: Shell, duty: Duty) -> None:
         self.node = node
-        self.engine, self._seal_key, self._measure, self._runtimes, self._parties = duty
+        self.engine, self._seal_key, self._measure, self._runtimes, self._parties, launcher = duty
+        self.enclave = EnclaveHost(node, launcher) if launcher else None
         self.promise: Promise
         self.runs: Runs
         self.held = HeldBlobs(node)
@@ -121,27 +128,36 @@ class Provider(Role):
         node.telemetry.read["quorate_workers"] = lambda: self.promise.offer.slots
         self.briefs = Briefs()
         self.pulses = Pulses(
-            node, self.leases.live, lambda key: self.runs.arrays.glimpse(key), lambda key: key in self.runs.fetching
+            node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: key in self.runs.fetching
         )
         node.data.needs.append(self._data_in_use)
         self._forget_briefs = node.alarm("briefs", self._forget_old_briefs)
 
     async def open(self) -> None:
         await self.engine.start()
-        measured = await self._measure(self.engine)
+        if self.enclave is None:
+            measured = await self._measure(self.engine)
+        else:
+            measured, _ = await asyncio.gather(self._measure(self.engine), self.enclave.open())
+            measured = msgspec.structs.replace(measured, enclave=self.enclave.launcher.offer)
         if self._parties is not None:
             self.engine = WithSessions(self.engine, self._parties, self.node.ports, measured)
         self.promise = Promise(self.node, measured, self._installed(measured))
         arrays = Arrays(self.engine, self.promise.offer.slots)
         self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)
+        self.runs.enclave = self.enclave
 
     def restore(self, turn: Turn) -> None:
         self.promise.begin(turn)
+        if self.enclave is not None:
+            self.node.spawn(self.enclave.serve())
         if self._runtimes is not None:
             self.node.spawn(self._watch_runtimes())
 
     def _installed(self, offer: Offer) -> tuple[str, ...]:
-        plans = (RUNS_PLANS,) if self._parties and not self._parties.lack else ()
+        plans: tuple[str, ...] = (RUNS_PLANS,) if self._parties and not self._parties.lack else ()
+        enclave = self.enclave and self.enclave.launcher.offer
+        plans += (enclave.family,) if enclave else ()
         return plans + (self._runtimes.capabilities(offer.memory_bytes_max) if self._runtimes else ())
 
     async def _watch_runtimes(self) -> None:
@@ -158,6 +174,8 @@ class Provider(Role):
         with contextlib.suppress(WorldError):
             await self.node.ports.store.save([Row(LEASE.noun, key, pack(state)) for key, state in uncounted])
         await self.engine.close()
+        if self.enclave is not None:
+            await self.enclave.launcher.close()
 
     def staked(self, turn: Turn) -> None:
         self.promise.renew(turn)
@@ -188,6 +206,10 @@ class Provider(Role):
     def met(self, peer: NodeId, turn: Turn) -> None:
         self.promise.show([peer], turn)
 
+    def lends(self, peer: NodeId, digest: Digest) -> bool:
+        """A refusal would keep nothing secret: any member can name the digest in a job, and have it printed here."""
+        return True
+
     def awaiting(self) -> frozenset[NodeId]:
         return frozenset(state.node for state in self.leases.live.values() if lease.is_at_work(state))
 
@@ -200,6 +222,7 @@ class Provider(Role):
         return {
             AskOffer: lambda letter, turn: self.promise.asked(letter, turn),
             AskLog: self.pulses.asked,
+            **({EnclaveChallenge: self.enclave.challenged} if self.enclave else {}),
             Brief: self._remember,
             Assignment: self._assigned,
             CancelOrder: self._ordered_to_stop,
@@ -399,7 +422,7 @@ class Provider(Role):
         self.node.put(ran)
 
     async def _stop(self, key: bytes) -> None:
-        await self.runs.arrays.cancel(key)
+        await self.runs.cancel(key)
         self._tell(key, lease.Stopped())
 
     # The ledger

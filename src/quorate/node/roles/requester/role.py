@@ -33,6 +33,7 @@ from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
 from quorate.model.effects import Effect, Fetch, FindOffers, Keep, Post, Send
+from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import Obligations
 from quorate.model.live import LogPart, Pulse
@@ -44,9 +45,11 @@ from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after
 from quorate.node.role import LetterReader, Role, RoleCondition
 from quorate.node.roles.requester.ageing import delivered, job_ageing
+from quorate.node.roles.requester.challenges import EvidenceDesk
 from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
 from quorate.node.roles.requester.history import JobHistory, listing
+from quorate.node.roles.requester.lending import Lending
 from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.offers import Offers
 from quorate.node.roles.requester.parcels import Parcels
@@ -88,6 +91,8 @@ class Requester(Role):
         self._proving: set[tuple[JobId, NodeId]] = set()
         self._parcels = Parcels(node.ports.blobs)
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
+        self.challenges = EvidenceDesk(node, self.jobs.live)
+        self._lending = Lending(self.jobs.live, node.calendar)
         self.history = JobHistory(self.jobs, node.ports.store)
         self.by_agreement: dict[bytes, JobId] = {}
         self._agreements: dict[bytes, Signed] = {}
@@ -112,8 +117,12 @@ class Requester(Role):
     def restore(self, turn: Turn) -> None:
         self.offers.restore()
 
+    def lends(self, peer: NodeId, digest: Digest) -> bool:
+        return self._lending.allows(peer, digest)
+
     def met(self, peer: NodeId, turn: Turn) -> None:
-        if peer == self.node.ports.chain.address:
+        # A validator that has not noticed a restart of this node does not greet it.
+        if peer == self.node.ports.chain.address or peer in self.node.lineage.newest.accounts:
             self.offers.ask_soon()
         for job_id in list(self.jobs.live):
             self.node.attempt(job_id, partial(self.jobs.step, job_id, Returned(peer)), turn)
@@ -149,6 +158,7 @@ class Requester(Role):
             Standing: self.offers.standing,
             ContractHead: self.contracts.answered_head,
             Pulse: self._pulse,
+            MemberEvidence: self._evidence,
             LogPart: self._log_part,
             **dict.fromkeys(FROM_MEMBERS, self._heard),
         }
@@ -166,6 +176,10 @@ class Requester(Role):
         departed = self.node.presence.departed
         if state and state.stage == "opening" and any(slot.member in departed for slot in state.current.live):
             self.jobs.tick(job_id, turn)  # this may have been the last opening that can come
+
+    def _evidence(self, letter: Letter, turn: Turn) -> None:
+        self.challenges.take(letter.sender, decode(letter.body, MemberEvidence))
+        self._heard(letter, turn)
 
     def _pulse(self, letter: Letter, turn: Turn) -> None:
         """A member that works without a place has missed its order to stop. It might go on for a day, so it is told
@@ -194,6 +208,7 @@ class Requester(Role):
                 turn.after.append(partial(self.contracts.keep_state, state))
         elif state.agreement:
             turn.put(self.by_agreement, state.agreement_id, state.job_id)
+        self._lending.changed(state, turn)
         self.chronicle.changed(state, turn)
         turn.after.append(partial(self.waiting.changed, state))
 
