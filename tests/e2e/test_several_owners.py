@@ -43,8 +43,7 @@ def far_away(network: Network, name: str, home: Path) -> str:
     did = new_pseudonym(name, network.home).did
     home.mkdir()
     shutil.move(network.home / "client" / "as" / name, home / "client")
-    for path in network.home.glob("genesis*"):
-        shutil.copy(path, home)
+    shutil.copy(network.home / "network.cbor", home)
     return did
 
 

@@ -1,4 +1,4 @@
-"""Several owners: what comes out, who may drop out, and what a proposer, an owner or an operator cannot get by lying."""
+"""Several owners: what comes out, who may drop out, and what a proposer, an owner or an operator gets by lying."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from quorate.model.codec import decode, encode
 from quorate.model.owners import Gathering, OwnerKeys
 from quorate.model.proposal_files import JobFile
 from quorate.model.session import SessionRecord
-from quorate.model.submission import JobWraps, MemberWrap, Wraps
+from quorate.model.submission import Wraps
 from quorate.privacy.tier import Place
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.verify import check
@@ -280,8 +280,8 @@ async def with_keys_of(made: Round, subsets: list[list[str]]) -> str:
     wraps = []
     for place, (one, subset) in enumerate(zip(own.wraps, subsets, strict=True)):
         given = (papers.last_word(at).wraps[place] * (name in subset) for at, name in enumerate(papers.names))
-        wraps.append(MemberWrap(one.member, encode(OwnerKeys(one.sealed, tuple(given)))))
-    await made.client.proposer.courier.ask(verbs.wrap, Wraps((JobWraps(own.job, tuple(wraps)),)))
+        wraps.append(replace(one, sealed=encode(OwnerKeys(one.sealed, tuple(given)))))
+    await made.client.proposer.courier.ask(verbs.wrap, Wraps((replace(own, wraps=tuple(wraps)),)))
     return job
 
 

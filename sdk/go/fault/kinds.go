@@ -12,6 +12,7 @@ const (
 	BadCut               Kind = "BadCut"
 	BadEpsilon           Kind = "BadEpsilon"
 	BadPlan              Kind = "BadPlan"
+	BadProposal          Kind = "BadProposal"
 	BadScript            Kind = "BadScript"
 	BadSeal              Kind = "BadSeal"
 	BadSignature         Kind = "BadSignature"
@@ -42,6 +43,7 @@ const (
 	JobFailed            Kind = "JobFailed"
 	JobRejected          Kind = "JobRejected"
 	JobsUnderWay         Kind = "JobsUnderWay"
+	KeysGiven            Kind = "KeysGiven"
 	LedgerHalted         Kind = "LedgerHalted"
 	MalformedBytes       Kind = "MalformedBytes"
 	MalformedEvidence    Kind = "MalformedEvidence"
@@ -67,6 +69,7 @@ const (
 	NotAMember           Kind = "NotAMember"
 	NotAModel            Kind = "NotAModel"
 	NotAllowed           Kind = "NotAllowed"
+	NotAsProposed        Kind = "NotAsProposed"
 	NotFinished          Kind = "NotFinished"
 	NotOnShares          Kind = "NotOnShares"
 	NotServing           Kind = "NotServing"
@@ -78,6 +81,10 @@ const (
 	OtherNonce           Kind = "OtherNonce"
 	OtherProgram         Kind = "OtherProgram"
 	OtherVersion         Kind = "OtherVersion"
+	OwnerRange           Kind = "OwnerRange"
+	OwnerShape           Kind = "OwnerShape"
+	OwnerWithdrew        Kind = "OwnerWithdrew"
+	OwnersMissing        Kind = "OwnersMissing"
 	PathTooLong          Kind = "PathTooLong"
 	PeerError            Kind = "PeerError"
 	PolicyRefused        Kind = "PolicyRefused"
@@ -86,7 +93,9 @@ const (
 	QuotaReached         Kind = "QuotaReached"
 	ReadableActivations  Kind = "ReadableActivations"
 	ResultGone           Kind = "ResultGone"
+	RevealingPlan        Kind = "RevealingPlan"
 	RevokedEvidence      Kind = "RevokedEvidence"
+	RowsNotAligned       Kind = "RowsNotAligned"
 	RunTimeout           Kind = "RunTimeout"
 	SecretInPython       Kind = "SecretInPython"
 	SessionFailed        Kind = "SessionFailed"
@@ -139,6 +148,7 @@ var families = map[Kind]Kind{
 	BadCut:               UserError,
 	BadEpsilon:           UserError,
 	BadPlan:              UserError,
+	BadProposal:          UserError,
 	BadScript:            UserError,
 	BadSeal:              PeerError,
 	BadSignature:         PeerError,
@@ -169,6 +179,7 @@ var families = map[Kind]Kind{
 	JobFailed:            JobError,
 	JobRejected:          JobError,
 	JobsUnderWay:         UserError,
+	KeysGiven:            UserError,
 	LedgerHalted:         WorldError,
 	MalformedBytes:       PeerError,
 	MalformedEvidence:    EvidenceRefused,
@@ -194,6 +205,7 @@ var families = map[Kind]Kind{
 	NotAMember:           UserError,
 	NotAModel:            UserError,
 	NotAllowed:           UserError,
+	NotAsProposed:        UserError,
 	NotFinished:          UserError,
 	NotOnShares:          UserError,
 	NotServing:           WorldError,
@@ -205,6 +217,10 @@ var families = map[Kind]Kind{
 	OtherNonce:           EvidenceRefused,
 	OtherProgram:         EvidenceRefused,
 	OtherVersion:         UserError,
+	OwnerRange:           UserError,
+	OwnerShape:           UserError,
+	OwnerWithdrew:        JobError,
+	OwnersMissing:        UserError,
 	PathTooLong:          WorldError,
 	PeerError:            QuorateError,
 	PolicyRefused:        UserError,
@@ -212,7 +228,9 @@ var families = map[Kind]Kind{
 	QuotaReached:         UserError,
 	ReadableActivations:  UserError,
 	ResultGone:           UserError,
+	RevealingPlan:        UserError,
 	RevokedEvidence:      EvidenceRefused,
+	RowsNotAligned:       UserError,
 	RunTimeout:           JobError,
 	SecretInPython:       UserError,
 	SessionFailed:        JobFailed,

@@ -460,6 +460,17 @@ type Commit struct {
 
 func (Commit) ValueNoun() string { return "commit" }
 
+// The owner at position `owner` of a proposal has sealed these three parts for it. Where tables are joined, `rows` is
+// a keyed digest of the sorted keys of its rows. Otherwise it is zero.
+type Consent struct {
+	Proposal Digest      `json:"proposal"`
+	Owner    int64       `json:"owner"`
+	Parts    []InputPart `json:"parts"`
+	Rows     Digest      `json:"rows"`
+}
+
+func (Consent) ValueNoun() string { return "consent" }
+
 // What the program declares, in its binary (bytecode) or in its section `quorate.contract` (WASM). An executor
 // compares this value with the program, and refuses a program that declares something else. `state` is the key of the
 // first state. One cycle of a WASM contract is one unit of fuel.
@@ -524,6 +535,13 @@ type DataOrder struct {
 }
 
 func (DataOrder) ValueNoun() string { return "data_order" }
+
+// `name` is the proposer's word for `account`. The owner gives the next `inputs` inputs of the plan.
+type DataOwner struct {
+	Name    string `json:"name"`
+	Account Digest `json:"account"`
+	Inputs  int64  `json:"inputs"`
+}
 
 // Everything that a member needs to fetch and open a data set.
 type DataSet struct {
@@ -880,6 +898,14 @@ type GatheredEvidence struct {
 
 func (GatheredEvidence) ValueNoun() string { return "gathered_evidence" }
 
+// The program of a job of several owners. `consents` are in the order of the owners.
+type Gathering struct {
+	Proposal Proposal        `json:"proposal"`
+	Consents []SignedConsent `json:"consents"`
+}
+
+func (Gathering) ValueNoun() string { return "gathering" }
+
 // The rules of a network. `version` is the version of the protocol. `ledger` has the keys that sign checkpoints. If
 // they are validators, `validators` has their other keys, in the same order; it is empty for a sequencer. `suites` has
 // the accepted signature suites. `threshold` is the fraction of members that must agree if a job names no number, such
@@ -1077,6 +1103,15 @@ type JobCore struct {
 
 func (JobCore) ValueNoun() string { return "job_core" }
 
+// The job as it was signed, its program, and the evidence of its draw.
+type JobFile struct {
+	Job     []byte `json:"job"`
+	Program []byte `json:"program"`
+	Draws   Draws  `json:"draws"`
+}
+
+func (JobFile) ValueNoun() string { return "job_file" }
+
 // Asks about jobs. The answer may wait up to `wait_ms`.
 type JobIds struct {
 	Jobs   []Digest `json:"jobs"`
@@ -1169,6 +1204,14 @@ type Joined struct {
 
 func (Joined) ValueNoun() string { return "joined" }
 
+// An owner's consent, and the sealed parts that it names.
+type JoinedFile struct {
+	Signed SignedConsent `json:"signed"`
+	Parts  [][]byte      `json:"parts"`
+}
+
+func (JoinedFile) ValueNoun() string { return "joined_file" }
+
 // How members join. Only `authority` admits them. `treasury` lends `stake_micro` to each invited provider or
 // validator, and gives `credits_micro` to the user of each invited node, and `provider_credits_micro` to each invited
 // provider. Both are accounts of the genesis. If `puzzle_bits` is not 0, the authority also admits without an
@@ -1192,6 +1235,23 @@ type KeyBundle struct {
 }
 
 func (KeyBundle) ValueNoun() string { return "key_bundle" }
+
+// An owner's wraps for the three places of a job. Without wraps, it withdraws.
+type LastWord struct {
+	Proposal Digest   `json:"proposal"`
+	Wraps    [][]byte `json:"wraps"`
+}
+
+func (LastWord) ValueNoun() string { return "last_word" }
+
+// `signature` is the owner's, over the digest of its word.
+type LastWordFile struct {
+	Word      LastWord  `json:"word"`
+	Bundle    KeyBundle `json:"bundle"`
+	Signature []byte    `json:"signature"`
+}
+
+func (LastWordFile) ValueNoun() string { return "last_word_file" }
 
 // One signed body of an envelope. The envelope's own stamp covers it.
 type Leaf struct {
@@ -1389,6 +1449,15 @@ type Output struct {
 
 func (Output) ValueNoun() string { return "output" }
 
+// The wrap of an assignment in such a job: that of the proposer, and one for each consent. The wrap of an owner that
+// has dropped out is empty.
+type OwnerKeys struct {
+	Proposer []byte   `json:"proposer"`
+	Owners   [][]byte `json:"owners"`
+}
+
+func (OwnerKeys) ValueNoun() string { return "owner_keys" }
+
 // The present panel of a contract. `members` run the next call: they are the first providers of the draw at `drawn_ms`
 // that have a valid offer. `prices` has the prices of these offers, in the same order. The agreement of a call must
 // cover them. If `due`, the ledger accepts a `DrawPanel`.
@@ -1550,6 +1619,52 @@ type Proof struct {
 	Replicas  int64  `json:"replicas"`
 	Threshold int64  `json:"threshold"`
 	OneIn     int64  `json:"one_in"`
+}
+
+// Only `proposer` learns the answer. The operators compute only with the keys of `least` owners or more. The last
+// input of each owner is the number 1, and the last output counts these. `sheet` is the digest of what operators do
+// not see: the names of the columns. No owner gives its keys after `expires_ms`.
+type Proposal struct {
+	Network   Digest      `json:"network"`
+	Proposer  Digest      `json:"proposer"`
+	Owners    []DataOwner `json:"owners"`
+	Least     int64       `json:"least"`
+	Operators []string    `json:"operators"`
+	Plan      []byte      `json:"plan"`
+	Sheet     Digest      `json:"sheet"`
+	ExpiresMs int64       `json:"expires_ms"`
+}
+
+func (Proposal) ValueNoun() string { return "proposal" }
+
+// `signature` is the proposer's, over the digest of the proposal.
+type ProposalFile struct {
+	Proposal  Proposal      `json:"proposal"`
+	Sheet     ProposalSheet `json:"sheet"`
+	Bundle    KeyBundle     `json:"bundle"`
+	Signature []byte        `json:"signature"`
+}
+
+func (ProposalFile) ValueNoun() string { return "proposal_file" }
+
+// What owners need and operators do not see. `columns` are the inputs of the plan, but the last of each owner. With a
+// `key`, rows are matched by that column. `clip` is 0, or the longest vector of an average, in its last places. With
+// `epsilon_milli` above 0, its owners add noise.
+type ProposalSheet struct {
+	Salt         Digest           `json:"salt"`
+	Columns      []ProposedColumn `json:"columns"`
+	Key          string           `json:"key"`
+	Clip         int64            `json:"clip"`
+	EpsilonMilli int64            `json:"epsilon_milli"`
+}
+
+func (ProposalSheet) ValueNoun() string { return "proposal_sheet" }
+
+// The plan has the numbers of this column times 10 to the power of `places`, or the indexes of its `categories`.
+type ProposedColumn struct {
+	Name       string   `json:"name"`
+	Places     int64    `json:"places"`
+	Categories []string `json:"categories"`
 }
 
 // A ledger event with a proof that it is in the log. The network decides how many ledger keys must have signed the
@@ -1916,6 +2031,13 @@ type Signed struct {
 }
 
 func (Signed) ValueNoun() string { return "signed" }
+
+// `signature` is the owner's, over the digest of the consent.
+type SignedConsent struct {
+	Consent   Consent   `json:"consent"`
+	Bundle    KeyBundle `json:"bundle"`
+	Signature []byte    `json:"signature"`
+}
 
 // Ledger event: `offender` signed two contradictory statements about one agreement and loses its bond (protocol R8).
 type Slashed struct {
@@ -2973,6 +3095,7 @@ var Nouns = map[string]func() Value{
 	"claim_body":        func() Value { return new(ClaimBody) },
 	"close_forced":      func() Value { return new(CloseForced) },
 	"commit":            func() Value { return new(Commit) },
+	"consent":           func() Value { return new(Consent) },
 	"contract":          func() Value { return new(Contract) },
 	"contract_head":     func() Value { return new(ContractHead) },
 	"data_order":        func() Value { return new(DataOrder) },
@@ -3002,6 +3125,7 @@ var Nouns = map[string]func() Value{
 	"force_reveal":      func() Value { return new(ForceReveal) },
 	"force_round":       func() Value { return new(ForceRound) },
 	"gathered_evidence": func() Value { return new(GatheredEvidence) },
+	"gathering":         func() Value { return new(Gathering) },
 	"genesis":           func() Value { return new(Genesis) },
 	"goodbye":           func() Value { return new(Goodbye) },
 	"grant_order":       func() Value { return new(GrantOrder) },
@@ -3011,13 +3135,17 @@ var Nouns = map[string]func() Value{
 	"hello":             func() Value { return new(Hello) },
 	"job":               func() Value { return new(Job) },
 	"job_core":          func() Value { return new(JobCore) },
+	"job_file":          func() Value { return new(JobFile) },
 	"job_ids":           func() Value { return new(JobIds) },
 	"job_keys":          func() Value { return new(JobKeyFile) },
 	"job_secrets":       func() Value { return new(JobSecrets) },
 	"join_request":      func() Value { return new(JoinRequest) },
 	"join_tenant":       func() Value { return new(JoinTenant) },
 	"joined":            func() Value { return new(Joined) },
+	"joined_file":       func() Value { return new(JoinedFile) },
 	"key_bundle":        func() Value { return new(KeyBundle) },
+	"last_word":         func() Value { return new(LastWord) },
+	"last_word_file":    func() Value { return new(LastWordFile) },
 	"log":               func() Value { return new(Log) },
 	"log_part":          func() Value { return new(LogPart) },
 	"member_evidence":   func() Value { return new(MemberEvidence) },
@@ -3029,6 +3157,7 @@ var Nouns = map[string]func() Value{
 	"opening":           func() Value { return new(Opening) },
 	"outcome":           func() Value { return new(Outcome) },
 	"output":            func() Value { return new(Output) },
+	"owner_keys":        func() Value { return new(OwnerKeys) },
 	"panel_drawn":       func() Value { return new(PanelDrawn) },
 	"plan":              func() Value { return new(Plan) },
 	"post_offer":        func() Value { return new(PostOffer) },
@@ -3036,6 +3165,9 @@ var Nouns = map[string]func() Value{
 	"presence_request":  func() Value { return new(PresenceRequest) },
 	"present":           func() Value { return new(Present) },
 	"program":           func() Value { return new(Program) },
+	"proposal":          func() Value { return new(Proposal) },
+	"proposal_file":     func() Value { return new(ProposalFile) },
+	"proposal_sheet":    func() Value { return new(ProposalSheet) },
 	"proven":            func() Value { return new(Proven) },
 	"pulse":             func() Value { return new(Pulse) },
 	"quote_request":     func() Value { return new(QuoteRequest) },

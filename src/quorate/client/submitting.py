@@ -96,10 +96,8 @@ class Submitter:
 
     async def own_wraps(self, job: JobId, answer: Draws) -> JobWraps:
         """Checks the draw and wraps this client's key, but sends nothing."""
-        wraps, faults = await asyncio.to_thread(self._wrap_all, answer, {job: await self._loaded(job)})
-        if faults:
-            raise faults[job]
-        return wraps[0]
+        value, keys = await self._loaded(job)
+        return self._wraps(value, keys, self._notary.check(answer.draws[0], self._notary.evidence(answer), value, job))
 
     @contextlib.asynccontextmanager
     async def _claimed(self, key: str) -> AsyncIterator[None]:

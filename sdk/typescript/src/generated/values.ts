@@ -499,6 +499,18 @@ export interface Commit {
 }
 
 /**
+ * The owner at position `owner` of a proposal has sealed these three parts for it. Where tables are joined, `rows` is
+ * a keyed digest of the sorted keys of its rows. Otherwise it is zero.
+ */
+export interface Consent {
+  readonly type: "consent";
+  readonly proposal: Uint8Array;
+  readonly owner: bigint;
+  readonly parts: ReadonlyArray<InputPart>;
+  readonly rows: Uint8Array;
+}
+
+/**
  * What the program declares, in its binary (bytecode) or in its section `quorate.contract` (WASM). An executor
  * compares this value with the program, and refuses a program that declares something else. `state` is the key of the
  * first state. One cycle of a WASM contract is one unit of fuel.
@@ -570,6 +582,15 @@ export interface DataOrder {
   readonly type: "data_order";
   readonly label: Uint8Array;
   readonly chunks: ChunkList;
+}
+
+/**
+ * `name` is the proposer's word for `account`. The owner gives the next `inputs` inputs of the plan.
+ */
+export interface DataOwner {
+  readonly name: string;
+  readonly account: Uint8Array;
+  readonly inputs: number;
 }
 
 /**
@@ -972,6 +993,15 @@ export interface GatheredEvidence {
 }
 
 /**
+ * The program of a job of several owners. `consents` are in the order of the owners.
+ */
+export interface Gathering {
+  readonly type: "gathering";
+  readonly proposal: Proposal;
+  readonly consents: ReadonlyArray<SignedConsent>;
+}
+
+/**
  * The rules of a network. `version` is the version of the protocol. `ledger` has the keys that sign checkpoints. If
  * they are validators, `validators` has their other keys, in the same order; it is empty for a sequencer. `suites` has
  * the accepted signature suites. `threshold` is the fraction of members that must agree if a job names no number, such
@@ -1186,6 +1216,16 @@ export interface JobCore {
 }
 
 /**
+ * The job as it was signed, its program, and the evidence of its draw.
+ */
+export interface JobFile {
+  readonly type: "job_file";
+  readonly job: Uint8Array;
+  readonly program: Uint8Array;
+  readonly draws: Draws;
+}
+
+/**
  * Asks about jobs. The answer may wait up to `wait_ms`.
  */
 export interface JobIds {
@@ -1288,6 +1328,15 @@ export interface Joined {
 }
 
 /**
+ * An owner's consent, and the sealed parts that it names.
+ */
+export interface JoinedFile {
+  readonly type: "joined_file";
+  readonly signed: SignedConsent;
+  readonly parts: ReadonlyArray<Uint8Array>;
+}
+
+/**
  * How members join. Only `authority` admits them. `treasury` lends `stake_micro` to each invited provider or
  * validator, and gives `credits_micro` to the user of each invited node, and `provider_credits_micro` to each invited
  * provider. Both are accounts of the genesis. If `puzzle_bits` is not 0, the authority also admits without an
@@ -1312,6 +1361,25 @@ export interface KeyBundle {
   readonly created_ms: bigint;
   readonly ed25519: Uint8Array;
   readonly ml_dsa: Uint8Array;
+}
+
+/**
+ * An owner's wraps for the three places of a job. Without wraps, it withdraws.
+ */
+export interface LastWord {
+  readonly type: "last_word";
+  readonly proposal: Uint8Array;
+  readonly wraps: ReadonlyArray<Uint8Array>;
+}
+
+/**
+ * `signature` is the owner's, over the digest of its word.
+ */
+export interface LastWordFile {
+  readonly type: "last_word_file";
+  readonly word: LastWord;
+  readonly bundle: KeyBundle;
+  readonly signature: Uint8Array;
 }
 
 /**
@@ -1534,6 +1602,16 @@ export interface Output {
 }
 
 /**
+ * The wrap of an assignment in such a job: that of the proposer, and one for each consent. The wrap of an owner that
+ * has dropped out is empty.
+ */
+export interface OwnerKeys {
+  readonly type: "owner_keys";
+  readonly proposer: Uint8Array;
+  readonly owners: ReadonlyArray<Uint8Array>;
+}
+
+/**
  * The present panel of a contract. `members` run the next call: they are the first providers of the draw at `drawn_ms`
  * that have a valid offer. `prices` has the prices of these offers, in the same order. The agreement of a call must
  * cover them. If `due`, the ledger accepts a `DrawPanel`.
@@ -1723,6 +1801,57 @@ export interface Proof {
   readonly replicas: number;
   readonly threshold: number;
   readonly one_in: number;
+}
+
+/**
+ * Only `proposer` learns the answer. The operators compute only with the keys of `least` owners or more. The last
+ * input of each owner is the number 1, and the last output counts these. `sheet` is the digest of what operators do
+ * not see: the names of the columns. No owner gives its keys after `expires_ms`.
+ */
+export interface Proposal {
+  readonly type: "proposal";
+  readonly network: Uint8Array;
+  readonly proposer: Uint8Array;
+  readonly owners: ReadonlyArray<DataOwner>;
+  readonly least: bigint;
+  readonly operators: ReadonlyArray<string>;
+  readonly plan: Uint8Array;
+  readonly sheet: Uint8Array;
+  readonly expires_ms: bigint;
+}
+
+/**
+ * `signature` is the proposer's, over the digest of the proposal.
+ */
+export interface ProposalFile {
+  readonly type: "proposal_file";
+  readonly proposal: Proposal;
+  readonly sheet: ProposalSheet;
+  readonly bundle: KeyBundle;
+  readonly signature: Uint8Array;
+}
+
+/**
+ * What owners need and operators do not see. `columns` are the inputs of the plan, but the last of each owner. With a
+ * `key`, rows are matched by that column. `clip` is 0, or the longest vector of an average, in its last places. With
+ * `epsilon_milli` above 0, its owners add noise.
+ */
+export interface ProposalSheet {
+  readonly type: "proposal_sheet";
+  readonly salt: Uint8Array;
+  readonly columns: ReadonlyArray<ProposedColumn>;
+  readonly key: string;
+  readonly clip: bigint;
+  readonly epsilon_milli: number;
+}
+
+/**
+ * The plan has the numbers of this column times 10 to the power of `places`, or the indexes of its `categories`.
+ */
+export interface ProposedColumn {
+  readonly name: string;
+  readonly places: number;
+  readonly categories: ReadonlyArray<string>;
 }
 
 /**
@@ -2125,6 +2254,15 @@ export interface Signed {
   readonly index: bigint;
   readonly salt: Uint8Array;
   readonly path: ReadonlyArray<Uint8Array>;
+}
+
+/**
+ * `signature` is the owner's, over the digest of the consent.
+ */
+export interface SignedConsent {
+  readonly consent: Consent;
+  readonly bundle: KeyBundle;
+  readonly signature: Uint8Array;
 }
 
 /**
@@ -3350,6 +3488,7 @@ export interface Nouns {
   claim_body: ClaimBody;
   close_forced: CloseForced;
   commit: Commit;
+  consent: Consent;
   contract: Contract;
   contract_head: ContractHead;
   data_order: DataOrder;
@@ -3379,6 +3518,7 @@ export interface Nouns {
   force_reveal: ForceReveal;
   force_round: ForceRound;
   gathered_evidence: GatheredEvidence;
+  gathering: Gathering;
   genesis: Genesis;
   goodbye: Goodbye;
   grant_order: GrantOrder;
@@ -3388,13 +3528,17 @@ export interface Nouns {
   hello: Hello;
   job: Job;
   job_core: JobCore;
+  job_file: JobFile;
   job_ids: JobIds;
   job_keys: JobKeyFile;
   job_secrets: JobSecrets;
   join_request: JoinRequest;
   join_tenant: JoinTenant;
   joined: Joined;
+  joined_file: JoinedFile;
   key_bundle: KeyBundle;
+  last_word: LastWord;
+  last_word_file: LastWordFile;
   log: Log;
   log_part: LogPart;
   member_evidence: MemberEvidence;
@@ -3406,6 +3550,7 @@ export interface Nouns {
   opening: Opening;
   outcome: Outcome;
   output: Output;
+  owner_keys: OwnerKeys;
   panel_drawn: PanelDrawn;
   plan: Plan;
   post_offer: PostOffer;
@@ -3413,6 +3558,9 @@ export interface Nouns {
   presence_request: PresenceRequest;
   present: Present;
   program: Program;
+  proposal: Proposal;
+  proposal_file: ProposalFile;
+  proposal_sheet: ProposalSheet;
   proven: Proven;
   pulse: Pulse;
   quote_request: QuoteRequest;

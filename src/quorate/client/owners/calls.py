@@ -9,6 +9,7 @@ qs.gather("study.proposal", "patients.csv").value            # at clinic-a
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import secrets
 from collections.abc import Awaitable, Callable, Collection, Coroutine
 from concurrent.futures import ThreadPoolExecutor
@@ -119,9 +120,10 @@ def _with_client(work: Callable[[Client], Awaitable[T]], home: Home = None, user
 
 
 def _run(work: Callable[[], Coroutine[Any, Any, T]]) -> T:
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
+    loop = None
+    with contextlib.suppress(RuntimeError):
+        loop = asyncio.get_running_loop()
+    if loop is None:
         return asyncio.run(work())
     with ThreadPoolExecutor(1) as thread:  # a notebook has a loop of its own
         return thread.submit(lambda: asyncio.run(work())).result()

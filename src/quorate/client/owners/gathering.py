@@ -16,7 +16,7 @@ import msgspec
 from quorate.client.client import Client
 from quorate.client.draft import Draft
 from quorate.client.owners.joining import Joiner, require_aligned
-from quorate.client.owners.papers import JOB, LOOK_S, FolderName, Papers
+from quorate.client.owners.papers import JOB, LOOK_S, FolderName, Papers, require_time
 from quorate.client.results import Result
 from quorate.client.shares.jobs import plan_draft
 from quorate.doors import verbs
@@ -26,7 +26,7 @@ from quorate.model.codec import decode, encode
 from quorate.model.job import PARTS
 from quorate.model.owners import OWNERS_MEDIA, Gathering, OwnerKeys
 from quorate.model.proposal_files import JobFile, JoinedFile
-from quorate.model.submission import Draws, JobIds, JobWraps, MemberWrap, Wraps
+from quorate.model.submission import Draws, JobIds, Wraps
 from quorate.model.units import JobId
 from quorate.model.views import Quote
 from quorate.privacy.tier import PlanInputs
@@ -88,6 +88,7 @@ class Gatherer:
     async def gather(self, source: Any = None, wait_s: float = WAIT_S) -> Gathered:
         """`source` is the proposer's own table. It waits up to `wait_s` for owners to join, and as long for their keys.
         Raises OwnersMissing if too few have answered by then; it can be called again."""
+        require_time(wait_s, "wait")
         if self._own:
             self._own.join(source)
         elif source is not None:
@@ -127,6 +128,7 @@ class Gatherer:
 
     def _draft(self, files: list[JoinedFile]) -> Draft:
         proposal = self.papers.proposal
+        require_time(self.keys_minutes, "keys_minutes", 0.1)
         draft = plan_draft(
             self.papers.inputs.plan,
             encode(Gathering(proposal, tuple(file.signed for file in files))),
@@ -158,8 +160,9 @@ class Gatherer:
             OwnerKeys(one.sealed, tuple(answers.given[at][place] if at in answers.given else b"" for at in joined))
             for place, one in enumerate(own.wraps)
         )
-        sealed = tuple(MemberWrap(one.member, encode(keys)) for one, keys in zip(own.wraps, wraps, strict=True))
-        return _KeptKeys(encode(Wraps((JobWraps(job, sealed),))), kept.dropped | dropped)
+        pairs = zip(own.wraps, wraps, strict=True)
+        sealed = tuple(msgspec.structs.replace(one, sealed=encode(keys)) for one, keys in pairs)
+        return _KeptKeys(encode(Wraps((msgspec.structs.replace(own, wraps=sealed),))), kept.dropped | dropped)
 
     async def _draws(self, job: JobId) -> Draws:
         while not (

@@ -19,7 +19,7 @@ from quorate.client.draws import Drawn, Notary
 from quorate.client.keyring import Keyring
 from quorate.client.owners.noising import EPSILON_BUDGET, epsilon_of_all
 from quorate.client.owners.numbers import OwnNumbers, numbers_of
-from quorate.client.owners.papers import JOB, LOOK_S, FolderName, Papers, put, signed_by
+from quorate.client.owners.papers import JOB, LOOK_S, FolderName, Papers, put, require_time, signed_by
 from quorate.client.owners.reading import ProposalReading, ProposedWork
 from quorate.client.split.noise import gaussian
 from quorate.crypto.digests import KEY_BYTES, blob_digest, body_digest, value_digest
@@ -167,6 +167,7 @@ class Joiner:
 
     async def keys_when_drawn(self, wait_s: float, waiting: Callable[[], None] = lambda: None) -> str:
         """The id of the job that has got the keys, or an empty text if no job has come within `wait_s`."""
+        require_time(wait_s, "wait")
         now_s = asyncio.get_running_loop().time
         until_s = now_s() + wait_s
         if wait_s and not self.papers.has(JOB):

@@ -19,7 +19,7 @@ from typing import TypeVar
 from quorate.client.drafting.sources import content_of
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.crypto.signing import Identity, node_id, verify
-from quorate.errors import BadCommitment, BadProposal, BadSignature, QuorateError, UnreadableFile
+from quorate.errors import BadCommitment, BadProposal, BadSignature, InvalidField, QuorateError, UnreadableFile
 from quorate.model.codec import Value, decode, encode
 from quorate.model.identity import KeyBundle
 from quorate.model.job import PARTS
@@ -37,6 +37,11 @@ LOOK_S = 0.2
 
 def now_ms() -> int:
     return time.time_ns() // 1_000_000
+
+
+def require_time(amount: float, field: str, least: float = 0) -> None:
+    if not least <= amount <= 10**7:
+        raise InvalidField(str(amount), field=field, limit=f"{least:g} to 10,000,000", fix="leave it out")
 
 
 def signed_by(identity: Identity, network: bytes, value: Proposal | LastWord) -> tuple[KeyBundle, bytes]:

@@ -81,7 +81,8 @@ class ProposedWork:
         _require(not (sheet.clip or sheet.epsilon_milli), "only an average has clipping and noise")
         tables: list[int | None] = [None] * len(plan.inputs)
         for position, own in enumerate(self.own):
-            _require(len({self.columns[at].name.casefold() for at in own}) == len(own), "it asks for a column twice")
+            names = {sheet.key.casefold(), *(self.columns[at].name.casefold() for at in own)}
+            _require(len(names) > len(own), "it asks for a column twice, or for its key as a number")
             for at in own:
                 tables[at] = table = 0 if sheet.key else position
                 _require(plan.inputs[at].shape == self.shapes[table][:1] != (), "its columns are no table")

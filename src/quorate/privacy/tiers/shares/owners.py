@@ -7,6 +7,7 @@ it, and two members that were given the keys of different owners cannot talk.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Sequence
 from io import BytesIO
 from itertools import islice
@@ -16,7 +17,7 @@ from quorate.crypto.digests import digest, remembered_digest, value_digest
 from quorate.crypto.sealing import sealed_bytes
 from quorate.crypto.signing import node_id, verify
 from quorate.crypto.wrapping import WrapInfo, seal_key_digest, unwrap, wrap, wrap_info
-from quorate.errors import BadCommitment, BadPlan, BadSeal, BadSignature, OwnerShape
+from quorate.errors import BadCommitment, BadPlan, BadSeal, BadSignature, MalformedBytes, OwnerShape
 from quorate.model.codec import decode
 from quorate.model.job import Job, JobCore
 from quorate.model.offer import Offer
@@ -72,6 +73,7 @@ def checked_gathering(core: JobCore, program: bytes) -> Gathering:
         ("requester", core.requester, proposal.proposer),
         ("operators", core.demands.operators, proposal.operators),
         ("allow", core.demands.allow, ()),
+        ("dispute_disclosure", core.dispute_disclosure, "none"),
     ):
         if stated != proposed:
             raise BadCommitment("the job has another than its proposal", field=field)
@@ -87,8 +89,9 @@ def owners_lines(gathering: Gathering, wraps: Sequence[bytes]) -> tuple[str, ...
     """For quote and receipt. The members were sent `wraps`. They compute only if these are of the same owners."""
     proposal, joined = gathering.proposal, [signed.consent.owner for signed in gathering.consents]
     states = dict.fromkeys(joined, "signed the proposal")
-    for given in (decode(one, OwnerKeys).owners for one in wraps):
-        states |= {at: "signed the proposal and gave its keys" for at, key in zip(joined, given, strict=False) if key}
+    with contextlib.suppress(MalformedBytes):  # with such a wrap, a member has computed nothing
+        keys = zip(joined, *(decode(one, OwnerKeys).owners for one in wraps), strict=False)
+        states |= {at: "signed the proposal and gave its keys" for at, *given in keys if given and all(given)}
     proposer = next((f"{one.name}, " for one in proposal.owners if one.account == proposal.proposer), "")
     return (
         f"The data has {len(proposal.owners)} owners, of which at least {proposal.least} must give their keys. Only "
