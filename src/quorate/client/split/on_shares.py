@@ -1,0 +1,54 @@
+"""Runs the first layers of a model on shares, up to its bottleneck. Input and weights are both secret.
+
+The plan's only output is the bottleneck, and only the client opens it. A wider layer is never opened: least squares
+would give the input back.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from math import prod
+from typing import Any
+
+from quorate.client.draft import Draft
+from quorate.client.shares.functions import relu, secret
+from quorate.client.shares.program import SharesProgram
+from quorate.errors import NotOnShares
+from quorate.execute.models.numpy_arrays import unpacked_arrays
+from quorate.execute.models.split.orders import FirstLayers
+
+PLACES = 5
+
+
+def _gemm(left: Any, right: Any, bias: Any = 0, **of: Any) -> Any:
+    product = (left.T if of.get("transA") else left) @ (right.T if of.get("transB") else right)
+    return product * of.get("alpha", 1) + bias * of.get("beta", 1)
+
+
+OPERATORS: Mapping[str, Callable[..., Any]] = {
+    "Add": lambda left, right, **_: left + right,
+    "Flatten": lambda x, axis=1: x.reshape(prod(x.shape[:axis]), -1),
+    "Gemm": _gemm,
+    "Identity": lambda x: x,
+    "MatMul": lambda left, right: left @ right,
+    "Mul": lambda left, right, **_: left * right,
+    "Relu": lambda x, **_: relu(x),
+    "Sub": lambda left, right, **_: left - right,
+}
+
+
+def draft_on_shares(layers: FirstLayers, tensors: bytes, options: Mapping[str, Any]) -> Draft:
+    """The value of its result is the bottleneck, by its name. Raises NotOnShares."""
+    if others := [step.operator for step in layers.steps if step.operator not in OPERATORS]:
+        said = f"the layers before the bottleneck use {others[0][:80]}"
+        raise NotOnShares(said, field="privacy", limit=", ".join(OPERATORS), fix="--privacy split runs them here")
+
+    def first_layers(given: dict[str, Any]) -> dict[str, Any]:
+        values = dict(given)
+        for step in layers.steps:
+            values[step.output] = OPERATORS[step.operator](*(values[name] for name in step.inputs), **step.numbers)
+        return {step.output: values[step.output]}
+
+    arrays = unpacked_arrays(layers.weights) | unpacked_arrays(tensors)
+    hidden = {name: secret(array.astype(float), places=PLACES) for name, array in arrays.items()}
+    return SharesProgram(first_layers, {"places": PLACES, **options}).draft(hidden)
