@@ -37,7 +37,10 @@ async def show(asking: Asking) -> Page:
         "sights": job_words.sights(timeline, own=job.requester == client.parties.requester.hex()),
         "has_owners": job.input_media == OWNERS_MEDIA,
         "owner_lines": 1 + sum(line.startswith("Owner ") for line in found.report.session) if found.report else 0,
-        "simulated": sorted({part for place in timeline.places if place.round for part in place.simulated}),
+        "simulated": sorted(
+            {part for place in timeline.places if place.round for part in place.simulated}
+            | set(tier_called(job.privacy).simulated)
+        ),
         "checks": len(STEPS),
     }
     headline = _doubt(job, found) or job_words.headline(job, client.genesis.caps.limits)
