@@ -37,6 +37,8 @@ PROCESSES = (  # begun in this order, so that no long file is left for the end
     "tests/contract/test_transport_changes.py",
     "tests/unit/execute/test_linked_pool.py",
     "tests/unit/execute/test_prepare.py",
+    "tests/unit/execute/test_models.py",
+    "tests/unit/client/test_models.py",
     "tests/unit/execute/test_arrays.py",
     "tests/unit/execute/test_feeding.py",
     "tests/unit/execute/test_determinism.py",

@@ -37,6 +37,7 @@ from quorate.model.identity import Suite
 from quorate.model.offer import ON_RAY
 from quorate.model.outcome import Receipt
 from quorate.model.resources import asked
+from quorate.model.tensors import TENSORS
 from quorate.model.transaction import Expire
 from quorate.receipt.exam import Exam, signed_parts
 from quorate.receipt.verify import STEPS, to_json
@@ -147,11 +148,14 @@ def of_other_settlers() -> Iterator[Specimen]:
 def of_other_jobs() -> Iterator[Specimen]:
     usual = Town(providers=1).core(TRUST).program
     script, image = replace(usual, kind="runtime", entry="it's π\n😀"), replace(usual, kind="container", entry="amd64")
-    town = Town(providers=1, offer={"capabilities": (*script.capabilities, *image.capabilities, ON_RAY)})
+    graph = replace(usual, kind="model", profile="pure", entry="run")
+    offered = (*script.capabilities, *image.capabilities, *graph.capabilities, ON_RAY)
+    town = Town(providers=1, offer={"capabilities": offered})
     more = {"data": (DataUse(bytes(32), 1_000_000),), "resources": asked({"cpu_cores": 2})}
     for name, job in {
         "array": town.job(TRUST, private=True, program=script, elements=5, **more),
         "container": town.job(TRUST, program=image, budget_micro=2**63 - 1),
+        "model": town.job(TRUST, private=True, program=graph, input_media=TENSORS, output_media=TENSORS),
     }.items():
         yield Specimen(name, town.receipt(town.run(job)))
     town = Town(providers=1, offer={"simulated": ("sim-enclave",)})

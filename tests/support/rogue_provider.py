@@ -22,8 +22,9 @@ from quorate.jobs.member import lease
 from quorate.jobs.member.statements import claim
 from quorate.mail.postbox import Letter
 from quorate.model.claim import Commit, Opening
-from quorate.model.codec import encode
+from quorate.model.codec import decode, encode
 from quorate.model.effects import Post, Send
+from quorate.model.tensors import Tensors
 from quorate.model.transaction import Equivocation
 from quorate.model.trap import RunStatus
 from quorate.model.units import NodeId
@@ -67,6 +68,10 @@ class RogueEngine:
         if way == "wrong_byte":
             own = bytes(a ^ (b | 1) for a, b in zip(ended.output[:2], self._role.node.node_id, strict=False))
             return msgspec.structs.replace(ended, output=own + ended.output[2:])
+        if way == "other_numbers":  # the highest byte of the last number of a model
+            (*rest, last) = decode(ended.output, Tensors).tensors
+            last = msgspec.structs.replace(last, data=last.data[:-1] + bytes([last.data[-1] ^ 1]))
+            return msgspec.structs.replace(ended, output=encode(Tensors((*rest, last))))
         if way == "colluder":
             return msgspec.structs.replace(ended, output=b"as agreed among us")
         if way == "stale_result" and before is not None:

@@ -128,6 +128,7 @@ def examine() -> dict[str, Any]:
         "socket": socket_facts(home),
         "slots": slots_default(),
         "containers": container_facts(home),
+        "models": model_facts(),
         "gpu": NO_GPU,
         **tested,
         "features": [
@@ -166,6 +167,14 @@ def container_facts(home: Path) -> dict[str, str]:
     return {"state": "real", "detail": f"turned off; {start_command(home)} --containers turns them on"}
 
 
+def model_facts() -> dict[str, str]:
+    from quorate.execute.models.probe import lack_of_models
+    from quorate.execute.pool.placement import PoolSettings
+
+    lack = lack_of_models(PoolSettings())
+    return {"state": "absent" if lack else "real", "detail": lack or "onnxruntime has just run one in the jail"}
+
+
 def socket_facts(home: Path) -> dict[str, Any]:
     """Whether the door's Unix socket fits under this home (`sun_path` of the kernel holds 107 bytes)."""
     from quorate.node.config import SOCKET_PATH_BYTES_MAX
@@ -187,6 +196,7 @@ def _print_machine(found: dict[str, Any]) -> None:
         ("Python", "real", f"{found['python']}, {'tested' if found['python_tested'] else 'untested'}"),
         ("WebAssembly engine", engine["state"], f"wasmtime {engine['detail']}"),
         ("containers", found["containers"]["state"], found["containers"]["detail"]),
+        ("models", found["models"]["state"], found["models"]["detail"]),
         ("GPU", found["gpu"]["state"], found["gpu"]["detail"]),
         ("cores", "real", f"{found['cores']}; a provider runs {render.plural(found['slots'], 'guest')} at once"),
         ("network", _state(found["network"]), f"{found['home']} ({found['home_from']}); {_running(found)}"),

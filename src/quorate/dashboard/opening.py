@@ -12,11 +12,14 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.client.client import Client
+from quorate.client.elements import Element
+from quorate.client.models.results import ModelResult
+from quorate.client.models.showing import shown_outputs
 from quorate.client.results import Result
 from quorate.client.wording.units import file_size, readable
 from quorate.client.wording.values import plain_value, value_lines
 from quorate.dashboard.page import Asking
-from quorate.errors import BadCommitment, JobError, MissingExtra, PeerError, UserError
+from quorate.errors import BadCommitment, JobError, MissingExtra, PeerError, UserError, WrongResult
 from quorate.model.call import CallOutcome
 from quorate.model.claim import Vote
 from quorate.model.codec import decode
@@ -42,7 +45,8 @@ class Preview(NamedTuple):
 
 @dataclass
 class OpenedJob:
-    """A fault says why the result or the receipt is missing. `wrong` are operators whose shares did not fit."""
+    """A fault says why the result or the receipt is missing. `wrong` are operators whose shares did not fit.
+    `check_line` and `is_wrong` tell of this machine's own run of a model."""
 
     output: Preview | None = None
     log: Preview = field(default_factory=Preview)
@@ -50,6 +54,8 @@ class OpenedJob:
     files_left_out: int = 0
     runs_failed: int = 0
     wrong: tuple[str, ...] = ()
+    check_line: str = ""
+    is_wrong: bool = False
     vote: Vote | None = None
     result_fault: str = ""
     report: ReceiptCheck | None = None
@@ -65,7 +71,7 @@ async def opened(asking: Asking, job: JobView) -> OpenedJob:
         if job.has_result:
             await _open_result(asking.client, job, found)
     except FAULTS as fault:
-        found.result_fault = str(fault)
+        found.result_fault, found.is_wrong = str(fault), isinstance(fault, WrongResult)
     try:
         if job.settled and job.rounds_max:
             found.report = await checked(asking.client, job.job, found.vote)
@@ -91,6 +97,7 @@ async def _open_result(client: Client, job: JobView, found: OpenedJob) -> None:
     result = await client.result(job.job)
     found.output = excerpt(await asyncio.to_thread(output_of, job, result))
     found.vote, found.wrong = result.outcome.accepted, result.wrong
+    found.check_line = result.check_line if isinstance(result, ModelResult) else ""
     if not tier_called(job.privacy).is_joint:
         files = files_of(result)
         found.files = {path: len(files[path]) for path in islice(files, FILES_MAX)}
@@ -105,11 +112,17 @@ def output_of(job: JobView, result: Result) -> bytes:
         return "".join(f"{line}\n" for line in value_lines(plain_value(result.value()))).encode()
     if job.elements > 1:
         return b"".join(run.written.removesuffix(b"\n") + b"\n" for run in result.elements())
-    return result.decrypt()
+    return _runs(result)[0].written if isinstance(result, ModelResult) else result.decrypt()
+
+
+def _runs(result: Result) -> tuple[Element, ...]:
+    """A model's outputs become lines, and a file each."""
+    runs = result.elements()
+    return (shown_outputs(runs[0], result.labels, save_all=True).element,) if isinstance(result, ModelResult) else runs
 
 
 def files_of(result: Result) -> dict[str, bytes]:
-    runs = result.elements()
+    runs = _runs(result)
     return {f"{run.place}/{path}" if len(runs) > 1 else path: data for run in runs for path, data in run.files.items()}
 
 

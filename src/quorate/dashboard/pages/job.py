@@ -45,6 +45,8 @@ def _doubt(job: JobView, found: opening.OpenedJob) -> Headline | None:
         return Headline("bad", "The receipt of this job does not hold", found.report.line)
     if job.state != "completed":
         return None
+    if found.is_wrong:
+        return Headline("bad", "The result of this job is wrong", found.result_fault)
     if found.result_fault:
         return Headline("warn", "The job is done, but its result does not open here", found.result_fault)
     if found.receipt_fault:

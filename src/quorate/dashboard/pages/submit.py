@@ -16,7 +16,7 @@ from starlette.datastructures import UploadFile
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits, Fitted
-from quorate.client.drafting.run import BY_SUFFIX, RunRequest, builder_of
+from quorate.client.drafting.run import SUFFIXES, RunRequest, builder_of
 from quorate.client.wording.units import money
 from quorate.dashboard.page import Asking, Elsewhere, Headline, Page
 from quorate.errors import InvalidField, PolicyRefused, QuorateError, UnaffordableJob, UserError
@@ -42,7 +42,7 @@ async def show(asking: Asking) -> Page:
 
 
 def _page(headline: Headline, **quoted: object) -> Page:
-    facts = {"tiers": TIERS, "methods": METHODS, "suffixes": sorted(BY_SUFFIX), "quote": None, **quoted}
+    facts = {"tiers": TIERS, "methods": METHODS, "suffixes": SUFFIXES, "quote": None, **quoted}
     return Page("submit", headline, facts, again_s=0)
 
 
@@ -138,6 +138,8 @@ def _saved(upload: UploadFile, folder: Path) -> Path:
 
 
 def _give_proof(builder: Builder, asking: Asking) -> None:
+    if not asking.text("proof") and asking.number("replication") is None:
+        return  # the builder knows whether providers can vote on this program
     method, replicas = asking.text("proof") or QUORUM.method, asking.number("replication")
     if (method, replicas) == (QUORUM.method, None):
         builder.proof(QUORUM.method)  # `Client.fit` chooses how many

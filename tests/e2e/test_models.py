@@ -1,0 +1,156 @@
+"""Jobs with models in a real network: at the prompt, in Python and on the dashboard, and with a provider that lies."""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from tests.support import onnx_models as made
+from tests.support import rogue_provider
+from tests.support.commands import is_refused, quorate
+from tests.support.dashboards import dashboard, words
+from tests.support.long_mode import full_run_only
+from tests.support.network import Network, until
+from tests.support.onnx_models import CLASSIFIER, ROW, WEIGHTS, np
+
+from quorate import Job, Quorate
+from quorate.errors import ContradictoryOptions, JobFailed, WrongResult
+from quorate.receipt.verify import check
+
+NODES = 1
+PROVIDER = "provider-1"
+RUN = ("topics.onnx", "--input", "row.npy")
+
+
+@pytest.fixture(autouse=True)
+def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("topics.onnx").write_bytes(CLASSIFIER)
+    np.save("row.npy", ROW)
+
+
+def model_workers(network: Network) -> list[int]:
+    return [pid for pid in network.workers(PROVIDER) if b"models.process" in Path(f"/proc/{pid}/cmdline").read_bytes()]
+
+
+def test_a_model_runs_sealed_is_checked_and_finds_its_worker_again(network: Network, client: Quorate) -> None:
+    assert model_workers(network) == []
+    draft = Job.builder().model("topics.onnx", ROW, one_in=1).build()
+    result = client.run(draft)
+    assert np.allclose(result.value()["topic"], ROW @ WEIGHTS)
+    assert (result.is_checked, result.labels[1], len(result.arrays())) == (True, "sport", 1)
+    assert client.result(result.job).is_checked
+    assert ROW.tobytes() not in (network.home / "client/models" / result.job).read_bytes()
+    assert [path for path in network.files_but_of_client() if ROW.tobytes() in path.read_bytes()] == []
+    receipt = client.receipt(result.job)
+    assert check(receipt, network=receipt.verdict.network).outcome == "valid"
+    assert any("billed by the processor time" in line for line in receipt.trust)
+    (worker,) = model_workers(network)
+    assert not client.run(Job.builder().model(CLASSIFIER, ROW, one_in=0).build()).is_checked
+    assert model_workers(network) == [worker]
+    assert "onnxruntime" not in Path(f"/proc/{network.process(PROVIDER).pid}/maps").read_text()
+    if os.geteuid() == 0:  # only root sees the descriptors of a jailed process
+        opened = [re.sub(r":.*", "", os.readlink(path)) for path in Path(f"/proc/{worker}/fd").iterdir()]
+        assert sorted(opened) == ["/dev/null", "/dev/null", "socket"]
+
+
+@pytest.mark.parametrize("method", ["quorum", "rerun"])
+def test_votes_are_refused_by_name(client: Quorate, method: str) -> None:
+    builder = Job.builder().model(CLASSIFIER, ROW).proof(method).replication(3 if method == "quorum" else 1)
+    for door in (client.quote, client.submit):
+        with pytest.raises(ContradictoryOptions, match=f"^proof: {method} compares providers, but a model"):
+            door(builder.build())
+
+
+def test_at_the_prompt(network: Network) -> None:
+    done = quorate(network.home, "run", *RUN, "--one-in", "1", "--out", "results")
+    assert (done.returncode, done.stdout) == (0, "topic: sport\n"), done.stderr
+    assert "not sealed" in done.stderr
+    assert "1 provider, checked by a second run on this machine" in done.stderr
+    assert np.allclose(np.load("results/topic.npy"), ROW @ WEIGHTS)
+
+
+@full_run_only
+def test_submit_result_quote_and_here(network: Network, client: Quorate) -> None:
+    client.wait(quorate(network.home, "submit", *RUN, "--public", "--replication", "1").stdout.strip())
+    for command in (("result",), ("run", *RUN, "--here")):
+        found = json.loads(quorate(network.home, *command, "--json").stdout)["outputs"]["topic"]
+        assert found["labels"] == ["sport"]
+        assert np.allclose(found["values"], ROW @ WEIGHTS)
+    assert "can keep its weights" in " ".join(quorate(network.home, "quote", *RUN, "--details").stdout.split())
+    np.save("row.npy", ROW[0])
+    is_refused(quorate(network.home, "run", *RUN), "WrongTensor", "float32 [rows, 8]")
+
+
+@full_run_only
+def test_several_inputs_and_a_model_that_fails(network: Network, client: Quorate) -> None:
+    Path("two.onnx").write_bytes(made.SUM_AND_PRODUCT)
+    np.savez("good.npz", b=[3, 4], a=[1, 2])
+    np.savez("bad.npz", b=[3, 4, 5], a=[1, 2])
+    assert quorate(network.home, "run", "two.onnx", "--input", "good.npz").stdout == "sum: 4 6\n../product: 3 8\n"
+    is_refused(quorate(network.home, "run", "two.onnx", "--input", "bad.npz"), "JobFailed", "cannot use its input")
+    greedy = client.run(Job.builder().model(made.ZEROS, [2**28]).build())
+    with pytest.raises(JobFailed, match="memory limit"):
+        greedy.value()
+
+
+@full_run_only
+def test_the_client_runs_about_one_job_in_so_many_again(client: Quorate) -> None:
+    jobs = client.submit_many([Job.builder().model(CLASSIFIER, ROW, one_in=2).build()] * 40)
+    assert 0 < sum(client.wait(job).is_checked for job in jobs) < 40
+
+
+@full_run_only
+def test_a_real_encoder_finds_the_text_with_the_same_meaning(client: Quorate) -> None:
+    path, _ = made.from_hugging_face("onnx/model.onnx", "tokenizer.json")
+    texts = ("My doctor prescribed a medicine.", "The physician gave me pills.", "The match ended in a draw.")
+    results = [client.run(Job.builder().model(path, text, one_in=1).build()) for text in texts]
+    assert all(result.is_checked for result in results)
+    means = [result.arrays()[0][0].mean(axis=0) for result in results]
+    first, same, other = (mean / np.linalg.norm(mean) for mean in means)
+    assert first @ same > 0.6 > 0.2 > first @ other
+
+
+@full_run_only
+def test_on_the_dashboard(network: Network, client: Quorate) -> None:
+    chosen = [
+        ("program", ("reader.onnx", made.reader())),
+        ("file", ("tokenizer.json", made.TOKENIZER)),
+        ("input", ("letter.txt", "what a goal")),
+    ]
+    with dashboard(network.home) as pages:
+        quoted = pages.http.post("/submit/quote", data={"privacy": "sealed"}, files=chosen).text
+        assert "can keep its weights" in words(quoted)
+        agreed = dict(re.findall(r'name="(agreed|key)" value="(\w+)"', quoted))
+        pages.http.post("/submit", data={"privacy": "sealed", **agreed}, files=chosen)
+        job = client.wait(client.jobs().jobs[0].job).job
+        assert re.search(r"topic: sport .*topic\.npy .*[cC]hecked", pages.read(f"/jobs/{job}", "result"))
+        saved = pages.http.get(f"/jobs/{job}/result", params={"file": "topic.npy"}).content
+        assert np.load(io.BytesIO(saved)).tolist() == [[0, 1]]
+
+
+@pytest.fixture
+def liar(network: Network) -> Iterator[None]:
+    way = network.home / PROVIDER / rogue_provider.WAY
+    way.write_text("other_numbers")
+    network.kill(PROVIDER)
+    network.respawn(PROVIDER, (rogue_provider.__file__,))
+    until((way.parent / rogue_provider.TAKEN).exists, 60)
+    network.await_standing()
+    yield
+    way.unlink()
+
+
+def test_a_provider_that_lies_is_caught_by_the_second_run(network: Network, client: Quorate, liar: None) -> None:
+    unchecked = client.run(Job.builder().model(CLASSIFIER, ROW, one_in=0).build())
+    assert not np.allclose(unchecked.value()["topic"], ROW @ WEIGHTS)
+    caught = client.run(Job.builder().model(CLASSIFIER, ROW, one_in=1).build())
+    for opening in (caught.value, caught.decrypt, client.result(caught.job).arrays):
+        with pytest.raises(WrongResult, match="1 of 3 numbers of 'topic' differ"):
+            opening()
+    is_refused(quorate(network.home, "result", caught.job), "WrongResult", "do not use it")

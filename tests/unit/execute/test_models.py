@@ -1,0 +1,215 @@
+"""Models in their jailed workers: results, limits, hostile models, and what onnxruntime does behind our back."""
+
+from __future__ import annotations
+
+import ast
+import asyncio
+import contextlib
+import os
+import random
+import subprocess
+import sys
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.support import onnx_models as made
+from tests.support.long_mode import FRESH, full_run_only, sample
+from tests.support.onnx_models import CLASSIFIER, FLOAT, ROW, WEIGHTS, node, np, port
+from tests.support.repository import SOURCE
+
+from quorate.crypto.digests import blob_digest
+from quorate.errors import ExternalWeights, MalformedBytes, NotAModel, UnsupportedOperator, UserError
+from quorate.execute import jail
+from quorate.execute.engine import Limits
+from quorate.execute.models import probe
+from quorate.execute.models.engine import WithModels
+from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
+from quorate.execute.models.onnxruntime_session import ModelSession
+from quorate.execute.models.task import ModelTask
+from quorate.execute.pool.isolate import WorkerPool
+from quorate.execute.pool.placement import PoolSettings
+from quorate.model.tensors import NUMBER_BYTES
+from quorate.model.units import MIB
+
+SETTINGS = PoolSettings(slots=2, warm=0)
+
+
+@pytest.fixture
+async def engine() -> AsyncIterator[WithModels]:
+    async with contextlib.AsyncExitStack() as stack:
+        engine = WithModels(WorkerPool(SETTINGS), SETTINGS)
+        stack.push_async_callback(engine.close)
+        yield engine
+
+
+def task(model: bytes, x: Any, requester: bytes = b"ada", **limits: int) -> ModelTask:
+    given = x if isinstance(x, bytes) else packed_arrays({"x": x})
+    digest, bounds = blob_digest(model), Limits(**{"run_ms": 300_000, **limits})
+    return ModelTask(id=b"t", module=model, digest=digest, stdin=given, limits=bounds, requester=requester)
+
+
+def pids(engine: WithModels) -> list[int]:
+    return [worker.process.pid for worker in engine.workers.idle]
+
+
+async def test_a_model_runs_behind_every_wall_and_stays_warm_for_its_requester_only(engine: WithModels) -> None:
+    assert pids(engine) == []
+    ran = await engine.run(task(CLASSIFIER, ROW))
+    assert np.allclose(unpacked_arrays(ran.output)["topic"], ROW @ WEIGHTS)
+    assert (ran.layers, ran.counts_fuel) == (tuple(jail.layers()), False)
+    assert ran.cpu_ms > 0
+    (first,) = pids(engine)
+    assert os.listdir(f"/proc/{first}/task") == [str(first)]
+    for bad in (ROW.astype("float64"), ROW[0], b"garbage"):
+        ended = await engine.run(task(CLASSIFIER, bad))
+        assert (ended.status, ended.output) == ("nonzero_exit", b"")
+        assert ended.log.startswith(b"quorate: the program cannot use its input: ")
+    assert pids(engine) == [first]
+    await engine.run(task(CLASSIFIER, ROW, b"bob"))
+    assert len(set(pids(engine))) == 2
+
+
+@full_run_only
+async def test_workers_are_no_more_than_the_slots_and_a_dead_one_is_replaced(engine: WithModels) -> None:
+    for requester in (b"a", b"b", b"c"):
+        await engine.run(task(CLASSIFIER, ROW, requester))
+    assert [worker.key.requester for worker in engine.workers.idle] == [b"b", b"c"]
+    engine.workers.idle[1].end()
+    assert (await engine.run(task(CLASSIFIER, ROW, b"c"))).status == "success"
+
+
+async def test_output_and_memory_are_limited(engine: WithModels) -> None:
+    async def status(count: int) -> str:
+        return (await engine.run(task(made.ZEROS, [count], memory_bytes=64 * MIB, output_bytes=MIB))).status
+
+    ends = [await status(count) for count in (MIB // 8, MIB // 2, 32 * MIB)]
+    assert ends == ["success", "output_limit", "memory_limit"]
+    assert pids(engine) == []
+
+
+async def test_an_endless_loop_is_ended_by_its_clock(engine: WithModels) -> None:
+    assert (await engine.run(task(made.ENDLESS, ROW, run_ms=200))).status == "wall_clock"
+    assert pids(engine) == []
+
+
+@full_run_only
+async def test_an_endless_loop_can_be_cancelled(engine: WithModels) -> None:
+    running = asyncio.create_task(engine.run(task(made.ENDLESS, ROW)))
+    while not (seen := engine.glimpse(b"t")) or not seen.cpu_ms:
+        await asyncio.sleep(0.02)
+    assert engine.is_running(b"t")
+    process = engine._busy[b"t"].process
+    assert await engine.cancel(b"t")
+    assert process.returncode is not None
+    assert (await running).status == "cancelled"
+
+
+@full_run_only
+async def test_a_provider_refuses_a_model_that_the_client_has_not_checked(engine: WithModels) -> None:
+    with pytest.raises(ExternalWeights):
+        await engine.run(task(HIDDEN_WEIGHTS, ROW))
+    assert pids(engine) == []
+
+
+_ONE = [port("x", FLOAT, None)], [port("y", FLOAT, None)]
+_BRANCH = made.helper.make_graph([node("Constant", [], ["y"], value=made.far_weights("/etc/passwd"))], "b", [], _ONE[1])
+HIDDEN_WEIGHTS = made.model(
+    [node("If", ["yes"], ["y"], then_branch=_BRANCH, else_branch=_BRANCH)], *_ONE, {"yes": True}
+)
+
+
+@pytest.mark.parametrize(
+    ("model", "error", "words"),
+    [
+        (b"", NotAModel, "no ONNX model"),
+        (b"\0asm\1\0\0\0", NotAModel, "no ONNX model"),
+        (CLASSIFIER[:100], NotAModel, "cut off"),
+        (made.HUGE_CONSTANT, NotAModel, "cannot load it"),
+        (made.one_step("Identity", made.onnx.TensorProto.STRING), NotAModel, "'x' is no array of plain numbers"),
+        (made.one_step("Teleport"), UnsupportedOperator, "'Teleport'"),
+        (made.one_step("Det", made.onnx.TensorProto.FLOAT16, domain="ai.onnx.ml"), UnsupportedOperator, "'Det'"),
+        (made.one_step("Gelu", domain="com.microsoft"), UnsupportedOperator, "'com.microsoft.Gelu'"),
+        (made.model([node("Add", ["x", "w"], ["y"])], *_ONE, [made.far_weights("../key")]), ExternalWeights, "'w'"),
+        (HIDDEN_WEIGHTS, ExternalWeights, "another file"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_a_bad_model_is_refused_by_name(model: bytes, error: type[UserError], words: str) -> None:
+    with pytest.raises(error, match=words):
+        ModelSession(model)
+
+
+@pytest.mark.parametrize("dtype", [*NUMBER_BYTES, ">f4"])
+def test_arrays_keep_their_numbers_shape_and_order(dtype: str) -> None:
+    arrays = {"z": np.arange(6).astype(dtype).reshape(2, 3).T, "a": np.ones((), dtype), "none": np.ones((0, 2), dtype)}
+    again = unpacked_arrays(packed_arrays(arrays))
+    assert list(again) == list(arrays)
+    assert all(np.array_equal(again[name], array) for name, array in arrays.items())
+
+
+def changed(data: bytes, dice: random.Random) -> bytes:
+    damaged = bytearray(data)
+    for _ in range(dice.randint(1, 3)):
+        damaged[dice.randrange(len(damaged))] = dice.randrange(256)
+    return bytes(damaged)
+
+
+def test_changed_bytes_give_a_typed_error_or_a_result() -> None:
+    dice, tensors = random.Random(FRESH), packed_arrays({"x": ROW[:, :1], "none": ROW[:0]})
+    for _ in range(sample(100, in_ci=2000)):
+        with contextlib.suppress(MalformedBytes):
+            unpacked_arrays(changed(tensors, dice))
+    dice = random.Random(1)  # a crash of onnxruntime would end this process, which no jail guards
+    for _ in range(sample(100, in_ci=2000)):
+        with contextlib.suppress(UserError, MemoryError):
+            ModelSession(changed(CLASSIFIER, dice)).run({"x": ROW})
+
+
+def test_the_self_test_is_noted_only_if_it_passes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    note = tmp_path / "cache" / "note"
+    assert probe.lack_of_models(SETTINGS, note) == ""
+    monkeypatch.setattr(probe, "SQUARE", made.one_step("Relu"))
+    assert probe.lack_of_models(SETTINGS, note) == ""
+    note.write_text("of another start of the machine")
+    assert "wrong result" in probe.lack_of_models(SETTINGS, note)
+    assert note.read_text() == "of another start of the machine"
+
+
+def test_one_file_imports_onnxruntime() -> None:
+    def imports(path: Path) -> set[str]:
+        parts = list(ast.walk(ast.parse(path.read_text())))
+        names = [one.name for part in parts if isinstance(part, ast.Import) for one in part.names]
+        names += [part.module or "" for part in parts if isinstance(part, ast.ImportFrom)]
+        return {name.partition(".")[0] for name in names}
+
+    mentions = [path for path in SOURCE.rglob("*.py") if "onnxruntime" in path.read_text()]
+    assert [path.name for path in mentions if "onnxruntime" in imports(path)] == ["onnxruntime_session.py"]
+
+
+TRACES = """
+import os, sys
+{run}
+links = [os.path.realpath(f"/proc/self/fd/{{number}}") for number in os.listdir("/proc/self/fd") if int(number) > 2]
+print(len(os.listdir("/proc/self/task")), sum("socket:" in link or os.path.isfile(link) for link in links), flush=True)
+os._exit(0)
+"""
+OURS = """
+from quorate.execute.models.onnxruntime_session import ModelSession
+import numpy
+ModelSession(sys.stdin.buffer.read()).run({"x": numpy.ones((1, 8), "float32")})
+"""
+
+
+def traces_of(run: str, home: Path) -> tuple[int, int, list[Path]]:
+    """Threads, open files and sockets, and new files of a process outside any jail."""
+    environment = {"HOME": str(home), "TMPDIR": str(home), "OPENBLAS_NUM_THREADS": "1"}
+    command = [sys.executable, "-B", "-c", TRACES.format(run=run)]
+    said = subprocess.run(command, input=CLASSIFIER, env=environment, cwd=home, capture_output=True, check=True).stdout
+    threads, opened = map(int, said.split())
+    return threads, opened, list(home.rglob("*"))
+
+
+def test_onnxruntime_starts_no_thread_opens_no_socket_and_writes_no_file(tmp_path: Path) -> None:
+    assert traces_of(OURS, tmp_path) == (1, 0, [])
