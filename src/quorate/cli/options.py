@@ -110,7 +110,8 @@ class JobOptions(TableOptions):
 
     privacy: Annotated[str | None, Parameter(group=CHECKED)] = None
     """Who can read your data. sealed (the default): the providers that run the job. shares: none of three operators
-    alone, but any two of them together; PROGRAM is then a script with a @qs.program. none: everyone."""
+    alone, but any two of them together; PROGRAM is then a script with a @qs.program. enclave: only an enclave; here
+    it is SIMULATED, so it needs --allow sim-enclave. none: everyone."""
     operators: Annotated[str | None, Parameter(group=CHECKED, help=OPERATORS_HELP)] = None
     public: Annotated[bool, Parameter(group=CHECKED)] = False
     """Seal nothing: everyone on the network may read script, files, input and result."""

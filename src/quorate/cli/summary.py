@@ -16,7 +16,7 @@ from quorate.cli import render
 from quorate.client.drafting.defaults import QUORUM
 from quorate.model.codec import decode
 from quorate.model.workspace import PACKAGES, RUN_INPUT, RunInput
-from quorate.verify.methods import method_of
+from quorate.verify.methods import METHODS, method_of
 
 if TYPE_CHECKING:
     from quorate.client.draft import Draft
@@ -41,6 +41,8 @@ class FewNotes:
 
 def announce(draft: Draft, quote: Quote) -> None:
     """Says what is sent, who can read it, and what it may cost."""
+    if draft.tier.words.warning:
+        render.note(draft.tier.words.warning)
     render.note_field("sealed" if draft.private else "public", sent_line(draft))
     if draft.model is not None:
         render.note_field("model", f"{render.file_size(len(draft.module))}, not sealed: the provider can keep it")
@@ -96,7 +98,9 @@ def _some(names: Sequence[str]) -> str:
 
 def end_line(view: JobView, saved: Sequence[SavedFile], check_line: str = "") -> str:
     """Time, vote, price and files of a job that has a result."""
-    vote = view.vote_line if view.agreed > 1 else f"1 provider, {check_line or 'unchecked'}"
+    is_attested = any(name == view.proof and method.needs_enclave for name, method in METHODS.items())
+    alone = check_line or ("SIMULATED attestation" if is_attested else "unchecked")
+    vote = view.vote_line if view.agreed > 1 else f"1 provider, {alone}"
     paid = render.money(view.paid_micro) if view.settled else "not paid yet"
     return "; ".join((f"in {render.duration(view.elapsed_ms)}", vote, paid, *files_parts(saved)))
 

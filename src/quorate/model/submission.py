@@ -9,6 +9,7 @@ import msgspec
 
 from quorate.model.agreement import Roster
 from quorate.model.codec import Part, Value
+from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.job import JobCore
@@ -121,8 +122,11 @@ class MemberWrap(Part, frozen=True):
 
 
 class JobWraps(Part, frozen=True):
+    """For a job in enclaves, `evidence` has that of each member whose wrap is not empty, in the same order."""
+
     job: Job32
     wraps: Annotated[tuple[MemberWrap, ...], Many]
+    evidence: Annotated[tuple[MemberEvidence, ...], Many]
 
 
 class Wraps(Value, frozen=True, tag="wraps"):

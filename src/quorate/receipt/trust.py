@@ -19,6 +19,7 @@ from quorate.model.resources import PLAIN
 from quorate.model.split import split_lines
 from quorate.model.validators import ValidatorSet
 from quorate.privacy.tiers import tier_of
+from quorate.receipt.enclaves import root_lines
 from quorate.receipt.exam import Exam, short
 from quorate.receipt.session import session_lines
 from quorate.verify.methods import method_of
@@ -91,6 +92,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         *split_lines(core.split),
         words.asked.format(asked=len(exam.asked), drawn=len(exam.offers)),
         method_of(exam.agreement.proof).trusted(receipt.verdict),
+        *root_lines(exam),
         words.dispute,
         OPERATORS,
         WEIGHTS,
@@ -111,10 +113,11 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
 
 
 def simulated_list(receipt: Receipt) -> tuple[str, ...]:
-    """The names of all simulated parts of the members that were asked."""
+    """The names of all simulated parts of the job's tier, and of the members that were asked."""
     exam = Exam(receipt)
     asked = set(exam.asked)
-    return tuple(sorted({word for member, offer in exam.offers.items() if member in asked for word in offer.simulated}))
+    offered = {word for member, offer in exam.offers.items() if member in asked for word in offer.simulated}
+    return tuple(sorted({*offered, *tier_of(exam.job.core).simulated}))
 
 
 def _engine(exam: Exam) -> str:

@@ -82,7 +82,8 @@ func CheckRoster(job *values.Job, agreed *values.Agreement, roster values.Roster
 	must.Hold(lists.Rising(Providers(roster.Entries), values.Digest.Compare), "the roster is not sorted, or names one twice")
 	tier, demands := TierOf(&job.Core), job.Core.Demands
 	joint, homes := tier.Results > 1, map[string]string{}
-	asTier := agreed.Results == tier.Results && agreed.ByNeighbourhood == joint
+	asTier := agreed.Results == tier.Results && agreed.ByNeighbourhood == joint && !agreed.Attested
+	must.Hold(agreed.Proof.Method != "attestation", "the proof needs an enclave, and the job has none")
 	must.Hold(asTier, "the agreement draws or delivers otherwise than the privacy tier")
 	for _, entry := range roster.Entries {
 		named := len(demands.Operators) == 0 || slices.Contains(demands.Operators, entry.Operator)
@@ -143,6 +144,8 @@ func ReadOffer(signed values.Signed, keys values.KeyBundle, core *values.JobCore
 	tiers := lists.Map(offer.Tiers, func(tier values.TierPrice) string { return tier.Name })
 	fits(lists.Within(core.Privacy, tiers) && (!core.Private() || len(offer.SealKey) > 0), "privacy")
 	fits(lists.Within(core.Demands.JailLayersMin, offer.Isolation), "jail_layers_min")
+	code := core.Demands.EnclaveCode
+	fits(len(code) == 0 || offer.Enclave != nil && slices.Equal(code, offer.Enclave.Measurement), "enclave_code")
 	fits(!core.Demands.NoRay || !slices.Contains(offer.Capabilities, OnRay), "no_ray")
 	fits(lists.Within(offer.Simulated, core.Demands.Allow), "allow")
 	fits(!core.Demands.RequirePostQuantum || PostQuantum(keys), "require_post_quantum")

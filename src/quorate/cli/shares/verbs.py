@@ -19,6 +19,7 @@ from quorate.cli.usage import WrongUsage
 from quorate.client.shares.jobs import PlanOptions
 from quorate.client.shares.program import SharesProgram
 from quorate.errors import ContradictoryOptions, WrongArguments
+from quorate.model.demands import allowed_parts
 from quorate.model.job import PARTS
 
 __all__ = ["call_of", "preview", "quote", "run", "submit"]
@@ -44,7 +45,7 @@ def call_of(options: JobOptions, words: Sequence[str]) -> ReadyCall:
         budget_micro=drafting.budget_of(options.budget),
         run_ms=drafting.limits_of(options).run_ms,
         regions=options.region,
-        allow=drafting.demands_of(options.allow).allow,
+        allow=allowed_parts(options.allow),
         no_ray=options.no_ray,
         timeouts=drafting.clocks_of(options),
         resources=drafting.resources_of(options),

@@ -31,6 +31,7 @@ class WasmKind(ProgramKind):
     suffix = ".wasm"
     is_module = True
     reads_data = True
+    runs_in_enclave = True
     profiles = (PURE, COMMAND)
 
     def self_tests(self) -> tuple[KnownProgram, ...]:

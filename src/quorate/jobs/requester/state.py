@@ -17,6 +17,7 @@ from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.claim import Opening, RoundAbort, RoundClose, Vote
 from quorate.model.codec import decode
 from quorate.model.effects import Effect
+from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Proven, Signed
 from quorate.model.job import Job
 from quorate.model.outcome import Ending, ending_of
@@ -35,7 +36,8 @@ GOODBYE = "said goodbye"
 class Slot(msgspec.Struct, frozen=True, kw_only=True):
     """One place of a round, and its member. `gone` says why the member lost the place (unreached, silent, refused ...);
     it is empty while the member holds it. `came_back`: the member was away and its clocks have started again, which
-    happens once. `reported`: the ledger was told that the member contradicted itself, which also happens once."""
+    happens once. `reported`: the ledger was told that the member contradicted itself, which also happens once. An
+    enclave last gave good evidence at `vouched_ms`, and has left so many challenges `unanswered` since."""
 
     member: NodeId
     assigned_ms: Millis
@@ -51,6 +53,10 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
     gone: str = ""
     came_back: bool = False
     reported: bool = False
+    vouched_ms: Millis = Millis(0)
+    challenged_ms: Millis = Millis(0)
+    unanswered: int = 0
+    final: MemberEvidence | None = None
 
     def last_heard(self, heard: Mapping[NodeId, Millis]) -> Millis:
         """The last sign of life of the member. `heard` has the time of each peer's last message of any kind."""
@@ -119,6 +125,7 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     beacon: bytes = b""
     escrow_ms: Millis = Millis(0)
     wraps: tuple[Wrap, ...] = ()
+    evidence: tuple[MemberEvidence, ...] = ()
     rounds: tuple[Round, ...] = ()
     decided_ms: Millis = Millis(0)
     begun: bool = False
@@ -243,9 +250,10 @@ class Opened(msgspec.Struct, frozen=True):
 
 
 class Wrapped(msgspec.Struct, frozen=True):
-    """The client wrapped the input key for every member that may be asked."""
+    """The client wrapped the input key for every member that may be asked, or whose enclave gave `evidence`."""
 
     wraps: tuple[Wrap, ...]
+    evidence: tuple[MemberEvidence, ...] = ()
 
 
 class Stored(msgspec.Struct, frozen=True):

@@ -10,16 +10,13 @@ from quorate.model.demands import Level
 from quorate.model.job import JobCore
 from quorate.model.offer import TierPrice
 from quorate.privacy.tier import JobKeys, Tier
+from quorate.privacy.tiers.enclave import ENCLAVE
 from quorate.privacy.tiers.open import OPEN
 from quorate.privacy.tiers.sealed import SEALED
 from quorate.privacy.tiers.shares import SHARES
 from quorate.privacy.tiers.split import split_over
 
-TIERS = (OPEN, SEALED, SHARES, split_over(SEALED))
-PLANNED = {
-    "enclave": "the data would be open inside attested hardware only",
-}
-"""A quote lists these as not built, until they are in `TIERS`."""
+TIERS = (OPEN, SEALED, SHARES, ENCLAVE, split_over(SEALED))
 
 
 def tier_of(core: JobCore) -> Tier:
@@ -28,9 +25,9 @@ def tier_of(core: JobCore) -> Tier:
 
 
 def tier_prices(capabilities: tuple[str, ...], per_mille: int) -> tuple[TierPrice, ...]:
-    """What an offer with these capabilities says about tiers."""
+    """What an offer with these capabilities says about tiers. A simulation earns no premium."""
     served = (tier for tier in TIERS if tier.capability in capabilities)
-    return tuple(TierPrice(word, per_mille) for tier in served for word in tier.privacy)
+    return tuple(TierPrice(word, 1000 if tier.simulated else per_mille) for tier in served for word in tier.privacy)
 
 
 def tier_of_keys(keys: JobKeys | None) -> Tier:
@@ -46,7 +43,7 @@ def tier_called(word: str) -> Tier:
             word == tier.level and not tier.privacy
         ):
             return tier
-    said = f"{word} is not built, and nothing weaker is used instead" if word in PLANNED else f"no tier {word[:40]!r}"
+    said = f"no tier {word[:40]!r}, and nothing weaker is used instead"
     raise PolicyRefused(said, field="privacy", fix=f"choose among {', '.join(tier.name for tier in TIERS)}")
 
 
