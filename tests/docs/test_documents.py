@@ -6,6 +6,7 @@ are run by `.ci/run` instead.
 
 from __future__ import annotations
 
+import importlib
 import os
 import re
 import sys
@@ -86,6 +87,8 @@ def marked(path: Path) -> object:
 def test_document(path: Path, checkout: Path, environment: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
     if re.search(r"^\$ .*--containers", path.read_text(), re.MULTILINE):
         require_containers()
+    if ".onnx" in path.read_text() and path.parent == ROOT / "docs":
+        importlib.import_module("tests.support.onnx_models")  # skips without the extra
     monkeypatch.chdir(checkout)
     shown = [
         command.text for block in blocks(path.read_text()) if block.kind == "console" for command in commands(block)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import io
 import json
 import os
@@ -46,7 +47,9 @@ def test_a_model_runs_sealed_is_checked_and_finds_its_worker_again(network: Netw
     assert (result.is_checked, result.labels[1], len(result.arrays())) == (True, "sport", 1)
     assert client.result(result.job).is_checked
     assert ROW.tobytes() not in (network.home / "client/models" / result.job).read_bytes()
-    assert [path for path in network.files_but_of_client() if ROW.tobytes() in path.read_bytes()] == []
+    for path in network.files_but_of_client():
+        with contextlib.suppress(OSError):
+            assert ROW.tobytes() not in path.read_bytes(), path
     receipt = client.receipt(result.job)
     assert check(receipt, network=receipt.verdict.network).outcome == "valid"
     assert any("billed by the processor time" in line for line in receipt.trust)
@@ -128,7 +131,7 @@ def test_on_the_dashboard(network: Network, client: Quorate) -> None:
         assert "can keep its weights" in words(quoted)
         agreed = dict(re.findall(r'name="(agreed|key)" value="(\w+)"', quoted))
         pages.http.post("/submit", data={"privacy": "sealed", **agreed}, files=chosen)
-        job = client.wait(client.jobs().jobs[0].job).job
+        job = client.wait(client.list()[0].job).job
         assert re.search(r"topic: sport .*topic\.npy .*[cC]hecked", pages.read(f"/jobs/{job}", "result"))
         saved = pages.http.get(f"/jobs/{job}/result", params={"file": "topic.npy"}).content
         assert np.load(io.BytesIO(saved)).tolist() == [[0, 1]]
@@ -137,11 +140,12 @@ def test_on_the_dashboard(network: Network, client: Quorate) -> None:
 @pytest.fixture
 def liar(network: Network) -> Iterator[None]:
     way = network.home / PROVIDER / rogue_provider.WAY
-    way.write_text("other_numbers")
     network.kill(PROVIDER)
     network.respawn(PROVIDER, (rogue_provider.__file__,))
     until((way.parent / rogue_provider.TAKEN).exists, 60)
     network.await_standing()
+    network.client().run(Job.builder().model(CLASSIFIER, ROW).build())  # its self-test is over
+    way.write_text("other_numbers")
     yield
     way.unlink()
 
