@@ -11,21 +11,28 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from tests.e2e.test_share_sessions import memory_of
 from tests.support import onnx_models as made
 from tests.support import rogue_provider
 from tests.support.commands import is_refused, quorate
 from tests.support.dashboards import dashboard, words
 from tests.support.long_mode import full_run_only
-from tests.support.network import Network, until
+from tests.support.network import Network, running, until
 from tests.support.onnx_models import CLASSIFIER, ROW, WEIGHTS, np
 
 from quorate import Job, Quorate
 from quorate.errors import ContradictoryOptions, JobFailed, WrongResult
+from quorate.node.site.configs import Switches
 from quorate.receipt.verify import check
 
-NODES = 1
 PROVIDER = "provider-1"
 RUN = ("topics.onnx", "--input", "row.npy")
+
+
+@pytest.fixture(scope="module")
+def network() -> Iterator[Network]:
+    with running(1, switches=Switches(wire_log=True, sim_enclave=True)) as started:
+        yield started
 
 
 @pytest.fixture(autouse=True)
@@ -135,6 +142,33 @@ def test_on_the_dashboard(network: Network, client: Quorate) -> None:
         assert re.search(r"topic: sport .*topic\.npy .*[cC]hecked", pages.read(f"/jobs/{job}", "result"))
         saved = pages.http.get(f"/jobs/{job}/result", params={"file": "topic.npy"}).content
         assert np.load(io.BytesIO(saved)).tolist() == [[0, 1]]
+
+
+@full_run_only
+def test_in_the_simulated_enclave_prompt_and_answer_are_sealed_end_to_end(network: Network) -> None:
+    """The same search finds both after a sealed job, so it can find them."""
+    Path("words.onnx").write_bytes(made.WORD_BY_WORD)
+
+    def found_after(*options: str) -> list[bool]:
+        ids = np.tile(np.random.default_rng().integers(1, 3, 100), 30)
+        Path("prompt.txt").write_text(" ".join(list(made.WORDS)[one] for one in ids))
+        done = quorate(network.home, "run", "words.onnx", "--input", "prompt.txt", "--out", "answer", *options)
+        assert done.returncode == 0, done.stderr
+        answer = np.load("answer/topics.npy")[0]
+        assert answer.argmax(axis=1).tolist() == (ids - 1).tolist()
+        needles, seen = (ids[:100].tobytes(), answer[:100].tobytes()), [False, False]
+        files = (path.read_bytes() for path in network.files_but_of_client() if path.is_relative_to(network.home))
+        for haystacks in (files, *(memory_of(network.process(name).pid) for name in (PROVIDER, "node"))):
+            for hay in haystacks:
+                seen = [was or needle in hay for was, needle in zip(seen, needles, strict=True)]
+        return seen
+
+    assert found_after("--privacy", "enclave", "--allow", "sim-enclave", "--one-in", "1") == [False, False]
+    quorate(network.home, "receipt", "--out", "receipt.json")
+    verified = quorate(network.home, "verify", "receipt.json")
+    assert (verified.returncode, verified.stdout.split(".")[0]) == (10, "SIMULATED PARTS: sim-enclave")
+    is_refused(quorate(network.home, "run", *RUN, "--privacy", "enclave"), "NoAttestedMachine")
+    assert found_after() == [True, True]
 
 
 @pytest.fixture

@@ -87,6 +87,13 @@ SUM_AND_PRODUCT = model(
     [port("a", INT64, ["n"]), port("b", INT64, ["m"])],
     [port("sum", INT64, ["k"]), port("../product", INT64, ["k"])],
 )
+WORD_BY_WORD = model(
+    [node("Gather", ["table", "input_ids"], ["topics"])],
+    [port("input_ids", INT64, [1, "words"])],
+    [port("topics", FLOAT, [1, "words", 2])],
+    {"table": np.eye(3, dtype="float32")[:, 1:]},
+    tokenizer=TOKENIZER,
+)
 ZEROS = model([node("ConstantOfShape", ["x"], ["y"])], [port("x", INT64, [1])], [port("y", FLOAT, None)])
 """Gives as many zeros as its input says."""
 HUGE_CONSTANT = model(

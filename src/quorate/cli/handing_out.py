@@ -93,7 +93,7 @@ async def hand_out(
         render.note_field("wrote", f"{where.stdout}, {render.file_size(len(plaintext))}")
     else:
         render.say_bytes(
-            live.rest("stdout", plaintext) if live else plaintext, before_notes=ran or bool(saved or error)
+            live.rest("stdout", plaintext) if live else plaintext, before_notes=ran or bool(saved or error or check_line)
         )
     if where.folder is not None and not saved and error is None:
         render.note_field("note", "the program made no file for --out; > FILE saves its standard output")
@@ -101,6 +101,8 @@ async def hand_out(
         render.note_field("done", summary.end_line(view, saved, check_line))
     elif saved:
         render.note_field("saved", "; ".join(summary.files_parts(saved)))
+    if check_line and not ran and error is None:
+        render.note_field("result", check_line)
     if error is not None:
         raise error
     return 0

@@ -27,6 +27,7 @@ from quorate.client.models.showing import shown_outputs
 from quorate.errors import ContradictoryOptions, NotAModel, TooLarge, UnsupportedOperator, UserError, WrongTensor
 from quorate.execute.engine import Execution
 from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
+from quorate.model.tensors import NUMBER_BYTES
 from quorate.model.trap import RunStatus
 
 
@@ -147,6 +148,14 @@ def test_a_result_may_differ_only_in_its_last_digits(given: Any, words: str) -> 
     assert bool(found) == bool(words)
     assert difference(b"garbage", own)
     assert difference(own.output, Execution(status=RunStatus.NONZERO_EXIT))
+
+
+@pytest.mark.parametrize("dtype", NUMBER_BYTES)
+def test_every_type_and_shape_is_compared_and_shown(dtype: str) -> None:
+    for shape in ((), (0, 2), (20, 2)):
+        zeros, ones = (packed_arrays({"y": np.full(shape, number, dtype)}) for number in (0, 1))
+        assert bool(difference(zeros, Execution(status=RunStatus.SUCCESS, output=ones))) == (0 not in shape)
+        assert shown_outputs(Element(0, "success", 0, ones), ("no", "yes")).element.written.startswith(b"y: ")
 
 
 def test_outputs_are_short_and_their_names_are_not_trusted() -> None:

@@ -68,6 +68,8 @@ async def model_result(outcome: Outcome, output: Output, keyring: Keyring, fetch
     except MissingKey:  # another device has submitted it
         return ModelResult(outcome, output, None)
     result = ModelResult(outcome, output, kept)
+    if not result.ok and kept.tensors:
+        keyring.replace_model(job, msgspec.structs.replace(kept, tensors=b""))
     if not result.ok or not (kept.tensors or kept.passed):
         return result
     if kept.tensors:
