@@ -12,11 +12,12 @@ from quorate.model.offer import TierPrice
 from quorate.privacy.tier import JobKeys, Tier
 from quorate.privacy.tiers.enclave import ENCLAVE
 from quorate.privacy.tiers.open import OPEN
+from quorate.privacy.tiers.padded import PADDED
 from quorate.privacy.tiers.sealed import SEALED
 from quorate.privacy.tiers.shares import SHARES
 from quorate.privacy.tiers.split import split_over
 
-TIERS = (OPEN, SEALED, SHARES, ENCLAVE, split_over(SEALED))
+TIERS = (OPEN, SEALED, PADDED, SHARES, ENCLAVE, split_over(SEALED))
 
 
 def tier_of(core: JobCore) -> Tier:
@@ -25,9 +26,14 @@ def tier_of(core: JobCore) -> Tier:
 
 
 def tier_prices(capabilities: tuple[str, ...], per_mille: int) -> tuple[TierPrice, ...]:
-    """What an offer with these capabilities says about tiers. A simulation earns no premium."""
+    """What an offer with these capabilities says about tiers. A simulation earns no premium, and neither does a
+    padded job, which pays for all of its fuel."""
     served = (tier for tier in TIERS if tier.capability in capabilities)
-    return tuple(TierPrice(word, 1000 if tier.simulated else per_mille) for tier in served for word in tier.privacy)
+    return tuple(
+        TierPrice(word, 1000 if tier.simulated or tier.step_ms else per_mille)
+        for tier in served
+        for word in tier.privacy
+    )
 
 
 def tier_of_keys(keys: JobKeys | None) -> Tier:
