@@ -96,7 +96,8 @@ async def hand_out(
         render.note_field("wrote", f"{where.stdout}, {render.file_size(len(plaintext))}")
     else:
         render.say_bytes(
-            live.rest("stdout", plaintext) if live else plaintext, before_notes=ran or bool(saved or error or check_line)
+            live.rest("stdout", plaintext) if live else plaintext,
+            before_notes=ran or bool(saved or error or check_line),
         )
     if where.folder is not None and not saved and error is None:
         render.note_field("note", "the program made no file for --out; > FILE saves its standard output")
