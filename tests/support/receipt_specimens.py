@@ -35,9 +35,10 @@ from quorate.model.codec import decode, encode
 from quorate.model.dataset import DataUse
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
-from quorate.model.offer import ON_RAY
+from quorate.model.offer import ON_RAY, TierPrice
 from quorate.model.outcome import Receipt
 from quorate.model.resources import asked
+from quorate.model.split import READABLE, SplitTerms, split_lines
 from quorate.model.tensors import TENSORS
 from quorate.model.transaction import Expire
 from quorate.receipt.exam import Exam, signed_parts
@@ -80,7 +81,7 @@ class Signers(Town):
 
 
 def specimens() -> Iterator[Specimen]:
-    for some in (of_the_table, of_other_settlers, of_other_jobs, of_validators, of_calls, of_shares):
+    for some in (of_the_table, of_other_settlers, of_other_jobs, of_splits, of_validators, of_calls, of_shares):
         yield from some()
 
 
@@ -169,6 +170,22 @@ def of_other_jobs() -> Iterator[Specimen]:
     own, other = (town.stamps[signed.stamp].signature for signed in (receipt.job, receipt.agreement))
     for name, signature in (("ed25519", own[:64] + other[64:]), ("ml_dsa", other[:64] + own[64:])):
         yield Specimen(f"only_{name}_holds", _restamped(Forge(town), receipt, signature), STEP["signatures"], "hybrid")
+
+
+def of_splits() -> Iterator[Specimen]:
+    model = replace(Town(providers=1).core(TRUST).program, kind="model", profile="pure", entry="run", given=())
+    town = Town(providers=1, offer={"capabilities": model.capabilities, "tiers": (TierPrice("split", 1000),)})
+    job = {"program": model, "privacy": ("split",), "input_media": TENSORS, "output_media": TENSORS}
+    for name, terms in {
+        "obfuscate": SplitTerms("obfuscate", 1, 5, 6, 0, 100, 0, 0, b""),
+        "bottleneck": SplitTerms("bottleneck", 1, 3, 4, 48, 9, 100_000, 10_000, b""),
+        "after_shares": SplitTerms("bottleneck", 3, 5, 6, 64, 3, 250, 10_000, bytes(range(32))),
+    }.items():
+        allowed = replace(NO_DEMANDS, allow=(READABLE,))
+        receipt = town.receipt(town.run(town.job(TRUST, private=True, split=terms, demands=allowed, **job)))
+        yield Specimen(name, receipt)
+        silent = tuple(line for line in receipt.trust if line != split_lines(terms)[1])
+        yield Specimen(f"{name}_without_its_figure", replace(receipt, trust=silent), STEP["trust"], name)
 
 
 def _played(story: Callable[[World], Awaitable[Receipt]], **cast: Any) -> tuple[Receipt, Forge]:

@@ -15,13 +15,14 @@ from dataclasses import replace
 
 import msgspec
 
-from quorate.client.attesting import EVIDENCE_WAIT_MS, attested
+from quorate.client.attesting import EVIDENCE_WAIT_MS, attested, require_family
 from quorate.client.courier import Courier
 from quorate.client.draft import Draft, ModelTerms
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
 from quorate.client.draws import Drawn, Notary
 from quorate.client.job_keys import KeyFinder
 from quorate.client.keyring import KeptModel, KeptPlaces, KeptPlan, Keyring
+from quorate.client.models.split_files import OwnSplits
 from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
 from quorate.crypto.digests import KEY_BYTES
 from quorate.doors import verbs
@@ -60,7 +61,10 @@ class Submitter:
         self._keyring = keyring
         self._courier = courier
         self._draw = draw
+        self.home = keyring.folder.parent
+        """Where the rules for enclaves are."""
         self.keys = KeyFinder(notary.identity, keyring, courier)
+        self.splits = OwnSplits(keyring.folder)
         self._there: set[Digest] = set()
         self._there_since_ns = time.time_ns()
         self._fresh: dict[JobId, tuple[Job, JobKeys]] = {}
@@ -150,6 +154,8 @@ class Submitter:
             raise InvalidField(str(colluders_per_mille), field="colluders", limit=limit, fix="such as 200")
         core = quoted_core(self._wary(draft), self._parties, Millis(time.time_ns() // 1_000_000))
         draft.tier.public.require_options(core)
+        if draft.split and draft.split.terms.epsilon_milli:
+            self.splits.affordable(draft.split.model, draft.split.terms.epsilon_milli)
         shown = draft.module if draft.tier.is_joint else b""
         return await self._courier.ask(verbs.quote, QuoteRequest(core, shown, colluders_per_mille))
 
@@ -177,7 +183,10 @@ class Submitter:
 
     async def _send_batch(self, drafts: Sequence[Draft], key: str, wait_ms: int = 0) -> Accepted:
         for draft in drafts:
-            if draft.tier.is_joint or draft.tier.enclave or draft.demands.operators:
+            if draft.tier.enclave:
+                require_family(draft.tier.enclave, self.home)
+            spends = draft.split and draft.split.terms.epsilon_milli
+            if draft.tier.is_joint or draft.demands.operators or spends:
                 await self._require_members(draft)
         if step_ms := max(draft.tier.step_ms for draft in drafts):
             await asyncio.sleep((-time.time_ns() // 1_000_000) % step_ms / 1000)  # the jobs of all clients go together
@@ -212,6 +221,9 @@ class Submitter:
         vault = self._keyring.vault(self._draw) if any(draft.tier.wraps_keys for draft in drafts) else None
         now = Millis(time.time_ns() // 1_000_000)
         sealed = [seal(self._wary(draft), self._parties, now, self._draw, vault) for draft in drafts]
+        for each, draft in zip(sealed, drafts, strict=True):
+            if draft.split:
+                self.splits.begin(each.job_id, draft.split)
         fresh = {each.job_id: (each.job, each.keys) for each in sealed if each.keys is not None}
         if names := {each.job_id: draft.name for each, draft in zip(sealed, drafts, strict=True) if draft.name}:
             self._keyring.save_names(names)
@@ -315,7 +327,9 @@ class Submitter:
             gathered = await self._courier.ask(verbs.evidence, order, EVIDENCE_WAIT_MS)
             for job in (job for job in unattested if job in gathered.waiting):
                 try:
-                    drawn = await asyncio.to_thread(attested, known[job][0], unattested[job], order.nonce, gathered)
+                    drawn = await asyncio.to_thread(
+                        attested, known[job][0], unattested[job], order.nonce, gathered, self.home
+                    )
                     wraps.append(self._wraps(*known[job], drawn))
                 except QuorateError as fault:
                     faults[job] = fault
