@@ -52,7 +52,7 @@ def finding(data: bytes, network: str | None) -> Case:
 
 
 def unpublished() -> set[str]:
-    return {cheat.__name__ for _, cheat in TABLE} - {case["name"] for case in cases()}
+    return {"bottleneck", *(cheat.__name__ for _, cheat in TABLE)} - {case["name"] for case in cases()}
 
 
 def edits(before: bytes, after: bytes) -> list[tuple[int, int, str]]:
