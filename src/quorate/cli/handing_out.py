@@ -21,6 +21,7 @@ from quorate.client.split.wording import privacy_line
 from quorate.client.wording.ends import RunTerms, limit_reached, program_error
 from quorate.doors.problems import exit_code
 from quorate.model.media import is_of_media
+from quorate.privacy.tiers import tier_called
 
 if TYPE_CHECKING:
     from quorate.cli.live_log import LiveLog
@@ -80,8 +81,13 @@ async def hand_out(
     error = bad_end(view, client.genesis.caps.limits, parts, log)
     facts: dict[str, Any] = {}
     check_line = ""
+    if found.simulated:
+        facts["simulated"] = found.simulated
+        if not (ran or output.json):
+            render.note(tier_called(view.privacy).words.warning)
     if isinstance(found, ModelResult):
-        parts, facts = shown_model(parts[0], found.labels, where)
+        parts, shown = shown_model(parts[0], found.labels, where)
+        facts |= shown
         facts["checked"], check_line = found.is_checked, found.check_line
     if isinstance(found, SplitResult):
         facts |= {"split": found.terms, "epsilon_left_milli": found.left_milli}

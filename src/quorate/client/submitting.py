@@ -15,7 +15,7 @@ from dataclasses import replace
 
 import msgspec
 
-from quorate.client.attesting import EVIDENCE_WAIT_MS, attested
+from quorate.client.attesting import EVIDENCE_WAIT_MS, attested, require_family
 from quorate.client.courier import Courier
 from quorate.client.draft import Draft, ModelTerms
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
@@ -61,6 +61,8 @@ class Submitter:
         self._keyring = keyring
         self._courier = courier
         self._draw = draw
+        self.home = keyring.folder.parent
+        """Where the rules for enclaves are."""
         self.keys = KeyFinder(notary.identity, keyring, courier)
         self.splits = OwnSplits(keyring.folder)
         self._there: set[Digest] = set()
@@ -181,8 +183,10 @@ class Submitter:
 
     async def _send_batch(self, drafts: Sequence[Draft], key: str, wait_ms: int = 0) -> Accepted:
         for draft in drafts:
+            if draft.tier.enclave:
+                require_family(draft.tier.enclave, self.home)
             spends = draft.split and draft.split.terms.epsilon_milli
-            if draft.tier.is_joint or draft.tier.enclave or draft.demands.operators or spends:
+            if draft.tier.is_joint or draft.demands.operators or spends:
                 await self._require_members(draft)
         if step_ms := max(draft.tier.step_ms for draft in drafts):
             await asyncio.sleep((-time.time_ns() // 1_000_000) % step_ms / 1000)  # the jobs of all clients go together
@@ -323,7 +327,9 @@ class Submitter:
             gathered = await self._courier.ask(verbs.evidence, order, EVIDENCE_WAIT_MS)
             for job in (job for job in unattested if job in gathered.waiting):
                 try:
-                    drawn = await asyncio.to_thread(attested, known[job][0], unattested[job], order.nonce, gathered)
+                    drawn = await asyncio.to_thread(
+                        attested, known[job][0], unattested[job], order.nonce, gathered, self.home
+                    )
                     wraps.append(self._wraps(*known[job], drawn))
                 except QuorateError as fault:
                     faults[job] = fault

@@ -98,6 +98,9 @@ def _draft(asking: Asking, notes: list[str]) -> Draft:
     if (tier := tier_called(asking.text("privacy"))).step_ms:
         builder.privacy(*tier.privacy)
     _give_proof(builder, asking)
+    builder.privacy(*tier_called(asking.text("privacy")).privacy)
+    if allowed := asking.text("allow"):
+        builder.allow(allowed)
     if name := asking.text("name"):
         builder.name(name)
     return replace(builder.build(), name=Path(request.program).name)

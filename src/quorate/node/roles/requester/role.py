@@ -68,6 +68,7 @@ class Requester(Role):
     """Carries out the effects of the machine in `jobs/requester/lifecycle.py`."""
 
     name = "requester"
+    gives_way = True
 
     def __init__(self, node: Shell, device_class: str = "Gateway") -> None:
         self.node = node
@@ -92,7 +93,7 @@ class Requester(Role):
         self._parcels = Parcels(node.ports.blobs)
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self.challenges = EvidenceDesk(node, self.jobs.live)
-        self._lending = Lending(self.jobs.live, node.calendar)
+        self._lending = Lending(self.jobs.live, node.calendar, node.now())
         self.history = JobHistory(self.jobs, node.ports.store)
         self.by_agreement: dict[bytes, JobId] = {}
         self._agreements: dict[bytes, Signed] = {}
