@@ -10,16 +10,18 @@ for 64 tokens. The second runs by which a client checks one job in 20 are off on
 from __future__ import annotations
 
 import json
+import os
 import runpy
 import statistics
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 from _machine import facts
-from _network import ROOT, network
+from _network import ROOT, Network, descendants, network, processor_s
 
 sys.path.insert(0, str(ROOT))
 
@@ -30,7 +32,7 @@ import quorate
 from quorate.execute.models.onnxruntime_session import VERSION, ModelSession
 
 MODEL_MS, GOAL_RATIO = 30, 1.2
-PAIRS_NEAR, PAIRS_FAR = 41, 7
+PAIRS_NEAR, PAIRS_FAR = 31, 7
 LINKS = [(mbit, round_trip_ms) for mbit in (100, 10) for round_trip_ms in (2, 20, 100)]
 DICE = np.random.default_rng(1)
 IMAGE = DICE.standard_normal((1, 3, 32, 32), np.float32)
@@ -58,18 +60,26 @@ def model_ms(model: bytes) -> float:
     return statistics.median(took)
 
 
-def compared(home: Path, model: bytes, pairs: int) -> tuple[float, float]:
+def compared(
+    home: Path, model: bytes, pairs: int, clock_s: Callable[[], float] = time.perf_counter
+) -> tuple[float, float]:
     """Milliseconds of the split and of the whole model. The first pair sends the models, and does not count."""
     split = quorate.Split(model, allow=["readable-activations"], one_in=0, home=home)
     drafts = (lambda: split.draft(IMAGE), lambda: quorate.Job.builder().model(model, IMAGE, one_in=0).build())
     took, answers = [], []
     with quorate.connect(home) as client:
         for draft in drafts * (pairs + 1):
-            began = time.perf_counter()
+            began = clock_s()
             answers.append(client.run(draft()).value()["digit"])
-            took.append(1000 * (time.perf_counter() - began))
+            took.append(1000 * (clock_s() - began))
     assert np.allclose(answers[0], answers[1], atol=1e-6), "the two sides disagree"
     return statistics.median(took[2::2]), statistics.median(took[3::2])
+
+
+def processor_time_s(running: Network) -> float:
+    """Of this process, the network and all workers. A busy machine changes it least."""
+    roots = (os.getpid(), *running.pids.values())
+    return sum(map(processor_s, {pid for root in roots for pid in (root, *descendants(root))}))
 
 
 def over_a_link(model: bytes, mbit: int, round_trip_ms: int) -> str:
@@ -88,11 +98,13 @@ def main() -> None:
     model = model_of(round(100 * MODEL_MS / model_ms(model_of(100))))
     with network(1) as running:
         split_ms, whole_ms = compared(running.home, model, PAIRS_NEAR)
+        split_cpu_ms, whole_cpu_ms = compared(running.home, model, PAIRS_FAR, lambda: processor_time_s(running))
         machine = facts(running.home)
     figures: dict[str, Any] = {
         "ratio_to_whole": round(split_ms / whole_ms, 3),
         "ratio_to_whole_goal_max": GOAL_RATIO,
         "goal_met": split_ms <= GOAL_RATIO * whole_ms,
+        "processor_time_ratio_to_whole": round(split_cpu_ms / whole_cpu_ms, 3),
         "model_ms": round(model_ms(model), 1),
         "split_ms": round(split_ms, 1),
         "whole_ms": round(whole_ms, 1),
