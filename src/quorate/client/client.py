@@ -43,7 +43,7 @@ from quorate.client.results import Result, read_array, read_array_log, read_log,
 from quorate.client.sealing import Parties
 from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted, attempted
 from quorate.client.sessions.reading import OwnSessions
-from quorate.client.submitting import Submitter
+from quorate.client.submitting import ProposerTools, Submitter
 from quorate.client.tickets.trading import Tickets
 from quorate.client.watching import Watching
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
@@ -138,6 +138,7 @@ class Client(MemberVerbs, Watching):
         self._submitter.home = home or self._submitter.home
         self.access = Access(courier, parties.requester, self.send)
         self.grants = Granting(parties, notary.identity, courier, self._submitter.keys, self._draw)
+        self.proposer = ProposerTools(notary, keyring, courier, self._submitter, self._draw)
         self.tickets = Tickets(notary, keyring, courier, self._draw)
         self.shares = OwnSessions(parties.network, keyring, courier, self._submitter.keys)
 

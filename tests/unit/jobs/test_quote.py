@@ -95,6 +95,7 @@ def test_both_dials_are_shown_whole(town: Town) -> None:
         "sealed": "chosen",
         "padded": "available",
         "split": "available",
+        "split,enclave": "available",
         "shares": "available",
         "enclave": "available",
     }

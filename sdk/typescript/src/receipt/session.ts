@@ -8,9 +8,12 @@ import { neighbourhoodsIn } from "../rules/selection.js";
 import type { Exam } from "./exam.js";
 import { filled, general, grouped, oneDecimal } from "./wording.js";
 
+const OWNERS_MEDIA = "application/vnd.quorate.owners";
+
 export function checkSession(exam: Exam): void {
   const [{ core, parts, input_digest, input_bytes }, plan] = [exam.job(), exam.receipt.program];
   const { proof, program } = core;
+  need(core.input_media !== OWNERS_MEDIA, "this SDK cannot check a job of several owners: use quorate verify");
   need(
     program.kind === "plan" && core.elements === 1 && !core.data.length,
     "shares take one plan, no array and no data set",

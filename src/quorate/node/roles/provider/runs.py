@@ -96,7 +96,7 @@ class Runs:
                 state.context.job.body, state.agreement_id, self._node.node_id, state.order.wrap, blob, codes, more
             )
             return await self._in_enclave(order, job.core.program.digest) if is_wanted() else Ended(None)
-        place = Place(self._node.node_id, state.agreement_id, self._seal_key, state.number)
+        place = Place(self._node.node_id, state.agreement_id, self._seal_key, state.number, modules[0].code)
         try:
             opened = tier.open(job, place, state.order.wrap, blob)
             guest = guest_of(job.core, opened.plaintext, modules, further)
