@@ -18,6 +18,7 @@ from tests.support.receipt_forge import Forge, altered, usual_receipts
 from tests.support.values import NO_DEMANDS, TRUST, quorum
 from tests.unit.receipt.test_forgeries import TABLE, payments_of, with_escrow, with_settlement
 from tests.unit.receipt.test_settlement import BEYOND, member_settles
+from tests.world.anonymous import padded
 from tests.world.share_jobs import product
 from tests.world.test_share_terms import FORGERIES
 from tests.world.test_validators import private_job, seated
@@ -81,7 +82,16 @@ class Signers(Town):
 
 
 def specimens() -> Iterator[Specimen]:
-    for some in (of_the_table, of_other_settlers, of_other_jobs, of_splits, of_validators, of_calls, of_shares):
+    for some in (
+        of_the_table,
+        of_other_settlers,
+        of_other_jobs,
+        of_splits,
+        of_validators,
+        of_calls,
+        of_shares,
+        of_padded_jobs,
+    ):
         yield from some()
 
 
@@ -277,6 +287,15 @@ def of_shares() -> Iterator[Specimen]:
         back = replace(refund, amount_micro=refund.amount_micro + first.amount_micro - fee)
         paid = (replace(first, reason="attempt", amount_micro=fee), *rest, back)
         yield Specimen(name, with_settlement(forge, receipt, cause="force", payments=paid), expected, "shares")
+
+
+async def _padded(world: World) -> Receipt:
+    client = world.customers[0]
+    return await client.receipt((await client.run(padded(world, b"abc"))).job)
+
+
+def of_padded_jobs() -> Iterator[Specimen]:
+    yield Specimen("padded", _played(_padded, providers=3)[0])
 
 
 def at_random(dice: Random, count: int) -> Iterator[Specimen]:

@@ -124,7 +124,7 @@ def test_an_enclave_is_offered_without_a_premium_and_costs_other_jobs_nothing() 
         offer = world.computers["p00"].role.promise.offer
         assert SIM_ENCLAVE in offer.capabilities
         assert (offer.enclave.family, offer.enclave.measurement) == (SIM_ENCLAVE, own_code())
-        assert offer.tiers == (TierPrice("enclave", 1000),)
+        assert offer.tiers == (TierPrice("enclave", 1000), TierPrice("padded", 1000))
         job = await world.submit(world.draft(b"abc", private=True))
         assert await world.result(job) == b"cba"
         assert check(await world.customers[0].receipt(job), network=world.town.network).outcome == "valid"
