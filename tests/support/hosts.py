@@ -157,7 +157,7 @@ class Lan:
 
     def _slow_cable(self, port: str, delay_ms: int, bytes_per_s: int) -> None:
         """Two taps with wirefilter between them, because a kernel may lack netem."""
-        narrow = f" --bandwidth {bytes_per_s}" if bytes_per_s else ""
+        narrow = f" --band {bytes_per_s}" if bytes_per_s else ""
         cable = f"dpipe vde_plug tap://{port} = wirefilter --delay {delay_ms}{narrow} = vde_plug tap://plug"
         _output(self._switch.run("sh", "-c", f"{cable} </dev/null >/dev/null 2>&1 &"))
         until(lambda: {f"{port}:", "plug:"} <= set(self._switch.ip("link show").split()), 60)

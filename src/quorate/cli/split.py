@@ -14,7 +14,7 @@ from quorate.cli.quoting import fitted_soon, print_quote_of
 from quorate.cli.summary import price_line
 from quorate.client.drafting.run import companions_of, is_model
 from quorate.errors import ContradictoryOptions
-from quorate.execute.models.split.orders import Places
+from quorate.execute.models.split.orders import CutPlaces
 from quorate.execute.models.workers import require_packages
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from quorate.client.results import Result
 
 
-def places_of(cut: str | None) -> Places | None:
+def places_of(cut: str | None) -> CutPlaces | None:
     """`Split` refuses what is not two places. This is also where a missing extra is named."""
     require_packages()
     words = [word.strip() for word in (cut or "").split(",")]

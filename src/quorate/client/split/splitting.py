@@ -61,7 +61,7 @@ class Split:
     """
 
     model: Source = field(repr=False)
-    cut: orders.Places | None = None
+    cut: orders.CutPlaces | None = None
     epsilon: float | None = None
     samples: Source | None = field(default=None, repr=False)
     privacy: str = "split"

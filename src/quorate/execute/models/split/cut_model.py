@@ -15,7 +15,7 @@ from quorate.execute.models.onnxruntime_session import ModelSession
 from quorate.execute.models.split import inversion
 from quorate.execute.models.split.crossings import Crossings
 from quorate.execute.models.split.cutting import Cutter
-from quorate.execute.models.split.orders import Places, Recovery, TailNeeds
+from quorate.execute.models.split.orders import CutPlaces, Recovery, TailNeeds
 from quorate.execute.models.split.samples import Samples
 from quorate.execute.models.split.tails import tail_input
 from quorate.model.split import BOTTLENECK_VALUES_MAX, RECOVERED_PERCENT_MAX
@@ -28,12 +28,12 @@ ANSWERS_COMPARED = 24
 class CutModel:
     """If noise of some `deviation` is to be added, the first cut is a bottleneck. Raises BadCut or WideBottleneck."""
 
-    def __init__(self, model: Any, samples: Samples, places: Places | None, deviation: float) -> None:
+    def __init__(self, model: Any, samples: Samples, places: CutPlaces | None, deviation: float) -> None:
         self._samples, self._are_own, self._deviation = samples.rows, samples.are_own, deviation
         self.crossings = found = Crossings(model.graph)
         self.cutter = Cutter(model, found, samples.rows[0])
         self.is_text = samples.marks is not None
-        self._texts = inversion.Texts(samples.rows, found.inputs[0], samples.marks)
+        self._texts = inversion.TextSamples(samples.rows, found.inputs[0], samples.marks)
         self.first, self.second = map(found.named, places or self._usual_places())
         self.parts = self.cutter.parts(self.first, self.second)
         self.shape = self.cutter.shapes[self.first]
@@ -43,7 +43,7 @@ class CutModel:
             raise WideBottleneck(said, field="epsilon", limit=f"{BOTTLENECK_VALUES_MAX} values, and no more", fix=fix)
         self._head = ModelSession(self.parts.head)
 
-    def _usual_places(self) -> Places:
+    def _usual_places(self) -> CutPlaces:
         """One layer at each end. With noise, the head ends at the first bottleneck."""
         ends, last = self.crossings.ends, self.crossings.layers - 1
         if last < 2:

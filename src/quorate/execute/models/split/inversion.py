@@ -45,7 +45,7 @@ class Attack(NamedTuple):
         return min(100, max(0, math.ceil(100 * share - 1e-6))) if math.isfinite(share) else 100
 
 
-class Texts(NamedTuple):
+class TextSamples(NamedTuple):
     """`ids` names the input with the tokens. The tokenizer adds the `marks` to every text, so they do not count."""
 
     samples: Sequence[NamedArrays]
@@ -69,7 +69,7 @@ class Texts(NamedTuple):
         return texts
 
 
-def on_each_word(texts: Texts, seen: Seen, table: Any) -> Attack:
+def on_each_word(texts: TextSamples, seen: Seen, table: Any) -> Attack:
     """For a cut with a row for each token. It guesses the token's row in `table`, and takes the nearest of them all."""
 
     def rows(some: Sequence[NamedArrays], most: int) -> tuple[Any, Any]:
@@ -89,7 +89,7 @@ def on_each_word(texts: Texts, seen: Seen, table: Any) -> Attack:
     return Attack(np.concatenate([known, more]), table[np.concatenate([words, more_words])], scored, score)
 
 
-def on_all_words(texts: Texts, seen: Seen) -> Attack:
+def on_all_words(texts: TextSamples, seen: Seen) -> Attack:
     """For a cut with one row for a whole text. It guesses which words of the samples the text has. Only what it finds
     beyond a blind guess of the most frequent words counts."""
     used = np.concatenate([texts.words(text) for text in texts.samples])

@@ -9,7 +9,7 @@ import msgspec
 from quorate.execute.frames import Frame
 from quorate.model.units import MIB
 
-Places: TypeAlias = tuple[int | str, int | str]
+CutPlaces: TypeAlias = tuple[int | str, int | str]
 PIECE_BYTES = 32 * MIB
 
 
@@ -18,7 +18,7 @@ class CutModelAt(Frame, frozen=True):
     of its own. `deviation` is that of the noise of a bottleneck, or 0."""
 
     model: bytes
-    places: Places | None
+    places: CutPlaces | None
     deviation: float
     samples: bytes
     own_texts: bytes
