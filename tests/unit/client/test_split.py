@@ -6,6 +6,7 @@ import dataclasses
 import json
 import math
 from pathlib import Path
+from random import Random
 from typing import Any
 
 import pytest
@@ -16,21 +17,25 @@ from tests.support.onnx_models import np
 from tests.support.split_models import LETTER, array, example
 
 from quorate import Job, Split
+from quorate.client.models.split_files import OwnSplits
+from quorate.client.models.split_results import _through_tail
 from quorate.client.sealing import Parties, quoted_core
 from quorate.errors import (
     BadCut,
     BadEpsilon,
     ContradictoryOptions,
     InvalidField,
+    MalformedBytes,
     NotOnShares,
     PolicyRefused,
     ReadableActivations,
     WideBottleneck,
 )
-from quorate.execute.models.numpy_arrays import unpacked_arrays
+from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
 from quorate.model.codec import decode
 from quorate.model.plan import Plan
 from quorate.model.split import READABLE
+from quorate.model.units import JobId
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.reference import evaluate
 from quorate.privacy.tiers import tier_called
@@ -92,6 +97,18 @@ def test_the_test_runs_once_and_its_highest_figure_counts() -> None:
     assert real.percent > own.percent
     assert Split(example("topics"), epsilon=64, note=notes.append).recovery == real
     assert len(notes) == 1
+
+
+async def test_the_tail_refuses_what_is_not_its_activations(home: Path) -> None:
+    ends, own, job = Split(example("topics"), epsilon=64).draft(LETTER).split, OwnSplits(home), JobId(bytes(32))
+    assert ends
+    own.begin(job, ends)
+    good, dice = packed_arrays({"relu_9": np.ones((1, 64), "float32")}), Random(1)
+    assert list(unpacked_arrays(await _through_tail(good, own.of_job(job), own))) == ["topic"]
+    others = ({}, {"relu_9": np.ones(3)}, {"relu_9": np.ones((1, 63), "float32")}, {"other": np.ones(1)})
+    for bad in (*map(packed_arrays, others), *(good[: dice.randrange(len(good))] + b"?" * 300 for _ in range(30))):
+        with pytest.raises(MalformedBytes):
+            await _through_tail(bad, own.of_job(job), own)
 
 
 def test_combinations_have_any_order() -> None:
