@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import csv
 import json
+import runpy
 import shutil
 import struct
 from collections.abc import Callable
@@ -13,6 +14,8 @@ from typing import Any
 
 import pytest
 from tests.support.capture import read_wire_log
+from tests.support.dashboards import dashboard
+from tests.support.long_mode import full_run_only
 from tests.support.network import Network
 from tests.support.repository import ROOT
 
@@ -79,6 +82,11 @@ def test_two_clinics_regress_and_no_wire_or_file_has_their_rows(ask: Ask, networ
     assert ask("result --json")["value"] == found["value"]
     ask("receipt")
     assert "signed the proposal and gave its keys" in ask("verify receipt.json", there)
+    with dashboard(network.home) as site:
+        page = site.read(f"/jobs/{job}", "sees")
+    assert "Each other owner reads it only its own sealed" in page
+    assert "Only the proposer (clinic-a" in page
+    assert "Owner clinic-b (key" in page
 
     heaps = [frame for path in network.home.glob("*/wire.log") for frame in read_wire_log(path)]
     for path in (
@@ -94,9 +102,8 @@ def test_two_clinics_regress_and_no_wire_or_file_has_their_rows(ask: Ask, networ
     assert not any(b"hba1c" in path.read_bytes() for path in network.home.glob("*/wire.log"))
 
 
+@full_run_only
 def test_the_python_calls_average_three_vectors(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
-    import runpy
-
     monkeypatch.setenv("QUORATE_HOME", str(network.home))
     example = runpy.run_path(str(ROOT / "examples/owners/federated.py"))
     for site in example["SITES"]:

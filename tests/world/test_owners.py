@@ -14,7 +14,7 @@ from msgspec.structs import replace
 pytest.importorskip("numpy", reason="needs the extra [shares]")
 
 import numpy as np
-from tests.support.long_mode import full_run_only, sample
+from tests.support.long_mode import FULL, full_run_only, sample
 from tests.support.repository import ROOT
 from tests.support.sessions import lying
 from tests.support.share_liars import LIARS, wrong_result
@@ -28,7 +28,7 @@ from quorate.client.owners import joining, proposing
 from quorate.client.owners.gathering import Gatherer
 from quorate.client.owners.numbers import OwnNumbers
 from quorate.client.owners.papers import put
-from quorate.crypto.digests import body_digest
+from quorate.crypto.digests import blob_digest, body_digest
 from quorate.doors import verbs
 from quorate.model.codec import decode, encode
 from quorate.model.owners import Gathering, OwnerKeys
@@ -148,6 +148,7 @@ def test_a_table_that_does_not_fit_gives_nothing(table: Any, error: type[Excepti
     played(story)
 
 
+@full_run_only
 def test_other_keys_are_noticed_before_a_job_is_paid() -> None:
     async def story(world: World) -> None:
         made = await Round(world).of_study()
@@ -202,8 +203,6 @@ async def other_job(made: Round, change: Callable[[Any], Any] = lambda draft: dr
 
 
 def with_program(draft: Any, change: Callable[[Gathering], Gathering]) -> Any:
-    from quorate.crypto.digests import blob_digest
-
     code = encode(change(decode(draft.module, Gathering)))
     program = replace(draft.program, digest=blob_digest(code), size_bytes=len(code))
     return dataclasses.replace(draft, module=code, program=program)
@@ -212,6 +211,11 @@ def with_program(draft: Any, change: Callable[[Gathering], Gathering]) -> Any:
 def other_plan(gathering: Gathering) -> Gathering:
     plan = decode(gathering.proposal.plan, proposing.Plan)
     return replace(gathering, proposal=replace(gathering.proposal, plan=encode(replace(plan, outputs=(0, 7, 9)))))
+
+
+def forged_consent(gathering: Gathering) -> Gathering:
+    *others, last = gathering.consents
+    return replace(gathering, consents=(*others, replace(last, signature=others[0].signature)))
 
 
 CHEATS: dict[str, tuple[Callable[[Any], Any], str]] = {
@@ -227,11 +231,12 @@ CHEATS: dict[str, tuple[Callable[[Any], Any], str]] = {
         lambda draft: dataclasses.replace(draft, demands=replace(draft.demands, allow=("own-sequencer",))),
         "allow",
     ),
+    "forged": (lambda draft: with_program(draft, forged_consent), "signature: does not verify"),
     "recipient": (lambda draft: draft, "requester"),
 }
 
 
-@pytest.mark.parametrize("cheat", CHEATS)
+@pytest.mark.parametrize("cheat", CHEATS if FULL else ["plan", "recipient"])
 def test_an_owner_gives_no_key_to_another_job_than_it_signed(cheat: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(world: World) -> None:
         made = await joined_average(world, 3, 3)
@@ -315,6 +320,7 @@ def test_operators_refuse_too_few_owners_and_different_ones(subsets: list[list[s
     played(story)
 
 
+@full_run_only
 def test_places_that_got_other_owners_share_no_seed_and_keys_open_in_one_agreement() -> None:
     async def story(world: World) -> None:
         made = await joined_average(world, 4, 3)
@@ -355,6 +361,7 @@ def test_after_a_lie_of_one_operator_the_proposer_gets_no_share_and_no_digest_of
     played(story)
 
 
+@full_run_only
 def test_the_same_numbers_go_to_a_second_proposal_only_by_name() -> None:
     async def story(world: World) -> None:
         first, second = await joined_study(world), await Round(world, "second").of_study()
@@ -376,6 +383,7 @@ def test_the_same_numbers_go_to_a_second_proposal_only_by_name() -> None:
     played(story, nodes=2)
 
 
+@full_run_only
 def test_no_changed_byte_of_a_file_is_taken_or_ends_a_process() -> None:
     async def story(world: World) -> None:
         made, dice = await joined_study(world), world.town.dice("bytes")

@@ -27,7 +27,7 @@ def name(client: Client, job: JobView) -> str:
 
 
 def waits_for_key(job: JobView) -> bool:
-    return job.needs_wraps and job.elapsed_ms > KEY_LATE_MS
+    return job.needs_wraps and job.elapsed_ms > KEY_LATE_MS and job.input_media != OWNERS_MEDIA
 
 
 def tone(job: JobView) -> Tone:

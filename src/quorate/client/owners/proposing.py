@@ -36,7 +36,7 @@ from quorate.model.job import PARTS
 from quorate.model.owners import OWNERS_MAX, DataOwner, Proposal
 from quorate.model.plan import VALUE_ELEMENTS_MAX, Plan, PlanInput
 from quorate.model.proposal_files import ProposalFile, ProposalSheet, ProposedColumn
-from quorate.model.units import Millis, NodeId
+from quorate.model.units import AMOUNT_MAX, Millis, NodeId
 from quorate.model.views import Quote
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.owned import owned_plan, require_closed, sum_plan
@@ -44,6 +44,8 @@ from quorate.mpc.plans.owned import owned_plan, require_closed, sum_plan
 HOURS, HOURS_MAX = 72, 24 * 30
 TRIED_MAX = 64
 EPSILON_MAX = 1000
+AVERAGED_MAX = 8_300_000
+"""The shares of so many numbers fit into the input of one operator."""
 OwnerNames = Mapping[str, str] | Sequence[str]
 
 
@@ -128,6 +130,11 @@ class AverageTerms(NamedTuple):
 
 def average_of(names: Sequence[str], terms: AverageTerms) -> Proposed:
     places = whole_number(terms.places, "places", FOUND_PLACES_MAX)
+    if len(names) < 2:
+        raise InvalidField("an average needs two owners or more", field="with", fix="such as --with a,b,c")
+    if not 1 <= whole_number(terms.size, "size", AMOUNT_MAX) <= (most := AVERAGED_MAX // len(names)):
+        limit, fix = f"1 to {most:,} for {len(names)} owners", "propose a longer vector in pieces"
+        raise InvalidField(f"{terms.size:,}", field="size", limit=limit, fix=fix)
     if (terms.range is None) == (terms.clip is None):
         raise InvalidField("an average needs one of range and clip", field="range", fix="such as --clip 1")
     if terms.clip is not None and not 1 <= terms.clip * 10**places < 2**50:
@@ -139,7 +146,7 @@ def average_of(names: Sequence[str], terms: AverageTerms) -> Proposed:
     if terms.range is not None:
         stated = column_of(terms.range[:1], "values", places, terms.range)
         low, high = stated.low, stated.high
-    plan = sum_plan(len(names), PlanInput((1, whole_number(terms.size, "size", VALUE_ELEMENTS_MAX)), low, high))
+    plan = sum_plan(len(names), PlanInput((1, int(terms.size)), low, high))
     steps = [("f", "output", 0, Fraction(1, 10**places)), ("i", "output", 1, Fraction(1))]
     finish = packed([*steps, ("f", "divide", (Earlier(0), Earlier(1)), {})], Earlier(2))
     return Proposed(
