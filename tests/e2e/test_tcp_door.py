@@ -14,7 +14,7 @@ from typing import Any
 
 import httpx2
 import pytest
-from graphql import build_client_schema, get_introspection_query
+from graphql import build_client_schema, get_introspection_query, get_named_type
 from tests.support.commands import quorate
 from tests.support.desks import ECHO
 from tests.support.long_mode import LONG, full_run_only
@@ -200,10 +200,15 @@ def test_the_manual_has_every_verb_and_loads_nothing(site: Site) -> None:
     assert set(re.findall(r'(?:href|src)="(.*?)"', page)) - places == {"/openapi.json"}
 
 
+def all_fields(kind: Any) -> str:
+    fields = getattr(get_named_type(kind), "fields", {})
+    return f"{{ {' '.join(f'{name} {all_fields(field.type)}' for name, field in fields.items())} }}" if fields else ""
+
+
 def test_graphql_shows_the_same_as_rest(site: Site) -> None:
     job, schema = site.jobs["north"], build_client_schema(site.query(get_introspection_query()).json()["data"])
-    fields = " ".join(schema.type_map["JobView"].fields).replace("notes", "notes { time_ms text }")
-    text = "query($job: String!, $ask: AwaitInput!) { status(job: $job) { FIELDS } wait(input: $ask) { jobs { job } } }"
+    fields = all_fields(schema.type_map["JobView"])
+    text = "query($job: String!, $ask: AwaitInput!) { status(job: $job) FIELDS wait(input: $ask) { jobs { job } } }"
     ask = {"jobs": [job], "wait_ms": "0", "final": True, "results": False}
     said = site.query(text.replace("FIELDS", fields), job=job, ask=ask).json()
     assert said == {"data": {"status": site.get(f"/v1/jobs/{job}").json(), "wait": {"jobs": [{"job": job}]}}}
