@@ -18,12 +18,15 @@ import (
 
 const sessionParts, sessionResults, fuelBucketMin, colludersPerMille = 3, 2, 1024, 100
 
+const ownersMedia = "application/vnd.quorate.owners"
+
 func (e *exam) partSizes() []int64 {
 	return lists.Map(e.job.Parts, func(part values.InputPart) int64 { return part.SizeBytes })
 }
 
 func (e *exam) checkSession() {
 	core, parts := &e.job.Core, e.job.Parts
+	must.Hold(core.InputMedia != ownersMedia, "this SDK cannot check a job of several owners: use quorate verify")
 	must.Hold(core.Program.Kind == "plan" && core.Elements == 1 && len(core.Data) == 0, "shares take one plan and one table")
 	own := core.Proof.Method == "quorum" && core.Proof.Replicas == sessionParts && core.Proof.Threshold == sessionResults
 	must.Hold(own, "shares have their own proof")

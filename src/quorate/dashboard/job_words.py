@@ -11,6 +11,7 @@ from quorate.client.wording.ends import limit_reached, more_time
 from quorate.client.wording.units import duration, money, short
 from quorate.dashboard.page import Care, Headline, Tone, sentence
 from quorate.model.job import JobLimits
+from quorate.model.owners import OWNERS_MEDIA
 from quorate.model.views import JobView
 from quorate.model.watch_views import StepView, Timeline
 from quorate.privacy.tiers import tier_called
@@ -95,6 +96,7 @@ class Sight(NamedTuple):
     who: str
     program: str
     data: str
+    result: str = ""
 
 
 def sights(timeline: Timeline, *, own: bool) -> list[Sight]:
@@ -103,6 +105,9 @@ def sights(timeline: Timeline, *, own: bool) -> list[Sight]:
     asked = len({place.node for place in timeline.places if place.round})
     providers = f"The {asked} providers asked to run it" if asked > 1 else "A provider asked to run it"
     rows = [Sight("You" if own else "Who sent it", "own", "own")]
+    if timeline.job.input_media == OWNERS_MEDIA:
+        rows = [Sight("You, the proposer" if own else "The proposer", "own", "part", "own")]
+        rows.append(Sight("Each other owner", "read", "part", "sealed"))
     if tier.is_joint:
         rows += [Sight("One operator alone", "read", "share"), Sight("Any two operators together", "read", "could")]
     else:

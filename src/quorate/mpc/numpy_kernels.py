@@ -58,6 +58,18 @@ def combine(terms: Sequence[tuple[int, np.ndarray]], plus: int, out: np.ndarray,
         out[start : start + PIECE] = total
 
 
+def rows_added(rows: np.ndarray, out: np.ndarray, prime: int) -> None:
+    """Eight numbers fit into a word, so only each seventh row needs a reduction."""
+    for start in range(0, len(out), 4 * PIECE):
+        piece = rows[:, start : start + 4 * PIECE]
+        total = piece[0].copy()
+        for number, row in enumerate(piece[1:], 1):
+            total += row
+            if number % 7 == 0:
+                total = _reduced(total, prime)
+        out[start : start + 4 * PIECE] = _reduced(total, prime)
+
+
 def _limbs(x: np.ndarray) -> np.ndarray:
     """The rows of the lowest limbs, then those of the middle and the highest."""
     signed, limbs = x.view(np.int64), np.empty((3, *x.shape))

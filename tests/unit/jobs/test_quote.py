@@ -93,7 +93,9 @@ def test_both_dials_are_shown_whole(town: Town) -> None:
     assert {row.name: row.state for row in found.privacy} == {
         "none": "available",
         "sealed": "chosen",
+        "padded": "available",
         "split": "available",
+        "split,enclave": "available",
         "shares": "available",
         "enclave": "available",
     }

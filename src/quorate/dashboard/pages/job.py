@@ -9,6 +9,7 @@ from quorate.client.wording.units import short
 from quorate.dashboard import job_words, opening
 from quorate.dashboard.page import Asking, Download, Headline, Page, done
 from quorate.errors import InvalidField, MissingKey, WorldError
+from quorate.model.owners import OWNERS_MEDIA
 from quorate.model.split import split_lines
 from quorate.model.views import JobView
 from quorate.privacy.tiers import tier_called
@@ -34,6 +35,8 @@ async def show(asking: Asking) -> Page:
         "found": found,
         "live": live,
         "sights": job_words.sights(timeline, own=job.requester == client.parties.requester.hex()),
+        "has_owners": job.input_media == OWNERS_MEDIA,
+        "owner_lines": 1 + sum(line.startswith("Owner ") for line in found.report.session) if found.report else 0,
         "simulated": sorted(
             {part for place in timeline.places if place.round for part in place.simulated}
             | set(tier_called(job.privacy).simulated)
