@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from pathlib import Path
 
 from quorate.client.address import courier_for
 from quorate.client.client import Client, Home
@@ -26,13 +27,18 @@ class AnonymousClient(Client):
     those that `buyers` accounts have bought, and its owner did so at `bought_ms`."""
 
     def __init__(
-        self, tickets: Tickets, genesis: Genesis, folder: TicketFolder, release: Callable[[], None] | None = None
+        self,
+        tickets: Tickets,
+        genesis: Genesis,
+        folder: TicketFolder,
+        release: Callable[[], None] | None = None,
+        home: Path | None = None,
     ) -> None:
         ticket = folder.ticket
         notary = Notary(ticket.identity, genesis, secrets.token_bytes)
         parties = Parties(notary.network, notary.identity.node_id, ticket.key.issuer)
         self.courier = tickets.courier_of(ticket)
-        super().__init__(parties, notary, folder.keyring, self.courier)
+        super().__init__(parties, notary, folder.keyring, self.courier, home)
         self.buyers, self.bought_ms, self.amount_micro = folder.buyers, ticket.bought_ms, ticket.key.amount_micro
         self._release = release
 
@@ -63,6 +69,7 @@ def require_nameless(draft: Draft, key: str = "") -> None:
     for field, given, why in (
         ("key", key, "the node reads it, and each anonymous job has an identity of its own"),
         ("name", draft.listed_name, "the node reads it"),
+        ("shares", draft.tier.is_joint, "a fresh identity would not know which operators you shun"),
         ("data", draft.data, "the node knows who has added a data set"),
     ):
         if given:
@@ -79,7 +86,7 @@ async def aconnect_anonymously(
     async with courier_for(site, user) as named:
         tickets = Tickets(Notary(keyring.identity(), genesis, secrets.token_bytes), keyring, named, secrets.token_bytes)
         taken = await tickets.take(budget_micro and budget_micro + genesis.bond_micro, buy=buy)
-    return AnonymousClient(tickets, genesis, *taken)
+    return AnonymousClient(tickets, genesis, *taken, site)
 
 
 def client_of_job(job: str | None, home: Home = None, user: str = USER) -> AnonymousClient | None:
@@ -90,4 +97,5 @@ def client_of_job(job: str | None, home: Home = None, user: str = USER) -> Anony
         return None
     genesis = load_genesis(site)
     notary = Notary(keyring.identity(), genesis, secrets.token_bytes)
-    return AnonymousClient(Tickets(notary, keyring, courier_for(site, user), secrets.token_bytes), genesis, folder)
+    tickets = Tickets(notary, keyring, courier_for(site, user), secrets.token_bytes)
+    return AnonymousClient(tickets, genesis, folder, home=site)
