@@ -201,7 +201,7 @@ def test_the_reader_of_a_receipt_verifies_the_evidence_again() -> None:
 def test_providers_without_an_enclave_get_no_such_job() -> None:
     async def story(world: World) -> None:
         assert world.computers["p00"].role.promise.offer.enclave is None
-        with pytest.raises(errors.CohortTooLarge):
+        with pytest.raises(errors.CohortTooLarge, match="no provider offers sim-enclave"):
             await world.customers[0].submit(enclave_draft(b"abc"))
 
     play(story, providers=3)

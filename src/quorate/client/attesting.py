@@ -19,7 +19,7 @@ from quorate.privacy.vouching import verified
 if TYPE_CHECKING:
     from quorate.attestation.policy import EvidencePolicy
 
-EVIDENCE_WAIT_MS = 20_000
+EVIDENCE_WAIT_MS = 30_000
 
 
 def require_family(family: str, home: Path) -> None:

@@ -357,6 +357,8 @@ def _too_few(request: MatchRequest, fitting: Sequence[Listing], listings: Sequen
         and (advice := kind_of(program).how_to_offer(program, offered))
     ):
         return advice
+    if offered and (family := tier_of(request.job.core).enclave) and family not in offered:
+        return f"no provider offers {family}; fix: start providers with --{family}"
     proof, width = request.job.core.proof, method_of(request.job.core.proof).places
     what = f"{width} replicas need {width}" if width == proof.replicas else f"proof {proof.method} needs {width}"
     demands, found = request.job.core.demands, _independent(request, fitting)

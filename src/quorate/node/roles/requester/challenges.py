@@ -19,8 +19,8 @@ from quorate.node.turn import Turn
 from quorate.verify.methods import method_of
 
 AGAIN_MS = 1_000
-STRAGGLERS_MS = 5_000
-"""If enough members have answered, the others have until so long after the question."""
+STRAGGLERS_MS = 10_000
+"""If enough members have answered, the others have until so long after the question. An enclave may have to start."""
 
 
 class _Gathering(NamedTuple):
