@@ -88,7 +88,6 @@ def test_damaged_files_and_anchors_are_refused_with_a_typed_error(
         question = EvidenceQuestion(
             [damaged(pem, chance)] * chance.randrange(2), damaged(pem, chance) * chance.randrange(2)
         )
-        with contextlib.suppress(InvalidField):
-            assert question.check(report).outcome == "invalid"
+        assert question.check(report).outcome == "invalid"
         with contextlib.suppress(InvalidField):
             anchor_of(damaged(chance.choice((PLATFORM_KEY.public, b'{"x": "AAAA", "y": [1]}')), chance))

@@ -71,7 +71,7 @@ def anchor_of(data: bytes) -> bytes:
 
 def verify(evidence: Attestation, policy: EvidencePolicy, now_ms: int) -> Measured:
     if evidence.certificates or evidence.collateral:
-        raise InvalidField("Arm CCA has none, and no collateral", field="certificates", fix="name a key with --anchor")
+        raise MalformedEvidence("Arm CCA has no certificates and no collateral", fix="name a key with --anchor")
     both = _untagged(evidence.report, TOKEN_TAG)
     platform, realm = (_token(_claim(both, name, bytes)) for name in (PLATFORM, REALM))
     if not policy.anchors:

@@ -16,6 +16,8 @@ from quorate.errors import ExpiredEvidence, ForeignChain, MissingCollateral, Rev
 Roots = Mapping[str, str]
 """The names of trusted roots, by the SHA-256 of their keys in hex."""
 
+LAST_MS = 253_402_300_799_000
+"""The end of the year 9999, which is the last time that a certificate can name."""
 _ECDSA_BITS = {der.oid("1.2.840.10045.4.3.2"): 256, der.oid("1.2.840.10045.4.3.3"): 384}
 _RSA_PSS = der.oid("1.2.840.113549.1.1.10")
 _CONSTRAINTS, _KEY_USAGE = der.oid("2.5.29.19"), der.oid("2.5.29.15")
@@ -79,7 +81,7 @@ class VendorChain:
 
 
 def moment(time_ms: int) -> str:
-    return f"{datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=time_ms):%Y-%m-%dT%H:%M:%SZ}"
+    return f"{datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=min(time_ms, LAST_MS)):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def fingerprint(key: bytes) -> str:

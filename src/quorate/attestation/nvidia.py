@@ -13,7 +13,7 @@ from quorate.attestation.chains import Roots, chain_of, fingerprint
 from quorate.attestation.cursor import ReportCursor
 from quorate.attestation.policy import EvidencePolicy, Measured
 from quorate.attestation.signatures import pair_fits
-from quorate.errors import AlteredEvidence, ForeignChain, InvalidField, MalformedEvidence
+from quorate.errors import AlteredEvidence, ForeignChain, MalformedEvidence
 from quorate.model.attestation import Attestation
 
 ROOTS: Roots = {"a90c4eb5acfd3e3d03a25db6a26b84f720ad0503196c627c21ddd48dd85b06a4": "NVIDIA Device Identity CA"}
@@ -29,7 +29,7 @@ def recognises(report: bytes) -> bool:
 
 def verify(evidence: Attestation, policy: EvidencePolicy, now_ms: int, roots: Roots = ROOTS) -> Measured:
     if evidence.collateral:
-        raise InvalidField("none is read for NVIDIA", field="collateral", fix="leave it out")
+        raise MalformedEvidence("no collateral is read for NVIDIA", fix="leave it out")
     report = ReportCursor(evidence.report)
     request, nonce, _slot, answer = report.take(4), report.take(32), report.take(1), report.take(4)
     if request != REQUEST or not answer.startswith(ANSWER):

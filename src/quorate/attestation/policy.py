@@ -9,7 +9,7 @@ import msgspec
 
 from quorate.attestation.binding import ReportBinding, check_nonce
 from quorate.attestation.breaks import breaks_of
-from quorate.errors import BrokenFamily, DebugEnclave, InvalidField, OldFirmware, OtherMeasurement, SimulatedEvidence
+from quorate.errors import BrokenFamily, DebugEnclave, OldFirmware, OtherMeasurement, SimulatedEvidence
 from quorate.model.attestation import HardwareFamily
 
 SIMULATED: HardwareFamily = "sim-enclave"
@@ -113,7 +113,7 @@ class EvidencePolicy:
         for part, least in self.firmware_min.get(found.family, {}).items():
             if part not in found.firmware:
                 parts = ", ".join(found.firmware) or "none"
-                raise InvalidField(f"this evidence has no part {part}", field="firmware", limit=parts)
+                raise OldFirmware(f"this firmware has no part {part}", limit=parts, fix="name a part that it has")
             if found.firmware[part] < least:
                 raise OldFirmware(
                     f"{part} has version {found.firmware[part]}", limit=f"at least {least}", fix="update the firmware"

@@ -13,6 +13,9 @@ _KEY_HEADS = {
     256: bytes.fromhex("3059301306072a8648ce3d020106082a8648ce3d030107034200"),
     384: bytes.fromhex("3076301006072a8648ce3d020106052b81040022036200"),
 }
+_RSA_HEAD = bytes.fromhex("30820222300d06092a864886f70d01010105000382020f003082020a0282020100")
+_RSA_TAIL = bytes.fromhex("0203010001")
+_RSA_BYTES = 512
 _FAILURES = (InvalidSignature, UnsupportedAlgorithm, ValueError)
 
 
@@ -22,12 +25,12 @@ def key_of_point(point: bytes) -> bytes:
 
 
 def is_ecdsa_key(key: bytes) -> bool:
-    return any(key.startswith(head) and len(key) == len(head) + 1 + bits // 4 for bits, head in _KEY_HEADS.items())
+    return any(key[: -bits // 4] == head + b"\x04" for bits, head in _KEY_HEADS.items())
 
 
 def ecdsa_fits(key: bytes, signature: bytes, signed: bytes, bits: int) -> bool:
     """`signature` is DER. `bits` is the size of both curve and hash."""
-    if not key.startswith(_KEY_HEADS[bits]):
+    if key[: -bits // 4] != _KEY_HEADS[bits] + b"\x04":
         return False
     try:
         public = load_der_public_key(key)
@@ -45,10 +48,13 @@ def pair_fits(key: bytes, pair: bytes, signed: bytes, bits: int) -> bool:
 
 
 def pss_fits(key: bytes, signature: bytes, signed: bytes) -> bool:
+    """Only for keys like AMD's: 4,096 bits, and the exponent 65,537. Libraries differ in what else they take."""
+    modulus = key[len(_RSA_HEAD) : -len(_RSA_TAIL)]
+    if key != _RSA_HEAD + modulus + _RSA_TAIL or not len(modulus) == len(signature) == _RSA_BYTES or modulus[0] < 0x80:
+        return False
     try:
         public = load_der_public_key(key)
-        if not isinstance(public, rsa.RSAPublicKey):
-            return False
+        assert isinstance(public, rsa.RSAPublicKey)
         public.verify(signature, signed, padding.PSS(padding.MGF1(hashes.SHA384()), 48), hashes.SHA384())
     except _FAILURES:
         return False

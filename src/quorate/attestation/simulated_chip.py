@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from quorate.attestation import snp
+from quorate.attestation.chains import LAST_MS
 from quorate.attestation.policy import SIMULATED
 from quorate.attestation.simulated import MAGIC, ROOT_NAME, ROOT_SEED
 from quorate.errors import InvalidField
@@ -22,7 +23,7 @@ from quorate.model.units import CLOCK_SKEW_MS_MAX, DAY_MS
 
 FIRMWARE_VERSION = 1
 CERTIFICATE_MS = 365 * DAY_MS
-_ALWAYS_MS = (0, 253_402_300_799_000)
+_ALWAYS_MS = (0, LAST_MS)
 _RESERVED_BIT = 1 << 17
 
 

@@ -49,6 +49,7 @@ def test_simulated_evidence_meets_every_check_of_real_evidence() -> None:
         (SimulatedChip(b"seed", NOW_MS, b"other").attest(MEASUREMENT, bytes(64)), NOW_MS, errors.ForeignChain),
         (replace(EVIDENCE, report=EVIDENCE.report.replace(MEASUREMENT, bytes(48))), NOW_MS, errors.AlteredEvidence),
         (EVIDENCE, NOW_MS + CERTIFICATE_MS + 1000, errors.ExpiredEvidence),
+        (EVIDENCE, 2**63 - 1, errors.ExpiredEvidence),
     ):
         with pytest.raises(error):
             allowed(evidence, now_ms)
@@ -93,7 +94,7 @@ def test_each_part_of_the_firmware_has_its_own_least_version() -> None:
     allowed(firmware_min={"sim-enclave": {"snp": 1}, "amd-snp": {"snp": 9}})
     with pytest.raises(errors.OldFirmware, match="microcode has version 1"):
         allowed(firmware_min={"sim-enclave": {"snp": 0, "microcode": 2}})
-    with pytest.raises(errors.InvalidField, match="no part ucode"):
+    with pytest.raises(errors.OldFirmware, match="no part ucode"):
         allowed(firmware_min={"sim-enclave": {"ucode": 0}})
 
 

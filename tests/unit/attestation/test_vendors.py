@@ -173,6 +173,13 @@ def test_evidence_that_breaks_one_rule_is_refused_by_name(name: str) -> None:
         made.verify(USUAL)
 
 
+@pytest.mark.parametrize(("made", "more"), [(Intel(), "certificates"), (Gpu(), "collateral"), (Realm(), "certificates")])
+def test_what_a_family_does_not_read_is_refused(made: Any, more: str) -> None:
+    extra = {"certificates": (ARK.certify(ARK),), "collateral": ARK.revoke()}[more]
+    with pytest.raises(errors.MalformedEvidence, match=more):
+        made.verify(USUAL, replace(made.evidence(), **{more: extra}))
+
+
 def test_turin_has_its_own_order_of_versions() -> None:
     assert TURIN.verify(USUAL).firmware == {"fmc": 7, "bootloader": 3, "tee": 1, "snp": 8, "microcode": 200}
 

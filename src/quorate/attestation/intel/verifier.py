@@ -8,7 +8,7 @@ from quorate.attestation.chains import Roots, chain_of, fingerprint
 from quorate.attestation.intel.collateral import IntelChip, TcbLevel, levels_of
 from quorate.attestation.intel.quotes import SgxReport, TdxReport, quote_of
 from quorate.attestation.policy import WEAK_STATUSES, EvidencePolicy, Measured
-from quorate.errors import InvalidField, MissingCollateral, OldFirmware, RevokedEvidence, UnsafeEnclave
+from quorate.errors import MalformedEvidence, MissingCollateral, OldFirmware, RevokedEvidence, UnsafeEnclave
 from quorate.model.attestation import Attestation
 
 ROOTS: Roots = {"a0af031289f5d5d4132f9186068a7fc13628633ba235777472e29b6b6c67a49e": "Intel SGX Root CA"}
@@ -19,7 +19,7 @@ _REGISTERS = ("mrtd", "rtmr0", "rtmr1", "rtmr2", "rtmr3")
 
 def verify(evidence: Attestation, policy: EvidencePolicy, now_ms: int, roots: Roots = ROOTS) -> Measured:
     if evidence.certificates:
-        raise InvalidField("a quote of Intel carries its own", field="certificates", fix="leave them out")
+        raise MalformedEvidence("a quote of Intel carries its own certificates", fix="leave them out")
     quote = quote_of(evidence.report, evidence.family)
     chain = chain_of(quote.certificates, roots, 3)
     quote.check_signatures(chain.leaf.key)
