@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from quorate.attestation import simulated, snp
 from quorate.doors.problems import TABLE
 from quorate.errors import QuorateError
 from quorate.execute.kinds import KINDS
@@ -44,6 +45,7 @@ def words() -> Form:
     return {
         "protocol_version": PROTOCOL_VERSION,
         "sentences": sentences | others | split.SENTENCES,
+        "roots": {"amd": snp.ROOTS, "simulated": simulated.ROOTS},
         "votable": sorted(VOTABLE),
         "tiers": [
             _picked(tier, "name", "level", "privacy", "wraps_keys", "results")

@@ -16,7 +16,7 @@ import pytest
 from tests.support import plan_vectors, published_receipts, typescript
 from tests.support.documents import blocks, run_document
 from tests.support.guests import GUESTS, REVERSE, TALKER, private, talk
-from tests.support.long_mode import FRESH, full_run_only, long_mode_only
+from tests.support.long_mode import FRESH, LONG, full_run_only, long_mode_only
 from tests.support.network import Network, running, until
 from tests.support.repository import ROOT, repository_files
 from tests.support.runtimes import runtimes_visible
@@ -248,6 +248,14 @@ def test_style() -> None:
     run("npm", "run", "style")
     written = [path for path in repository_files() if path.suffix == ".ts" and "generated" not in path.parts]
     assert [path.name for path in written if path.read_text().count("\n") > 500] == []
+
+
+@full_run_only
+def test_both_verifiers_agree_on_genuine_and_damaged_evidence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    from tests.support.evidence_vectors import write_fresh
+
+    monkeypatch.setenv("QUORATE_VECTORS", write_fresh(tmp_path, Random(FRESH), 30 * LONG))
+    run("node", "--test", "--test-reporter=dot", "test/evidence.test.js")
 
 
 @long_mode_only

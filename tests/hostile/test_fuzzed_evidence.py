@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from tests.support.long_mode import FRESH, sample
-from tests.support.made_evidence import ARK, ASK, PLATFORM_KEY, Gpu, Intel, Realm, Snp, item
+from tests.support.made_evidence import ARK, ASK, PLATFORM_KEY, Gpu, Intel, Realm, Signer, Snp, item
 
 from quorate.attestation import der
 from quorate.attestation.cca import anchor_of
@@ -48,6 +48,13 @@ def damaged(data: bytes, chance: random.Random) -> bytes:
     return data
 
 
+def damaged_and_signed(issued: bytes, issuer: Signer, chance: random.Random) -> bytes:
+    body, algorithm, _ = der.read(issued).items()
+    signed = bytearray(body.whole)
+    signed[chance.randrange(len(signed))] = chance.choice((0, 1, 2, 4, 0x30, 0x39, 0x80, 0xFF, chance.randrange(256)))
+    return item(der.SEQUENCE, signed, algorithm.whole, item(der.BITS, b"\0", issuer.sign(bytes(signed))))
+
+
 @pytest.mark.parametrize("name", MADE)
 def test_damaged_evidence_is_refused_with_a_typed_error(name: str) -> None:
     made: Any = MADE[name]
@@ -68,11 +75,8 @@ def test_damage_that_an_authority_has_signed_is_refused_with_a_typed_error() -> 
     """Anybody has the key of the simulated root. So the readers behind the signatures get hostile bytes too."""
     made, chance = Snp(), random.Random(FRESH)
     sound = made.evidence()
-    body, algorithm, _ = der.read(sound.certificates[-1]).items()
     for _ in range(ROUNDS):
-        signed = bytearray(body.whole)
-        signed[chance.randrange(len(signed))] = chance.choice((0, 1, 2, 4, 0x30, 0x80, 0xFF, chance.randrange(256)))
-        leaf = item(der.SEQUENCE, signed, algorithm.whole, item(der.BITS, b"\0", ASK.sign(bytes(signed))))
+        leaf = damaged_and_signed(sound.certificates[-1], ASK, chance)
         with contextlib.suppress(EvidenceRefused):
             made.verify(EvidencePolicy(), replace(sound, certificates=(*sound.certificates[:-1], leaf)))
 

@@ -70,6 +70,7 @@ type Fixed struct {
 	ProtocolVersion int64 `json:"protocol_version"`
 	Sentences       map[string]string
 	Runtimes        map[string]string
+	Roots           struct{ Amd, Simulated map[string]string }
 	Votable         []string
 	Tiers           []Tier
 	Kinds           []ProgramKind

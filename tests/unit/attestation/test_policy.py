@@ -8,10 +8,11 @@ from typing import Any, get_args
 import pytest
 from msgspec.structs import replace
 from tests.support.made_evidence import MEASUREMENT, NOW_MS
+from tests.support.repository import ROOT
 
 from quorate import errors
 from quorate.attestation.binding import ReportBinding
-from quorate.attestation.breaks import BREAKS
+from quorate.attestation.breaks import AS_OF, BREAKS
 from quorate.attestation.families import FAMILIES, verify
 from quorate.attestation.policy import EvidencePolicy, Measured
 from quorate.attestation.rules import tightened
@@ -109,6 +110,13 @@ def test_a_known_break_refuses_its_families_before_their_evidence_is_read(known:
     for family in known.families:
         with pytest.raises(errors.BrokenFamily, match=known.name):
             verify(Attestation(family, b"", (), b""), policy, NOW_MS)
+
+
+def test_the_guide_has_every_known_break() -> None:
+    guide = (ROOT / "docs" / "attestation.md").read_text()
+    assert f"as of {AS_OF}" in guide
+    for known in BREAKS:
+        assert f"| {known.name} | {', '.join(known.families)} | {known.what} | {known.source} |" in guide
 
 
 def test_the_file_only_refuses_more(tmp_path: Path) -> None:

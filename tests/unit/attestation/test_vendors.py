@@ -173,7 +173,9 @@ def test_evidence_that_breaks_one_rule_is_refused_by_name(name: str) -> None:
         made.verify(USUAL)
 
 
-@pytest.mark.parametrize(("made", "more"), [(Intel(), "certificates"), (Gpu(), "collateral"), (Realm(), "certificates")])
+@pytest.mark.parametrize(
+    ("made", "more"), [(Intel(), "certificates"), (Gpu(), "collateral"), (Realm(), "certificates")]
+)
 def test_what_a_family_does_not_read_is_refused(made: Any, more: str) -> None:
     extra = {"certificates": (ARK.certify(ARK),), "collateral": ARK.revoke()}[more]
     with pytest.raises(errors.MalformedEvidence, match=more):

@@ -20,6 +20,16 @@ export const WORDS = {
   "split_bottleneck": "Mode bottleneck sent at most 16 clipped values with Gaussian noise: epsilon {epsilon}, delta {delta} in 10^9, for this job alone. An epsilon above 10 is weak. Further jobs on the same input add to it.",
   "split_follows": "The first layers ran on shares, in job {follows}. Any two of its operators together could read the input."
  },
+ "roots": {
+  "amd": {
+   "9f056bee44377e29308cb5ffa895bdfb62d18881fa6bed8d6f075b0204089cb9": "AMD ARK-Milan",
+   "429a69c9422aa258ee4d8db5fcda9c6470ef15f8cd5a9cebd6cbc7d90b863831": "AMD ARK-Genoa",
+   "4f125410563a2ab9a50356f9243f6fe0b6f73de98603f53f90339c70e9d7ad08": "AMD ARK-Turin"
+  },
+  "simulated": {
+   "22457c1c6746ea3374e6e2182ae57a7901e76bebb064ff30b70cd1265580a836": "SIMULATED enclave root - no hardware protection"
+  }
+ },
  "votable": [
   "aborted",
   "bad_conversion",
