@@ -76,6 +76,8 @@ class ProgramKind(ABC):
     """Whether providers compile it as a WebAssembly module, so that a client can validate it first."""
     reads_data = False
     """Whether its guests can read data sets."""
+    runs_in_enclave = False
+    """Whether the workers of an enclave can run it."""
     any_engine = False
     """Whether result and fuel are the same on every engine."""
     other_engines = (

@@ -16,6 +16,7 @@ from quorate.model.evidence import Signed
 from quorate.model.outcome import RoundRecord
 from quorate.model.units import NodeId
 from quorate.privacy.tiers import tier_of
+from quorate.receipt.enclaves import check_evidence
 from quorate.receipt.exam import Exam, body_of, require, short
 from quorate.verify.methods import method_of
 
@@ -40,9 +41,9 @@ def _check_asked(exam: Exam, record: RoundRecord, asked: Sequence[Assignment], f
         require(signed.signer == exam.agreement.node, f"round {number}: an assignment is not the node's")
         placed = (item.network, item.agreement, item.round) == (exam.network, exam.agreement_id, number)
         require(placed, f"round {number}: an assignment of another agreement or round")
-        require(
-            bool(item.wrap) == tier_of(exam.job.core).wraps_keys, f"round {number}: an assignment with a wrong wrap"
-        )
+        # A member whose enclave gave no evidence is asked without a key, and refuses.
+        fits = exam.agreement.attested or bool(item.wrap) == tier_of(exam.job.core).wraps_keys
+        require(fits, f"round {number}: an assignment with a wrong wrap")
     due = [member for member in exam.terms.members if member not in former]
     members = [item.member for item in asked]
     require(members == due[: len(members)], f"round {number}: members were asked out of the order of the draw")
@@ -76,13 +77,13 @@ def _check_acks(exam: Exam, record: RoundRecord) -> None:
 
 
 def check_ballots(exam: Exam) -> str:
-    """Step 9. Commitments are their members', closings list them all, openings open them."""
+    """Step 9. Commitments are their members', closings list them all, openings open them, enclaves vouch for them."""
     for record in exam.receipt.rounds:
         _check_round(record)
     rounds = exam.ballots.rounds
     require(len(rounds) == len(exam.receipt.rounds), "a round without any evidence")
     openings = sum(1 for ballot in rounds for seat in ballot.seats if seat.opening)
-    return f"{sum(len(ballot.seats) for ballot in rounds)} commitments, {openings} openings"
+    return f"{sum(len(ballot.seats) for ballot in rounds)} commitments, {openings} openings{check_evidence(exam)}"
 
 
 def _check_round(record: RoundRecord) -> None:

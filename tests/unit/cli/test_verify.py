@@ -94,6 +94,7 @@ def test_simulated_parts_have_their_own_exit_code_and_come_first(run: Cli, tmp_p
         operators=(),
         shunned=(),
         no_ray=False,
+        enclave_code=b"",
     )
     receipt = town.receipt(town.run(town.job(quorum(3), demands=demands)))
     path = tmp_path / "simulated.json"

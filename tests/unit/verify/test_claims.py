@@ -6,20 +6,22 @@ import msgspec
 import pytest
 from tests.support.job_town import Town
 from tests.support.ledger_world import World
-from tests.support.values import TRUST, made, quorum, rerun
+from tests.support.values import made, quorum
 
 from quorate.errors import InvalidField
+from quorate.model.agreement import Agreement
 from quorate.model.claim import ClaimBody
-from quorate.model.demands import Proof
 from quorate.receipt.verify import check
 from quorate.verify.claims import commit_digest, opens
+
+PLAIN = made(Agreement)
 
 
 def test_an_opening_opens_its_commitment_and_nothing_else_does() -> None:
     world = World()
     deal = world.open()
     claim = deal.claim(deal.members[0])
-    assert opens(claim.opening, claim.commitment, quorum(3))
+    assert opens(claim.opening, claim.commitment, PLAIN)
     body = claim.opening.body
     changes = {
         "network": b"\x01" * 32,
@@ -29,7 +31,7 @@ def test_an_opening_opens_its_commitment_and_nothing_else_does() -> None:
         "body": msgspec.structs.replace(body, memory_bucket_bytes=body.memory_bucket_bytes + 1),
     }
     for name, value in changes.items():
-        assert not opens(msgspec.structs.replace(claim.opening, **{name: value}), claim.commitment, quorum(3)), name
+        assert not opens(msgspec.structs.replace(claim.opening, **{name: value}), claim.commitment, PLAIN), name
 
 
 def test_the_round_and_agreement_are_bound_through_the_assignment() -> None:
@@ -47,15 +49,15 @@ def test_the_round_and_agreement_are_bound_through_the_assignment() -> None:
 # Evidence beside the vote
 
 
-@pytest.mark.parametrize("proof", [TRUST, rerun(4), quorum(3)], ids=lambda proof: proof.method)
-def test_evidence_that_the_method_has_no_use_for_opens_nothing(proof: Proof) -> None:
-    """Its commitment is right, and yet: nobody would check what it names."""
+@pytest.mark.parametrize("attested", [False, True])
+def test_a_claim_names_evidence_if_and_only_if_the_agreement_is_attested(attested: bool) -> None:
     deal = World().open()
     plain = deal.claim(deal.members[0])
     body = msgspec.structs.replace(plain.opening.body, evidence=b"\5" * 32)
     claim = deal.claim_of(plain.member, 1, body, plain.result)
-    assert opens(plain.opening, plain.commitment, proof)
-    assert not opens(claim.opening, claim.commitment, proof)
+    terms = made(Agreement, attested=attested)
+    assert opens(plain.opening, plain.commitment, terms) is not attested
+    assert opens(claim.opening, claim.commitment, terms) is attested
 
 
 def test_the_ledger_refuses_a_claim_with_evidence_that_nobody_asked_for() -> None:

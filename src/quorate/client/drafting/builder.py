@@ -31,7 +31,7 @@ from quorate.errors import (
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.linking import import_name
 from quorate.model import job as model
-from quorate.model.demands import Demands, ProofMethod, Timeouts, operators_named
+from quorate.model.demands import Demands, ProofMethod, Timeouts, allowed_parts, operators_named
 from quorate.model.job import JobLimits, demand_on_members
 from quorate.model.media import is_of_media, require_media
 from quorate.model.program import DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
@@ -58,7 +58,14 @@ ROUNDS = 3
 REGIONS_MAX = 16
 
 NO_DEMANDS = Demands(
-    require_post_quantum=False, jail_layers_min=(), allow=(), reputation_min=0, operators=(), shunned=(), no_ray=False
+    require_post_quantum=False,
+    jail_layers_min=(),
+    allow=(),
+    reputation_min=0,
+    operators=(),
+    shunned=(),
+    no_ray=False,
+    enclave_code=b"",
 )
 
 
@@ -297,6 +304,12 @@ class Builder:
         """Allows only providers of these operators."""
         demands = self._rest.get("demands", NO_DEMANDS)
         self._rest["demands"] = msgspec.structs.replace(demands, operators=operators_named(names))
+        return self
+
+    def allow(self, *names: str) -> Builder:
+        """Accepts simulated parts by their names, such as `sim-enclave`."""
+        demands = self._rest.get("demands", NO_DEMANDS)
+        self._rest["demands"] = msgspec.structs.replace(demands, allow=allowed_parts((*demands.allow, *names)))
         return self
 
     def no_ray(self) -> Builder:

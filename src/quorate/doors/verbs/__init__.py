@@ -35,6 +35,7 @@ from quorate.doors.verbs.jobs import (
     LogPlace,
     cancel,
     draws,
+    evidence,
     explain,
     job_secrets,
     live,
@@ -49,7 +50,16 @@ from quorate.doors.verbs.jobs import (
 )
 from quorate.doors.verbs.leaving import drain, leave, resume
 from quorate.doors.verbs.money import AccountName, account, move, open_account
-from quorate.doors.verbs.operating import BackupName, back_up, backups, check_backup, health, metrics, readiness
+from quorate.doors.verbs.operating import (
+    BackupName,
+    back_up,
+    backups,
+    check_backup,
+    health,
+    metrics,
+    readiness,
+    restore,
+)
 from quorate.doors.verbs.overview import genesis, ledger_state, network, node_state, problems
 from quorate.doors.verbs.table import EVERY_NODE, OWNER, VERBS, Caller, Scope, Verb, digest_named
 from quorate.doors.verbs.watching import (
@@ -100,6 +110,7 @@ __all__ = [
     "drain",
     "draws",
     "events",
+    "evidence",
     "explain",
     "genesis",
     "get_blob",
@@ -135,6 +146,7 @@ __all__ = [
     "release_data",
     "remove_member",
     "require_job_id",
+    "restore",
     "result",
     "resume",
     "revoke_invitation",

@@ -16,6 +16,7 @@ from quorate.model.assignment import Assignment, Brief
 from quorate.model.claim import ClaimBody, Opening, RoundClose
 from quorate.model.codec import decode
 from quorate.model.effects import Effect
+from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Proven, Signed
 from quorate.model.job import Job
 from quorate.model.ledger_events import WindowsOpened
@@ -42,6 +43,7 @@ class LeaseState(msgspec.Struct, frozen=True, kw_only=True):
     runs: int = 0
     body: ClaimBody | None = None
     nonce: bytes = b""
+    final: MemberEvidence | None = None
     commit: Signed | None = None
     close: Signed | None = None
     openings: tuple[Opening, ...] = ()
@@ -132,10 +134,12 @@ class Running(msgspec.Struct, frozen=True):
 
 
 class Ran(msgspec.Struct, frozen=True):
-    """The guest has ended. Its sealed result and log are saved. `nonce` is 32 new random bytes."""
+    """The guest has ended. Its sealed result and log are saved. `nonce` is 32 new random bytes. `final` is the
+    evidence of the enclave, if it ran in one."""
 
     body: ClaimBody
     nonce: bytes
+    final: MemberEvidence | None = None
 
 
 class Unopenable(msgspec.Struct, frozen=True):

@@ -21,7 +21,7 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
-from quorate.jobs.requester import endings, goodbyes, rounds
+from quorate.jobs.requester import attesting, endings, goodbyes, rounds
 from quorate.jobs.requester.clocks import phase_deadline
 from quorate.jobs.requester.state import (
     CancelAsked,
@@ -40,8 +40,10 @@ from quorate.jobs.requester.state import (
     replace,
 )
 from quorate.model.agreement import EscrowOpened, Roster
+from quorate.model.claim import Opening
 from quorate.model.codec import encode
 from quorate.model.effects import FindOffers, Post
+from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Signed
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import JobId, Millis
@@ -178,9 +180,9 @@ def _wrapped(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     assert isinstance(event, Wrapped)
     if state.wraps:
         return state, ()
-    state = note(
-        replace(state, wraps=event.wraps), now, f"input key wrapped by the client for {len(event.wraps)} members"
-    )
+    whom = f"{len(event.evidence)} attested enclaves" if event.evidence else f"{len(event.wraps)} members"
+    state = replace(state, wraps=event.wraps, evidence=event.evidence)
+    state = note(state, now, f"input key wrapped by the client for {whom}")
     return rounds.start(state, now)
 
 
@@ -228,10 +230,11 @@ def _round_tick(state: JobState, event: JobEvent, now: Millis) -> JobStep:
         return waited
     # A member whose clock ran out loses its place to a reserve, and the round gets more time.
     state, replaced = goodbyes.without(state, event.departed, now)
+    state, challenges = attesting.tick(state, event.heard, now)
     state, effects = rounds.tick(state, event.heard, now)
     if state.stage == "round" and now >= phase_deadline(state):
         return endings.expire(state, now)
-    return state, (*replaced, *effects)
+    return state, (*replaced, *challenges, *effects)
 
 
 def _returned(state: JobState, event: JobEvent, now: Millis) -> JobStep:
@@ -241,6 +244,14 @@ def _returned(state: JobState, event: JobEvent, now: Millis) -> JobStep:
 
 def _received(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     assert isinstance(event, Received)
+    if isinstance(event.value, MemberEvidence):
+        return attesting.received(state, event.sender, event.value, now)
+    if (
+        isinstance(event.value, Opening)
+        and state.rounds
+        and not attesting.is_vouched_for(state, event.sender, event.value)
+    ):
+        return state, ()
     return rounds.received(state, event, now)
 
 

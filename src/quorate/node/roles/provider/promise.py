@@ -35,9 +35,10 @@ MADE_MAX = 256
 
 
 def _able_to(offer: Offer, capabilities: tuple[str, ...]) -> Offer:
-    """The offer with these capabilities, and without the privacy tiers that need others."""
+    """The offer with these capabilities, and without the privacy tiers and the enclave that need others."""
     tiers = tuple(price for price in offer.tiers if price in tier_prices(capabilities, price.per_mille))
-    return msgspec.structs.replace(offer, capabilities=capabilities, tiers=tiers)
+    enclave = offer.enclave if offer.enclave and offer.enclave.family in capabilities else None
+    return msgspec.structs.replace(offer, capabilities=capabilities, tiers=tiers, enclave=enclave)
 
 
 class Promise:

@@ -11,21 +11,25 @@ from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from quorate.crypto.wrapping import SealKey
+from quorate.enclave.orders import RunSealed
 from quorate.errors import BadCommitment, BadSeal, MalformedBytes, TooLarge, UserError
 from quorate.execute.arrays import Arrays
-from quorate.execute.engine import Module
+from quorate.execute.engine import Glimpse, Module
 from quorate.execute.kind import Guest, ProgramKind, guest_of
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.guard import DEFAULT as GUARD
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseState
 from quorate.model.program import Program
+from quorate.model.units import Digest
 from quorate.mpc.frames import Trio
 from quorate.node.roles.provider.data import DataUnavailable, MemberData, wanted_set
+from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.held import HeldBlobs
 from quorate.node.shell import Shell
 from quorate.privacy.tier import Place
 from quorate.privacy.tiers import tier_of
+from quorate.privacy.vouching import vouched_body
 
 log = logging.getLogger("quorate.node")
 
@@ -62,6 +66,7 @@ class Runs:
         tell: Callable[[bytes, lease.LeaseEvent], None],
     ) -> None:
         self.arrays = arrays
+        self.enclave: EnclaveHost | None = None
         self.fetching: set[bytes] = set()
         self._data = MemberData(node)
         self._node = node
@@ -85,6 +90,12 @@ class Runs:
         further = await self._further(state, kind)
         if modules is None or blob is None or further is None:
             return Ended(lease.Unopenable("blob_missing"))
+        if state.terms.attested:
+            codes, more = tuple(module.code for module in modules), tuple(further.values())
+            order = RunSealed(
+                state.context.job.body, state.agreement_id, self._node.node_id, state.order.wrap, blob, codes, more
+            )
+            return await self._in_enclave(order, job.core.program.digest) if is_wanted() else Ended(None)
         place = Place(self._node.node_id, state.agreement_id, self._seal_key, state.number)
         try:
             opened = tier.open(job, place, state.order.wrap, blob)
@@ -122,6 +133,31 @@ class Runs:
         self._held.hold(sealed.body.log_digest, sealed.log)
         return Ended(lease.Ran(sealed.body, draw(32)), (sealed.result, sealed.log, after))
 
+    async def _in_enclave(self, order: RunSealed, program: Digest) -> Ended:
+        assert self.enclave is not None  # the assignment was checked against the offer
+        key = order.agreement
+        self._tellings[key] = asyncio.get_running_loop().call_later(STARTED_AFTER_S, self._tell_started, key)
+        try:
+            ended = await self.enclave.run(order, program)
+        finally:
+            self._tellings.pop(key).cancel()
+        if isinstance(ended, str):
+            return Ended(lease.Unopenable(ended) if ended else None)
+        done, final = ended
+        body = vouched_body(final)
+        assert body is not None
+        self._held.hold(body.result_digest, done.result)
+        self._held.hold(body.log_digest, done.log)
+        return Ended(lease.Ran(body, self._node.ports.entropy.draw(32), final), (done.result, done.log))
+
+    def glimpse(self, key: bytes) -> Glimpse | None:
+        """Of a guest in the enclave, the provider sees only that it runs."""
+        return Glimpse() if self.enclave and key in self.enclave.running else self.arrays.glimpse(key)
+
+    async def cancel(self, key: bytes) -> None:
+        if not await self.arrays.cancel(key) and self.enclave is not None:
+            await self.enclave.cancel(key)
+
     async def _with_data(self, key: bytes, state: LeaseState, guest: Guest, is_wanted: Callable[[], bool]) -> Guest:
         """Fetches the guest's data sets. This comes so late because only the opened input has their addresses."""
         sets = tuple(wanted_set(data, state.node, is_wanted) for data in guest.workspace.data)
@@ -139,7 +175,7 @@ class Runs:
     def _tell_started(self, key: bytes) -> None:
         """Tells the requester's side that the guest runs. This starts the run clock, so it is sent only when the guest
         has a slot."""
-        if self.arrays.is_running(key):
+        if self.arrays.is_running(key) or (self.enclave and key in self.enclave.running):
             self._tell(key, lease.Running())
         else:
             self._tell(key, lease.Lingering())

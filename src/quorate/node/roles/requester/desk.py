@@ -15,7 +15,9 @@ from quorate.jobs.admission import admit, require_consumer
 from quorate.jobs.bodies import job_of
 from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
+from quorate.jobs.requester.attesting import require_evidence
 from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped
+from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.job import Job, JobCore
 from quorate.model.listing import JobFilter, checked_name
 from quorate.model.live import StreamName
@@ -129,9 +131,9 @@ class JobDesk:
             if (tier := tier_of(job.core)).is_joint:
                 await asyncio.to_thread(tier.public.session, job.core, await self._plan(job.core))
 
-    def require_named(self, job: Job, space: bytes, has: Callable[[Digest], bool]) -> None:
+    def require_named(self, job: Job, caller: Caller, has: Callable[[Digest], bool]) -> None:
         """Refuses the data sets and blobs that a tenant lacks, like those that the node lacks."""
-        self.data.require_whole(job.core.data, space)
+        self.data.require_whole(job.core.data, caller)
         for field, digest in blobs_of(job):
             if not has(digest):
                 raise _not_sent(field)
@@ -180,6 +182,9 @@ class JobDesk:
         found = [live[job] for job in ask.jobs if job in live and live[job].stage == "wraps"]
         return views.draws(found, self._node, self._requester.trade)
 
+    async def evidence(self, order: EvidenceOrder) -> GatheredEvidence:
+        return await self._requester.challenges.gather(order)
+
     async def wrap(self, wraps: Wraps) -> None:
         """Takes the client's wrapped keys. They must be for exactly the members that may be asked."""
         for entry in wraps.jobs:
@@ -193,11 +198,14 @@ class JobDesk:
                 expected = wrapped_members(state.order, method_of(terms.proof).places, terms.rounds, terms.reserves)
                 if {wrap.member for wrap in entry.wraps} != set(expected):
                     raise InvalidField("they are not for the members of the draw", field="wraps")
+                require_evidence(state, entry)
+                if entry.evidence:
+                    await asyncio.sleep(0)  # verifying takes milliseconds
 
         def inside(turn: Turn) -> None:
             for entry in wraps.jobs:
                 given = tuple(Wrap(wrap.member, wrap.sealed) for wrap in entry.wraps)
-                self._jobs.step(entry.job, Wrapped(given), turn)
+                self._jobs.step(entry.job, Wrapped(given, entry.evidence), turn)
 
         await in_turn(self._node.put, inside)
 

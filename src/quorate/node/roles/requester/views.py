@@ -72,6 +72,7 @@ def result(state: JobState) -> Outcome:
             for a in state.arrivals
             if a.stored and a.member in ended.agreed
         ),
+        evidence=tuple(slot.final for slot in state.current.slots if slot.final and slot.member in ended.agreed),
         paid_micro=settled.paid_micro if settled else MicroCredits(0),
         settlement=body_digest("settlement", state.settlement.event) if state.settlement else b"",
     )

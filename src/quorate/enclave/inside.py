@@ -1,0 +1,84 @@
+"""What the enclave does: it keeps its keys, opens an input, runs the guest in the jail, and seals the outcome.
+
+It believes nothing that its host says. The wrap binds the job, and the job names every blob by its digest.
+"""
+
+from __future__ import annotations
+
+from quorate.crypto.digests import KEY_BYTES, blob_digest, digest
+from quorate.crypto.signing import RandomBytes
+from quorate.crypto.wrapping import SealKey, unwrap
+from quorate.enclave import orders
+from quorate.errors import BadCommitment, BadSeal, QuorateError
+from quorate.execute.arrays import Arrays
+from quorate.execute.engine import Engine, Module
+from quorate.execute.kind import guest_of
+from quorate.execute.kinds import KINDS, kind_of
+from quorate.model.codec import decode
+from quorate.model.job import Job
+from quorate.model.trap import RunStatus
+from quorate.model.units import Digest
+from quorate.privacy.tier import Place
+from quorate.privacy.tiers import tier_of
+
+
+class Inside:
+    """Implements `Enclave`. All keys follow from one secret that is never stored. So a key takes no memory, however
+    many are asked for, and none outlives this object."""
+
+    def __init__(self, engine: Engine, slots: int, draw: RandomBytes) -> None:
+        self._engine = engine
+        self._arrays = Arrays(engine, slots)
+        self._draw = draw
+        self._secret = draw(KEY_BYTES)
+
+    async def ask(self, order: orders.EnclaveOrder) -> orders.EnclaveAnswer:
+        try:
+            return await self._answer(order)
+        except (BadSeal, BadCommitment):
+            return orders.NoRun("its enclave cannot open the input; it may have restarted")
+        except Exception as fault:  # the text of a fault could quote the input
+            return orders.NoRun(f"{type(fault).__name__} in its enclave")
+
+    async def close(self) -> None:
+        await self._engine.close()
+
+    async def _answer(self, order: orders.EnclaveOrder) -> orders.EnclaveAnswer:
+        if isinstance(order, orders.ShowKey):
+            return orders.ShownKey(self._key(order.agreement, order.program).public)
+        if isinstance(order, orders.RunSealed):
+            return await self._run(order)
+        if isinstance(order, orders.TryOut):
+            return await self._try_out(order)
+        if isinstance(order, orders.StopRun):
+            await self._arrays.cancel(order.agreement)
+        return orders.RunSeen(self._arrays.is_running(order.agreement))
+
+    def _key(self, agreement: Digest, program: Digest) -> SealKey:
+        """The evidence names the program, so the key must open nothing for another one."""
+        return SealKey(digest("enclave seal key", self._secret, agreement, program))
+
+    async def _try_out(self, order: orders.TryOut) -> orders.TriedOut:
+        secret = unwrap(self._key(orders.TRIAL.agreement, orders.TRIAL.program), order.wrapped, orders.TRIAL_INFO)
+        known = KINDS[0].self_tests()[0]
+        ended = await self._engine.run(known.task)
+        return orders.TriedOut(secret if ended.status == RunStatus.SUCCESS and known.is_right(ended.output) else b"")
+
+    async def _run(self, order: orders.RunSealed) -> orders.SealedRun | orders.NoRun:
+        job = decode(order.job, Job)
+        core = job.core
+        kind, tier = kind_of(core.program), tier_of(core)
+        tier.public.require_options(core)
+        modules = tuple(Module(blob_digest(code), code) for code in order.modules)
+        given = (*(module.digest for module in modules), *map(blob_digest, order.further))
+        if given != (core.program.digest, *core.program.dependencies, *kind.blobs(core).values()):
+            raise BadCommitment("not those of the job", field="program")
+        place = Place(order.member, order.agreement, self._key(order.agreement, core.program.digest))
+        opened = tier.member.open(job, place, order.wrap, order.sealed)
+        guest = guest_of(core, opened.plaintext, modules, dict(zip(kind.blobs(core), order.further, strict=True)))
+        if guest.workspace.data:
+            raise QuorateError("the input has data sets")
+        execution = await self._arrays.run(kind.task(order.agreement, core, guest), core.run_ms_most)
+        if execution.status == RunStatus.CANCELLED:
+            return orders.NoRun("")
+        return orders.SealedRun(*tier.member.seal(job, place, opened, execution, self._draw), place.seal_key.public)

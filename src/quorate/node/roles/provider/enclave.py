@@ -1,0 +1,117 @@
+"""The provider's side of its enclave: it answers challenges, hands sealed jobs in, and drains the node if the code of
+the enclave changes. Only ciphertext passes through here."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from functools import partial
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from quorate.enclave import orders
+from quorate.errors import WorldError
+from quorate.mail.postbox import Letter
+from quorate.model.codec import decode
+from quorate.model.enclave import EnclaveChallenge, MemberEvidence
+from quorate.model.units import Digest, Millis, NodeId
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+
+if TYPE_CHECKING:
+    from quorate.enclave.launcher import Launcher
+
+log = logging.getLogger("quorate.node")
+
+WAITING_MAX = 128
+"""How many challenges of one node may wait. Further ones are dropped; an honest node repeats them."""
+PAUSE_S = 0.01
+"""After each answer, so that a flood of nonces takes only a part of one core."""
+LOOK_S, UNUSED_LOOK_S = 0.08, 60.0
+
+
+class EnclaveHost:
+    """`running` has the agreements whose guests have a slot in the enclave."""
+
+    def __init__(self, node: Shell, launcher: Launcher) -> None:
+        self.launcher = launcher
+        self.running: set[bytes] = set()
+        self._node = node
+        self._waiting: dict[NodeId, dict[EnclaveChallenge, None]] = {}
+        self._news = asyncio.Event()
+        launcher.changed = self._drain
+
+    async def open(self) -> None:
+        if failed := await self.launcher.self_test():
+            log.error("self-test of the simulated enclave failed, so it is not offered: %s", failed)
+
+    def challenged(self, letter: Letter, turn: Turn) -> None:
+        asked = decode(letter.body, EnclaveChallenge)
+        waiting = self._waiting.setdefault(letter.sender, {})
+        if len(waiting) < WAITING_MAX:
+            waiting[asked] = None
+        self._news.set()
+
+    async def serve(self) -> None:
+        """Answers one challenge of each node in turn, so that no node can crowd out another."""
+        while True:
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._news.wait(), UNUSED_LOOK_S if self.launcher.enclave else None)
+            self._news.clear()
+            while self._waiting:
+                waiting = self._waiting.pop(sender := next(iter(self._waiting)))
+                del waiting[asked := next(iter(waiting))]
+                if waiting:
+                    self._waiting[sender] = waiting
+                await self._answer(sender, asked)
+                await asyncio.sleep(PAUSE_S)
+            await self.launcher.close_if_unused()
+
+    async def _answer(self, sender: NodeId, asked: EnclaveChallenge) -> None:
+        node = self._node
+        if self.launcher.offer is None:
+            return
+        until_ms = min(asked.until_ms, node.ports.clock.now_ms() + node.genesis.term_ms_max)
+        try:
+            found = await self.launcher.answer(node.node_id, replace(asked, until_ms=Millis(until_ms)))
+        except (WorldError, OSError) as fault:
+            node.complaints.tell(logging.WARNING, "enclave", f"no evidence: {fault!r}", kind="evidence")
+        else:
+            node.put(partial(_send, sender, found))
+
+    async def run(self, order: orders.RunSealed, program: Digest) -> tuple[orders.SealedRun, MemberEvidence] | str:
+        """The sealed outcome with its final evidence, or why there is none. That is empty after a cancellation."""
+        looking = asyncio.ensure_future(self._await_start(order.agreement))
+        try:
+            done = await self.launcher.ask(order)
+            if not isinstance(done, orders.SealedRun):
+                return done.reason if isinstance(done, orders.NoRun) else "its enclave gave a wrong answer"
+            return done, await self.launcher.vouch(order, program, done.body, done.key)
+        except WorldError as fault:
+            return fault.message
+        finally:
+            looking.cancel()
+            self.running.discard(order.agreement)
+
+    async def _await_start(self, agreement: Digest) -> None:
+        with contextlib.suppress(WorldError):
+            await asyncio.sleep(LOOK_S)
+            while await self.launcher.ask(orders.LookAtRun(agreement)) != orders.RunSeen(is_running=True):
+                await asyncio.sleep(3 * LOOK_S)
+            self.running.add(agreement)
+
+    async def cancel(self, agreement: bytes) -> None:
+        with contextlib.suppress(WorldError):
+            await self.launcher.ask(orders.StopRun(Digest(agreement)))
+
+    def _drain(self) -> None:
+        fix = "check the installation, start the node again, then quorate node resume"
+        log.error("the code of the enclave has changed, so this node is drained; fix: %s", fix)
+        if self._node.service.wish == "serving":
+            self._node.spawn(self._node.service.change("drained"))
+
+
+def _send(peer: NodeId, found: MemberEvidence, turn: Turn) -> None:
+    turn.send(peer, found, after_save=False)
