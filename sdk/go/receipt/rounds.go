@@ -40,10 +40,13 @@ func (e *exam) checkAsked(record values.RoundRecord, due []id) ballot {
 	for at, item := range given {
 		need(record.Assignments[at].Signer == e.agreed.Node, "an assignment is not the node's")
 		need(e.isOurs(item.Network, item.Agreement) && item.Round == record.Round, "an assignment of another place")
-		need(len(item.Wrap) > 0 == terms.TierOf(&e.job.Core).WrapsKeys, "an assignment with a wrong wrap")
+		need(e.agreed.Attested || len(item.Wrap) > 0 == terms.TierOf(&e.job.Core).WrapsKeys, "an assignment with a wrong wrap")
 		need(at < len(due) && item.Member == due[at], "members were asked out of the order of the draw")
 		need(item.Cohort == cohort, "another cohort root")
 		round.assignments[item.Member] = crypto.ValueDigest(item)
+		if len(item.Wrap) > 0 {
+			e.wrapped = append(e.wrapped, item.Member)
+		}
 	}
 	round.asked = due[:len(given)]
 	return round
@@ -63,7 +66,6 @@ func (e *exam) checkAcks(record values.RoundRecord, round ballot) {
 }
 
 func (e *exam) checkBallots() {
-	must.Hold(len(e.Evidence) == 0, "it has evidence that nothing checks")
 	for at, record := range e.Rounds {
 		e.checkEnd(record, e.ballots[at].closing)
 		e.checkClaims(record, &e.ballots[at])
@@ -78,6 +80,7 @@ func (e *exam) checkBallots() {
 		must.Hold(placed && signed.Signer == e.agreed.Node, "a delivery of another agreement, round or node")
 		e.received[delivery{ack.Round, ack.ResultDigest}] = true
 	}
+	e.checkEvidence()
 }
 
 var otherEvidence = []string{"assignment", "commit", "round_close", "round_abort", "cancel_ack"}
@@ -122,7 +125,7 @@ func (e *exam) checkClaims(record values.RoundRecord, round *ballot) {
 		need(placed && item.Assignment == round.assignments[item.Member], "an opening of another assignment")
 		body := values.Encode(item.Body)
 		found := crypto.Digest("commit", item.Network[:], item.Assignment[:], item.Member[:], body, item.Nonce[:])
-		need(len(item.Body.Evidence) == 0 && found == commits[item.Member], "an opening does not open its commitment")
+		need(len(item.Body.Evidence) > 0 == e.agreed.Attested && found == commits[item.Member], "an opening does not open its commitment")
 	}
 }
 

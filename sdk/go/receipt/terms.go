@@ -60,6 +60,11 @@ func (e *exam) checkJob() {
 	switch tier := terms.TierOf(core); tier.Name {
 	case "none", "sealed", "split":
 		must.Hold(len(e.Program) == 0, "it shows a program that nothing checks")
+	case "enclave", "split,enclave":
+		must.Hold(len(e.Program) == 0, "it shows a program that nothing checks")
+		must.Hold(terms.KindOf(core.Program).RunsInEnclave && len(core.Data) == 0, "this job cannot run in an enclave")
+		must.Hold(slices.Contains(core.Demands.Allow, tier.Enclave), "the job does not allow %s", tier.Enclave)
+		must.Hold(len(core.Demands.EnclaveCode) > 0, "the job does not name the code of its enclave")
 	case "shares":
 		e.checkSession()
 	default:

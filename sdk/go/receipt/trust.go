@@ -32,6 +32,7 @@ func (e *exam) checkTrust() {
 	lines := slices.Concat([]string{e.ledgerTrusted()}, e.sessionLines(), []string{tier.WhoSees}, splitLines(core.Split), []string{
 		counts.Replace(tier.Asked),
 		e.method.Trusted(e.Verdict.Reexecuted),
+	}, e.roots, []string{
 		tier.Dispute,
 		sentence("operators"),
 		sentence("weights"),
@@ -52,7 +53,8 @@ func (e *exam) checkTrust() {
 }
 
 func (e *exam) checkSimulated() {
-	var words []string
+	ofTier := []string{terms.TierOf(&e.job.Core).Enclave}
+	words := lists.Filter(ofTier, func(family string) bool { return strings.HasPrefix(family, "sim-") })
 	for _, member := range e.asked {
 		words = sortedSet(append(words, e.offers[member].Simulated...))
 	}

@@ -82,8 +82,8 @@ func CheckRoster(job *values.Job, agreed *values.Agreement, roster values.Roster
 	must.Hold(lists.Rising(Providers(roster.Entries), values.Digest.Compare), "the roster is not sorted, or names one twice")
 	tier, demands := TierOf(&job.Core), job.Core.Demands
 	joint, homes := tier.Results > 1, map[string]string{}
-	asTier := agreed.Results == tier.Results && agreed.ByNeighbourhood == joint && !agreed.Attested
-	must.Hold(agreed.Proof.Method != "attestation", "the proof needs an enclave, and the job has none")
+	asTier := agreed.Results == tier.Results && agreed.ByNeighbourhood == joint && agreed.Attested == (tier.Enclave != "")
+	must.Hold(agreed.Proof.Method != "attestation" || agreed.Attested, "the proof needs an enclave, and the job has none")
 	must.Hold(asTier, "the agreement draws or delivers otherwise than the privacy tier")
 	for _, entry := range roster.Entries {
 		named := len(demands.Operators) == 0 || slices.Contains(demands.Operators, entry.Operator)
@@ -119,6 +119,16 @@ func capabilities(program values.Program) []string {
 	return needed
 }
 
+// servesTier knows that a simulated enclave needs a gateway, and earns no premium.
+func servesTier(core *values.JobCore, offer *values.Offer) bool {
+	family := TierOf(core).Enclave
+	if family == "" {
+		return !core.Private() || len(offer.SealKey) > 0
+	}
+	dear := slices.ContainsFunc(offer.Tiers, func(tier values.TierPrice) bool { return tier.Name == "enclave" && tier.PerMille > 1000 })
+	return offer.Enclave != nil && offer.Enclave.Family == family && !slices.Contains(tooSmall["full"], offer.DeviceClass) && !dear
+}
+
 // ReadOffer checks that the offer is its signer's, and fits job and agreement. The caller verifies the signature.
 func ReadOffer(signed values.Signed, keys values.KeyBundle, core *values.JobCore, agreed *values.Agreement) values.Offer {
 	offer := crypto.BodyOf[values.Offer](signed)
@@ -142,7 +152,7 @@ func ReadOffer(signed values.Signed, keys values.KeyBundle, core *values.JobCore
 	fits(asked.BandwidthBytesPerS <= offer.StatedBandwidthBytesPerS && asked.GpuUnits <= offer.GpuUnits, "resources")
 	fits(len(core.Regions) == 0 || slices.Contains(core.Regions, offer.Region), "regions")
 	tiers := lists.Map(offer.Tiers, func(tier values.TierPrice) string { return tier.Name })
-	fits(lists.Within(core.Privacy, tiers) && (!core.Private() || len(offer.SealKey) > 0), "privacy")
+	fits(lists.Within(core.Privacy, tiers) && servesTier(core, &offer), "privacy")
 	fits(lists.Within(core.Demands.JailLayersMin, offer.Isolation), "jail_layers_min")
 	code := core.Demands.EnclaveCode
 	fits(len(code) == 0 || offer.Enclave != nil && slices.Equal(code, offer.Enclave.Measurement), "enclave_code")

@@ -62,6 +62,8 @@ func (m Method) Rule() string {
 	switch m.Method {
 	case "quorum":
 		return fmt.Sprintf("quorum: %d of %d equal claims", m.Threshold, m.Replicas)
+	case "attestation":
+		return "attestation: 1 claim with the evidence of its enclave"
 	case "rerun":
 		return fmt.Sprintf("rerun: 1 claim, 1 in %d re-executed", m.OneIn)
 	}
@@ -75,6 +77,8 @@ func (m Method) Trusted(reexecuted bool) string {
 	case m.Method == "quorum":
 		const quorum = "Proof quorum: the result is right, unless %d of the %d members agreed on a wrong one."
 		return fmt.Sprintf(quorum, m.Threshold, m.Replicas)
+	case m.Method == "attestation":
+		return "Proof attestation: one enclave vouches for the result. Whoever holds the key of its root can vouch for any result."
 	case m.Method == "rerun" && reexecuted:
 		return fmt.Sprintf(rerun, m.OneIn, "was")
 	case m.Method == "rerun":

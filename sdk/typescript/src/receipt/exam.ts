@@ -11,6 +11,7 @@ import { type Terms, gathered } from "../rules/ballots.js";
 import { need } from "../rules/need.js";
 import { pricesFor } from "../rules/pricing.js";
 import { drawnMembers } from "../rules/selection.js";
+import { rootLine } from "./enclaves.js";
 
 function once<T>(make: () => T): () => T {
   let made: T | undefined;
@@ -47,6 +48,7 @@ export class Exam {
   readonly drawn = once(() => drawnMembers(this.receipt.roster, this.agreement(), this.opened().beacon));
   readonly asked = once(() => this.ballots().flatMap(({ assigned }) => assigned));
   readonly openings = once(() => this.receipt.rounds.flatMap(({ openings }) => openings));
+  readonly rootLines = once((): string[] => this.receipt.evidence.map((found) => rootLine(this, found)));
   readonly settlement = once(() => this.receipt.settlement && decode("settlement", this.receipt.settlement.event));
   readonly terms = once((): Terms => ({
     agreement: this.agreement(),

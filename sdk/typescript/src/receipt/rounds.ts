@@ -6,6 +6,7 @@ import { type Bytes, allDiffer, among, hex, isSortedSet, same, short } from "../
 import { methodOf, tierOf } from "../rules/dials.js";
 import { need } from "../rules/need.js";
 import { judged } from "../rules/settle.js";
+import { checkEvidence } from "./enclaves.js";
 import type { Exam } from "./exam.js";
 
 const membersOf = (items: readonly { member: Bytes }[]) => items.map(({ member }) => member);
@@ -40,7 +41,7 @@ function checkAsked(exam: Exam, { round, close, assignments }: RoundRecord, orde
     need(same(assignments[at].signer, exam.agreement().node), `round ${round}: an assignment is not the node's`);
     need(exam.isOurs(order) && order.round === round, `round ${round}: an assignment of another agreement or round`);
     need(
-      order.wrap.length > 0 === tierOf(exam.job().core).wraps_keys,
+      exam.agreement().attested || order.wrap.length > 0 === tierOf(exam.job().core).wraps_keys,
       `round ${round}: an assignment with a wrong wrap`,
     );
     need(same(order.member, due[at]), `round ${round}: members were asked out of the order of the draw`);
@@ -64,9 +65,9 @@ function checkAcks(exam: Exam, { round, acks }: RoundRecord, orders: Assignment[
 
 export function checkBallots(exam: Exam): string {
   exam.receipt.rounds.forEach(checkRound);
-  need(!exam.receipt.evidence.length, "it has evidence that nothing checks");
   need(exam.ballots().length === exam.receipt.rounds.length, "a round without any evidence");
-  return `${exam.ballots().flatMap(({ seats }) => seats).length} commitments, ${exam.openings().length} openings`;
+  const seats = exam.ballots().flatMap((ballot) => ballot.seats);
+  return `${seats.length} commitments, ${exam.openings().length} openings${checkEvidence(exam)}`;
 }
 
 /** What the ledger does not ask for: each commitment is there once, and no opening comes before the closing. */

@@ -60,7 +60,10 @@ export function checkJob(exam: Exam): string {
   need(core.proof.replicas <= caps.replicas, "replicas is above the cap of the network");
   need(core.program.size_bytes && core.program.size_bytes <= caps.program_bytes, "the program is empty or too large");
   need(job.input_bytes <= caps.input_bytes, "the input is too large");
-  kindOf(core.program);
+  const [{ runs_in_enclave }, { enclave }] = [kindOf(core.program), tierOf(core)];
+  need(!enclave || (runs_in_enclave && !core.data.length), "this job cannot run in an enclave");
+  need(!enclave || core.demands.allow.includes(enclave), `the job does not allow ${enclave}`);
+  need(!enclave || core.demands.enclave_code.length, "the job does not name the code of its enclave");
   if (tierOf(core).results > 1) checkSession(exam);
   else need(!exam.receipt.program.length, "it shows a program that nothing checks");
   if (core.privacy_level === "private") checkOwnership(job);

@@ -9,6 +9,7 @@ import { PLAIN } from "../model/rules.js";
 import { kindOf, methodOf, tierOf } from "../rules/dials.js";
 import { ON_RAY, OWN_SEQUENCER } from "../rules/fitting.js";
 import { need } from "../rules/need.js";
+import { trustedRoots } from "./enclaves.js";
 import type { Exam } from "./exam.js";
 import { sessionLines } from "./session.js";
 import { ascii, beginning, filled } from "./wording.js";
@@ -22,7 +23,8 @@ export function checkTrust(exam: Exam): string {
 
 export function checkSimulated(exam: Exam): string {
   const asked = exam.offers().filter(({ provider }) => among(exam.asked(), provider));
-  const found = distinct(asked.flatMap(({ simulated }) => simulated)).sort(compare);
+  const ofTier = [tierOf(exam.job().core).enclave].filter((family) => family.startsWith("sim-"));
+  const found = distinct([...ofTier, ...asked.flatMap(({ simulated }) => simulated)]).sort(compare);
   need(same(exam.receipt.simulated, found), `its offers name ${found.join(", ") || "nothing"} as simulated`);
   return found.length ? `simulated: ${found.join(", ")}` : "nothing simulated";
 }
@@ -39,6 +41,7 @@ function trustList(exam: Exam): string[] {
     ...splitLines(core),
     filled(tier.asked, { asked: exam.asked().length, drawn: exam.offers().length }),
     methodOf(proof).trusted(exam.receipt.verdict),
+    ...trustedRoots(exam),
     tier.dispute,
     SAID.operators,
     SAID.weights,

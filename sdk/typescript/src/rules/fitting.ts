@@ -43,7 +43,7 @@ export function fittingAgreement(signed: v.Signed, job: v.Job, genesis: v.Genesi
 }
 
 export function checkRosterFits(roster: v.Roster, terms: v.Agreement, job: v.Job, genesis: v.Genesis): void {
-  const [{ entries }, { results }, { operators, shunned }] = [roster, tierOf(job.core), job.core.demands];
+  const [{ entries }, { results, enclave }, { operators, shunned }] = [roster, tierOf(job.core), job.core.demands];
   need(same(roster.network, terms.network), "the roster is of another network");
   need(entries.length, "the roster is empty");
   need(isSortedSet(entries.map(({ provider }) => provider)), "the roster is not sorted, or names one twice");
@@ -58,9 +58,9 @@ export function checkRosterFits(roster: v.Roster, terms: v.Agreement, job: v.Job
     need(wanted, `provider ${short(provider)} belongs to ${operator}, whom the job excludes`);
   }
   const joint = results > 1;
-  need(terms.proof.method !== "attestation", "the proof needs an enclave, and the job has none");
+  need(terms.proof.method !== "attestation" || terms.attested, "the proof needs an enclave, and the job has none");
   need(
-    terms.results === results && terms.by_neighbourhood === joint && !terms.attested,
+    terms.results === results && terms.by_neighbourhood === joint && terms.attested === !!enclave,
     "the agreement draws or delivers otherwise than the privacy tier",
   );
   need(job.parts.length === (joint ? terms.proof.replicas : 0), `the input has ${job.parts.length} parts`);
@@ -107,6 +107,14 @@ function capabilitiesFor({ kind, digest, entry, profile, wasm_tier, dependencies
   ];
 }
 
+/** A simulated enclave needs a gateway, and earns no premium. */
+function servesTier(core: v.JobCore, offer: v.Offer): boolean {
+  const { enclave, wraps_keys } = tierOf(core);
+  if (!enclave) return !wraps_keys || offer.seal_key.length > 0;
+  const dear = offer.tiers.some(({ name, per_mille }) => name === "enclave" && per_mille > 1000);
+  return offer.enclave?.family === enclave && !CLASSES_TOO_SMALL.full.includes(offer.device_class) && !dear;
+}
+
 function covered(core: v.JobCore, offer: v.Offer): Record<string, boolean> {
   const { program, limits, resources, demands } = core;
   const within = (some: readonly string[], all: readonly string[]) => some.every((word) => all.includes(word));
@@ -124,7 +132,7 @@ function covered(core: v.JobCore, offer: v.Offer): Record<string, boolean> {
     bandwidth_bytes_per_s: resources.bandwidth_bytes_per_s <= offer.stated_bandwidth_bytes_per_s,
     gpu_units: resources.gpu_units <= offer.gpu_units,
     regions: !core.regions.length || core.regions.includes(offer.region),
-    privacy: within(core.privacy, tiers) && (!tierOf(core).wraps_keys || offer.seal_key.length > 0),
+    privacy: within(core.privacy, tiers) && servesTier(core, offer),
     jail_layers_min: within(demands.jail_layers_min, offer.isolation),
     enclave_code: !demands.enclave_code.length || same(demands.enclave_code, offer.enclave?.measurement),
     no_ray: !demands.no_ray || !offer.capabilities.includes(ON_RAY),
