@@ -11,6 +11,7 @@ from typing import Any
 import cbor2
 from msgspec import to_builtins
 from msgspec.structs import replace
+from tests.support import enclave_forgeries
 from tests.support.forced import forced, posted
 from tests.support.job_town import Stream, Town
 from tests.support.published_receipts import Specimen
@@ -18,6 +19,7 @@ from tests.support.receipt_forge import Forge, altered, usual_receipts
 from tests.support.values import NO_DEMANDS, TRUST, quorum
 from tests.unit.receipt.test_forgeries import TABLE, payments_of, with_escrow, with_settlement
 from tests.unit.receipt.test_settlement import BEYOND, member_settles
+from tests.world.enclaves import enclave_draft
 from tests.world.share_jobs import product
 from tests.world.test_share_terms import FORGERIES
 from tests.world.test_validators import private_job, seated
@@ -33,6 +35,7 @@ from quorate.errors import QuorateError
 from quorate.language.assembler import assemble
 from quorate.model.codec import decode, encode
 from quorate.model.dataset import DataUse
+from quorate.model.demands import ProofMethod
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.offer import ON_RAY
@@ -79,7 +82,7 @@ class Signers(Town):
 
 
 def specimens() -> Iterator[Specimen]:
-    for some in (of_the_table, of_other_settlers, of_other_jobs, of_validators, of_calls, of_shares):
+    for some in (of_the_table, of_other_settlers, of_other_jobs, of_validators, of_calls, of_shares, of_enclaves):
         yield from some()
 
 
@@ -258,6 +261,24 @@ def of_shares() -> Iterator[Specimen]:
         yield Specimen(name, with_settlement(forge, receipt, cause="force", payments=paid), expected, "shares")
 
 
+def _in_enclaves(proof: ProofMethod) -> tuple[Receipt, Forge]:
+    async def story(world: World) -> Receipt:
+        client = world.customers[0]
+        return await client.receipt((await client.run(enclave_draft(b"a diagnosis", proof))).job)
+
+    return _played(story, providers=3, enclaves=True)
+
+
+def of_enclaves() -> Iterator[Specimen]:
+    receipt, forge = _in_enclaves("attestation")
+    yield Specimen("enclave", receipt, "valid_simulated")
+    first = enclave_forgeries.resigned(receipt, receipt.evidence[0])
+    yield Specimen("evidence_of_another_chip", replace(receipt, evidence=(first, receipt.evidence[1])), "valid_simulated", "enclave")
+    for name, forged, step in enclave_forgeries.forgeries(forge, receipt):
+        yield Specimen(name, forged, STEP[step], "enclave")
+    yield Specimen("enclave_quorum", _in_enclaves("quorum")[0], "valid_simulated")
+
+
 def at_random(dice: Random, count: int) -> Iterator[Specimen]:
     """Receipts with one thing altered, mostly by the party that signs it. Nothing is expected of them but that all
     verifiers find the same."""
@@ -265,6 +286,7 @@ def at_random(dice: Random, count: int) -> Iterator[Specimen]:
     usual = usual_receipts(forge.town)
     some = [(usual[name], forge) for name in ("private", "split", "cancelled late", "audited", "aborted")]
     some += [_played(_four_validators, validators=1, providers=3), _played(_call), _played(_product, shares=True)]
+    some.append(_in_enclaves("rerun"))
     for number, (receipt, forge) in enumerate(some):
         yield Specimen(f"good-{number}", receipt)
         for turn in range(count):

@@ -62,6 +62,10 @@ test("the client finds the members of a true draw", () => {
   for (const name of ["private", "audited", "validators"]) assert.deepEqual(...drawOf(named(name)));
 });
 
+test("an enclave gets no key, because the client does not ask for its evidence", () => {
+  assert.throws(() => drawOf(named("enclave")), /wraps no key for an enclave/);
+});
+
 test("no forged agreement, roster or escrow gets a key", () => {
   const ofTheLedger = ["the_escrow_holds_less", "the_escrow_is_younger_than_its_checkpoint"]; // these choose nobody
   for (const each of CASES.filter(({ step, name }) => step >= 5 && step <= 7 && !ofTheLedger.includes(name))) {

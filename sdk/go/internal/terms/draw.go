@@ -79,6 +79,7 @@ func CheckDraw(genesis *values.Genesis, job *values.Job, answer *values.Draws) (
 	roster, found := crypto.ByDigest(answer.Rosters)[agreed.Roster]
 	must.Hold(found, "the roster is not the one of the agreement")
 	CheckRoster(job, agreed, roster)
+	must.Hold(!agreed.Attested, "this SDK wraps no key for an enclave")
 	places, operators := Method(agreed.Proof).Places(), Operators(roster)
 	few := agreed.Rounds <= min(RoundsMax, operators/places) && agreed.Reserves <= min(places, operators-agreed.Rounds*places)
 	must.Hold(few, "%d rounds and %d reserves are more than the roster allows", agreed.Rounds, agreed.Reserves)

@@ -37,6 +37,7 @@ export function checkDraw(answer: Draws, job: Job, genesis: Genesis): Drawn {
   const roster = byDigest(answer.rosters).get(hex(terms.roster));
   need(roster, "the roster is not the one of the agreement");
   checkRosterFits(roster, terms, job, genesis);
+  need(!terms.attested, "this package wraps no key for an enclave");
   const { places } = methodOf(terms.proof);
   need(
     terms.reserves <= Math.min(places, operatorsIn(roster) - terms.rounds * places),

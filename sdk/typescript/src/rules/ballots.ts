@@ -80,7 +80,7 @@ function ballotOf(terms: Terms, round: bigint, said: readonly Said[]): Ballot {
     );
   }
   const assigned = new Map(only(said, "assignment").map(({ member }) => [hex(member), member]));
-  const seats = terms.members.flatMap((member) => seatOf(member, close, said) ?? []);
+  const seats = terms.members.flatMap((member) => seatOf(member, close, said, terms.agreement.attested) ?? []);
   return {
     round,
     close,
@@ -104,7 +104,7 @@ function checkClose({ agreement, members }: Terms, close: v.RoundClose): void {
 }
 
 /** The commitment covers member and assignment, so a copied vote opens nothing. */
-function seatOf(member: Bytes, close: v.RoundClose | undefined, said: readonly Said[]): Seat | undefined {
+function seatOf(member: Bytes, close: v.RoundClose | undefined, said: readonly Said[], attested: boolean): Seat | undefined {
   const own = said.filter((item) => "member" in item && same(item.member, member));
   const [orders, commits, openings] = [
     only(own, "assignment").map(valueDigest),
@@ -119,7 +119,7 @@ function seatOf(member: Bytes, close: v.RoundClose | undefined, said: readonly S
   for (const { network, assignment, body, nonce } of openings) {
     const opens = same(digest("commit", network, assignment, member, encode(body), nonce), commitment);
     need(opens && same(assignment, (commits[0] ?? openings[0]).assignment), "an opening does not open its commitment");
-    need(!body.evidence.length, "a claim has evidence that nothing checks");
+    need(body.evidence.length > 0 === attested, "a claim names evidence, or none, against its agreement");
   }
   return commitment && { member, signed: commits.length > 0, claim: openings[0]?.body };
 }
