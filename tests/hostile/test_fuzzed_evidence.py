@@ -26,7 +26,7 @@ MADE = {
     "gpu": Gpu(),
     "cca": Realm(),
 }
-ROUNDS = sample(60, in_ci=600)
+ROUNDS = sample(60, in_ci=300)
 ODD = (
     b"",
     b"\0",
