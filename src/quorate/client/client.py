@@ -16,6 +16,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
 from os import PathLike
+from pathlib import Path
 from types import TracebackType
 from typing import Self
 
@@ -36,6 +37,7 @@ from quorate.client.keyring import USER, Keyring, keyring_of
 from quorate.client.live import Live, LiveReader
 from quorate.client.membership import MemberVerbs
 from quorate.client.models.results import model_result
+from quorate.client.models.split_results import split_result
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
 from quorate.client.sealing import Parties
@@ -103,7 +105,7 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
     except BaseException:
         await courier.close()
         raise
-    return Client(Parties(notary.network, notary.identity.node_id, node), notary, keyring, courier)
+    return Client(Parties(notary.network, notary.identity.node_id, node), notary, keyring, courier, folder)
 
 
 async def _node_behind(courier: Courier, genesis: Genesis) -> NodeId:
@@ -122,7 +124,9 @@ async def _node_behind(courier: Courier, genesis: Genesis) -> NodeId:
 class Client(MemberVerbs, Watching):
     """One user at one node. Name a job by its id in hexadecimal, or by the beginning of it."""
 
-    def __init__(self, parties: Parties, notary: Notary, keyring: Keyring, courier: Courier) -> None:
+    def __init__(
+        self, parties: Parties, notary: Notary, keyring: Keyring, courier: Courier, home: Path | None = None
+    ) -> None:
         self.parties = parties
         self.genesis = notary.genesis
         self._keyring = keyring
@@ -131,6 +135,7 @@ class Client(MemberVerbs, Watching):
         self._draw = secrets.token_bytes
         self._data = DataSets(notary.identity, keyring, courier, secrets.token_bytes)
         self._submitter = Submitter(parties, notary, keyring, courier, self._draw)
+        self._submitter.home = home or self._submitter.home
         self.access = Access(courier, parties.requester, self.send)
         self.grants = Granting(parties, notary.identity, courier, self._submitter.keys, self._draw)
         self.tickets = Tickets(notary, keyring, courier, self._draw)
@@ -293,6 +298,9 @@ class Client(MemberVerbs, Watching):
             if view.elements > 1:
                 return Result(found, await read_array(found, keys, fetch, view.elements))
             output = await read_output(found, keys, fetch)
+            if keys and (terms := keys.job.core.split):
+                middle = await model_result(found, output, self._keyring, self._courier.get)
+                return await split_result(middle, terms, self._submitter.splits)
             if view.output_media == TENSORS:
                 return await model_result(found, output, self._keyring, self._courier.get)
             return Result(found, output)
