@@ -29,8 +29,8 @@ type exam struct {
 	drawn       []values.RosterEntry
 	members     []id
 	asked       []id
-	wrapped []id
-	roots []string
+	wrapped     []id
+	roots       []string
 	ballots     []ballot
 	received    map[delivery]bool
 	settled     *values.Settlement

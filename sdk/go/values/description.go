@@ -51,10 +51,10 @@ type description struct {
 // Tier is a privacy tier, with the sentences that a receipt has about it.
 type Tier struct {
 	Name, Level, Enclave, Asked, Dispute, Split string
-	WhoSees                            string `json:"who_sees"`
-	WrapsKeys                          bool   `json:"wraps_keys"`
-	Privacy, Caveats                   []string
-	Results                            int64
+	WhoSees                                     string `json:"who_sees"`
+	WrapsKeys                                   bool   `json:"wraps_keys"`
+	Privacy, Caveats                            []string
+	Results                                     int64
 }
 
 // ProgramKind is a kind of program, with the sentences that a receipt has about it.
@@ -62,7 +62,7 @@ type ProgramKind struct {
 	Word              string
 	Profiles, Caveats []string
 	AnyEngine         bool   `json:"any_engine"`
-	RunsInEnclave bool `json:"runs_in_enclave"`
+	RunsInEnclave     bool   `json:"runs_in_enclave"`
 	OtherEngines      string `json:"other_engines"`
 }
 

@@ -104,7 +104,12 @@ function checkClose({ agreement, members }: Terms, close: v.RoundClose): void {
 }
 
 /** The commitment covers member and assignment, so a copied vote opens nothing. */
-function seatOf(member: Bytes, close: v.RoundClose | undefined, said: readonly Said[], attested: boolean): Seat | undefined {
+function seatOf(
+  member: Bytes,
+  close: v.RoundClose | undefined,
+  said: readonly Said[],
+  attested: boolean,
+): Seat | undefined {
   const own = said.filter((item) => "member" in item && same(item.member, member));
   const [orders, commits, openings] = [
     only(own, "assignment").map(valueDigest),
