@@ -59,6 +59,7 @@ def test_at_the_prompt_it_is_refused_or_called_simulated(network: Network, tmp_p
     found = json.loads(quorate(home, "doctor", "--json").stdout)
     assert {row["tier"]: row["state"] for row in found["privacy"]}["enclave"] == "simulated"
     assert found["enclave_hardware"]["state"] == "absent"
+    assert "software-rooted" in found["key_hardware"]["detail"]
 
 
 def test_the_provider_has_only_ciphertext_of_input_result_and_log(network: Network, client: Quorate) -> None:

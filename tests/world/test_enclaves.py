@@ -21,6 +21,8 @@ from tests.world.world import World, play
 
 from quorate import errors
 from quorate.attestation.simulated_chip import SimulatedChip
+from quorate.client.client import Client
+from quorate.client.keyring import Keyring, pseudonym_folder
 from quorate.crypto.wrapping import SealKey, unwrap
 from quorate.doors import verbs
 from quorate.enclave.code import PACKAGE, own_code
@@ -169,6 +171,30 @@ def test_the_users_own_rules_refuse_a_family_or_its_firmware() -> None:
         rules.write_text("[firmware.sim-enclave]\nmicrocode = 2")
         with pytest.raises(errors.OldFirmware):
             await world.customers[0].submit(enclave_draft(b"abc"))
+
+    in_enclaves(story, providers=1)
+
+
+def test_the_rules_of_a_nodes_operator_hold_for_its_users(tmp_path: Path) -> None:
+    async def story(world: World) -> None:
+        world.nodes[0].role.home = tmp_path
+        await world.customers[0].run(enclave_draft(b"abc"))
+        (tmp_path / "enclaves.toml").write_text('refuse = ["sim-enclave"]')
+        with pytest.raises(errors.BrokenFamily):
+            await world.customers[0].submit(enclave_draft(b"abc"))
+
+    in_enclaves(story, providers=1)
+
+
+def test_a_pseudonym_keeps_the_rules_of_its_owner(tmp_path: Path) -> None:
+    async def story(world: World) -> None:
+        client = world.customers[0]
+        (tmp_path / "client").mkdir()
+        (tmp_path / "client" / "identity.key").touch()
+        (tmp_path / "enclaves.toml").write_text('refuse = ["sim-enclave"]')
+        keyring = Keyring(tmp_path / pseudonym_folder("clinic"))
+        with pytest.raises(errors.BrokenFamily):
+            await Client(client.parties, client._notary, keyring, client._courier).submit(enclave_draft(b"abc"))
 
     in_enclaves(story, providers=1)
 

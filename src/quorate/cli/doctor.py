@@ -37,6 +37,7 @@ NO_ENCLAVE = {
     "state": "absent",
     "detail": "real evidence cannot be produced here; quorate verify checks that of others",
 }
+NO_KEY_HARDWARE = {"state": "absent", "detail": "all keys are software-rooted: files of mode 0600, in no TPM"}
 NO_GPU = {"state": "absent", "detail": "not built: none is offered, and a job that asks for one is refused"}
 ABSENT_LAYER = {"state": "absent", "detail": ""}
 
@@ -135,6 +136,7 @@ def examine() -> dict[str, Any]:
         "containers": container_facts(home),
         "gpu": NO_GPU,
         "enclave_hardware": NO_ENCLAVE,
+        "key_hardware": NO_KEY_HARDWARE,
         **tested,
         "features": [
             {"id": row.id, "state": row.state, "kind": row.kind, "feature": row.feature, "note": row.note}
@@ -194,6 +196,7 @@ def _print_machine(found: dict[str, Any]) -> None:
         ("WebAssembly engine", engine["state"], f"wasmtime {engine['detail']}"),
         ("containers", found["containers"]["state"], found["containers"]["detail"]),
         ("enclave", found["enclave_hardware"]["state"], found["enclave_hardware"]["detail"]),
+        ("key hardware", found["key_hardware"]["state"], found["key_hardware"]["detail"]),
         ("GPU", found["gpu"]["state"], found["gpu"]["detail"]),
         ("cores", "real", f"{found['cores']}; a provider runs {render.plural(found['slots'], 'guest')} at once"),
         ("network", _state(found["network"]), f"{found['home']} ({found['home_from']}); {_running(found)}"),

@@ -7,42 +7,24 @@ make the client wrap for a key of its own choice.
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from quorate.attestation.policy import EvidencePolicy
 from quorate.client.draws import Drawn
 from quorate.errors import EvidenceRefused, NoEvidence, OtherNonce
 from quorate.model.enclave import GatheredEvidence, MemberEvidence
 from quorate.model.job import Job
 from quorate.model.outcome import Delivered, Outcome
+from quorate.node.enclave_rules import with_rules_of
 from quorate.privacy.vouching import verified
 
-if TYPE_CHECKING:
-    from quorate.attestation.policy import EvidencePolicy
-
 EVIDENCE_WAIT_MS = 20_000
-
-
-def require_family(family: str, home: Path) -> None:
-    """Raises BrokenFamily if the rules under `home` refuse the enclaves of a job, before anything is sent."""
-    rules = _rules(home)
-    for refused in rules.refused:
-        if refused == family:
-            rules.check_family(refused)
-
-
-def _rules(home: Path) -> EvidencePolicy:
-    # Imported here, so that other jobs do without.
-    from quorate.attestation.policy import EvidencePolicy
-    from quorate.node.enclave_rules import with_rules_of
-
-    return with_rules_of(home, EvidencePolicy())
 
 
 def attested(job: Job, drawn: Drawn, nonce: bytes, answer: GatheredEvidence, home: Path) -> Drawn:
     """The draw with the evidence that holds. If that is too little for a result, raises EvidenceRefused for the first
     wrong answer, or else NoEvidence."""
     answers = {found.member: found for found in answer.evidence if found.agreement == drawn.agreement}
-    rules = _rules(home)
+    rules = with_rules_of(home, EvidencePolicy())
     good: list[MemberEvidence] = []
     faults: list[EvidenceRefused] = []
     for found in filter(None, (answers.get(offer.provider) for offer in drawn.offers)):

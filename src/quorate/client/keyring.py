@@ -86,6 +86,13 @@ def pseudonym_folder(purpose: str) -> str:
     return f"{USER}/{PSEUDONYMS}/{purpose}"
 
 
+def owner_folder(folder: Path) -> Path:
+    """The folder of the user to whom a pseudonym or a ticket belongs. For a user, its own."""
+    while folder.parent.name in (PSEUDONYMS, "tickets") and (folder.parents[1] / "identity.key").exists():
+        folder = folder.parents[1]
+    return folder
+
+
 def keyring_of(home: Path, user: str = USER) -> Keyring:
     """The keys in the folder `user`. The usual user stands for the pseudonym that QUORATE_AS names, if any."""
     if user != USER or not (purpose := os.environ.get(AS_VARIABLE)):

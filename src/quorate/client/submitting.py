@@ -15,13 +15,13 @@ from dataclasses import replace
 
 import msgspec
 
-from quorate.client.attesting import EVIDENCE_WAIT_MS, attested, require_family
+from quorate.client.attesting import EVIDENCE_WAIT_MS, attested
 from quorate.client.courier import Courier
 from quorate.client.draft import Draft, ModelTerms
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
 from quorate.client.draws import Drawn, Notary
 from quorate.client.job_keys import KeyFinder
-from quorate.client.keyring import KeptModel, KeptPlaces, KeptPlan, Keyring
+from quorate.client.keyring import KeptModel, KeptPlaces, KeptPlan, Keyring, owner_folder
 from quorate.client.models.split_files import OwnSplits
 from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
 from quorate.crypto.digests import KEY_BYTES
@@ -35,6 +35,7 @@ from quorate.model.job import Job
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobWraps, Order, QuoteRequest, Submission, Wraps
 from quorate.model.units import KIB, MIB, Digest, JobId, MicroCredits, Millis
 from quorate.model.views import Ids, JobView, Quote
+from quorate.node.enclave_rules import require_family
 from quorate.privacy.tier import JobKeys, SealedJob
 from quorate.privacy.tiers import tier_of
 
@@ -61,7 +62,7 @@ class Submitter:
         self._keyring = keyring
         self._courier = courier
         self._draw = draw
-        self.home = keyring.folder.parent
+        self.home = owner_folder(keyring.folder).parent
         """Where the rules for enclaves are."""
         self.keys = KeyFinder(notary.identity, keyring, courier)
         self.splits = OwnSplits(keyring.folder)

@@ -9,6 +9,14 @@ from quorate.attestation.rules import RULES_BYTES_MAX, RULES_FILE, tightened
 from quorate.errors import TooLarge, UnreadableFile
 
 
+def require_family(family: str, home: Path) -> None:
+    """Raises BrokenFamily if the rules under `home` refuse the enclaves of a job."""
+    rules = with_rules_of(home, EvidencePolicy())
+    for refused in rules.refused:
+        if refused == family:
+            rules.check_family(refused)
+
+
 def with_rules_of(home: Path, policy: EvidencePolicy) -> EvidencePolicy:
     path = home / RULES_FILE
     try:

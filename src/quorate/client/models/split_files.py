@@ -16,7 +16,7 @@ import msgspec
 
 from quorate.adapters.keys import read_secret, write_secret
 from quorate.client.draft import SplitEnds
-from quorate.client.keyring import PSEUDONYMS
+from quorate.client.keyring import owner_folder
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BudgetSpent, MissingKey, MissingTail, PolicyRefused, WrongKey
 from quorate.execute.models.split.orders import Recovery, TailNeeds
@@ -53,9 +53,7 @@ class OwnSplits:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        while folder.parent.name in (PSEUDONYMS, "tickets") and (folder.parents[1] / "identity.key").exists():
-            folder = folder.parents[1]
-        self._budgets = folder / "budgets"
+        self._budgets = owner_folder(folder) / "budgets"
 
     def spent(self, model: Digest) -> Spent:
         folder = self._budgets / model.hex()

@@ -26,6 +26,7 @@ from quorate.model.submission import Accepted, Await, DeployOrder, Draws, JobIds
 from quorate.model.transaction import AskContract, ContractHead
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId
 from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, Quote
+from quorate.node.enclave_rules import require_family
 from quorate.node.fetching import Shelf
 from quorate.node.retention.calendar import YEAR_DAYS
 from quorate.node.roles.requester import views
@@ -126,8 +127,14 @@ class JobDesk:
         if job.core.node != self.node_id:
             raise InvalidField("names another node", field="node", limit=self.node_id.hex()[:16])
         admit(job, self.genesis, self._node.ports.clock.now_ms())
-        require_consumer(job.core, self._requester.device_class)
+        self._require_welcome(job.core)
         return job
+
+    def _require_welcome(self, core: JobCore) -> None:
+        """What this node's operator has configured holds for all of its users."""
+        require_consumer(core, self._requester.device_class)
+        if self._requester.home and (family := tier_of(core).enclave):
+            require_family(family, self._requester.home)
 
     async def _require_blobs(self, jobs: Iterable[Job], fresh: set[Digest]) -> None:
         for job in jobs:
@@ -283,7 +290,7 @@ class JobDesk:
         return outputs_of(self.state(job))
 
     def quote(self, request: QuoteRequest) -> Quote:
-        require_consumer(request.core, self._requester.device_class)
+        self._require_welcome(request.core)
         call = request.core.call
         panel = self._requester.contracts.panel_prices(call.contract) if call else None
         now_ms = self._node.ports.clock.now_ms()

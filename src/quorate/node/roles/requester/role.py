@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Mapping
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
@@ -70,9 +71,11 @@ class Requester(Role):
     name = "requester"
     gives_way = True
 
-    def __init__(self, node: Shell, device_class: str = "Gateway") -> None:
+    def __init__(self, node: Shell, device_class: str = "Gateway", home: Path | None = None) -> None:
         self.node = node
         self.device_class = device_class
+        self.home = home
+        """Where its operator's rules for enclaves are."""
         self.trade = Trade(
             node.genesis,
             node.network,
