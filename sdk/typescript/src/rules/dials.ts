@@ -73,7 +73,7 @@ export function agreedProof(proof: Proof, { threshold: [part, whole] }: Genesis)
 }
 
 /** The words of a new tier arrive by generation, but its checks do not. So it is refused until it is listed here. */
-const CHECKED_TIERS = ["none", "sealed", "split", "shares"];
+const CHECKED_TIERS = ["none", "sealed", "padded", "split", "shares"];
 
 export function tierOf(core: JobCore): (typeof WORDS.tiers)[number] {
   const tier = WORDS.tiers.find(
