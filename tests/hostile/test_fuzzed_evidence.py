@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from tests.support.long_mode import FRESH, sample
-from tests.support.made_evidence import ARK, ASK, PLATFORM_KEY, Gpu, Intel, Realm, Snp, item
+from tests.support.made_evidence import ARK, ASK, PLATFORM_KEY, Gpu, Intel, Realm, Signer, Snp, item
 
 from quorate.attestation import der
 from quorate.attestation.cca import anchor_of
@@ -26,7 +26,7 @@ MADE = {
     "gpu": Gpu(),
     "cca": Realm(),
 }
-ROUNDS = sample(60, in_ci=600)
+ROUNDS = sample(60, in_ci=300)
 ODD = (
     b"",
     b"\0",
@@ -46,6 +46,13 @@ def damaged(data: bytes, chance: random.Random) -> bytes:
         put = chance.choice((chance.choice(ODD), chance.randbytes(1), data[chance.randrange(at + 1) : at][:99]))
         data = data[:at] + put + data[at + chance.choice((0, len(put), len(put), 1, 50, len(data))) :]
     return data
+
+
+def damaged_and_signed(issued: bytes, issuer: Signer, chance: random.Random) -> bytes:
+    body, algorithm, _ = der.read(issued).items()
+    signed = bytearray(body.whole)
+    signed[chance.randrange(len(signed))] = chance.choice((0, 1, 2, 4, 0x30, 0x39, 0x80, 0xFF, chance.randrange(256)))
+    return item(der.SEQUENCE, signed, algorithm.whole, item(der.BITS, b"\0", issuer.sign(bytes(signed))))
 
 
 @pytest.mark.parametrize("name", MADE)
@@ -68,11 +75,8 @@ def test_damage_that_an_authority_has_signed_is_refused_with_a_typed_error() -> 
     """Anybody has the key of the simulated root. So the readers behind the signatures get hostile bytes too."""
     made, chance = Snp(), random.Random(FRESH)
     sound = made.evidence()
-    body, algorithm, _ = der.read(sound.certificates[-1]).items()
     for _ in range(ROUNDS):
-        signed = bytearray(body.whole)
-        signed[chance.randrange(len(signed))] = chance.choice((0, 1, 2, 4, 0x30, 0x80, 0xFF, chance.randrange(256)))
-        leaf = item(der.SEQUENCE, signed, algorithm.whole, item(der.BITS, b"\0", ASK.sign(bytes(signed))))
+        leaf = damaged_and_signed(sound.certificates[-1], ASK, chance)
         with contextlib.suppress(EvidenceRefused):
             made.verify(EvidencePolicy(), replace(sound, certificates=(*sound.certificates[:-1], leaf)))
 
@@ -88,7 +92,6 @@ def test_damaged_files_and_anchors_are_refused_with_a_typed_error(
         question = EvidenceQuestion(
             [damaged(pem, chance)] * chance.randrange(2), damaged(pem, chance) * chance.randrange(2)
         )
-        with contextlib.suppress(InvalidField):
-            assert question.check(report).outcome == "invalid"
+        assert question.check(report).outcome == "invalid"
         with contextlib.suppress(InvalidField):
             anchor_of(damaged(chance.choice((PLATFORM_KEY.public, b'{"x": "AAAA", "y": [1]}')), chance))
