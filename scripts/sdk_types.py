@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from quorate.attestation import simulated, snp
 from quorate.doors.problems import TABLE
 from quorate.errors import QuorateError
 from quorate.execute.kinds import KINDS
@@ -44,13 +45,14 @@ def words() -> Form:
     return {
         "protocol_version": PROTOCOL_VERSION,
         "sentences": sentences | others | split.SENTENCES,
+        "roots": {"amd": snp.ROOTS, "simulated": simulated.ROOTS},
         "votable": sorted(VOTABLE),
         "tiers": [
-            _picked(tier, "name", "level", "privacy", "wraps_keys", "results")
+            _picked(tier, "name", "level", "privacy", "wraps_keys", "results", "enclave")
             | _picked(tier.words, "who_sees", "asked", "dispute", "caveats", "split")
             for tier in TIERS
         ],
-        "kinds": [_picked(kind, "word", "profiles", "any_engine", "other_engines", "caveats") for kind in KINDS],
+        "kinds": [_picked(kind, "word", "profiles", "any_engine", "runs_in_enclave", "other_engines", "caveats") for kind in KINDS],
         "plan_cost": _picked(cost, *(name for name in vars(cost) if name.startswith("FUEL_OF_")))
         | _picked(schedule, "ELEMENT_BYTES", "COIN_ELEMENTS", "FOLD", "UNFOLDED_MAX", "BLOCK", "COMPARED_BITS_MIN"),
     }
