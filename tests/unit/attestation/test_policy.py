@@ -8,10 +8,11 @@ from typing import Any, get_args
 import pytest
 from msgspec.structs import replace
 from tests.support.made_evidence import MEASUREMENT, NOW_MS
+from tests.support.repository import ROOT
 
 from quorate import errors
 from quorate.attestation.binding import ReportBinding
-from quorate.attestation.breaks import BREAKS
+from quorate.attestation.breaks import AS_OF, BREAKS
 from quorate.attestation.families import FAMILIES, verify
 from quorate.attestation.policy import EvidencePolicy, Measured
 from quorate.attestation.rules import tightened
@@ -49,6 +50,7 @@ def test_simulated_evidence_meets_every_check_of_real_evidence() -> None:
         (SimulatedChip(b"seed", NOW_MS, b"other").attest(MEASUREMENT, bytes(64)), NOW_MS, errors.ForeignChain),
         (replace(EVIDENCE, report=EVIDENCE.report.replace(MEASUREMENT, bytes(48))), NOW_MS, errors.AlteredEvidence),
         (EVIDENCE, NOW_MS + CERTIFICATE_MS + 1000, errors.ExpiredEvidence),
+        (EVIDENCE, 2**63 - 1, errors.ExpiredEvidence),
     ):
         with pytest.raises(error):
             allowed(evidence, now_ms)
@@ -93,7 +95,7 @@ def test_each_part_of_the_firmware_has_its_own_least_version() -> None:
     allowed(firmware_min={"sim-enclave": {"snp": 1}, "amd-snp": {"snp": 9}})
     with pytest.raises(errors.OldFirmware, match="microcode has version 1"):
         allowed(firmware_min={"sim-enclave": {"snp": 0, "microcode": 2}})
-    with pytest.raises(errors.InvalidField, match="no part ucode"):
+    with pytest.raises(errors.OldFirmware, match="no part ucode"):
         allowed(firmware_min={"sim-enclave": {"ucode": 0}})
 
 
@@ -108,6 +110,13 @@ def test_a_known_break_refuses_its_families_before_their_evidence_is_read(known:
     for family in known.families:
         with pytest.raises(errors.BrokenFamily, match=known.name):
             verify(Attestation(family, b"", (), b""), policy, NOW_MS)
+
+
+def test_the_guide_has_every_known_break() -> None:
+    guide = (ROOT / "docs" / "attestation.md").read_text()
+    assert f"as of {AS_OF}" in guide
+    for known in BREAKS:
+        assert f"| {known.name} | {', '.join(known.families)} | {known.what} | {known.source} |" in guide
 
 
 def test_the_file_only_refuses_more(tmp_path: Path) -> None:

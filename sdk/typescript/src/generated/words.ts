@@ -20,6 +20,16 @@ export const WORDS = {
   "split_bottleneck": "Mode bottleneck sent at most 16 clipped values with Gaussian noise: epsilon {epsilon}, delta {delta} in 10^9, for this job alone. An epsilon above 10 is weak. Further jobs on the same input add to it.",
   "split_follows": "The first layers ran on shares, in job {follows}. Any two of its operators together could read the input."
  },
+ "roots": {
+  "amd": {
+   "9f056bee44377e29308cb5ffa895bdfb62d18881fa6bed8d6f075b0204089cb9": "AMD ARK-Milan",
+   "429a69c9422aa258ee4d8db5fcda9c6470ef15f8cd5a9cebd6cbc7d90b863831": "AMD ARK-Genoa",
+   "4f125410563a2ab9a50356f9243f6fe0b6f73de98603f53f90339c70e9d7ad08": "AMD ARK-Turin"
+  },
+  "simulated": {
+   "22457c1c6746ea3374e6e2182ae57a7901e76bebb064ff30b70cd1265580a836": "SIMULATED enclave root - no hardware protection"
+  }
+ },
  "votable": [
   "aborted",
   "bad_conversion",
@@ -46,6 +56,7 @@ export const WORDS = {
    "privacy": [],
    "wraps_keys": false,
    "results": 1,
+   "enclave": "",
    "who_sees": "provider sees input and output: the job is public, and anyone who is given its input or result may read it",
    "asked": "{asked} of {drawn} drawn members were asked to run it.",
    "dispute": "A wrong result that enough executors agree on is not slashed, because there is no jury.",
@@ -58,6 +69,7 @@ export const WORDS = {
    "privacy": [],
    "wraps_keys": true,
    "results": 1,
+   "enclave": "",
    "who_sees": "Sealed jobs hide your input and result from the network, the ledger and the requester's node. The executors you selected see them in plaintext.",
    "asked": "{drawn} drawn members could get the input key; {asked} were asked to run the job, and could read input and output, whether their claims counted or not.",
    "dispute": "A wrong private result cannot be slashed, because the job shows its input to no jury (R12).",
@@ -74,6 +86,7 @@ export const WORDS = {
    ],
    "wraps_keys": true,
    "results": 1,
+   "enclave": "",
    "who_sees": "Sealed jobs hide your input and result from the network, the ledger and the requester's node. The executors you selected see them in plaintext.",
    "asked": "{drawn} drawn members could get the input key; {asked} were asked to run the job, and could read input and output, whether their claims counted or not.",
    "dispute": "A wrong private result cannot be slashed, because the job shows its input to no jury (R12).",
@@ -91,6 +104,7 @@ export const WORDS = {
    ],
    "wraps_keys": true,
    "results": 2,
+   "enclave": "",
    "who_sees": "Each of three operators sees one share, which is noise. Any two of them together could read your data. Each sees the number of rows, the ranges and the plan with its public arguments.",
    "asked": "{asked} of the {drawn} drawn members were given the key of their share.",
    "dispute": "A lie stops the run. It is not slashed, because proving it would show the data.",
@@ -107,6 +121,7 @@ export const WORDS = {
    ],
    "wraps_keys": true,
    "results": 1,
+   "enclave": "sim-enclave",
    "who_sees": "SIMULATED enclave: its operator can read everything. Input, result and log are open only in a process of its own and in its workers. The provider's process sees ciphertext, but no hardware enforces that.",
    "asked": "{drawn} drawn members could get the input key for their enclaves; {asked} were asked to run the job, whether their claims counted or not.",
    "dispute": "A wrong private result cannot be slashed, because the job shows its input to no jury (R12).",
@@ -125,6 +140,7 @@ export const WORDS = {
    ],
    "wraps_keys": true,
    "results": 1,
+   "enclave": "",
    "who_sees": "The input and the result of this job are activations of a model, whose two ends stay with the requester. Activations can give away what went into the model and what comes out. Sealed jobs hide your input and result from the network, the ledger and the requester's node. The executors you selected see them in plaintext.",
    "asked": "{drawn} drawn members could get the input key; {asked} were asked to run the job, and could read input and output, whether their claims counted or not.",
    "dispute": "A wrong private result cannot be slashed, because the job shows its input to no jury (R12).",
@@ -142,6 +158,7 @@ export const WORDS = {
    ],
    "wraps_keys": true,
    "results": 1,
+   "enclave": "sim-enclave",
    "who_sees": "The input and the result of this job are activations of a model, whose two ends stay with the requester. Activations can give away what went into the model and what comes out. SIMULATED enclave: its operator can read everything. Input, result and log are open only in a process of its own and in its workers. The provider's process sees ciphertext, but no hardware enforces that.",
    "asked": "{drawn} drawn members could get the input key for their enclaves; {asked} were asked to run the job, whether their claims counted or not.",
    "dispute": "A wrong private result cannot be slashed, because the job shows its input to no jury (R12).",
@@ -161,6 +178,7 @@ export const WORDS = {
     "command"
    ],
    "any_engine": false,
+   "runs_in_enclave": true,
    "other_engines": "Members may have run different engines. Bytecode has the same result on each, unless one has a fault.",
    "caveats": []
   },
@@ -170,6 +188,7 @@ export const WORDS = {
     "contract"
    ],
    "any_engine": true,
+   "runs_in_enclave": false,
    "other_engines": "Members may have run different engines. Bytecode has the same result on each, unless one has a fault.",
    "caveats": []
   },
@@ -179,6 +198,7 @@ export const WORDS = {
     "contract"
    ],
    "any_engine": false,
+   "runs_in_enclave": false,
    "other_engines": "Members may have run different engines. Bytecode has the same result on each, unless one has a fault.",
    "caveats": []
   },
@@ -188,6 +208,7 @@ export const WORDS = {
     "command"
    ],
    "any_engine": false,
+   "runs_in_enclave": true,
    "other_engines": "Members may have run different engines. Bytecode has the same result on each, unless one has a fault.",
    "caveats": []
   },
@@ -198,6 +219,7 @@ export const WORDS = {
     "repeatable"
    ],
    "any_engine": true,
+   "runs_in_enclave": false,
    "other_engines": "Members may have run different kernels.",
    "caveats": [
     "The program is a container. It runs on the provider's own kernel, and the kernel is the wall: a fault in it could let one job reach another. Its clock and its random numbers are real.",
@@ -210,6 +232,7 @@ export const WORDS = {
     "pure"
    ],
    "any_engine": true,
+   "runs_in_enclave": false,
    "other_engines": "A plan computes with whole numbers, so its result is the same on every machine.",
    "caveats": []
   },
@@ -219,6 +242,7 @@ export const WORDS = {
     "pure"
    ],
    "any_engine": true,
+   "runs_in_enclave": true,
    "other_engines": "A model may give other last digits on another processor, or with another version of onnxruntime.",
    "caveats": [
     "The program is a model. It is not sealed: your node and the providers that are asked can keep its weights.",
