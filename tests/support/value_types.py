@@ -28,7 +28,7 @@ from quorate.model.demands import Proof
 from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import ARRAY_FUEL_MAX, ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_MAX, Job, JobCore
 from quorate.model.network import Genesis
-from quorate.model.owners import Proposal
+from quorate.model.owners import OwnersProposal
 from quorate.model.program import Program
 from quorate.model.signature import Signature
 from quorate.model.split import SplitTerms
@@ -323,7 +323,7 @@ BOUND: dict[type, Any] = {
     Program: _of_program,
     Proof: _of_proof,
     JobCore: _of_core,
-    Proposal: _of_proposal,
+    OwnersProposal: _of_proposal,
     SplitTerms: _of_split,
     Genesis: _of_genesis,
     Job: _unbound,

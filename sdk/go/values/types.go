@@ -900,7 +900,7 @@ func (GatheredEvidence) ValueNoun() string { return "gathered_evidence" }
 
 // The program of a job of several owners. `consents` are in the order of the owners.
 type Gathering struct {
-	Proposal Proposal        `json:"proposal"`
+	Proposal OwnersProposal  `json:"proposal"`
 	Consents []SignedConsent `json:"consents"`
 }
 
@@ -1458,6 +1458,22 @@ type OwnerKeys struct {
 
 func (OwnerKeys) ValueNoun() string { return "owner_keys" }
 
+// Only `proposer` learns the answer. The operators compute only with the keys of `least` owners or more. The last
+// input of each owner is the number 1, and the last output counts these. `sheet` is the digest of what operators do
+// not see: the names of the columns. No owner gives its keys after `expires_ms`.
+type OwnersProposal struct {
+	Network   Digest      `json:"network"`
+	Proposer  Digest      `json:"proposer"`
+	Owners    []DataOwner `json:"owners"`
+	Least     int64       `json:"least"`
+	Operators []string    `json:"operators"`
+	Plan      []byte      `json:"plan"`
+	Sheet     Digest      `json:"sheet"`
+	ExpiresMs int64       `json:"expires_ms"`
+}
+
+func (OwnersProposal) ValueNoun() string { return "proposal" }
+
 // The present panel of a contract. `members` run the next call: they are the first providers of the draw at `drawn_ms`
 // that have a valid offer. `prices` has the prices of these offers, in the same order. The agreement of a call must
 // cover them. If `due`, the ledger accepts a `DrawPanel`.
@@ -1621,28 +1637,12 @@ type Proof struct {
 	OneIn     int64  `json:"one_in"`
 }
 
-// Only `proposer` learns the answer. The operators compute only with the keys of `least` owners or more. The last
-// input of each owner is the number 1, and the last output counts these. `sheet` is the digest of what operators do
-// not see: the names of the columns. No owner gives its keys after `expires_ms`.
-type Proposal struct {
-	Network   Digest      `json:"network"`
-	Proposer  Digest      `json:"proposer"`
-	Owners    []DataOwner `json:"owners"`
-	Least     int64       `json:"least"`
-	Operators []string    `json:"operators"`
-	Plan      []byte      `json:"plan"`
-	Sheet     Digest      `json:"sheet"`
-	ExpiresMs int64       `json:"expires_ms"`
-}
-
-func (Proposal) ValueNoun() string { return "proposal" }
-
 // `signature` is the proposer's, over the digest of the proposal.
 type ProposalFile struct {
-	Proposal  Proposal      `json:"proposal"`
-	Sheet     ProposalSheet `json:"sheet"`
-	Bundle    KeyBundle     `json:"bundle"`
-	Signature []byte        `json:"signature"`
+	Proposal  OwnersProposal `json:"proposal"`
+	Sheet     ProposalSheet  `json:"sheet"`
+	Bundle    KeyBundle      `json:"bundle"`
+	Signature []byte         `json:"signature"`
 }
 
 func (ProposalFile) ValueNoun() string { return "proposal_file" }
@@ -3158,6 +3158,7 @@ var Nouns = map[string]func() Value{
 	"outcome":           func() Value { return new(Outcome) },
 	"output":            func() Value { return new(Output) },
 	"owner_keys":        func() Value { return new(OwnerKeys) },
+	"proposal":          func() Value { return new(OwnersProposal) },
 	"panel_drawn":       func() Value { return new(PanelDrawn) },
 	"plan":              func() Value { return new(Plan) },
 	"post_offer":        func() Value { return new(PostOffer) },
@@ -3165,7 +3166,6 @@ var Nouns = map[string]func() Value{
 	"presence_request":  func() Value { return new(PresenceRequest) },
 	"present":           func() Value { return new(Present) },
 	"program":           func() Value { return new(Program) },
-	"proposal":          func() Value { return new(Proposal) },
 	"proposal_file":     func() Value { return new(ProposalFile) },
 	"proposal_sheet":    func() Value { return new(ProposalSheet) },
 	"proven":            func() Value { return new(Proven) },

@@ -36,7 +36,7 @@ class DataOwner(Part, frozen=True):
     inputs: Annotated[int, msgspec.Meta(ge=2, le=INPUTS_MAX)]
 
 
-class Proposal(Value, frozen=True, tag="proposal"):
+class OwnersProposal(Value, frozen=True, tag="proposal"):
     """Only `proposer` learns the answer. The operators compute only with the keys of `least` owners or more. The last
     input of each owner is the number 1, and the last output counts these. `sheet` is the digest of what operators do
     not see: the names of the columns. No owner gives its keys after `expires_ms`."""
@@ -90,7 +90,7 @@ class Gathering(Value, frozen=True, tag="gathering"):
 
     size_max: ClassVar[int] = PLAN_BYTES_MAX
 
-    proposal: Proposal
+    proposal: OwnersProposal
     consents: Annotated[tuple[SignedConsent, ...], msgspec.Meta(max_length=OWNERS_MAX)]
 
 

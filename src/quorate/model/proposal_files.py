@@ -9,7 +9,7 @@ import msgspec
 from quorate.model.codec import Part, Value
 from quorate.model.identity import KeyBundle
 from quorate.model.job import INPUT_BYTES_MAX, PARTS
-from quorate.model.owners import Proposal, SignedConsent
+from quorate.model.owners import OwnersProposal, SignedConsent
 from quorate.model.plan import INPUTS_MAX
 from quorate.model.program import ShownProgram
 from quorate.model.signature import SignatureBytes
@@ -42,7 +42,7 @@ class ProposalFile(Value, frozen=True, tag="proposal_file"):
 
     size_max: ClassVar[int] = 12 * MIB
 
-    proposal: Proposal
+    proposal: OwnersProposal
     sheet: ProposalSheet
     bundle: KeyBundle
     signature: SignatureBytes

@@ -16,7 +16,7 @@ import numpy as np
 
 import quorate.shares as qs
 from quorate.client.owners.noising import epsilon_of_all
-from quorate.client.owners.papers import Papers, put, signed_by
+from quorate.client.owners.papers import ProposalPapers, put, signed_by
 from quorate.client.owners.proposing import AverageTerms, Proposed, average_of, study_of
 from quorate.client.owners.reading import ProposedWork
 from quorate.crypto.digests import value_digest
@@ -24,7 +24,7 @@ from quorate.crypto.signing import Identity
 from quorate.errors import BadEpsilon, BadProposal, RevealingPlan
 from quorate.model.codec import encode
 from quorate.model.identity import Suite
-from quorate.model.owners import DataOwner, Proposal
+from quorate.model.owners import DataOwner, OwnersProposal
 from quorate.model.plan import PlanStep
 from quorate.model.proposal_files import ProposalFile, ProposalSheet, ProposedColumn
 from quorate.mpc import field
@@ -47,9 +47,9 @@ def read(folder: Path, proposed: Proposed, least: int = 0) -> dict[str, str]:
     accounts = (PROPOSER.node_id, *(bytes([at]) * 32 for at in range(9)))
     owners = tuple(DataOwner(name, key, len(own) + 1) for (name, own), key in zip(proposed.columns.items(), accounts))  # noqa: B905
     terms = least or len(owners), ("k", "l", "m"), encode(proposed.plan), value_digest(sheet), 0
-    proposal = Proposal(NETWORK, PROPOSER.node_id, owners, *terms)
+    proposal = OwnersProposal(NETWORK, PROPOSER.node_id, owners, *terms)
     put(folder, "proposal", encode(ProposalFile(proposal, sheet, *signed_by(PROPOSER, NETWORK, proposal))))
-    return ProposedWork(Papers(folder, NETWORK)).reading(1).lines
+    return ProposedWork(ProposalPapers(folder, NETWORK)).reading(1).lines
 
 
 def test_the_words_follow_from_the_plan(tmp_path: Path) -> None:

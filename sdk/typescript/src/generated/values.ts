@@ -997,7 +997,7 @@ export interface GatheredEvidence {
  */
 export interface Gathering {
   readonly type: "gathering";
-  readonly proposal: Proposal;
+  readonly proposal: OwnersProposal;
   readonly consents: ReadonlyArray<SignedConsent>;
 }
 
@@ -1612,6 +1612,23 @@ export interface OwnerKeys {
 }
 
 /**
+ * Only `proposer` learns the answer. The operators compute only with the keys of `least` owners or more. The last
+ * input of each owner is the number 1, and the last output counts these. `sheet` is the digest of what operators do
+ * not see: the names of the columns. No owner gives its keys after `expires_ms`.
+ */
+export interface OwnersProposal {
+  readonly type: "proposal";
+  readonly network: Uint8Array;
+  readonly proposer: Uint8Array;
+  readonly owners: ReadonlyArray<DataOwner>;
+  readonly least: bigint;
+  readonly operators: ReadonlyArray<string>;
+  readonly plan: Uint8Array;
+  readonly sheet: Uint8Array;
+  readonly expires_ms: bigint;
+}
+
+/**
  * The present panel of a contract. `members` run the next call: they are the first providers of the draw at `drawn_ms`
  * that have a valid offer. `prices` has the prices of these offers, in the same order. The agreement of a call must
  * cover them. If `due`, the ledger accepts a `DrawPanel`.
@@ -1804,28 +1821,11 @@ export interface Proof {
 }
 
 /**
- * Only `proposer` learns the answer. The operators compute only with the keys of `least` owners or more. The last
- * input of each owner is the number 1, and the last output counts these. `sheet` is the digest of what operators do
- * not see: the names of the columns. No owner gives its keys after `expires_ms`.
- */
-export interface Proposal {
-  readonly type: "proposal";
-  readonly network: Uint8Array;
-  readonly proposer: Uint8Array;
-  readonly owners: ReadonlyArray<DataOwner>;
-  readonly least: bigint;
-  readonly operators: ReadonlyArray<string>;
-  readonly plan: Uint8Array;
-  readonly sheet: Uint8Array;
-  readonly expires_ms: bigint;
-}
-
-/**
  * `signature` is the proposer's, over the digest of the proposal.
  */
 export interface ProposalFile {
   readonly type: "proposal_file";
-  readonly proposal: Proposal;
+  readonly proposal: OwnersProposal;
   readonly sheet: ProposalSheet;
   readonly bundle: KeyBundle;
   readonly signature: Uint8Array;
@@ -3551,6 +3551,7 @@ export interface Nouns {
   outcome: Outcome;
   output: Output;
   owner_keys: OwnerKeys;
+  proposal: OwnersProposal;
   panel_drawn: PanelDrawn;
   plan: Plan;
   post_offer: PostOffer;
@@ -3558,7 +3559,6 @@ export interface Nouns {
   presence_request: PresenceRequest;
   present: Present;
   program: Program;
-  proposal: Proposal;
   proposal_file: ProposalFile;
   proposal_sheet: ProposalSheet;
   proven: Proven;

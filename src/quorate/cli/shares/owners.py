@@ -128,7 +128,7 @@ def _show(reading: ProposalReading) -> None:
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class JoinOptions:
+class OwnerOptions:
     """How an owner joins."""
 
     yes: bool = False
@@ -144,7 +144,7 @@ class JoinOptions:
 
 
 def join(
-    proposal: ProposalFolder, table: OwnTable = None, *, how: JoinOptions | None = None, output: OutputOptions = PLAIN
+    proposal: ProposalFolder, table: OwnTable = None, *, how: OwnerOptions | None = None, output: OutputOptions = PLAIN
 ) -> int:
     """Read a proposal in plain words, and join it with your table. Without a table, only read it.
 
@@ -154,7 +154,7 @@ def join(
     from quorate import shares  # noqa: F401
     from quorate.client.owners.calls import joiner_of, require_agreed
 
-    joiner, how, job = joiner_of(proposal), how or JoinOptions(), ""
+    joiner, how, job = joiner_of(proposal), how or OwnerOptions(), ""
     joiner.epsilon_budget = how.epsilon_budget
     if how.agree:
         require_agreed(joiner, how.agree)

@@ -16,7 +16,7 @@ import msgspec
 from quorate.client.client import Client
 from quorate.client.draft import Draft
 from quorate.client.owners.joining import Joiner, require_aligned
-from quorate.client.owners.papers import JOB, LOOK_S, FolderName, Papers, require_time
+from quorate.client.owners.papers import JOB, LOOK_S, FolderName, ProposalPapers, require_time
 from quorate.client.results import Result
 from quorate.client.shares.jobs import plan_draft
 from quorate.doors import verbs
@@ -71,7 +71,7 @@ class Gatherer:
 
     def __init__(self, client: Client, folder: FolderName, tell: Callable[[str], None] = lambda line: None) -> None:
         self._client, self._tools, self._tell = client, client.proposer, tell
-        self.papers = Papers(folder, client.parties.network)
+        self.papers = ProposalPapers(folder, client.parties.network)
         self.keys_minutes: float = KEYS_MINUTES
         self.budget_micro: int | None = None
         if not self._tools.keyring.has_paper(self.papers.id, "finish"):

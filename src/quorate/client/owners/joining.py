@@ -19,7 +19,7 @@ from quorate.client.draws import Drawn, Notary
 from quorate.client.keyring import Keyring
 from quorate.client.owners.noising import EPSILON_BUDGET, epsilon_of_all
 from quorate.client.owners.numbers import OwnNumbers, numbers_of
-from quorate.client.owners.papers import JOB, LOOK_S, FolderName, Papers, put, require_time, signed_by
+from quorate.client.owners.papers import JOB, LOOK_S, FolderName, ProposalPapers, put, require_time, signed_by
 from quorate.client.owners.reading import ProposalReading, ProposedWork
 from quorate.client.split.noise import gaussian
 from quorate.crypto.digests import KEY_BYTES, blob_digest, body_digest, value_digest
@@ -57,7 +57,7 @@ class _KeptJoin(msgspec.Struct, frozen=True):
     file: bytes
 
 
-def require_aligned(papers: Papers, consents: Collection[Consent]) -> None:
+def require_aligned(papers: ProposalPapers, consents: Collection[Consent]) -> None:
     if len({consent.rows for consent in consents}) > 1:
         who = " and ".join(papers.names[consent.owner] for consent in consents)
         said, fix = f"{who} do not have the same values in it", "agree on the rows first, and spell their keys alike"
@@ -67,8 +67,10 @@ def require_aligned(papers: Papers, consents: Collection[Consent]) -> None:
 class Joiner:
     """Each step can be repeated after a restart. Raises BadProposal or RevealingPlan."""
 
-    def __init__(self, folder: FolderName | Papers, notary: Notary, keyring: Keyring, draw: RandomBytes) -> None:
-        self.papers = papers = folder if isinstance(folder, Papers) else Papers(folder, notary.network)
+    def __init__(
+        self, folder: FolderName | ProposalPapers, notary: Notary, keyring: Keyring, draw: RandomBytes
+    ) -> None:
+        self.papers = papers = folder if isinstance(folder, ProposalPapers) else ProposalPapers(folder, notary.network)
         self._notary, self._keyring, self._draw = notary, keyring, draw
         if (position := papers.position(notary.identity.node_id)) is None:
             said = f"it does not name your key {notary.identity.node_id.hex()[:16]}"

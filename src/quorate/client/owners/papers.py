@@ -23,7 +23,7 @@ from quorate.errors import BadCommitment, BadProposal, BadSignature, InvalidFiel
 from quorate.model.codec import Value, decode, encode
 from quorate.model.identity import KeyBundle
 from quorate.model.job import PARTS
-from quorate.model.owners import Proposal
+from quorate.model.owners import OwnersProposal
 from quorate.model.proposal_files import JoinedFile, LastWord, LastWordFile, ProposalFile
 from quorate.model.units import Digest, NodeId
 from quorate.privacy.tiers.shares.owners import OwnedInputs
@@ -44,7 +44,7 @@ def require_time(amount: float, field: str, least: float = 0) -> None:
         raise InvalidField(str(amount), field=field, limit=f"{least:g} to 10,000,000", fix="leave it out")
 
 
-def signed_by(identity: Identity, network: bytes, value: Proposal | LastWord) -> tuple[KeyBundle, bytes]:
+def signed_by(identity: Identity, network: bytes, value: OwnersProposal | LastWord) -> tuple[KeyBundle, bytes]:
     return identity.bundle, identity.sign("owners paper", network, value_digest(value))
 
 
@@ -72,7 +72,7 @@ def put(folder: Path, name: str, data: bytes) -> None:
         ) from None
 
 
-class Papers:
+class ProposalPapers:
     """The folder of one proposal, whose signature has been checked. Raises BadProposal."""
 
     def __init__(self, folder: FolderName, network: Digest) -> None:

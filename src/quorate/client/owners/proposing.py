@@ -18,7 +18,7 @@ import numpy as np
 from quorate.client.client import Client
 from quorate.client.money import account_named
 from quorate.client.owners.noising import DEVIATIONS_OF_ROOM, own_deviation
-from quorate.client.owners.papers import PROPOSAL, FolderName, Papers, now_ms, put, signed_by
+from quorate.client.owners.papers import PROPOSAL, FolderName, ProposalPapers, now_ms, put, signed_by
 from quorate.client.owners.reading import ProposedWork
 from quorate.client.sessions.finishing import Earlier, packed
 from quorate.client.shares.functions import whole_number
@@ -33,7 +33,7 @@ from quorate.model.codec import encode
 from quorate.model.demands import operators_named
 from quorate.model.grant import DID, account_of
 from quorate.model.job import PARTS
-from quorate.model.owners import OWNERS_MAX, DataOwner, Proposal
+from quorate.model.owners import OWNERS_MAX, DataOwner, OwnersProposal
 from quorate.model.plan import VALUE_ELEMENTS_MAX, Plan, PlanInput
 from quorate.model.proposal_files import ProposalFile, ProposalSheet, ProposedColumn
 from quorate.model.units import AMOUNT_MAX, Millis, NodeId
@@ -191,7 +191,7 @@ async def propose(client: Client, folder: FolderName, proposed: Proposed, terms:
     accounts = await _accounts(client, list(proposed.columns), terms.owners)
     columns = tuple(one for own in proposed.columns.values() for one in own)
     sheet = ProposalSheet(tools.draw(KEY_BYTES), columns, *proposed[3:])
-    proposal = Proposal(
+    proposal = OwnersProposal(
         network=client.parties.network,
         proposer=client.parties.requester,
         owners=tuple(DataOwner(name, accounts[name], len(own) + 1) for name, own in proposed.columns.items()),
@@ -204,7 +204,7 @@ async def propose(client: Client, folder: FolderName, proposed: Proposed, terms:
     file = encode(ProposalFile(proposal, sheet, *signed_by(tools.notary.identity, proposal.network, proposal)))
     with tempfile.TemporaryDirectory() as trial:
         put(Path(trial), PROPOSAL, file)
-        work = ProposedWork(Papers(trial, client.parties.network))
+        work = ProposedWork(ProposalPapers(trial, client.parties.network))
     tools.keyring.keep_paper(work.papers.id, "finish", msgspec.msgpack.encode(proposed.finish))
     put(folder, PROPOSAL, file)
     return work

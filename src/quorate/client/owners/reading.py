@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from quorate.client.owners.noising import DELTA, DEVIATIONS_OF_ROOM, own_deviation
-from quorate.client.owners.papers import Papers
+from quorate.client.owners.papers import ProposalPapers
 from quorate.client.shares.tables import Column
 from quorate.errors import BadProposal, RevealingPlan
 from quorate.mpc.plans.circuit import PRIMES
@@ -36,7 +36,7 @@ class ProposedWork:
     """A proposal as owners take it: an average of vectors, or a study of tables. Raises BadProposal, or RevealingPlan
     if it would show the rows of any owner but the proposer. The `columns` have no numbers."""
 
-    def __init__(self, papers: Papers) -> None:
+    def __init__(self, papers: ProposalPapers) -> None:
         self.papers, self.proposal, self.sheet, plan = papers, papers.proposal, papers.sheet, papers.inputs.plan
         self.own = [numbers[:-1] for numbers in papers.inputs.numbers]
         numbers = [at for own in self.own for at in own]

@@ -21,7 +21,7 @@ from quorate.errors import BadCommitment, BadPlan, BadSeal, BadSignature, Malfor
 from quorate.model.codec import decode
 from quorate.model.job import Job, JobCore
 from quorate.model.offer import Offer
-from quorate.model.owners import CONSENT_DOMAIN, Gathering, OwnerKeys, Proposal, SignedConsent
+from quorate.model.owners import CONSENT_DOMAIN, Gathering, OwnerKeys, OwnersProposal, SignedConsent
 from quorate.model.plan import Plan
 from quorate.model.units import Digest, NodeId
 from quorate.mpc.plans.checker import check
@@ -35,7 +35,7 @@ from quorate.privacy.tiers.shares import parts
 class OwnedInputs:
     """Which inputs of a proposal's plan each owner gives, and how many bytes of shares. Raises BadPlan."""
 
-    def __init__(self, proposal: Proposal) -> None:
+    def __init__(self, proposal: OwnersProposal) -> None:
         self.proposal, self.id = proposal, value_digest(proposal)
         self.plan = plan = decode(proposal.plan, Plan)
         self.circuit = check(plan)
