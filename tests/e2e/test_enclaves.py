@@ -56,7 +56,7 @@ def test_at_the_prompt_it_is_refused_or_called_simulated(network: Network, tmp_p
     quorate(home, "receipt", "--out", receipt)
     verified = quorate(home, "verify", receipt)
     assert (verified.returncode, verified.stdout.split(".")[0]) == (10, "SIMULATED PARTS: sim-enclave")
-    found = json.loads(quorate(home, "doctor", "--json").stdout)
+    found = json.loads(quorate(home, "doctor", "--json", timeout_s=300).stdout)
     assert {row["tier"]: row["state"] for row in found["privacy"]}["enclave"] == "simulated"
     assert found["enclave_hardware"]["state"] == "absent"
     assert "software-rooted" in found["key_hardware"]["detail"]
