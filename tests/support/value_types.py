@@ -26,9 +26,9 @@ from quorate.model.dataset import CHUNK_BYTES, ChunkList, DataFile, DataSet
 from quorate.model.declaration import Declaration
 from quorate.model.demands import Proof
 from quorate.model.identity import KeyBundle, Suite
-from quorate.model.job import ARRAY_FUEL_MAX, ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_MAX, Job, JobCore
+from quorate.model.job import ARRAY_FUEL_MAX, ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_MAX, InputPart, Job, JobCore
 from quorate.model.network import Genesis
-from quorate.model.owners import OwnersProposal
+from quorate.model.owners import Consent, DataOwner, OwnersProposal
 from quorate.model.program import Program
 from quorate.model.signature import Signature
 from quorate.model.split import SplitTerms
@@ -234,8 +234,13 @@ def _of_split(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
 
 
 def _of_proposal(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
-    owners = tuple(msgspec.structs.replace(one, name=f"clinic-{at}") for at, one in enumerate(made["owners"]))
+    two = (_sample(DataOwner, f"{place}.owners[{at}]", full) for at in range(2))
+    owners = tuple(msgspec.structs.replace(one, name=f"clinic-{at}") for at, one in enumerate(two))
     return {"owners": owners, "least": 2, "operators": ("acme", "north", "uni")}
+
+
+def _of_consent(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
+    return {"parts": tuple(_sample(InputPart, f"{place}.parts[{at}]", full) for at in range(3))}
 
 
 def _of_bundle(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
@@ -323,6 +328,7 @@ BOUND: dict[type, Any] = {
     Program: _of_program,
     Proof: _of_proof,
     JobCore: _of_core,
+    Consent: _of_consent,
     OwnersProposal: _of_proposal,
     SplitTerms: _of_split,
     Genesis: _of_genesis,

@@ -23,7 +23,7 @@ OWNERS_MAX = 64
 OWNERS_MEDIA = "application/vnd.quorate.owners"
 """The media type of the input of such a job."""
 CONSENT_DOMAIN = "consent"
-_THREE = msgspec.Meta(min_length=PARTS, max_length=PARTS)
+_THREE = msgspec.Meta(max_length=PARTS)
 WrapBytes: TypeAlias = Annotated[bytes, msgspec.Meta(max_length=96 * KIB)]
 """The wrapped key of a member, or the `OwnerKeys` for it."""
 
@@ -45,7 +45,7 @@ class OwnersProposal(Value, frozen=True, tag="proposal"):
 
     network: Hash
     proposer: Node
-    owners: Annotated[tuple[DataOwner, ...], msgspec.Meta(min_length=2, max_length=OWNERS_MAX)]
+    owners: Annotated[tuple[DataOwner, ...], msgspec.Meta(max_length=OWNERS_MAX)]
     least: Count
     operators: Annotated[tuple[Word, ...], _THREE]
     plan: bytes
@@ -53,14 +53,14 @@ class OwnersProposal(Value, frozen=True, tag="proposal"):
     expires_ms: Ms
 
     def __post_init__(self) -> None:
-        """No name, account or operator comes twice. `least` lies between 2 and the number of owners."""
+        """No name or account comes twice. `operators` are three, sorted. `least` is 2 to the number of owners."""
         names, accounts = {one.name for one in self.owners}, {one.account for one in self.owners}
         for name in (*sorted(names), *self.operators):
             check_name(name, "proposal")
         if min(len(names), len(accounts)) < len(self.owners):
             raise InvalidField("a name or a key comes twice", field="owners", fix="name each owner once")
-        if tuple(sorted(set(self.operators))) != self.operators:
-            raise InvalidField("not a sorted set", field="operators")
+        if tuple(sorted(set(self.operators))) != self.operators or len(self.operators) != PARTS:
+            raise InvalidField(f"not a sorted set of {PARTS}", field="operators")
         if not 2 <= self.least <= len(self.owners):
             raise InvalidField(str(self.least), field="least", limit=f"2 to {len(self.owners)}", fix="leave it out")
 
@@ -75,6 +75,11 @@ class Consent(Value, frozen=True, tag="consent"):
     owner: Count
     parts: Annotated[tuple[InputPart, ...], _THREE]
     rows: Hash
+
+    def __post_init__(self) -> None:
+        """There are three parts."""
+        if len(self.parts) != PARTS:
+            raise InvalidField(str(len(self.parts)), field="parts", limit=str(PARTS))
 
 
 class SignedConsent(Part, frozen=True):

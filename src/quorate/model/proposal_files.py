@@ -54,7 +54,7 @@ class JoinedFile(Value, frozen=True, tag="joined_file"):
     size_max: ClassVar[int] = PARTS * INPUT_BYTES_MAX
 
     signed: SignedConsent
-    parts: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=PARTS, max_length=PARTS)]
+    parts: Annotated[tuple[bytes, ...], msgspec.Meta(max_length=PARTS)]
 
 
 class JobFile(Value, frozen=True, tag="job_file"):

@@ -44,8 +44,8 @@ from quorate.model.proposal_files import JobFile, JoinedFile, LastWord, LastWord
 from quorate.model.units import Digest, JobId
 from quorate.mpc.dealing import deal_own
 from quorate.privacy.tiers import tier_named, tier_of
-from quorate.privacy.tiers.shares import parts
 from quorate.privacy.tiers.shares.owners import owner_wraps
+from quorate.privacy.tiers.shares.parts import deal_seed, seal_part
 
 REPEATED = "repeated-data"
 WITHDRAWN = b"withdrawn"
@@ -112,9 +112,9 @@ class Joiner:
         dealt = deal_own(
             [*map(self._noised, numbers.arrays), np.ones(1, np.int64)],
             papers.inputs.circuit.primes,
-            parts.deal_seed(key),
+            deal_seed(key),
         )
-        named, blobs = zip(*(parts.seal_part(key, at, one, papers.id) for at, one in enumerate(dealt, 1)), strict=True)
+        named, blobs = zip(*(seal_part(key, at, one, papers.id) for at, one in enumerate(dealt, 1)), strict=True)
         consent = Consent(papers.id, self.position, named, numbers.rows)
         for at in range(len(papers.names)) if papers.sheet.key else ():
             other = None
