@@ -41,7 +41,7 @@ the connection."""
 LEAF_OVERHEAD_BYTES = 700
 PLAIN_OVERHEAD_BYTES = 64
 _KEYS = noun(KeyBundle)
-Body: TypeAlias = tuple[str, Digest, bytes]
+EncodedValue: TypeAlias = tuple[str, Digest, bytes]
 
 
 class Letter(NamedTuple):
@@ -124,7 +124,7 @@ class Directory(Mapping[NodeId, KeyBundle]):
         return len(self._pinned) + len(self._met)
 
 
-def body_of(value: Value) -> Body:
+def body_of(value: Value) -> EncodedValue:
     name, body = noun(value), encode(value)
     return name, body_digest(name, body), body
 
@@ -157,7 +157,7 @@ class Postbox:
         """Signs `values`, as many as possible with one stamp. Each is evidence on its own."""
         return self.keep_stamps(self.signing([body_of(value) for value in values])())
 
-    def signing(self, bodies: Sequence[Body]) -> Callable[[], list[tuple[list[Signed], Stamp]]]:
+    def signing(self, bodies: Sequence[EncodedValue]) -> Callable[[], list[tuple[list[Signed], Stamp]]]:
         """The work of signing. It changes nothing, so any thread may do it. Pass its answer to `keep_stamps`."""
         parts = [bodies[start : start + BATCH_MAX] for start in range(0, len(bodies), BATCH_MAX)]
         salted = [(part, draw_salts(self._draw, len(part))) for part in parts]
