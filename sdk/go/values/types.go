@@ -2879,7 +2879,7 @@ type Quote struct {
 	Offers        []OfferLine   `json:"offers"`
 	WhoSees       []string      `json:"who_sees"`
 	Risk          *Risk         `json:"risk"`
-	Privacy       []Setting     `json:"privacy"`
+	Privacy       []TierLine    `json:"privacy"`
 	Proof         []Setting     `json:"proof"`
 	Sentences     []string      `json:"sentences"`
 	Removed       []string      `json:"removed"`
@@ -2949,7 +2949,7 @@ type SessionView struct {
 	Role      string `json:"role"`
 }
 
-// One privacy tier or proof method. `state` is `chosen`, `available` or `not built`.
+// One proof method. `state` is `chosen`, `available` or `not built`.
 type Setting struct {
 	Name    string `json:"name"`
 	State   string `json:"state"`
@@ -3013,6 +3013,22 @@ type TicketAmount struct {
 type TicketTerms struct {
 	Sells      bool  `json:"sells"`
 	PuzzleBits int64 `json:"puzzle_bits"`
+}
+
+// One privacy tier, with what the job would cost in it at the providers of its roster. `state` is `chosen`,
+// `available` or `not for this job`. If there is no price, `why_not` says why. The rest is the same for every job.
+type TierLine struct {
+	Name         string `json:"name"`
+	State        string `json:"state"`
+	Meaning      string `json:"meaning"`
+	WhyNot       string `json:"why_not"`
+	LeastMicro   int64  `json:"least_micro"`
+	MostMicro    int64  `json:"most_micro"`
+	Sees         string `json:"sees"`
+	OneDishonest string `json:"one_dishonest"`
+	TwoDishonest string `json:"two_dishonest"`
+	Hardware     string `json:"hardware"`
+	ExtraWork    string `json:"extra_work"`
 }
 
 // All about one job. Its history is in `job.notes`. `needed` votes must be equal. `deadline_ms` is when the running

@@ -16,12 +16,14 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.cli import render
 from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.explaining import print_tiers
 from quorate.cli.help_pages import epilogue
 from quorate.doors.problems import exit_code
 from quorate.node.home import DOOR, is_of_tenant, start_command
 
 if TYPE_CHECKING:
     from quorate.node.roles.provider.selftest import Passed
+    from quorate.privacy.tier import Tier
 
 TESTED_PYTHONS = ((3, 11), (3, 12), (3, 13))
 LAYER_WORDS = {
@@ -116,7 +118,8 @@ def examine() -> dict[str, Any]:
     home = home_folder()
     processes = control.status(home)
     rows = load_features()
-    machine, tested = machine_report(), self_tested(home)
+    models = model_facts()
+    machine, tested = machine_report(), self_tested(home, models=models["state"] == "real")
     held = tested.pop("layers_held")
     layers = {name: layer if name in held else ABSENT_LAYER for name, layer in machine["layers"].items()}
     return {
@@ -133,7 +136,7 @@ def examine() -> dict[str, Any]:
         "socket": socket_facts(home),
         "slots": slots_default(),
         "containers": container_facts(home),
-        "models": model_facts(),
+        "models": models,
         "gpu": NO_GPU,
         "enclave_hardware": NO_ENCLAVE,
         **tested,
@@ -259,18 +262,19 @@ def _print_tests(found: dict[str, Any]) -> None:
         render.say_filled(
             f"a guest can use {render.size(found['guest_memory_bytes'])} of memory: the self-test filled it"
         )
-    for title, column in (("Privacy", "tier"), ("Proof", "method")):
-        rows = found[title.lower()]
-        render.title(title)
-        render.say_table((column, "state", "meaning"), [(row[column], row["state"], row["meaning"]) for row in rows])
-        render.say_filled("a job that asks for anything else is refused")
+    render.title("Privacy")
+    print_tiers("state", {row["tier"]: row["state"] for row in found["privacy"]})
+    render.title("Proof")
+    rows = [(row["method"], row["state"], row["meaning"]) for row in found["proof"]]
+    render.say_table(("method", "state", "meaning"), rows)
+    render.say_filled("a job that asks for any other tier or method is refused")
 
 
-def self_tested(home: Path) -> dict[str, Any]:
+def self_tested(home: Path, *, models: bool) -> dict[str, Any]:
     """Runs the self-test that a provider runs when it starts, and that of each privacy tier."""
     from quorate.cli import foreground
     from quorate.node.roles.provider.selftest import tested_words
-    from quorate.privacy.tiers import TIERS
+    from quorate.privacy.table import COMPARED
     from quorate.verify.methods import METHODS
 
     failed, shown = "", None
@@ -291,16 +295,23 @@ def self_tested(home: Path) -> dict[str, Any]:
         "privacy": [
             {
                 "tier": tier.name,
-                "state": simulated if tier.simulated else _state(runs and tier.member.self_test(os.urandom)),
+                "state": _state_of(tier, runs=runs, enclave=simulated, models=models),
                 "meaning": tier.words.summary,
+                **tier.words.compared._asdict(),
             }
-            for tier in TIERS
+            for tier in COMPARED
         ],
         "proof": [
             {"method": name, "state": simulated if method.needs_enclave else _state(runs), "meaning": method.summary}
             for name, method in METHODS.items()
         ],
     }
+
+
+def _state_of(tier: Tier, *, runs: bool, enclave: str, models: bool) -> str:
+    if tier.is_split and not models:
+        return "absent"
+    return enclave if tier.simulated else _state(runs and tier.member.self_test(os.urandom))
 
 
 async def _lack_of_enclave() -> str:

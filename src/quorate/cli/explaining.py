@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING
 
@@ -12,7 +13,7 @@ from quorate.errors import QuorateError
 from quorate.model.reach import NO_PROVIDERS
 
 if TYPE_CHECKING:
-    from quorate.model.views import Explanation, Member, OfferLine, Quote, Risk
+    from quorate.model.views import Explanation, Member, OfferLine, Quote, Risk, TierLine
 
 SAID = {
     "nothing": "asked, no word yet",
@@ -74,7 +75,7 @@ def print_short_quote(found: Quote) -> None:
     elif risk := found.risk:
         render.say_field("odds", f"if {_colluding(risk)}:")
         render.say_field("", "; ".join(f"{outcome}: {chance}" for outcome, chance in _outcomes(risk)))
-    render.note("--details shows the escrow, the providers, other choices, and what you still trust")
+    render.note("--details shows the escrow, the providers, each tier with its price, and what you still trust")
 
 
 def print_quote(found: Quote) -> None:
@@ -89,16 +90,33 @@ def print_quote(found: Quote) -> None:
         render.say_wrapped(found.session.sentence)
     if found.risk:
         _print_risk(found.risk)
-    for name, settings in (("privacy", found.privacy), ("proof", found.proof)):
-        render.title(f"The {name} dial")
-        rows = [(row.name, row.state, row.meaning) for row in settings]
-        render.say_table((name, "state", "meaning"), rows)
+    render.title("The privacy dial, with the price of this job in micro-credits")
+    print_tiers("price", {row.name: _price_in(row) for row in found.privacy})
+    for reason in dict.fromkeys(row.why_not for row in found.privacy if row.why_not):
+        names = " or ".join(row.name for row in found.privacy if row.why_not == reason)
+        render.say_wrapped(f"no price for {names}: {reason}")
+    render.title("The proof dial")
+    render.say_table(("proof", "state", "meaning"), [(row.name, row.state, row.meaning) for row in found.proof])
     if found.offers:
         _print_offers(found.offers)
     _print_left_out(found)
     render.title("Good to know")
     for sentence in found.sentences:
         render.say_wrapped(sentence)
+
+
+def print_tiers(title: str, cells: Mapping[str, str]) -> None:
+    """The table of all tiers, with one further column."""
+    from quorate.privacy.table import COMPARED, FOOTNOTE, TITLES
+
+    rows = [(tier.name, cells[tier.name], *tier.words.compared) for tier in COMPARED if tier.name in cells]
+    render.say_table(("tier", title, *TITLES), rows)
+    render.say_filled(FOOTNOTE)
+
+
+def _price_in(row: TierLine) -> str:
+    price = "-" if row.why_not else f"{row.least_micro:,} to {row.most_micro:,}"
+    return f"{price} (chosen)" if row.state == "chosen" else price
 
 
 def refusal(found: Quote) -> QuorateError | None:

@@ -1,18 +1,19 @@
 """Quotes a job before anything is spent: its cost, who would see what, and how it could go wrong (design 4.2, 4.4).
 
 The quote uses the match that the job would get now, so its numbers are those of the real roster. It lists every privacy
-tier and proof method, also those that are not built.
+tier with its price, and every proof method.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
 import msgspec
 
 from quorate.cohort.selection import operators
 from quorate.execute.kinds import kind_of
+from quorate.jobs.prices import fuel_least, price_range, tier_lines
 from quorate.market.matching import Match, MatchRequest, NoMatch
 from quorate.market.pricing import escrow_micro, price, price_at_most, priced, spend_at_most
 from quorate.model.agreement import RosterEntry
@@ -23,7 +24,6 @@ from quorate.model.split import split_lines
 from quorate.model.units import NodeId
 from quorate.model.views import OfferLine, Quote, Risk, Setting
 from quorate.model.workspace import RUN_INPUT
-from quorate.privacy import tiers
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.session import collusion
 from quorate.receipt.trust import OPERATORS, TLS, clusters, data_sets, machine
@@ -47,7 +47,7 @@ def quoted(
     by provider. `colluders_per_mille` is the share of operators that may collude. `program` is a plan."""
     core, proof = asked.job.core, method_of(asked.job.core.proof).agreed(asked.genesis)
     session = tier_of(core).public.session(core, program)
-    offers = {provider: priced(core, offer) for provider, offer in offers.items()}
+    listed = [] if isinstance(found, NoMatch) else [offers[entry.provider] for entry in found.roster.entries]
     common: dict[str, Any] = {
         "session": session,
         "budget_micro": core.budget_micro,
@@ -55,20 +55,20 @@ def quoted(
         "elements": core.elements,
         "needed": method_of(proof).least,
         "who_sees": (*tier_of(core).public.owners(core, program), *_who_sees(core)),
-        "privacy": privacy_dial(core),
+        "privacy": tier_lines(core, proof, listed),
         "proof": proof_dial(proof),
         "sentences": tuple(line for line in _sentences(core) if line),
         "removed": tuple(removal.line for removal in found.removed),
     }
     if isinstance(found, NoMatch):
         return _unmatched(found, common)
-    terms, listed = found.agreement, [offers[entry.provider] for entry in found.roster.entries]
+    terms = found.agreement
     if on_ray := clusters(listed):
         common["who_sees"] += (on_ray,)
     if session:
         odds_ppb, sentence = collusion(found.roster, terms, core.demands, colluders_per_mille)
         common["session"] = msgspec.structs.replace(session, odds_ppb=odds_ppb, sentence=sentence)
-    least, most = _prices(core, terms.proof, listed)
+    least, most = price_range(core, terms.proof, listed)
     spend = spend_at_most(terms)
     return Quote(
         error="",
@@ -82,7 +82,7 @@ def quoted(
         rounds=terms.rounds,
         reserves=terms.reserves,
         engine=terms.engine,
-        offers=tuple(_line(core, entry, offers[entry.provider]) for entry in found.roster.entries),
+        offers=tuple(_line(core, entry, priced(core, offers[entry.provider])) for entry in found.roster.entries),
         risk=_risk(terms.proof, operators(found.roster), colluders_per_mille, terms.rounds, bool(core.call)),
         **common,
     )
@@ -111,26 +111,13 @@ def _line(core: JobCore, entry: RosterEntry, offer: Offer) -> OfferLine:
         region=offer.region,
         base_micro=offer.prices.base_micro,
         per_mega_fuel_micro=offer.prices.per_mega_fuel_micro,
-        least_micro=price(offer.prices, _fuel_least(core)),
+        least_micro=price(offer.prices, fuel_least(core)),
         most_micro=price_at_most(offer.prices, core.fuel_most),
         attempt_micro=offer.prices.attempt_micro,
         memory_bytes_max=offer.memory_bytes_max,
         fuel_max=offer.fuel_max,
         simulated=(*offer.simulated, *tier_of(core).simulated),
     )
-
-
-def _fuel_least(core: JobCore) -> int:
-    """The fuel of a session follows from its plan, and is its limit."""
-    return core.fuel_most if tier_of(core).is_joint else core.fuel_least
-
-
-def _prices(core: JobCore, proof: Proof, offers: Sequence[Offer]) -> tuple[int, int]:
-    """The least and the most that an accepted result costs. Least: only as many members as must agree are paid, and
-    they are the cheapest. Most: every place is paid at the highest price."""
-    least = sorted(price(offer.prices, _fuel_least(core)) for offer in offers)
-    most = sorted(price_at_most(offer.prices, core.fuel_most) for offer in offers)
-    return sum(least[: method_of(proof).least]), sum(most[-method_of(proof).places :])
 
 
 # Odds
@@ -181,19 +168,11 @@ def _sentences(core: JobCore) -> tuple[str, ...]:
     )
 
 
-def privacy_dial(core: JobCore) -> tuple[Setting, ...]:
-    """Every privacy tier."""
-    return _dial(tier_of(core).name, {tier.name: tier.words.summary for tier in tiers.TIERS}, {})
-
-
 def proof_dial(proof: Proof) -> tuple[Setting, ...]:
     """Every proof method, for a proof as the agreement states it."""
     built: dict[str, str] = {name: method.summary for name, method in methods.METHODS.items()}
-    return _dial(proof.method, built | {proof.method: method_of(proof).meaning}, methods.PLANNED)
-
-
-def _dial(chosen: str, built: Mapping[str, str], planned: Mapping[str, str]) -> tuple[Setting, ...]:
+    built[proof.method] = method_of(proof).meaning
     return (
-        *(Setting(name, "chosen" if name == chosen else "available", meaning) for name, meaning in built.items()),
-        *(Setting(name, "not built", meaning) for name, meaning in planned.items() if name not in built),
+        *(Setting(name, "chosen" if name == proof.method else "available", text) for name, text in built.items()),
+        *(Setting(name, "not built", text) for name, text in methods.PLANNED.items() if name not in built),
     )

@@ -235,11 +235,28 @@ class SessionQuote(msgspec.Struct, frozen=True):
 
 
 class Setting(msgspec.Struct, frozen=True):
-    """One privacy tier or proof method. `state` is `chosen`, `available` or `not built`."""
+    """One proof method. `state` is `chosen`, `available` or `not built`."""
 
     name: str
     state: str
     meaning: str
+
+
+class TierLine(msgspec.Struct, frozen=True):
+    """One privacy tier, with what the job would cost in it at the providers of its roster. `state` is `chosen`,
+    `available` or `not for this job`. If there is no price, `why_not` says why. The rest is the same for every job."""
+
+    name: str
+    state: str
+    meaning: str
+    why_not: str
+    least_micro: int
+    most_micro: int
+    sees: str
+    one_dishonest: str
+    two_dishonest: str
+    hardware: str
+    extra_work: str
 
 
 class Quote(msgspec.Struct, frozen=True, kw_only=True):
@@ -264,7 +281,7 @@ class Quote(msgspec.Struct, frozen=True, kw_only=True):
     offers: tuple[OfferLine, ...]
     who_sees: tuple[str, ...]
     risk: Risk | None
-    privacy: tuple[Setting, ...]
+    privacy: tuple[TierLine, ...]
     proof: tuple[Setting, ...]
     sentences: tuple[str, ...]
     removed: tuple[str, ...]

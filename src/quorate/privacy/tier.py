@@ -206,12 +206,23 @@ class PublicSide(Protocol):
         it is wrong."""
 
 
+class Comparison(NamedTuple):
+    """The cells of a tier in the table of all tiers. Keep them short."""
+
+    sees: str
+    one_dishonest: str
+    two_dishonest: str
+    hardware: str
+    extra_work: str
+
+
 class TierWords(NamedTuple):
     """What people are told. A receipt has `who_sees`, `asked`, `dispute` and `caveats`, so a change of these makes
     older receipts invalid."""
 
     summary: str
     """For lists of all tiers."""
+    compared: Comparison
     note: str
     """For the command line, when a job is submitted: who can read what was sent. It may have the place
     `{providers}`."""

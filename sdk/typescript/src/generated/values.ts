@@ -3232,7 +3232,7 @@ export interface Quote {
   readonly offers: ReadonlyArray<OfferLine>;
   readonly who_sees: ReadonlyArray<string>;
   readonly risk: Risk | null;
-  readonly privacy: ReadonlyArray<Setting>;
+  readonly privacy: ReadonlyArray<TierLine>;
   readonly proof: ReadonlyArray<Setting>;
   readonly sentences: ReadonlyArray<string>;
   readonly removed: ReadonlyArray<string>;
@@ -3319,7 +3319,7 @@ export interface SessionView {
 }
 
 /**
- * One privacy tier or proof method. `state` is `chosen`, `available` or `not built`.
+ * One proof method. `state` is `chosen`, `available` or `not built`.
  */
 export interface Setting {
   readonly name: string;
@@ -3398,6 +3398,24 @@ export interface TicketAmount {
 export interface TicketTerms {
   readonly sells: boolean;
   readonly puzzle_bits: number;
+}
+
+/**
+ * One privacy tier, with what the job would cost in it at the providers of its roster. `state` is `chosen`,
+ * `available` or `not for this job`. If there is no price, `why_not` says why. The rest is the same for every job.
+ */
+export interface TierLine {
+  readonly name: string;
+  readonly state: string;
+  readonly meaning: string;
+  readonly why_not: string;
+  readonly least_micro: bigint;
+  readonly most_micro: bigint;
+  readonly sees: string;
+  readonly one_dishonest: string;
+  readonly two_dishonest: string;
+  readonly hardware: string;
+  readonly extra_work: string;
 }
 
 /**

@@ -15,10 +15,10 @@ from quorate.privacy.tiers.open import OPEN
 from quorate.privacy.tiers.padded import PADDED
 from quorate.privacy.tiers.sealed import SEALED
 from quorate.privacy.tiers.shares import SHARES
-from quorate.privacy.tiers.split import split_over
+from quorate.privacy.tiers.split import after_shares, split_over
 
 TIERS = (OPEN, SEALED, PADDED, SHARES, ENCLAVE, split_over(SEALED), split_over(ENCLAVE))
-CHAINS = (split_over(SEALED)._replace(name="shares,split", follows_shares=True),)
+CHAINS = (after_shares(split_over(SEALED)),)
 """A user can name these too. Each is two jobs, one after the other."""
 
 

@@ -16,6 +16,7 @@ from quorate.model.outcome import Outcome
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.privacy.claims import claim, plain_outcome
 from quorate.privacy.tier import (
+    Comparison,
     CoreKeys,
     JobKeys,
     MemberSide,
@@ -102,6 +103,13 @@ OPEN = Tier(
     public=OpenPublic(),
     words=TierWords(
         summary="provider sees input and output",
+        compared=Comparison(
+            sees="everyone on the network",
+            one_dishonest="reads it",
+            two_dishonest="read it",
+            hardware="any",
+            extra_work="none",
+        ),
         note="everyone on the network may read them",
         who_sees=(
             "provider sees input and output: the job is public, and anyone who is given its input or result may read it"

@@ -113,6 +113,7 @@ PADDED = SEALED._replace(
     public=PaddedPublic(),
     words=SEALED.words._replace(
         summary="as sealed, with fixed sizes and a fixed price, sent in batches",
+        compared=SEALED.words.compared._replace(extra_work="padding, and waiting for a batch"),
         note=f"{SEALED.words.note}; padded, but "
         f"others still see program, limits, and the time in steps of {STEP_MS // 1000} s",
         others_see=("Network, ledger and the requester's node see ciphertext of fixed sizes, and commitments.",),

@@ -53,6 +53,7 @@ from quorate.model.output import Log
 from quorate.model.units import DIGEST_BYTES, Digest, JobId, NodeId
 from quorate.privacy.claims import claim, plain_outcome
 from quorate.privacy.tier import (
+    Comparison,
     CoreKeys,
     JobKeys,
     MemberSide,
@@ -270,6 +271,13 @@ SEALED = Tier(
     public=SealedPublic(),
     words=TierWords(
         summary="the selected executors see input and output, nobody else does",
+        compared=Comparison(
+            sees="the providers that run it",
+            one_dishonest="reads it, if it is drawn",
+            two_dishonest="read it, if one is drawn",
+            hardware="any",
+            extra_work="sealing",
+        ),
         note="{providers} can read them",
         who_sees=EXECUTORS_SEE,
         asked=(

@@ -11,7 +11,7 @@ from typing import Any, cast
 from quorate.errors import ContradictoryOptions, ReadableActivations
 from quorate.model.job import JobCore
 from quorate.model.split import READABLE, RECOVERED_PERCENT_MAX
-from quorate.privacy.tier import PublicSide, Tier
+from quorate.privacy.tier import Comparison, PublicSide, Tier
 
 ACTIVATIONS = (
     "The input and the result of this job are activations of a model, whose two ends stay with the requester. "
@@ -38,6 +38,29 @@ class SplitPublic:
         self._inner.require_options(core)
 
 
+def _compared(inner: Tier) -> Comparison:
+    return Comparison(
+        sees=f"{inner.words.compared.sees}, as activations",
+        one_dishonest="often recovers the input, unless it has noise",
+        two_dishonest="the same",
+        hardware="a Gateway or more on your side",
+        extra_work="you run both ends",
+    )
+
+
+def after_shares(tier: Tier) -> Tier:
+    """What a user names for two jobs: the first layers on shares, and then a noised bottleneck in `tier`."""
+    compared = Comparison(
+        sees="one provider, as up to 16 noised values",
+        one_dishonest="learns what epsilon allows",
+        two_dishonest="read it, if both hold shares",
+        hardware="three operators, and a Gateway on your side",
+        extra_work="two jobs",
+    )
+    words = tier.words._replace(summary="the first layers run on shares, the rest as in split", compared=compared)
+    return tier._replace(name=f"shares,{tier.name}", follows_shares=True, words=words)
+
+
 def split_over(inner: Tier) -> Tier:
     """The tier whose jobs are the middle of a model, and run as those of `inner`."""
     summary = "the executors get the middle of a model, and activations that may give the input away"
@@ -47,6 +70,7 @@ def split_over(inner: Tier) -> Tier:
         public=cast(PublicSide, SplitPublic(inner.public)),
         words=inner.words._replace(
             summary=f"as split, and the middle runs as in {inner.name}" if inner.privacy else summary,
+            compared=_compared(inner),
             who_sees=f"{ACTIVATIONS} {inner.words.who_sees}",
         ),
         capability="" if inner.privacy else "model:pure",  # providers offer the words of a combination one by one

@@ -5,7 +5,7 @@ Every text about this tier must say that two operators together can read everyth
 
 from __future__ import annotations
 
-from quorate.privacy.tier import Tier, TierWords
+from quorate.privacy.tier import Comparison, Tier, TierWords
 from quorate.privacy.tiers.sealed import SEALED
 from quorate.privacy.tiers.shares.member import SharesMember
 from quorate.privacy.tiers.shares.owner import SharesOwner
@@ -23,6 +23,13 @@ SHARES = Tier(
     capability="plan:pure",
     words=TierWords(
         summary="three operators get shares; any two of them together could read the data",
+        compared=Comparison(
+            sees="no operator alone",
+            one_dishonest="sees noise, can stop the run",
+            two_dishonest="read it, can change the result",
+            hardware="three operators",
+            extra_work="three runs, and rounds between them",
+        ),
         note="any two of {providers} together could read them",
         who_sees=(
             "Each of three operators sees one share, which is noise. Any two of them together could read your data. "

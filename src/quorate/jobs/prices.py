@@ -1,0 +1,82 @@
+"""What a job costs at the providers of its roster: as it is, and in each other privacy tier."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from quorate.errors import UserError
+from quorate.jobs.admission import require_honoured
+from quorate.market.fitting import misfit
+from quorate.market.pricing import price, price_at_most, prices_for
+from quorate.model.demands import Proof
+from quorate.model.job import JobCore
+from quorate.model.offer import Offer
+from quorate.model.split import SplitTerms
+from quorate.model.views import TierLine
+from quorate.privacy.table import COMPARED
+from quorate.privacy.tier import Tier
+from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import method_of
+
+_ANY_CUT = SplitTerms("obfuscate", 0, 0, 0, 0, 0, 0, 0, b"")
+"""Prices follow from the limits of a job, so the place of a cut does not change them."""
+
+
+def fuel_least(core: JobCore) -> int:
+    """A session and a padded job pay for their whole limit."""
+    tier = tier_of(core)
+    return core.fuel_most if tier.is_joint or tier.step_ms else core.fuel_least
+
+
+def price_range(core: JobCore, proof: Proof, offers: Sequence[Offer]) -> tuple[int, int]:
+    """The least and the most that an accepted result costs. Least: only as many members as must agree are paid, and
+    they are the cheapest. Most: every place is paid at the highest price."""
+    prices, method = [prices_for(core, offer) for offer in offers], method_of(proof)
+    least = sorted(price(one, fuel_least(core)) for one in prices)
+    most = sorted(price_at_most(one, core.fuel_most) for one in prices)
+    return sum(least[: method.least]), sum(most[-method.places :])
+
+
+def tier_lines(core: JobCore, proof: Proof, roster: Sequence[Offer]) -> tuple[TierLine, ...]:
+    """One line for each tier. `proof` is as the agreement states it."""
+    return tuple(_line(core, tier, proof, roster) for tier in COMPARED)
+
+
+def _line(core: JobCore, tier: Tier, proof: Proof, roster: Sequence[Offer]) -> TierLine:
+    is_chosen = tier.name == tier_of(core).name
+    prices, why_not = (0, 0), ""
+    try:
+        other = core if is_chosen else _in_tier(core, tier, roster)
+        require_honoured(other)
+    except UserError as fault:
+        why_not = fault.message
+    else:
+        fitting = [offer for offer in roster if not misfit(other, offer)]
+        if tier.follows_shares:
+            why_not = "it is two jobs, and each has its own quote"
+        elif len(fitting) < method_of(proof).places:
+            why_not = f"{len(fitting)} of the providers that fit this job offer it"
+        else:
+            prices = price_range(other, proof, fitting)
+    state = "chosen" if is_chosen else "not for this job" if why_not else "available"
+    return TierLine(tier.name, state, tier.words.summary, why_not, *prices, *tier.words.compared)
+
+
+def _in_tier(core: JobCore, tier: Tier, roster: Sequence[Offer]) -> JobCore:
+    """The job as its user would ask for it in `tier`. Raises InvalidField."""
+    offered = next((offer.enclave.measurement for offer in roster if offer.enclave), b"none")
+    demands = replace(
+        core.demands,
+        allow=(*core.demands.allow, *tier.simulated),
+        enclave_code=(core.demands.enclave_code or offered) if tier.enclave else b"",
+    )
+    return replace(
+        core,
+        privacy_level=tier.level,
+        privacy=tier.privacy,
+        split=(core.split or _ANY_CUT) if tier.is_split else None,
+        demands=demands,
+        **tier.owner.blank_keys._asdict(),
+    )
