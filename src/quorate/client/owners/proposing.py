@@ -18,7 +18,7 @@ import numpy as np
 from quorate.client.client import Client
 from quorate.client.money import account_named
 from quorate.client.owners.noising import DEVIATIONS_OF_ROOM, own_deviation
-from quorate.client.owners.papers import PROPOSAL, FolderName, Papers, now_ms, put, signed_by
+from quorate.client.owners.papers import PROPOSAL, FolderName, ProposalPapers, now_ms, put, signed_by
 from quorate.client.owners.reading import ProposedWork
 from quorate.client.sessions.finishing import Earlier, packed
 from quorate.client.shares.functions import whole_number
@@ -33,10 +33,10 @@ from quorate.model.codec import encode
 from quorate.model.demands import operators_named
 from quorate.model.grant import DID, account_of
 from quorate.model.job import PARTS
-from quorate.model.owners import OWNERS_MAX, DataOwner, Proposal
+from quorate.model.owners import OWNERS_MAX, DataOwner, OwnersProposal
 from quorate.model.plan import VALUE_ELEMENTS_MAX, Plan, PlanInput
 from quorate.model.proposal_files import ProposalFile, ProposalSheet, ProposedColumn
-from quorate.model.units import Millis, NodeId
+from quorate.model.units import AMOUNT_MAX, Millis, NodeId
 from quorate.model.views import Quote
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.owned import owned_plan, require_closed, sum_plan
@@ -44,6 +44,8 @@ from quorate.mpc.plans.owned import owned_plan, require_closed, sum_plan
 HOURS, HOURS_MAX = 72, 24 * 30
 TRIED_MAX = 64
 EPSILON_MAX = 1000
+AVERAGED_MAX = 8_300_000
+"""The shares of so many numbers fit into the input of one operator."""
 OwnerNames = Mapping[str, str] | Sequence[str]
 
 
@@ -128,6 +130,11 @@ class AverageTerms(NamedTuple):
 
 def average_of(names: Sequence[str], terms: AverageTerms) -> Proposed:
     places = whole_number(terms.places, "places", FOUND_PLACES_MAX)
+    if len(names) < 2:
+        raise InvalidField("an average needs two owners or more", field="with", fix="such as --with a,b,c")
+    if not 1 <= whole_number(terms.size, "size", AMOUNT_MAX) <= (most := AVERAGED_MAX // len(names)):
+        limit, fix = f"1 to {most:,} for {len(names)} owners", "propose a longer vector in pieces"
+        raise InvalidField(f"{terms.size:,}", field="size", limit=limit, fix=fix)
     if (terms.range is None) == (terms.clip is None):
         raise InvalidField("an average needs one of range and clip", field="range", fix="such as --clip 1")
     if terms.clip is not None and not 1 <= terms.clip * 10**places < 2**50:
@@ -139,7 +146,7 @@ def average_of(names: Sequence[str], terms: AverageTerms) -> Proposed:
     if terms.range is not None:
         stated = column_of(terms.range[:1], "values", places, terms.range)
         low, high = stated.low, stated.high
-    plan = sum_plan(len(names), PlanInput((1, whole_number(terms.size, "size", VALUE_ELEMENTS_MAX)), low, high))
+    plan = sum_plan(len(names), PlanInput((1, int(terms.size)), low, high))
     steps = [("f", "output", 0, Fraction(1, 10**places)), ("i", "output", 1, Fraction(1))]
     finish = packed([*steps, ("f", "divide", (Earlier(0), Earlier(1)), {})], Earlier(2))
     return Proposed(
@@ -184,7 +191,7 @@ async def propose(client: Client, folder: FolderName, proposed: Proposed, terms:
     accounts = await _accounts(client, list(proposed.columns), terms.owners)
     columns = tuple(one for own in proposed.columns.values() for one in own)
     sheet = ProposalSheet(tools.draw(KEY_BYTES), columns, *proposed[3:])
-    proposal = Proposal(
+    proposal = OwnersProposal(
         network=client.parties.network,
         proposer=client.parties.requester,
         owners=tuple(DataOwner(name, accounts[name], len(own) + 1) for name, own in proposed.columns.items()),
@@ -197,7 +204,7 @@ async def propose(client: Client, folder: FolderName, proposed: Proposed, terms:
     file = encode(ProposalFile(proposal, sheet, *signed_by(tools.notary.identity, proposal.network, proposal)))
     with tempfile.TemporaryDirectory() as trial:
         put(Path(trial), PROPOSAL, file)
-        work = ProposedWork(Papers(trial, client.parties.network))
+        work = ProposedWork(ProposalPapers(trial, client.parties.network))
     tools.keyring.keep_paper(work.papers.id, "finish", msgspec.msgpack.encode(proposed.finish))
     put(folder, PROPOSAL, file)
     return work
