@@ -52,7 +52,10 @@ def words() -> Form:
             | _picked(tier.words, "who_sees", "asked", "dispute", "caveats", "split")
             for tier in TIERS
         ],
-        "kinds": [_picked(kind, "word", "profiles", "any_engine", "runs_in_enclave", "other_engines", "caveats") for kind in KINDS],
+        "kinds": [
+            _picked(kind, "word", "profiles", "any_engine", "runs_in_enclave", "other_engines", "caveats")
+            for kind in KINDS
+        ],
         "plan_cost": _picked(cost, *(name for name in vars(cost) if name.startswith("FUEL_OF_")))
         | _picked(schedule, "ELEMENT_BYTES", "COIN_ELEMENTS", "FOLD", "UNFOLDED_MAX", "BLOCK", "COMPARED_BITS_MIN"),
     }
