@@ -47,7 +47,7 @@ def run(command: str, **variables: str) -> str:
 
 
 def test_values_receipts_and_the_sealed_job_equal_those_of_python() -> None:
-    assert run("go test -count=1 -vet=all ./...").count("ok  ") == 3
+    assert run("go test -count=1 -vet=all ./...").count("ok  ") == 4
     assert run(f"{run('go env GOROOT').strip()}/bin/gofmt -l .") == ""
     assert [path.name for path in SDK.rglob("*.go") if path.read_text().count("\n") > 500] == ["types.go"]
 

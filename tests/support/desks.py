@@ -518,6 +518,9 @@ class BoxedDesk:
         trade.standing(self.box.ledger.node_id, encode(made(Standing, network=self.network, entries=entries)))
         return trade.quote(request, (), NOW)
 
+    async def views(self, states):
+        return tuple(self.view(state, notes=False) for state in states)
+
     def view(self, state: JobState, *, notes: bool = True) -> JobView:
         return view_of(state, NOW, notes=notes)
 
