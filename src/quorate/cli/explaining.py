@@ -109,7 +109,7 @@ def print_tiers(title: str, cells: Mapping[str, str]) -> None:
     """The table of all tiers, with one further column."""
     from quorate.privacy.table import COMPARED, FOOTNOTE, TITLES
 
-    rows = [(tier.name, cells[tier.name], *tier.words.compared) for tier in COMPARED if tier.name in cells]
+    rows = [(tier.name, cell, *tier.words.compared) for tier in COMPARED if (cell := cells.get(tier.name))]
     render.say_table(("tier", title, *TITLES), rows)
     render.say_filled(FOOTNOTE)
 

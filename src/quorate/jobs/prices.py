@@ -45,7 +45,7 @@ def tier_lines(core: JobCore, proof: Proof, roster: Sequence[Offer]) -> tuple[Ti
 
 
 def _line(core: JobCore, tier: Tier, proof: Proof, roster: Sequence[Offer]) -> TierLine:
-    is_chosen = tier.name == tier_of(core).name
+    is_chosen = tier is tier_of(core)
     prices, why_not = (0, 0), ""
     try:
         other = core if is_chosen else _in_tier(core, tier, roster)

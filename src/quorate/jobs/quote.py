@@ -170,9 +170,11 @@ def _sentences(core: JobCore) -> tuple[str, ...]:
 
 def proof_dial(proof: Proof) -> tuple[Setting, ...]:
     """Every proof method, for a proof as the agreement states it."""
-    built: dict[str, str] = {name: method.summary for name, method in methods.METHODS.items()}
-    built[proof.method] = method_of(proof).meaning
+    chosen, built = method_of(proof), methods.METHODS
     return (
-        *(Setting(name, "chosen" if name == proof.method else "available", text) for name, text in built.items()),
+        *(
+            Setting(name, "chosen", chosen.meaning) if one is type(chosen) else Setting(name, "available", one.summary)
+            for name, one in built.items()
+        ),
         *(Setting(name, "not built", text) for name, text in methods.PLANNED.items() if name not in built),
     )

@@ -7,5 +7,5 @@ from quorate.privacy.tiers import CHAINS, TIERS
 
 COMPARED: tuple[Tier, ...] = (*TIERS, *CHAINS)
 TITLES = ("who sees your data", "one dishonest party", "two together", "hardware", "extra work")
-"""One for each field of `Comparison`."""
+"""One for each field of `TierCells`."""
 FOOTNOTE = "Except on shares, the proof method decides how many dishonest parties it takes for a wrong result."

@@ -206,7 +206,7 @@ class PublicSide(Protocol):
         it is wrong."""
 
 
-class Comparison(NamedTuple):
+class TierCells(NamedTuple):
     """The cells of a tier in the table of all tiers. Keep them short."""
 
     sees: str
@@ -222,7 +222,7 @@ class TierWords(NamedTuple):
 
     summary: str
     """For lists of all tiers."""
-    compared: Comparison
+    compared: TierCells
     note: str
     """For the command line, when a job is submitted: who can read what was sent. It may have the place
     `{providers}`."""

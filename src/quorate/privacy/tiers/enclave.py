@@ -10,7 +10,7 @@ from quorate.errors import ContradictoryOptions, InvalidField, NoAttestedMachine
 from quorate.execute.kinds import kind_of
 from quorate.model.job import Job, JobCore
 from quorate.model.offer import SIM_ENCLAVE, Offer, enclave_classes
-from quorate.privacy.tier import Comparison, Tier, TierWords
+from quorate.privacy.tier import Tier, TierCells, TierWords
 from quorate.privacy.tiers.sealed import SEALED, SealedPublic
 
 WARNING = "SIMULATED enclave: its operator can read everything"
@@ -60,7 +60,7 @@ ENCLAVE = Tier(
     enclave=SIM_ENCLAVE,
     words=TierWords(
         summary="the data is open only in an enclave; here it is SIMULATED, and its operator can read everything",
-        compared=Comparison(
+        compared=TierCells(
             sees="SIMULATED: the operators that run it",
             one_dishonest="reads it, can forge evidence",
             two_dishonest="the same",

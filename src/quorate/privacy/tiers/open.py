@@ -16,7 +16,6 @@ from quorate.model.outcome import Outcome
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.privacy.claims import claim, plain_outcome
 from quorate.privacy.tier import (
-    Comparison,
     CoreKeys,
     JobKeys,
     MemberSide,
@@ -29,6 +28,7 @@ from quorate.privacy.tier import (
     Sealed,
     SealedJob,
     Tier,
+    TierCells,
     TierWords,
 )
 
@@ -103,7 +103,7 @@ OPEN = Tier(
     public=OpenPublic(),
     words=TierWords(
         summary="provider sees input and output",
-        compared=Comparison(
+        compared=TierCells(
             sees="everyone on the network",
             one_dishonest="reads it",
             two_dishonest="read it",

@@ -53,7 +53,6 @@ from quorate.model.output import Log
 from quorate.model.units import DIGEST_BYTES, Digest, JobId, NodeId
 from quorate.privacy.claims import claim, plain_outcome
 from quorate.privacy.tier import (
-    Comparison,
     CoreKeys,
     JobKeys,
     MemberSide,
@@ -67,6 +66,7 @@ from quorate.privacy.tier import (
     Sealed,
     SealedJob,
     Tier,
+    TierCells,
     TierWords,
 )
 
@@ -271,7 +271,7 @@ SEALED = Tier(
     public=SealedPublic(),
     words=TierWords(
         summary="the selected executors see input and output, nobody else does",
-        compared=Comparison(
+        compared=TierCells(
             sees="the providers that run it",
             one_dishonest="reads it, if it is drawn",
             two_dishonest="read it, if one is drawn",

@@ -11,7 +11,7 @@ from typing import Any, cast
 from quorate.errors import ContradictoryOptions, ReadableActivations
 from quorate.model.job import JobCore
 from quorate.model.split import READABLE, RECOVERED_PERCENT_MAX
-from quorate.privacy.tier import Comparison, PublicSide, Tier
+from quorate.privacy.tier import PublicSide, Tier, TierCells
 
 ACTIVATIONS = (
     "The input and the result of this job are activations of a model, whose two ends stay with the requester. "
@@ -38,8 +38,8 @@ class SplitPublic:
         self._inner.require_options(core)
 
 
-def _compared(inner: Tier) -> Comparison:
-    return Comparison(
+def _compared(inner: Tier) -> TierCells:
+    return TierCells(
         sees=f"{inner.words.compared.sees}, as activations",
         one_dishonest="often recovers the input, unless it has noise",
         two_dishonest="the same",
@@ -50,7 +50,7 @@ def _compared(inner: Tier) -> Comparison:
 
 def after_shares(tier: Tier) -> Tier:
     """What a user names for two jobs: the first layers on shares, and then a noised bottleneck in `tier`."""
-    compared = Comparison(
+    compared = TierCells(
         sees="one provider, as up to 16 noised values",
         one_dishonest="learns what epsilon allows",
         two_dishonest="read it, if both hold shares",

@@ -5,7 +5,7 @@ Every text about this tier must say that two operators together can read everyth
 
 from __future__ import annotations
 
-from quorate.privacy.tier import Comparison, Tier, TierWords
+from quorate.privacy.tier import Tier, TierCells, TierWords
 from quorate.privacy.tiers.sealed import SEALED
 from quorate.privacy.tiers.shares.member import SharesMember
 from quorate.privacy.tiers.shares.owner import SharesOwner
@@ -23,7 +23,7 @@ SHARES = Tier(
     capability="plan:pure",
     words=TierWords(
         summary="three operators get shares; any two of them together could read the data",
-        compared=Comparison(
+        compared=TierCells(
             sees="no operator alone",
             one_dishonest="sees noise, can stop the run",
             two_dishonest="read it, can change the result",
