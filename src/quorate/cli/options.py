@@ -144,7 +144,7 @@ class JobOptions(TableOptions):
     """Inputs like yours for the inversion test, as for quorate model test (default: our own)."""
 
     hours: Annotated[float | None, Parameter(group=LIMITS)] = None
-    """The longest that the program may run, in hours (default 1). Fuel and budget grow with it."""
+    """The longest that the program may run, in hours (default 1; a model: 30 s). Fuel and budget grow with it."""
     run_seconds: Annotated[float | None, Parameter(group=LIMITS)] = None
     """The same in seconds. A module without imports has smaller defaults: 30 s, 64 MiB, 1e10 fuel, 1 MiB of output."""
     memory_mib: Annotated[int | None, Parameter(group=LIMITS)] = None

@@ -91,6 +91,19 @@ def test_options_that_a_model_cannot_use_are_refused(options: Any, tmp_path: Pat
         draft_of(JobOptions(input=tmp_path / "x.npy", **options), ["m.onnx"])
 
 
+@pytest.mark.parametrize(
+    ("options", "run_ms", "fuel"),
+    [({}, 30_000, 15 * 10**10), ({"run_seconds": 60}, 60_000, 3 * 10**11), ({"fuel": 3 * 10**11}, 100_000, 3 * 10**11)],
+)
+def test_a_provider_can_charge_only_for_the_short_time_of_a_model(
+    options: Any, run_ms: int, fuel: int, tmp_path: Path
+) -> None:
+    (tmp_path / "x.npy").write_bytes(NPY)
+    (tmp_path / "m.onnx").write_bytes(CLASSIFIER)
+    limits = draft_of(JobOptions(input=tmp_path / "x.npy", **options), [str(tmp_path / "m.onnx")]).limits
+    assert (limits.run_ms, limits.fuel) == (run_ms, fuel)
+
+
 def test_text_is_read_with_the_tokenizer_beside_the_model_and_cut_to_its_length(tmp_path: Path) -> None:
     (path := tmp_path / "reader.onnx").write_bytes(made.reader(3))
     (tmp_path / "tokenizer.json").write_text(made.TOKENIZER)

@@ -46,7 +46,7 @@ async def engine() -> AsyncIterator[WithModels]:
 
 def task(model: bytes, x: Any, requester: bytes = b"ada", **limits: int) -> ModelTask:
     given = x if isinstance(x, bytes) else packed_arrays({"x": x})
-    digest, bounds = blob_digest(model), Limits(**{"run_ms": 300_000, **limits})
+    digest, bounds = blob_digest(model), Limits(**{"run_ms": 300_000, "fuel": 10**12, **limits})
     return ModelTask(id=b"t", module=model, digest=digest, stdin=given, limits=bounds, requester=requester)
 
 
@@ -92,6 +92,13 @@ async def test_output_and_memory_are_limited(engine: WithModels) -> None:
 async def test_an_endless_loop_is_ended_by_its_clock(engine: WithModels) -> None:
     assert (await engine.run(task(made.ENDLESS, ROW, run_ms=200))).status == "wall_clock"
     assert pids(engine) == []
+
+
+async def test_a_model_gets_only_the_processor_time_that_its_fuel_pays_for(engine: WithModels) -> None:
+    endless = await engine.run(task(made.ENDLESS, ROW, fuel=10**9, run_ms=20_000))
+    assert (endless.status, pids(engine)) == ("out_of_fuel", [])
+    quick = await engine.run(task(CLASSIFIER, ROW, fuel=1))
+    assert (quick.status, quick.output) == ("out_of_fuel", b"")
 
 
 @full_run_only

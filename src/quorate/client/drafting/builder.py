@@ -471,7 +471,8 @@ class Builder:
         named = self._asked.named if self._asked else {}
         if self._tier == "none":
             generous = self._workspace or self._usual or named.get("run_ms", 0) > model.DEFAULT_LIMITS.run_ms
-            usual = self._asked.filled(elements) if self._asked and generous else self._usual or ResourceLimits(**named)
+            asked = self._asked.of_model() if self._asked and self._usual else self._asked
+            usual = asked.filled(elements) if asked and generous else self._usual or ResourceLimits(**named)
             return (self._limits or usual).exact(elements)
         memory, fuel, run = TIER_LIMITS[self._tier]
         most = ResourceLimits(memory_bytes=memory, fuel=fuel, run_ms=run)

@@ -16,8 +16,9 @@ from quorate.client.draft import Draft, ResourceLimits
 from quorate.errors import CohortTooLarge
 from quorate.market.majority import dear_above
 from quorate.market.pricing import MEGA_FUEL
+from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.demands import Proof
-from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, JobLimits
+from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, DEFAULT_LIMITS, JobLimits
 from quorate.model.reach import UNREACHABLE, out_of_reach
 from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, KIB, MIB, ROUNDS_MAX, MicroCredits
 from quorate.model.views import OfferLine, Quote
@@ -61,6 +62,13 @@ class AskedLimits(msgspec.Struct, frozen=True, kw_only=True):
             "output_bytes": ARRAY_OUTPUT_BYTES_MAX // elements,
         }
         return ResourceLimits(**(usual | self.named))
+
+    def of_model(self) -> AskedLimits:
+        """A model has a short time, and only the fuel for that time. Its one provider reports what it has used and
+        nobody checks that, so the fuel is what a liar can charge."""
+        ResourceLimits(**self.named)  # refuses what is no limit
+        run_ms = self.run_ms or min(DAY_MS, max(DEFAULT_LIMITS.run_ms, (self.fuel or 0) // FUEL_PER_MS_SLOW))
+        return msgspec.structs.replace(self, run_ms=run_ms, fuel=self.fuel or min(DAY_MS, run_ms) * FUEL_PER_CPU_MS)
 
     def budget_micro(self, fuel: int) -> MicroCredits:
         """The default budget for this much fuel in all."""

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from quorate.client.draft import ModelTerms, ResourceLimits
+from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.sources import Source, content_of
 from quorate.client.model_worker import MEMORY_BYTES, with_worker
 from quorate.crypto.digests import blob_digest
@@ -45,7 +46,8 @@ class ModelStart(NamedTuple):
     def limits(self) -> ResourceLimits:
         """Enough for a usual model: loading takes four times its size."""
         needed = 128 * MIB + 4 * (len(self.model) + len(self.tensors))
-        return ResourceLimits(memory_bytes=1 << (needed - 1).bit_length(), fuel=2 * 10**11, output_bytes=16 * MIB)
+        time = AskedLimits().of_model().named
+        return ResourceLimits(memory_bytes=1 << (needed - 1).bit_length(), output_bytes=16 * MIB, **time)
 
 
 def model_start(

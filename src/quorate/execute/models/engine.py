@@ -7,6 +7,8 @@ import logging
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import msgspec
+
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, UnsupportedMachine
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
@@ -14,9 +16,12 @@ from quorate.execute.models.task import ModelEnded, ModelTask, RunModel
 from quorate.execute.models.workers import ModelWorker, WarmWorkers, WorkerKey, WorkerStopped
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.slots import slots_default
+from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.trap import RunStatus
 
 log = logging.getLogger("quorate.node")
+
+LOOK_S = 0.1
 
 
 class WithModels:
@@ -77,7 +82,7 @@ class WithModels:
             worker = self._busy[task.id] = self.workers.take(key, len(self._busy))
             work = asyncio.get_running_loop().run_in_executor(self._threads, execution_of, worker, task)
             try:
-                return await asyncio.shield(work)
+                return await _within_fuel(work, worker, task.limits.fuel // FUEL_PER_CPU_MS)
             finally:
                 if not work.done():
                     worker.kill()
@@ -85,6 +90,24 @@ class WithModels:
                     worker.end()
                 del self._busy[task.id]
                 self.workers.give_back(worker)
+
+
+async def _within_fuel(work: asyncio.Future[Execution], worker: ModelWorker, paid_ms: int) -> Execution:
+    """The fuel of a job bounds its bill. So a run that needs more processor time is stopped, and gives no result."""
+    is_stopped = False
+    while not work.done():
+        await asyncio.wait([work], timeout=LOOK_S)
+        if not work.done() and worker.outline and worker.cpu_ms > paid_ms:
+            is_stopped = True
+            worker.kill()
+    ran = work.result()
+    if is_stopped:
+        worker.end()
+    elif ran.cpu_ms <= paid_ms:
+        return ran
+    return msgspec.structs.replace(
+        ran, status=RunStatus.OUT_OF_FUEL, exit_code=0, output=b"", log=b"", cpu_ms=max(paid_ms, ran.cpu_ms)
+    )
 
 
 async def _stop(running: asyncio.Task[Execution]) -> None:
