@@ -427,6 +427,10 @@ async def test_the_price_follows_the_dials_and_the_job_goes_on_by_itself(board: 
     await tab.set_input_files("[name=program]", guests.REVERSE)
     await tab.wait_for_selector("#send:enabled")
     of_a_quorum = int(await tab.input_value("[name=agreed]"))
+    await tab.set_viewport_size({"width": 1280, "height": 800})
+    assert await tab.eval_on_selector(
+        "#tiers table", "table => table.offsetWidth < table.closest('#tiers').offsetWidth"
+    )
     await examine(tab, "submit")
     await tab.press("[value=trust]", "Space")
     await tab.wait_for_selector("#send:enabled")
