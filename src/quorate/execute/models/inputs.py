@@ -5,6 +5,7 @@ from __future__ import annotations
 import encodings.cp437  # noqa: F401  # zipfile loads it late, and a jailed process can load nothing
 import io
 import zipfile
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from typing import Any
 
 import numpy as np
@@ -61,9 +62,11 @@ def saved_arrays(data: bytes) -> dict[str, Any]:
 
 def text_in(data: bytes, has_tokenizer: bool) -> str:
     try:
-        text = data.decode().removeprefix("\ufeff")
+        text = data.decode("utf-16" if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8").removeprefix(
+            "\ufeff"
+        )
     except UnicodeDecodeError:
-        fix = "turn a picture or a sound into the array that the model takes, and numpy.save it"
+        fix = "save a text as UTF-8; turn a picture or a sound into the array that the model takes, and numpy.save it"
         raise WrongTensor("it is no .npy, .npz or UTF-8 text", field="input", fix=fix) from None
     if not has_tokenizer:
         fix = "put its tokenizer.json beside the model, or give a .npy or .npz file"
