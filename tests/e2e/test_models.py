@@ -75,6 +75,8 @@ def test_votes_are_refused_by_name(client: Quorate, method: str) -> None:
     for door in (client.quote, client.submit):
         with pytest.raises(ContradictoryOptions, match=f"^proof: {method} compares providers, but a model"):
             door(builder.build())
+    dial = {row.name: row.state for row in client.quote(Job.builder().model(CLASSIFIER, ROW).build()).proof}
+    assert (dial["trust"], dial[method]) == ("chosen", "not for this job")
 
 
 def test_at_the_prompt(network: Network) -> None:

@@ -140,6 +140,17 @@ def test_the_first_layers_run_on_shares(network: Network, client: Quorate) -> No
 
 
 @full_run_only
+def test_the_quote_of_two_jobs_tells_them_apart(network: Network, tmp_path: Path) -> None:
+    np.save(tmp_path / "sound.npy", array("sounds", "sound"))
+    asked = (str(example("sounds")), "--input", str(tmp_path / "sound.npy"), "--privacy", "shares,split", "--details")
+    done = quorate(network.home, "quote", *asked, "--epsilon", "64", "--allow", READABLE)
+    first, second = " ".join(done.stdout.split()).split("Job 2 of 2")
+    assert first.startswith("Job 1 of 2")
+    assert "no result at all" not in first, "one operator can stop a run on shares"
+    assert "The first layers run on shares. Any two" in second
+
+
+@full_run_only
 def test_the_middle_runs_in_an_enclave(network: Network, client: Quorate) -> None:
     with pytest.raises(NoAttestedMachine):
         client.run(shapes(network, privacy="enclave,split").draft(picture(3)))

@@ -88,7 +88,7 @@ def print_quote(found: Quote) -> None:
         render.say_wrapped(sentence)
     if found.session and found.session.sentence:
         render.say_wrapped(found.session.sentence)
-    if found.risk:
+    if found.risk and not found.session:  # these odds are those of a vote, and on shares one operator can stop the run
         _print_risk(found.risk)
     render.title("The privacy dial, with the price of this job in micro-credits")
     print_tiers("price", {row.name: _price_in(row) for row in found.privacy})
@@ -161,7 +161,7 @@ def _price_rows(found: Quote) -> list[tuple[str, str]]:
         ("bond", f"{render.money(found.bond_micro)} that each provider loses if it is caught cheating"),
         ("elements", f"{found.elements:,}, each within the limits; the price is that of all of them"),
         ("cohort", _cohort(found)),
-        ("engine", found.engine or "any: the result is the same on each"),
+        ("engine", found.engine or "any"),
     ]
     if session := found.session:
         sent = f"you send {session.upload_bytes:,}; each operator sends {session.sent_bytes:,} to the other two"

@@ -23,6 +23,8 @@ if TYPE_CHECKING:
     from quorate.client.drafting.builder import Builder
     from quorate.client.results import Result
 
+TWO_JOBS = ("Job 1 of 2: the first layers, on shares", "Job 2 of 2: the middle, at one provider; you pay for both")
+
 
 def places_of(cut: str | None) -> CutPlaces | None:
     """`Split` refuses what is not two places. This is also where a missing extra is named."""
@@ -98,7 +100,11 @@ class SplitCall:
 
         async def work(client: Client) -> int:
             if not output.json:
-                return max([await print_quote_of(client, draft, share, details, output) for draft in drafts])
+                codes = []
+                for title, draft in zip(TWO_JOBS, drafts, strict=True):
+                    render.title(title)
+                    codes.append(await print_quote_of(client, draft, share, details, output))
+                return max(codes)
             fitted = [(await fitted_soon(client, draft)).draft for draft in drafts]
             render.say_json({"jobs": [await client.quote(draft, share) for draft in fitted]})
             return 0

@@ -12,12 +12,14 @@ from typing import Any
 import msgspec
 
 from quorate.cohort.selection import operators
+from quorate.errors import UserError
 from quorate.execute.kinds import kind_of
+from quorate.jobs.admission import require_honoured
 from quorate.jobs.prices import fuel_least, price_range, tier_lines
 from quorate.market.matching import Match, MatchRequest, NoMatch
 from quorate.market.pricing import escrow_micro, price, price_at_most, priced, spend_at_most
 from quorate.model.agreement import RosterEntry
-from quorate.model.demands import Proof
+from quorate.model.demands import Proof, ProofMethod
 from quorate.model.job import JobCore
 from quorate.model.offer import Offer
 from quorate.model.split import split_lines
@@ -56,7 +58,7 @@ def quoted(
         "needed": method_of(proof).least,
         "who_sees": (*tier_of(core).public.owners(core, program), *_who_sees(core)),
         "privacy": tier_lines(core, proof, listed),
-        "proof": proof_dial(proof),
+        "proof": proof_dial(core, proof),
         "sentences": tuple(line for line in _sentences(core) if line),
         "removed": tuple(removal.line for removal in found.removed),
     }
@@ -151,7 +153,9 @@ def _who_sees(core: JobCore) -> tuple[str, ...]:
     words = tier_of(core).words
     unsealed = PLAN_SEEN if tier_of(core).is_joint else PROGRAM_SEEN
     program = SCRIPT_IS_INPUT if core.input_media == RUN_INPUT else unsealed
-    return tuple(filter(None, (words.who_sees, *split_lines(core.split), *words.others_see, program, data_sets(core))))
+    # The job on shares has no id yet when both are quoted.
+    split = [line.replace(f"ran on shares, in job {'0' * 64}", "run on shares") for line in split_lines(core.split)]
+    return tuple(filter(None, (words.who_sees, *split, *words.others_see, program, data_sets(core))))
 
 
 def _sentences(core: JobCore) -> tuple[str, ...]:
@@ -168,13 +172,22 @@ def _sentences(core: JobCore) -> tuple[str, ...]:
     )
 
 
-def proof_dial(proof: Proof) -> tuple[Setting, ...]:
+def proof_dial(core: JobCore, proof: Proof) -> tuple[Setting, ...]:
     """Every proof method, for a proof as the agreement states it."""
-    chosen, built = method_of(proof), methods.METHODS
-    return (
-        *(
-            Setting(name, "chosen", chosen.meaning) if one is type(chosen) else Setting(name, "available", one.summary)
-            for name, one in built.items()
-        ),
-        *(Setting(name, "not built", text) for name, text in methods.PLANNED.items() if name not in built),
-    )
+    built = [
+        Setting(name, "chosen", method_of(proof).meaning) if name == proof.method else _instead(core, name)
+        for name in methods.METHODS
+    ]
+    planned = (Setting(name, "not built", text) for name, text in methods.PLANNED.items())
+    return (*built, *(row for row in planned if row.name not in methods.METHODS))
+
+
+def _instead(core: JobCore, name: ProofMethod) -> Setting:
+    """A method is available only if the job would be admitted with it."""
+    method = methods.METHODS[name]
+    proof = methods.chosen(name, 3 if "replication" in method.options else None)
+    try:
+        require_honoured(msgspec.structs.replace(core, proof=proof))
+    except UserError as fault:
+        return Setting(name, "not for this job", fault.message)
+    return Setting(name, "available", method.summary)

@@ -235,7 +235,7 @@ class SessionQuote(msgspec.Struct, frozen=True):
 
 
 class Setting(msgspec.Struct, frozen=True):
-    """One proof method. `state` is `chosen`, `available` or `not built`."""
+    """One proof method. `state` is `chosen`, `available`, `not for this job` or `not built`."""
 
     name: str
     state: str

@@ -88,12 +88,12 @@ class PaddedMember(SealedMember):
 class PaddedPublic(SealedPublic):
     def require_options(self, core: JobCore) -> None:
         for field, given, why in (
-            ("array", core.is_array, "the number of its runs would show"),
-            ("data", core.data, "the size of a data set would show"),
+            ("array", core.is_array, "an array cannot be padded: the number of its runs would show"),
+            ("data", core.data, "a data set cannot be padded: its size would show"),
             ("program", core.program.kind not in ("wasm", "runtime"), "only modules and scripts can be padded"),
         ):
             if given:
-                raise ContradictoryOptions(f"given for a padded job; {why}", field=field, fix="leave out one of them")
+                raise ContradictoryOptions(why, field=field, fix="leave out --metadata padded")
         if core.timeouts.transfer_ms < 2 * STEP_MS:
             limit = f"at least {2 * STEP_MS // 1000} s for a padded job"
             raise InvalidField(f"{core.timeouts.transfer_ms} ms", field="transfer_ms", limit=limit, fix="raise it")
