@@ -107,6 +107,13 @@ func TestJobsPassBetweenPythonAndGo(t *testing.T) {
 	refused(t, fault.MissingKey)(c.Wait(ctx, must.Get(tenant().Submit(ctx, stressed))))
 }
 
+func TestASplitJobIsNotOpened(t *testing.T) {
+	if os.Getenv("SPLIT") == "" {
+		t.Skip("needs a network that runs models")
+	}
+	refused(t, fault.MissingTail)(owner().Wait(ctx, os.Getenv("SPLIT")))
+}
+
 func TestATenantRunsLargeJobsArraysAndCommands(t *testing.T) {
 	c, large := tenant(), strings.Repeat("ab", 200_000)
 	equal(t, must.Get(c.Quote(ctx, stressed)).Replicas, 3)

@@ -86,6 +86,14 @@ def test_at_a_real_node(tmp_path: Path) -> None:
         assert network.client(guest.user).logs(client.page(text="talk").jobs[0].job) == files["talk.log"]
 
 
+def test_the_activations_of_a_split_job_are_not_given_as_its_answer() -> None:
+    from tests.support.split_models import split_job
+
+    with running(1) as network:
+        given = {"QUORATE_HOME": str(network.home), "SPLIT": split_job(network.home)}
+        assert "--- PASS" in run("go test -count=1 -tags live -v -run TestASplitJob .", **given)
+
+
 def test_the_readme_word_for_word(monkeypatch: pytest.MonkeyPatch) -> None:
     """Go keeps its settings and its caches, although the home is new."""
     for name in ("GOENV", "GOPATH", "GOCACHE", "GOMODCACHE"):

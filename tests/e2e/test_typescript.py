@@ -157,6 +157,13 @@ def test_a_grant_and_an_older_vault_open_a_job(owner: Given, tenant: Given) -> N
         assert in_node("stories", "opens", {"home": who["home"], "id": owner["other"]}) == "from Python"
 
 
+def test_the_activations_of_a_split_job_are_not_given_as_its_answer(network: Network) -> None:
+    from tests.support.split_models import split_job
+
+    with pytest.raises(AssertionError, match=r"MissingTail.*activations, not the answer"):
+        in_node("stories", "opens", {"home": network.home, "id": split_job(network.home)})
+
+
 def test_a_node_that_lies_gets_no_key_and_passes_off_no_result(network: Network, tenant: Given) -> None:
     in_node("stories", "lyingNode", at_the_door(network, tenant))
 
@@ -185,7 +192,8 @@ def test_chromium_seals_the_same_bytes_verifies_and_runs_a_job(network: Network,
     files = {"key": "identity.key", "vault": "vault.key"}
     given = {name: (tenant["home"] / "client" / file).read_bytes().hex() for name, file in files.items()}
     given |= {"network": value_digest(network.genesis).hex(), "program": PROGRAM, "other": tenant["other"]}
-    cases = list({(case["outcome"], case["step"]): case for case in published_receipts.cases()}.values())
+    known = (case for case in published_receipts.cases() if case["name"] != published_receipts.OF_OWNERS)
+    cases = list({(case["outcome"], case["step"]): case for case in known}.values())
     with typescript.chromium() as in_page:
         for path in ("/", "/strict"):
             made = in_page(origin + path, "replay", VECTOR)

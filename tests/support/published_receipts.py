@@ -22,6 +22,8 @@ from quorate.model.outcome import Receipt
 from quorate.receipt.verify import check_json, to_json
 
 FOLDER = ROOT / "tests" / "vectors" / "receipts"
+OF_OWNERS = "several_owners"
+"""Only Python can check this case. The SDKs must refuse it by name."""
 Case = dict[str, Any]
 
 
@@ -52,7 +54,8 @@ def finding(data: bytes, network: str | None) -> Case:
 
 
 def unpublished() -> set[str]:
-    return {"bottleneck", *(cheat.__name__ for _, cheat in TABLE)} - {case["name"] for case in cases()}
+    wanted = {"bottleneck", "split_enclave", OF_OWNERS, *(cheat.__name__ for _, cheat in TABLE)}
+    return wanted - {case["name"] for case in cases()}
 
 
 def edits(before: bytes, after: bytes) -> list[tuple[int, int, str]]:

@@ -14,13 +14,14 @@ from msgspec.structs import replace
 from tests.support import enclave_forgeries
 from tests.support.forced import forced, posted
 from tests.support.job_town import Stream, Town
-from tests.support.published_receipts import Specimen
+from tests.support.published_receipts import OF_OWNERS, Specimen
 from tests.support.receipt_forge import Forge, altered, usual_receipts
 from tests.support.values import NO_DEMANDS, TRUST, quorum
 from tests.unit.receipt.test_forgeries import TABLE, payments_of, with_escrow, with_settlement
 from tests.unit.receipt.test_settlement import BEYOND, member_settles
 from tests.world.anonymous import padded
-from tests.world.enclaves import enclave_draft
+from tests.world.enclaves import enclave_draft, middle_in_enclave
+from tests.world.owner_jobs import LEFT, RIGHT, Round
 from tests.world.share_jobs import product
 from tests.world.test_share_terms import FORGERIES
 from tests.world.test_validators import private_job, seated
@@ -95,6 +96,8 @@ def specimens() -> Iterator[Specimen]:
         of_shares,
         of_padded_jobs,
         of_enclaves,
+        of_splits_in_enclaves,
+        of_several_owners,
     ):
         yield from some()
 
@@ -323,6 +326,33 @@ def of_enclaves() -> Iterator[Specimen]:
     for name, forged, step in enclave_forgeries.forgeries(forge, receipt):
         yield Specimen(name, forged, STEP[step], "enclave")
     yield Specimen("enclave_quorum", _in_enclaves("quorum")[0], "valid_simulated")
+
+
+async def _middle_in_enclave(world: World) -> Receipt:
+    client = world.customers[0]
+    return await client.receipt((await client.wait_settled(await client.submit(middle_in_enclave()))).job)
+
+
+def of_splits_in_enclaves() -> Iterator[Specimen]:
+    receipt, _ = _played(_middle_in_enclave, providers=1, enclaves=True, models=True)
+    yield Specimen("split_enclave", receipt, "valid_simulated")
+    figure = split_lines(Exam(receipt).job.core.split)[1]
+    for name, step, changes in (
+        ("evidence", "ballots", {"evidence": ()}),
+        ("figure", "trust", {"trust": tuple(line for line in receipt.trust if line != figure)}),
+        ("label", "simulated", {"simulated": ()}),
+    ):
+        yield Specimen(f"split_enclave_without_its_{name}", replace(receipt, **changes), STEP[step], "split_enclave")
+
+
+async def _study(world: World) -> Receipt:
+    made = await Round(world).of_study()
+    made.owner("b").join(RIGHT)
+    return await made.client.receipt((await made.finished(["b"], LEFT)).job)
+
+
+def of_several_owners() -> Iterator[Specimen]:
+    yield Specimen(OF_OWNERS, _played(_study, providers=3, shares=True)[0])
 
 
 def at_random(dice: Random, count: int) -> Iterator[Specimen]:

@@ -11,6 +11,7 @@ from typing import Any
 from tests.support.onnx_models import from_hugging_face, np
 from tests.support.repository import ROOT
 
+from quorate import Split, connect
 from quorate.execute.models.graph import parsed_model
 
 TRAIN = runpy.run_path(str(ROOT / "examples/models/train.py"))
@@ -36,3 +37,9 @@ def array(model: str, name: str) -> Any:
 
 def weights_of(model: bytes) -> dict[str, bytes]:
     return {tensor.name: tensor.raw_data for tensor in parsed_model(model).graph.initializer}
+
+
+def split_job(home: Path) -> str:
+    """The id of a finished one."""
+    with connect(home) as client:
+        return client.run(Split(example("topics"), epsilon=64, home=home).draft(LETTER)).job

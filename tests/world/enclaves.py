@@ -5,11 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 from random import Random
 
+from msgspec.structs import replace
 from tests.world.guests import PROGRAM, SLOTS, Guests
 from tests.world.weather import Weather
 
 from quorate import Job, ResourceLimits
-from quorate.client.draft import Draft
+from quorate.client.draft import Draft, SplitEnds
+from quorate.client.drafting.models import model_program
+from quorate.crypto.digests import blob_digest
 from quorate.enclave import orders
 from quorate.enclave.child import ENDED
 from quorate.enclave.code import PACKAGE
@@ -17,7 +20,14 @@ from quorate.enclave.inside import Inside
 from quorate.enclave.launcher import Launcher
 from quorate.errors import WorldError
 from quorate.execute.engine import Execution, Task
+from quorate.execute.models.probe import SQUARE
+from quorate.execute.models.split.orders import TailNeeds
+from quorate.execute.models.task import RUNS_MODELS
+from quorate.model.codec import encode
 from quorate.model.demands import ProofMethod
+from quorate.model.offer import Offer, TierPrice
+from quorate.model.split import SplitTerms
+from quorate.model.tensors import TENSORS, Tensor, Tensors
 from quorate.model.trap import RunStatus
 from quorate.node.shell import Ports
 
@@ -58,3 +68,17 @@ def enclave_draft(given: bytes, proof: ProofMethod = "attestation") -> Draft:
     job = Job.builder().wasm(PROGRAM).limits(ResourceLimits(run_ms=100_000)).timeouts(transfer_ms=60_000)
     job.proof(proof, one_in=1 if proof == "rerun" else None).replication(3 if proof == "quorum" else 1)
     return job.private_input(given).with_ownership_proof().privacy("enclave").allow("sim-enclave").build()
+
+
+def with_models(offer: Offer) -> Offer:
+    tiers = (*offer.tiers, TierPrice("split", 1000))
+    return replace(offer, capabilities=(*offer.capabilities, RUNS_MODELS), tiers=tiers)
+
+
+def middle_in_enclave() -> Draft:
+    """A job of `split,enclave`. Its ends are made up, so that it needs no onnxruntime."""
+    terms, name = SplitTerms("bottleneck", 1, 3, 4, 48, 9, 64_000, 10_000, b""), blob_digest(SQUARE)
+    ends = SplitEnds(terms=terms, model=name, tail=SQUARE, tail_digest=name, needs=TailNeeds(b"", 0), fingerprint=name)
+    job = Job.builder().program(model_program(SQUARE), SQUARE).media(input=TENSORS, output=TENSORS).ends(ends)
+    job.private_input(encode(Tensors((Tensor("x", "float32", (2, 2), bytes(16)),)))).with_ownership_proof()
+    return job.proof("attestation").replication(1).privacy("split", "enclave").allow("sim-enclave").build()

@@ -10,7 +10,7 @@ from random import Random
 
 from msgspec.structs import replace
 from tests.world import cheats, liars
-from tests.world.enclaves import launcher_in_world
+from tests.world.enclaves import launcher_in_world, with_models
 from tests.world.engines import Engines, WorldEngine
 from tests.world.genesis import Promise, draw_seed, genesis_of, seat_keys
 from tests.world.guests import Guests
@@ -40,7 +40,8 @@ class Cast:
     and a certificate, and no node. `draw_blocks` is a rule of the genesis. The first `both` nodes of requesters are
     providers too. `pace` is that of the sequencer. `roles` gives nodes one more role, by their names. With
     `validators`, the genesis names so many (`v0`) in place of the sequencer. With `shares`, providers run plans. With
-    `enclaves`, they have simulated enclaves, whose code is in `packages` by their names, or else the installed one."""
+    `enclaves`, they have simulated enclaves, whose code is in `packages` by their names, or else the installed one.
+    With `models`, they offer models and splits, which their pretended engines run like any guest."""
 
     providers: int = 6
     nodes: int = 1
@@ -52,6 +53,7 @@ class Cast:
     validators: int = 0
     shares: bool = False
     enclaves: bool = False
+    models: bool = False
     packages: Mapping[str, Path] = field(default_factory=dict)
     pace: HistoryPace = USUAL_PACE
     roles: Mapping[str, Callable[[Shell], Role]] = field(default_factory=dict)
@@ -144,7 +146,8 @@ class Town:
         seal_key = _seal_key(name)
 
         async def measure(started: Engine) -> Offer:
-            return promise.dated(ports.clock.now_ms(), seal_key.public)
+            offer = promise.dated(ports.clock.now_ms(), seal_key.public)
+            return with_models(offer) if self.cast.models else offer
 
         launcher = launcher_in_world(self.weather, ports, self.cast.packages.get(name)) if self.cast.enclaves else None
         return Duty(engine, seal_key, measure, None, ThreadParties() if self.cast.shares else None, launcher)
