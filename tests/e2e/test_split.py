@@ -154,6 +154,25 @@ def test_the_middle_runs_in_an_enclave(network: Network, client: Quorate) -> Non
 
 
 @full_run_only
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can read a jailed worker")
+def test_a_broken_enclave_gives_away_less_of_a_split(network: Network, client: Quorate) -> None:
+    """The attacker reads all memory of the enclaves. Without the split, the same search finds input and ends."""
+    sound = array("sounds", "sound")
+    sound = sound + np.random.default_rng(7).normal(0, 0.01, sound.shape).astype("float32")
+    weights = weights_of(example("sounds").read_bytes())
+    secrets = {"input": sound.tobytes(), "head": weights["w1"]}
+    allow = ["sim-enclave", READABLE]
+    draft = Split(example("sounds"), epsilon=64, privacy="split,enclave", allow=allow, home=network.home).draft(sound)
+    (noised,) = unpacked_arrays(draft.input).values()
+    client.run(draft)
+    assert noised.size <= 16
+    assert found_in(memories(network), **secrets, noised=noised.tobytes()) == {"noised"}
+    client.run(Job.builder().model(example("sounds"), sound).privacy("enclave").allow("sim-enclave").build())
+    assert found_in(memories(network), **secrets) == secrets.keys()
+    shutil.rmtree(network.home / "client/budgets")
+
+
+@full_run_only
 def test_at_the_prompt_and_on_the_dashboard(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(example("topics").parent)
     job = ("topics.onnx", "--input", "letter.txt", "--privacy", "split")
