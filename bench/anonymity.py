@@ -38,6 +38,7 @@ from quorate.model.codec import decode
 from quorate.model.job import Job
 from quorate.model.ticket import AMOUNTS_MICRO, BuyTicket, RedeemTicket, SignTicket, TicketTerms
 from quorate.model.transaction import OpenEscrow, Settle
+from quorate.node import issuer
 
 ACCOUNTS, JOBS = 20, 200
 GAP_S = 0.5
@@ -189,6 +190,7 @@ def told_apart(long_s: int, *, is_padded: bool) -> float:
 
 
 def main() -> None:
+    issuer.HOLDERS_AN_HOUR = JOBS  # all come to one node within minutes
     # Guessing stays at or below these shares in 99 of 100 runs.
     by_luck, kind_by_luck = (float(binom.ppf(0.99, JOBS, chance)) / JOBS for chance in (1 / ACCOUNTS, 1 / 2))
     figures = {

@@ -69,7 +69,7 @@ def test_two_clinics_regress_and_no_wire_or_file_has_their_rows(ask: Ask, networ
     assert "--agree" in ask("shares join study.proposal labs.csv", there, 37)
     assert "not the one that you agreed to" in ask("shares join study.proposal labs.csv --agree 00", there, 218)
     assert "has no column hba1c" in ask("shares join study.proposal patients.csv --yes", there, 123)
-    assert "COULD THEN READ ABOUT 18" in ask("shares join study.proposal labs.csv --yes --wait 0", there)
+    assert "COULD THEN READ 122 BITS" in ask("shares join study.proposal labs.csv --yes --wait 0", there)
     assert "Only the proposer (clinic-a" in ask("shares gather study.proposal --quote")
     assert "clinic-b" in ask("shares gather study.proposal patients.csv --wait 0", code=216)
     job = ask("shares join study.proposal --json", there)["job"]

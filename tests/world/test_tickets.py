@@ -19,11 +19,18 @@ from tests.world.weather import Weather
 from tests.world.world import World, play
 
 from quorate import errors
+from quorate.access.caller import OWNER, holder_of_ticket
 from quorate.client.tickets.trading import redemption_of
+from quorate.crypto.digests import blob_digest
 from quorate.doors import verbs
+from quorate.doors.bodies import SharedBytes
 from quorate.doors.verbs import tickets
+from quorate.ledger.quotas import REGISTRATIONS
+from quorate.model.access_views import Quotas
 from quorate.model.codec import decode, encode
 from quorate.model.ticket import AMOUNTS_MICRO, EPOCH_MS, TicketsSold, TicketTerms
+from quorate.node import issuer
+from quorate.node.access import belongings
 
 AMOUNT = AMOUNTS_MICRO[0]
 CREDITS = 10 * AMOUNT
@@ -211,3 +218,51 @@ def test_no_changed_ticket_is_paid_or_harms_the_node() -> None:
             assert 400 <= status < 500 or (status, decode(wrong, type(asked)).ticket) == (204, asked.ticket)
 
     play(story, providers=0)
+
+
+def test_one_credit_that_goes_round_cannot_use_up_the_accounts_of_the_network(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert REGISTRATIONS.most >= 2 * issuer.HOLDERS_AN_HOUR
+    monkeypatch.setattr(issuer, "HOLDERS_AN_HOUR", 2)
+
+    async def story(world: World) -> None:
+        ann, _ = await two(world)
+        own, door = ann.client.tickets, InnerDoor(world.nodes[0], tcp=True)
+        for _ in range(2):
+            await own.buy()
+            assert await own.refund() == AMOUNT
+        await own.buy()
+        with pytest.raises(errors.QuotaReached, match="2 an hour"):
+            await own.refund()
+        await asyncio.sleep(3_600)
+        for folder in [one for one in own.wallet.all() if one.has("closed")]:  # anybody can repeat what the ledger has
+            with pytest.raises(errors.TicketSpent):
+                await door.ask(tickets.redeem_ticket, redemption_of(folder.ticket, 12, Random(1).randbytes))
+        assert await own.refund() == AMOUNT
+
+    play(story, providers=0, longest_s=10**5)
+
+
+def test_all_holders_together_send_no_more_than_one_tenant(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(belongings, "OF_ALL_TICKETS", Quotas(upload_day_bytes=1_500))
+
+    async def story(world: World) -> None:
+        ann, _ = await two(world)
+        await ann.client.tickets.buy(2)
+        first, second = (verbs.NamedBlob(blob_digest(body).hex(), body) for body in (b"a" * 1_000, b"b" * 1_000))
+        async with await fresh(ann.client) as one, await fresh(ann.client) as other:
+            await one.courier.ask(verbs.put_blob, first)
+            with pytest.raises(errors.QuotaReached, match="holders of tickets"):
+                await other.courier.ask(verbs.put_blob, second)
+        await ann.door.ask(verbs.put_blob, second)
+
+    play(story, providers=0)
+
+
+def test_two_holders_cannot_take_all_the_memory_of_the_door() -> None:
+    one, other = (holder_of_ticket(bytes([at]) * 32, "") for at in (1, 2))
+    memory = SharedBytes(100, "body")
+    with contextlib.ExitStack() as held:
+        memory.take(one.party, 50, held)
+        with pytest.raises(errors.TooFast):
+            memory.take(other.party, 50, held)
+        memory.take(OWNER.party, 50, held)

@@ -14,6 +14,7 @@ from quorate.model.evidence import Signed
 from quorate.model.units import NodeId
 
 SIGN_IN = "sign in, or send the header `Authorization: Bearer TOKEN` with a token of `quorate token new`"
+ALL_HOLDERS = b"holders of tickets"
 
 
 class Scope(StrEnum):
@@ -71,6 +72,11 @@ class Caller(msgspec.Struct, frozen=True, eq=False):
     def holder(self) -> str:
         """The person or token. It is the same for all sessions of one key."""
         return self.account.hex() if self.account else self.credential or self.name
+
+    @property
+    def party(self) -> bytes:
+        """Who shares one part of the node's memory and disk. Tickets are cheap, so all their holders are one party."""
+        return ALL_HOLDERS if self.space == self.account else self.space
 
     def sees(self, account: bytes) -> bool:
         return self.identities is None or account in self.identities

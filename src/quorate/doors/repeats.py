@@ -41,9 +41,9 @@ class Repeats:
         """`request` is a digest of all that was asked. A repeat waits for a first request that is still running."""
         if not KEY.fullmatch(key):
             raise InvalidField("not a key", field=HEADER, limit="1 to 128 visible ASCII characters", fix="use a UUID")
-        name = (caller.space, caller.holder, key)
+        name = (caller.party, caller.holder, key)
         if (first := self._firsts.get(name)) is None:
-            if self._bytes[caller.space] >= TENANT_BYTES_MAX:
+            if self._bytes[caller.party] >= TENANT_BYTES_MAX:
                 limit = f"{TENANT_BYTES_MAX} bytes of answers in {KEPT_S} s"
                 raise TooFast("too many", field=HEADER, limit=limit, fix="wait, or leave it out").after(60)
             first = self._firsts[name] = _First(request, asyncio.ensure_future(self._remembered(name, run)))

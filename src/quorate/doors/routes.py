@@ -108,13 +108,13 @@ class Door:
             return _no_route(request.method, path, ", ".join(methods))
         caller = gate.identify(request.headers.get("authorization", ""), address)
         if caller.credential and request.method != "GET":
-            self._answers.require_share(caller.space, 0)
+            self._answers.require_share(caller.party, 0)
         with self._in_progress(caller):
             answer = await methods[request.method](request, caller, held)
         if len(answer.body) > bodies.SENT_BYTES and caller.credential:
             # Another method may have changed something by now. Its answer is sent, and the next question has to wait.
             (self._answers.take if request.method == "GET" else self._answers.note)(
-                caller.space, len(answer.body), held
+                caller.party, len(answer.body), held
             )
         return answer
 
@@ -180,7 +180,7 @@ class Door:
         return Response(form.write(answer), verb.status, PRIVATE, form.media)
 
     async def _body(self, request: Request, limit: int, caller: Caller, held: ExitStack) -> bytes:
-        return await bodies.whole_body(request, limit, self._questions, caller.space, held)
+        return await bodies.whole_body(request, limit, self._questions, caller.party, held)
 
     async def _bytes(self, verb: Verb[Any, Any], request: Request, caller: Caller, held: ExitStack) -> bytes | Upload:
         """A large blob must declare its size, so that the quota is checked before the first byte is stored."""
@@ -189,8 +189,8 @@ class Door:
             limit = min(SMALL_BODY_MAX, self._blob_bytes_max) if verb is put_blob else SEALED_CHUNK_BYTES
             return await self._body(request, limit, caller, held)
         bodies.refuse_above(self._blob_bytes_max, size)
-        self._uploads.take(caller.space, size, held)
-        self._questions.take(caller.space, MIB, held)  # for the pieces on their way to the disk
+        self._uploads.take(caller.party, size, held)
+        self._questions.take(caller.party, MIB, held)  # for the pieces on their way to the disk
         return Upload(size, bodies.pieces_of(request))
 
     async def _page(self, made: Callable[[], Response], request: Request, caller: Caller, held: ExitStack) -> Response:

@@ -13,6 +13,7 @@ from quorate.crypto import blind_rsa
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.sealing import open_chunks, seal_chunks
 from quorate.ledger.call import read_transaction
+from quorate.ledger.quotas import REGISTRATIONS
 from quorate.ledger.status import Status
 from quorate.ledger.tickets import ticket_message
 from quorate.mail.orders import signed_order
@@ -38,7 +39,7 @@ from quorate.model.ticket import (
     valid_until_ms,
 )
 from quorate.model.transaction import NOT_NOW
-from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits
+from quorate.model.units import DIGEST_BYTES, HOUR_MS, Digest, MicroCredits, NodeId
 from quorate.node.access.belongings import Belongings
 from quorate.node.access.registry import Registry
 from quorate.node.admission.puzzle import solves, ticket_puzzle
@@ -50,6 +51,8 @@ from quorate.node.turn import Turn
 PROOF_TRIES, PROOF_WAIT_S = 40, 0.05
 LAG_MS = 60_000
 """For so long, the node believes only validators that have applied its last transaction."""
+HOLDERS_AN_HOUR = REGISTRATIONS.most // 2
+"""Each holder opens an account, and one credit can go round without end. The rest is left to the other nodes."""
 _TERMS = ("ticket_terms", b"own")
 
 
@@ -63,6 +66,7 @@ class Issuer:
         self._making = asyncio.Lock()
         self._proofs: dict[TicketKey, tuple[int, Proven, tuple[Stamp, ...]]] = {}
         self._posted: tuple[Digest | None, int] = None, 0
+        self._let_in_ms: dict[NodeId, int] = {}
         node.read(Proven, self._proved)
         node.read(TicketNews, self._told)
 
@@ -174,10 +178,21 @@ class Issuer:
         key, message = await self._own_key(tx.value), ticket_message(tx.value.key, tx.value.prefix, tx.signer)
         if not blind_rsa.verifies(key.modulus, message, tx.value.signature):
             raise _refusal(Status.TICKET_FORGED)
+        if not self._registry.is_holder(tx.signer):  # anybody can repeat a redemption that the ledger shows
+            self._let_in(tx.signer)
         await self._purse.register(MoneyOrder(asked.registration, asked.stamp, asked.bundle))
         self._belongings.forget_holders()
         await self._registry.add_holder(tx.signer)
         await self._post(MoneyOrder(asked.ticket, asked.stamp, asked.bundle))
+
+    def _let_in(self, holder: NodeId) -> None:
+        now_ms = self._node.now()
+        self._let_in_ms = lately = {one: at_ms for one, at_ms in self._let_in_ms.items() if now_ms - at_ms < HOUR_MS}
+        if holder not in lately and len(lately) >= HOLDERS_AN_HOUR:
+            wait_s = (min(lately.values()) + HOUR_MS - now_ms) // 1000 + 1
+            limit, fix = f"{HOLDERS_AN_HOUR} an hour at this node", f"try again in {wait_s} s; no ticket is lost"
+            raise errors.QuotaReached("too many redemptions", field="ticket", limit=limit, fix=fix).after(wait_s)
+        lately.setdefault(holder, now_ms)
 
     async def _post(self, order: MoneyOrder, also_good: str = Status.OK) -> None:
         answer = await self._purse.post(order)

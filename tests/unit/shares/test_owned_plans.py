@@ -57,7 +57,7 @@ def test_the_words_follow_from_the_plan(tmp_path: Path) -> None:
     assert lines["computes"].endswith("4 sums over all rows, and what follows from them: x, y, x * y, y * y.")
     assert "40 rows; y: 0 to 255. Rows are matched by id" in lines["you give"]
     assert "3 sums with your columns" in lines["reveals"]
-    assert "COULD THEN READ ABOUT 8 OF YOUR VALUES" in lines["reveals"], "61 bits hold nearly 8 bytes"
+    assert "or about 8 values" in lines["reveals"], "61 bits hold nearly 8 bytes"
     assert "COULD" not in read(tmp_path, traced(lambda x, y: qs.mean(y)))["reveals"]
 
 
@@ -128,3 +128,41 @@ def test_long_vectors_add_up_without_overflow(rows: int) -> None:
     below = np.random.default_rng(rows).integers(1, 4, (2, rows, 40_000))
     found = field.total(np.array(PRIMES, np.uint64)[:, None, None] - below.astype(np.uint64), 1)
     assert np.array_equal(found, field.of_integers(-below.sum(1), 2)[[0, 1], [0, 1]])
+
+
+def test_a_wide_range_does_not_hide_how_much_a_proposer_can_read(tmp_path: Path) -> None:
+    """The proposer states the range. A column of 0 and 1 fits into any."""
+    xs, ys = qs.expect(200, {"x": (0, 1)}, key="id"), qs.expect(200, {"y": (0, 2**40)}, key="id")
+    said = read(tmp_path, study_of(qs.program(lambda a=xs, b=ys: a["x"] @ b["y"])))["reveals"]
+    assert "COULD THEN READ 61 BITS OF YOUR TABLE" in said
+    assert "61 answers of yes or no, or about 2 values" in said
+
+
+def test_an_owner_reads_that_its_own_columns_can_single_out_a_row(tmp_path: Path) -> None:
+    """The proposer orders the categories, so it can give a rare one a weight that outweighs all other rows."""
+    xs, ys = qs.expect(ROWS, {"x": (0, 9)}), qs.expect(ROWS, {"town": (0, 255), "ill": (0, 1)})
+    study = qs.program(lambda a=xs, b=ys: (qs.sum(a["x"]), (b["town"] * b["town"]) @ b["ill"]))
+    assert "a rare value in one can give away the rest of its row" in read(tmp_path, study_of(study))["reveals"]
+
+
+@pytest.mark.parametrize("name", ["ID", "\N{SMALL ROMAN NUMERAL ONE}d", "\N{FULLWIDTH LATIN SMALL LETTER I}d"])
+def test_no_spelling_gets_the_key_as_a_number(name: str, tmp_path: Path) -> None:
+    assert qs.table({"id": [1]}).titles(name) == ["id"]
+    study = traced(lambda x, y: x @ y)
+    with pytest.raises(BadProposal, match="its key as a number"):
+        read(tmp_path, study._replace(columns=study.columns | {"b": [ProposedColumn(name, 0, ())]}))
+
+
+def test_a_small_plan_cannot_fill_the_memory_of_its_reader(tmp_path: Path) -> None:
+    ys = qs.expect(ROWS, {f"y{at}": (0, 1) for at in range(60)}, key="id")
+    xs = qs.expect(ROWS, {"x": (0, 1)}, key="id")
+
+    def swelling(a: Any = xs, b: Any = ys) -> Any:
+        total = sum((b[f"y{at}"] for at in range(60)), a["x"])
+        total = total * total
+        for _ in range(600):  # each step has its own set of 1,891 terms
+            total = total + a["x"]
+        return qs.sum(total)
+
+    with pytest.raises(RevealingPlan, match="too long to be read"):
+        read(tmp_path, study_of(qs.program(swelling)))

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 from quorate.client.owners.noising import DELTA, DEVIATIONS_OF_ROOM, own_deviation
 from quorate.client.owners.papers import ProposalPapers
-from quorate.client.shares.tables import Column
+from quorate.client.shares.tables import Column, folded
 from quorate.errors import BadProposal, RevealingPlan
 from quorate.mpc.plans.circuit import PRIMES
 from quorate.mpc.plans.owned import Term, sum_plan, sums_in
@@ -81,7 +81,7 @@ class ProposedWork:
         _require(not (sheet.clip or sheet.epsilon_milli), "only an average has clipping and noise")
         tables: list[int | None] = [None] * len(plan.inputs)
         for position, own in enumerate(self.own):
-            names = {sheet.key.casefold(), *(self.columns[at].name.casefold() for at in own)}
+            names = {folded(sheet.key), *(folded(self.columns[at].name) for at in own)}  # as a table finds them
             _require(len(names) > len(own), "it asks for a column twice, or for its key as a number")
             for at in own:
                 tables[at] = table = 0 if sheet.key else position
@@ -147,13 +147,18 @@ class ProposedWork:
         own, circuit = set(self.own[position]), self.papers.inputs.circuit
         yours = [set(term) for term in self.sums if own & set(term)]
         words = f"The proposer can learn {len(yours)} sums with your columns, exactly and without noise."
+        if any(len(term & own) > 1 for term in yours):
+            words += " Some multiply your columns, so a rare value in one can give away the rest of its row."
         if not (mixed := sum(not term <= own for term in yours)):
             return f"{words} Who knows all your other rows can compute the last one."
-        bits = min(max(1, (self.columns[at].high - self.columns[at].low).bit_length()) for at in own)
-        most = min(len(own) * self.shapes[position][0], -(-mixed * PRIMES[0].bit_length() * circuit.primes // bits))
+        # The proposer states the ranges, and real values may need far fewer bits. So the bits come first.
+        bits, values = mixed * PRIMES[0].bit_length() * circuit.primes, len(own) * self.shapes[position][0]
+        width = min(max(1, (self.columns[at].high - self.columns[at].low).bit_length()) for at in own)
         return (
             f"{words} {mixed} of them mix your columns with those of others. An owner that lies about its own columns "
-            f"can aim these at single rows. THE PROPOSER COULD THEN READ ABOUT {most:,} OF YOUR VALUES, unnoticed."
+            f"can aim these at single rows. THE PROPOSER COULD THEN READ {bits:,} BITS OF YOUR TABLE, unnoticed: "
+            f"{min(values, bits):,} answers of yes or no, or about {min(values, -(-bits // width)):,} values that fill "
+            "their range. Values that are easy to guess take less."
         )
 
     def _reveals_of_average(self) -> str:

@@ -20,6 +20,8 @@ PRESENT = PlanInput((1,), 0, 1)
 FACTORS_MAX = 3
 """With more factors, a plan could single out the rows that have one value."""
 TERMS_MAX = 4096
+TERMS_READ_MAX = 1 << 20
+"""In all steps together. Each step makes a new set of terms, so a small plan could fill the memory of an owner."""
 Term = tuple[int, ...]
 """A product of columns in one row, by the numbers of their inputs."""
 _NO_COLUMN = frozenset[Term]({()})
@@ -70,10 +72,12 @@ class _Rows(NamedTuple):
 def sums_in(circuit: Circuit, tables: Sequence[int | None]) -> frozenset[Term]:
     """Terms whose sums over all rows decide the whole answer. `tables` numbers the table of each input that is a
     column. Raises RevealingPlan if the plan returns rows, or treats one row otherwise than the next."""
-    walk = _Walk(circuit.gates)
+    walk, read = _Walk(circuit.gates), 0
     for gate in circuit.gates:
         table = tables[gate.attributes[0]] if gate.kind == "input" else None
         walk.values.append(walk.after(gate) if table is None else _Rows(table, 0, frozenset({gate.attributes})))
+        read += sum(len(rows.terms) for at in (*gate.operands, -1) if (rows := walk.values[at]))
+        _require(read <= TERMS_READ_MAX, "it is too long to be read")
     _require(not any(walk.values[at] for at in circuit.outputs), "it hands the proposer a number for each row")
     return frozenset(walk.sums - _NO_COLUMN)
 

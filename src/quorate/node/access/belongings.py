@@ -12,11 +12,12 @@ from functools import lru_cache
 
 import msgspec
 
+from quorate.access.caller import ALL_HOLDERS
 from quorate.access.limits import require_within
 from quorate.crypto.digests import EMPTY_BLOB
-from quorate.errors import UnknownJob
+from quorate.errors import QuotaReached, UnknownJob
 from quorate.market.pricing import spend_at_most
-from quorate.model.access_views import QuotaUse
+from quorate.model.access_views import Quotas, QuotaUse
 from quorate.model.job import Job
 from quorate.model.units import AMOUNT_MAX, DAY_MS, DIGEST_BYTES, NodeId
 from quorate.node.access.gate import Gatekeeper
@@ -24,6 +25,8 @@ from quorate.node.roles.requester.role import Requester
 from quorate.node.rows import pack, unpack
 
 _BLOB, _CONTRACT, _JOB, _DAY = "tenant_blob", "tenant_contract", "tenant_job", "tenant_day"
+OF_ALL_TICKETS = Quotas()
+"""Each holder has quotas of its own, but one credit can make holders without end."""
 
 
 class _Day(msgspec.Struct, frozen=True):
@@ -123,6 +126,8 @@ class Belongings:
         new = {job: price for job, price in prices.items() if job not in unsettled and not knows(job)}
         more = QuotaUse(len(new), sum(new.values()), size_bytes)
         require_within(self._gate.quotas_in(space), used, more, self._clock.now_ms())
+        if space and space not in self._gate.tenants:
+            self._count_for_all_holders(size_bytes)
         self._count(space, sent_bytes=size_bytes)
         for job, price in new.items():
             unsettled[job] = price
@@ -132,6 +137,13 @@ class Belongings:
             yield
         finally:
             self._arriving -= Counter(prices.keys())
+
+    def _count_for_all_holders(self, size_bytes: int) -> None:
+        if self._today(ALL_HOLDERS).sent_bytes + size_bytes > (most := OF_ALL_TICKETS.upload_day_bytes):
+            said, limit = "the holders of tickets have sent too much", f"{most:,} bytes a day (UTC) for all of them"
+            refusal = QuotaReached(said, field="upload_day_bytes", limit=limit, fix="send less, or wait")
+            raise refusal.after((DAY_MS - self._clock.now_ms() % DAY_MS) // 1000 + 1)
+        self._count(ALL_HOLDERS, sent_bytes=size_bytes)
 
     def _today(self, space: bytes) -> _Day:
         row, number = self._rows.load(_DAY, space), self._clock.now_ms() // DAY_MS

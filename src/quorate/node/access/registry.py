@@ -93,7 +93,7 @@ class Registry:
 
     def new_session(self, account: NodeId) -> SessionView:
         tenant, now_ms = self.tenant_of(account), self.now_ms()
-        role = tenant.people[account] if tenant else "submitter" if self._rows.load(_HOLDER, account) else None
+        role = tenant.people[account] if tenant else "submitter" if self.is_holder(account) else None
         if role is None:
             raise NotSignedIn("this key has no role here", field="key", fix="quorate tenant join INVITATION")
         if tenant:
@@ -109,6 +109,9 @@ class Registry:
             caller = Caller(name, "session", ROLES[role], identities, tenant.name, tenant.space, account, bearer.id)
         self.gate.passes[bearer.id] = Pass(caller, bearer.check, now_ms + SESSION_MS)
         return SessionView(bearer.text, now_ms + SESSION_MS, caller.tenant, role)
+
+    def is_holder(self, account: NodeId) -> bool:
+        return self._rows.load(_HOLDER, account) is not None
 
     async def add_holder(self, account: NodeId) -> None:
         """The key of a ticket may sign in for as long as the node keeps a job."""

@@ -16,7 +16,7 @@ from quorate.client.shares.tables.pyarrow_files import MAGIC, parquet_columns
 from quorate.errors import BadTable, InvalidField
 from quorate.model.units import MIB
 
-__all__ = ["Column", "DataTable", "column_of", "table"]
+__all__ = ["Column", "DataTable", "column_of", "folded", "table"]
 
 FILE_BYTES_MAX = 256 * MIB
 Stated = Mapping[str, Sequence[Any]]
@@ -78,7 +78,7 @@ class DataTable(Mapping[str, Column]):
 
     def titles(self, name: str) -> list[str]:
         """The columns that `name` can mean. Upper and lower case matter only if both occur."""
-        return [name] if name in self else [title for title in self if _folded(title) == _folded(name)]
+        return [name] if name in self else [title for title in self if folded(title) == folded(name)]
 
     def title(self, name: str) -> str:
         """The column's name as the header spells it."""
@@ -175,5 +175,5 @@ def _named(source: Any, columns: Sequence[str] | None) -> list[tuple[Any, Any]]:
     return list(zip(range(array.shape[1]) if columns is None else columns, array.T, strict=True))
 
 
-def _folded(name: object) -> str:
+def folded(name: object) -> str:
     return unicodedata.normalize("NFKC", str(name)).casefold()
