@@ -266,3 +266,23 @@ def test_two_holders_cannot_take_all_the_memory_of_the_door() -> None:
         with pytest.raises(errors.TooFast):
             memory.take(other.party, 50, held)
         memory.take(OWNER.party, 50, held)
+
+
+def test_holders_cannot_buy_enough_to_keep_others_from_redeeming(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Who keeps tickets from being redeemed until they expire gets a share of them."""
+    assert 2 * issuer.RENEWALS_AN_HOUR <= issuer.HOLDERS_AN_HOUR
+    monkeypatch.setattr(issuer, "RENEWALS_AN_HOUR", 1)
+
+    async def story(world: World) -> None:
+        ann, _ = await two(world)
+        own = ann.client.tickets
+        await own.buy()
+        await (await fresh(ann.client)).close()
+        holder = own.wallet.all()[0]
+        await ann.client.send(AMOUNT, holder.ticket.identity.node_id.hex())
+        with pytest.raises(errors.QuotaReached, match="1 an hour"):
+            await own._buy(2, AMOUNT, holder.name)
+        assert len(await own.buy()) == 1, "the refused order is not in the way of a named buyer"
+        assert await own.refund() == 3 * AMOUNT
+
+    play(story, providers=0)

@@ -39,7 +39,7 @@ from quorate.model.ticket import (
     valid_until_ms,
 )
 from quorate.model.transaction import NOT_NOW
-from quorate.model.units import DIGEST_BYTES, HOUR_MS, Digest, MicroCredits, NodeId
+from quorate.model.units import DIGEST_BYTES, HOUR_MS, Digest, MicroCredits
 from quorate.node.access.belongings import Belongings
 from quorate.node.access.registry import Registry
 from quorate.node.admission.puzzle import solves, ticket_puzzle
@@ -53,7 +53,26 @@ LAG_MS = 60_000
 """For so long, the node believes only validators that have applied its last transaction."""
 HOLDERS_AN_HOUR = REGISTRATIONS.most // 2
 """Each holder opens an account, and one credit can go round without end. The rest is left to the other nodes."""
+RENEWALS_AN_HOUR = HOLDERS_AN_HOUR // 2
+"""Purchases of holders, whom the owner cannot remove. With more, they could take every place until the tickets of
+others expire, and would get a share of those."""
 _TERMS = ("ticket_terms", b"own")
+
+
+class _Hourly:
+    """Lets `most` different names pass in any hour. A restart forgets them."""
+
+    def __init__(self, most: int, what: str) -> None:
+        self._most, self._what = most, what
+        self._passed_ms: dict[bytes, int] = {}
+
+    def take(self, name: bytes, now_ms: int) -> None:
+        self._passed_ms = lately = {one: at_ms for one, at_ms in self._passed_ms.items() if now_ms - at_ms < HOUR_MS}
+        if name not in lately and len(lately) >= self._most:
+            wait_s = (min(lately.values()) + HOUR_MS - now_ms) // 1000 + 1
+            limit, fix = f"{self._most} an hour at this node", f"try again in {wait_s} s; nothing is lost"
+            raise errors.QuotaReached(f"too many {self._what}", field="ticket", limit=limit, fix=fix).after(wait_s)
+        lately.setdefault(name, now_ms)
 
 
 class Issuer:
@@ -66,7 +85,8 @@ class Issuer:
         self._making = asyncio.Lock()
         self._proofs: dict[TicketKey, tuple[int, Proven, tuple[Stamp, ...]]] = {}
         self._posted: tuple[Digest | None, int] = None, 0
-        self._let_in_ms: dict[NodeId, int] = {}
+        self._holders = _Hourly(HOLDERS_AN_HOUR, "redemptions")
+        self._renewals = _Hourly(RENEWALS_AN_HOUR, "renewals")
         node.read(Proven, self._proved)
         node.read(TicketNews, self._told)
 
@@ -159,6 +179,8 @@ class Issuer:
             raise errors.InvalidField(tx.signed.noun, field="transaction", limit=noun(BuyTicket))
         if tx.value.expires_ms > node.ports.clock.now_ms():  # an older order can only finish a purchase
             self._require_selling()
+            if self._registry.is_holder(tx.signer):
+                self._renewals.take(tx.signer + tx.id, node.now())
         key = await self._own_key(tx.value)
         await self._post(order)
         prime = open_chunks(self._seal_key(key.modulus), key.sealed_prime, key.modulus)
@@ -179,20 +201,11 @@ class Issuer:
         if not blind_rsa.verifies(key.modulus, message, tx.value.signature):
             raise _refusal(Status.TICKET_FORGED)
         if not self._registry.is_holder(tx.signer):  # anybody can repeat a redemption that the ledger shows
-            self._let_in(tx.signer)
+            self._holders.take(tx.signer, node.now())
         await self._purse.register(MoneyOrder(asked.registration, asked.stamp, asked.bundle))
         self._belongings.forget_holders()
         await self._registry.add_holder(tx.signer)
         await self._post(MoneyOrder(asked.ticket, asked.stamp, asked.bundle))
-
-    def _let_in(self, holder: NodeId) -> None:
-        now_ms = self._node.now()
-        self._let_in_ms = lately = {one: at_ms for one, at_ms in self._let_in_ms.items() if now_ms - at_ms < HOUR_MS}
-        if holder not in lately and len(lately) >= HOLDERS_AN_HOUR:
-            wait_s = (min(lately.values()) + HOUR_MS - now_ms) // 1000 + 1
-            limit, fix = f"{HOLDERS_AN_HOUR} an hour at this node", f"try again in {wait_s} s; no ticket is lost"
-            raise errors.QuotaReached("too many redemptions", field="ticket", limit=limit, fix=fix).after(wait_s)
-        lately.setdefault(holder, now_ms)
 
     async def _post(self, order: MoneyOrder, also_good: str = Status.OK) -> None:
         answer = await self._purse.post(order)

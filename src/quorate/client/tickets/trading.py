@@ -144,7 +144,8 @@ class Tickets:
     async def _finish_all(self) -> Sequence[TicketFolder]:
         finished = []
         for folder in self._in("unsigned"):
-            with contextlib.suppress(*_NOT_PAID, errors.MissingKey):  # the last if another process was faster
+            # A quota leaves the order for later. A key is missing if another process was faster.
+            with contextlib.suppress(*_NOT_PAID, errors.QuotaReached, errors.MissingKey):
                 finished.append(await self._finish(folder))
         return finished
 
