@@ -15,7 +15,7 @@ from typing import Any
 import numpy as np
 from _machine import facts
 
-from quorate.client.split import noise
+from quorate.client import noise
 from quorate.execute.models.onnxruntime_session import ModelSession
 from quorate.execute.models.split.crossings import Crossings
 from quorate.execute.models.split.cutting import Cutter

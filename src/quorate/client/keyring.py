@@ -7,15 +7,16 @@
     client/names/<job>             the name of the job's program, which the node must not learn
     client/plans/<job>             the plan of a job on shares, and the steps that finish its result
     client/places/<job>            who got which of its shares, by a draw that the client has checked
+    client/models/<job>            the labels of a model, and the input of a job that this client will run again
     client/shunned/<operator>      the job in which this operator gave a wrong share; delete the file to forgive it
     client/proposals/<id>.<step>   what this user has done about a proposal of several owners; each step once
     client/data/<name>.key         the key of one data set, the names of its files and the digests of its chunks
     client/submitted/<digest>.ref  the job that was submitted under a client key of the user
 
-`models/split_files.py` lists the files of split models.
+`models/split_files.py` lists the files of split models, and `tickets/wallet.py` those of tickets.
 
 The vault is on disk before anything that it has sealed is sent. No file is ever overwritten, but the key of a
-data set goes when its name gets other content.
+data set goes when its name gets other content, and the input of a model goes once it has been checked.
 """
 
 from __future__ import annotations

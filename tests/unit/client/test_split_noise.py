@@ -14,8 +14,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from quorate.client import noise
 from quorate.client.models.split_files import JOBS_MAX, OwnSplits, Spent
-from quorate.client.split import noise
 from quorate.errors import BudgetSpent, WrongKey
 from quorate.model.units import Digest
 

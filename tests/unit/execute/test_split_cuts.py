@@ -11,7 +11,7 @@ from tests.support.long_mode import full_run_only
 from tests.support.onnx_models import FLOAT, node, np, port
 from tests.support.split_models import LETTER, TRAIN, array, example, weights_of
 
-from quorate.client.split import noise
+from quorate.client import noise
 from quorate.errors import BadCut, InvalidField, WideBottleneck, WrongTensor
 from quorate.execute.models.graph import outline_of_model, parsed_model
 from quorate.execute.models.numpy_arrays import packed_arrays

@@ -17,11 +17,11 @@ import numpy as np
 
 from quorate.client.draws import Drawn, Notary
 from quorate.client.keyring import Keyring
+from quorate.client.noise import gaussian
 from quorate.client.owners.noising import EPSILON_BUDGET, epsilon_of_all
 from quorate.client.owners.numbers import OwnNumbers, numbers_of
 from quorate.client.owners.papers import JOB, LOOK_S, FolderName, ProposalPapers, put, require_time, signed_by
 from quorate.client.owners.reading import ProposalReading, ProposedWork
-from quorate.client.split.noise import gaussian
 from quorate.crypto.digests import KEY_BYTES, blob_digest, body_digest, value_digest
 from quorate.crypto.signing import RandomBytes
 from quorate.errors import (

@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 
-from quorate.client.split.noise import DELTA_PPB, SENSITIVITY, delta_of, scale_for
+from quorate.client.noise import DELTA_PPB, SENSITIVITY, delta_of, scale_for
 
 DELTA = DELTA_PPB / 10**9
 EPSILON_BUDGET = 10.0

@@ -18,6 +18,7 @@ from weakref import WeakSet
 
 import msgspec
 
+from quorate.client import noise
 from quorate.client.draft import Draft, SplitEnds
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.models import TOKENIZER, ModelStart, form_of, model_program, model_terms, read_model
@@ -25,7 +26,6 @@ from quorate.client.drafting.sources import Source, content_of
 from quorate.client.model_worker import MEMORY_BYTES, with_worker
 from quorate.client.models import split_files
 from quorate.client.results import Result
-from quorate.client.split import noise
 from quorate.client.split.wording import WORDS_OF, found_line
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import BadCut, BadEpsilon, ContradictoryOptions, NotAModel, ReadableActivations, WideBottleneck

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
-import socket
-import subprocess
 import sys
 import time
 from importlib.util import find_spec
@@ -18,7 +15,7 @@ from quorate.execute import frames, jail
 from quorate.execute.models.outline import ModelOutline
 from quorate.execute.models.task import EXIT_NO_MEMORY, WARM_S, LoadModel, ModelLoaded, ModelSetup
 from quorate.execute.pool.answers import refusal
-from quorate.execute.pool.child import SEND_BUFFER_BYTES
+from quorate.execute.pool.child import spawn
 from quorate.execute.pool.halts import ticks_of
 from quorate.execute.pool.placement import PoolSettings
 from quorate.model.tensors import Tensors
@@ -67,16 +64,7 @@ class ModelWorker:
         self.used_s = time.monotonic()
         self._settings = settings
         self._ticks_before = 0
-        self._socket, theirs = socket.socketpair()
-        with theirs, contextlib.ExitStack() as undo:
-            undo.callback(self._socket.close)
-            for end in (self._socket, theirs):
-                end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
-            nowhere, environment = subprocess.DEVNULL, dict(settings.environment) | ONE_THREAD
-            self.process = subprocess.Popen(
-                COMMAND, stdin=theirs.fileno(), stdout=nowhere, stderr=nowhere, env=environment, cwd="/"
-            )
-            undo.pop_all()
+        self._socket, self.process = spawn(COMMAND, dict(settings.environment) | ONE_THREAD)
 
     @property
     def cpu_ms(self) -> int:

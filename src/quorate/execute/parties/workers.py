@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import socket
-import subprocess
 import sys
 from collections.abc import AsyncIterator
 from importlib.util import find_spec
@@ -17,7 +15,7 @@ import msgspec
 from quorate.errors import WorldError
 from quorate.execute import frames, jail
 from quorate.execute.parties.task import AskParty, PartyEnded, PartyRound, PartySetup, PartyTask
-from quorate.execute.pool.child import SEND_BUFFER_BYTES
+from quorate.execute.pool.child import spawn
 from quorate.execute.pool.placement import PoolSettings
 from quorate.model.units import MIB
 
@@ -38,16 +36,7 @@ class _Worker:
         self.requester = requester
         self.setup = PartySetup(os.getpid(), settings.memory_bytes_max + LIBRARY_BYTES, settings.niceness, compiled)
         self.is_idle = False
-        self._socket, theirs = socket.socketpair()
-        with theirs, contextlib.ExitStack() as undo:
-            undo.callback(self._socket.close)
-            for end in (self._socket, theirs):
-                end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
-            nowhere, environment = subprocess.DEVNULL, dict(settings.environment) | ENVIRONMENT
-            self.process = subprocess.Popen(
-                COMMAND, stdin=theirs.fileno(), stdout=nowhere, stderr=nowhere, env=environment, cwd="/"
-            )
-            undo.pop_all()
+        self._socket, self.process = spawn(COMMAND, dict(settings.environment) | ENVIRONMENT)
         self._socket.setblocking(False)
 
     async def ask(self, message: frames.Frame, answers: Any = PartyRound | PartyEnded) -> Any:

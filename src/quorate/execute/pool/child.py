@@ -9,6 +9,7 @@ Only then does it report the worker as gone.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import socket
 import subprocess
@@ -16,7 +17,7 @@ import sys
 import tempfile
 import weakref
 from collections import OrderedDict, deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from quorate.errors import MalformedBytes, QuorateError, WorldError
@@ -236,28 +237,36 @@ class Child:
 
 def _start(settings: ChildSettings, porthole: int) -> tuple[socket.socket, subprocess.Popen[bytes]]:
     prepared = [number for files in settings.prepared.values() for number in files.descriptors.values()]
-    ours, theirs = socket.socketpair()
     try:
-        for end in (ours, theirs):
-            end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
         folder = tempfile.mkdtemp(prefix="quorate-worker-")
         try:
-            process = subprocess.Popen(
-                settings.command,
-                stdin=theirs.fileno(),
-                stdout=subprocess.DEVNULL,
-                stderr=subprocess.DEVNULL,
-                env=dict(settings.environment),
-                cwd=folder,
-                close_fds=True,
-                pass_fds=[porthole, *prepared],
-            )
+            ours, process = spawn(settings.command, settings.environment, folder, (porthole, *prepared))
         finally:
             os.rmdir(folder)
     except OSError as fault:
-        ours.close()
         raise WorldError(f"a worker process cannot be started: {fault}", field="worker") from None
-    finally:
-        theirs.close()
     ours.setblocking(False)
+    return ours, process
+
+
+def spawn(
+    command: Sequence[str], environment: Mapping[str, str], folder: str = "/", inherited: Sequence[int] = ()
+) -> tuple[socket.socket, subprocess.Popen[bytes]]:
+    """Starts a worker of any kind. Its standard input is the other end of the socket. Raises OSError."""
+    ours, theirs = socket.socketpair()
+    with theirs, contextlib.ExitStack() as undo:
+        undo.callback(ours.close)
+        for end in (ours, theirs):
+            end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
+        process = subprocess.Popen(
+            command,
+            stdin=theirs.fileno(),
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            env=dict(environment),
+            cwd=folder,
+            close_fds=True,
+            pass_fds=inherited,
+        )
+        undo.pop_all()
     return ours, process

@@ -6,11 +6,11 @@ No text about this tier may say that the provider cannot read the input. Often i
 
 from __future__ import annotations
 
-from typing import Any, cast
-
 from quorate.errors import ContradictoryOptions, ReadableActivations
-from quorate.model.job import JobCore
+from quorate.model.job import Job, JobCore
+from quorate.model.offer import Offer
 from quorate.model.split import READABLE, RECOVERED_PERCENT_MAX
+from quorate.model.units import Digest
 from quorate.privacy.tier import PublicSide, Tier, TierCells
 
 ACTIVATIONS = (
@@ -19,14 +19,24 @@ ACTIVATIONS = (
 )
 
 
-class SplitPublic:
-    """Checks the terms of the split. The inner tier answers everything else."""
+class SplitPublic(PublicSide):
+    """Adds the rules of a split to the options of the inner tier. They protect only the requester, so members and
+    receipts do not check them again. The inner tier must not be joint."""
 
     def __init__(self, inner: PublicSide) -> None:
         self._inner = inner
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._inner, name)
+    def admit(self, job: Job) -> None:
+        self._inner.admit(job)
+
+    def verify(self, job: Job) -> None:
+        self._inner.verify(job)
+
+    def unfit(self, offer: Offer) -> str:
+        return self._inner.unfit(offer)
+
+    def result_tag(self, job: Job, agreement: Digest, output: bytes, disclosed: bytes) -> Digest:
+        return self._inner.result_tag(job, agreement, output, disclosed)
 
     def require_options(self, core: JobCore) -> None:
         if core.program.kind != "model" or core.is_array or core.split is None:
@@ -67,7 +77,7 @@ def split_over(inner: Tier) -> Tier:
     return inner._replace(
         name=",".join(("split", *inner.privacy)),
         privacy=tuple(sorted(("split", *inner.privacy))),
-        public=cast(PublicSide, SplitPublic(inner.public)),
+        public=SplitPublic(inner.public),
         words=inner.words._replace(
             summary=f"as split, and the middle runs as in {inner.name}" if inner.privacy else summary,
             compared=_compared(inner),

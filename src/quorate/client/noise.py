@@ -1,4 +1,4 @@
-"""The noise of a bottleneck: the Gaussian mechanism on a fixed-point grid.
+"""The noise of a split's bottleneck and of an average of owners: the Gaussian mechanism on a fixed-point grid.
 
 Its size comes from the exact condition of Balle and Wang (2018). The textbook formula adds too little above epsilon 8.
 It is drawn exactly, with whole numbers (Canonne, Kamath and Steinke 2020). A sampler of floats ends near 8 standard
