@@ -136,7 +136,7 @@ def test_version_is_one_word(run: Cli) -> None:
         (("run", "a.py", "--fuel", "1.5"), "a whole number, such as"),
         (("run", "a.py", "--fuel", "1e999999999"), "a whole number, such as"),
         (("status", "abcd", "extra"), "extra"),
-        (("verify",), "error: RECEIPT: missing"),
+        (("verify",), "error: FILE: missing"),
         (("completion", "tcsh"), "tcsh"),
     ],
 )
