@@ -64,13 +64,14 @@ async def test_the_enclave_runs_only_what_the_job_names_and_ends_when_its_code_c
         done = await chip.ask(order)
         assert (done.body.vote.status, "rlimits" in done.body.isolation) == ("success", True)
         assert b"sisongaid a" not in done.result
+        for change in ({"modules": (*order.modules, EXITS)}, {"modules": (EXITS,)}, {"further": (b"more",)}):
+            refusal = await chip.ask(replace(order, **change))
+            assert "cannot open" in refusal.reason, "other code is refused before the input is opened"
         for change in (
-            {"modules": (EXITS,)},
             {"agreement": bytes(32)},
             {"member": bytes(32)},
             {"sealed": order.sealed[:-1]},
             {"job": order.job[:-1]},
-            {"further": (b"more",)},
         ):
             assert isinstance(await chip.ask(replace(order, **change)), orders.NoRun), change
         assert isinstance(await chip.ask(orders.TryOut(order.wrap)), orders.NoRun)
