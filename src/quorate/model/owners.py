@@ -48,7 +48,7 @@ class OwnersProposal(Value, frozen=True, tag="proposal"):
     owners: Annotated[tuple[DataOwner, ...], msgspec.Meta(max_length=OWNERS_MAX)]
     least: Count
     operators: Annotated[tuple[Word, ...], _THREE]
-    plan: bytes
+    plan: Annotated[bytes, msgspec.Meta(max_length=PLAN_BYTES_MAX)]
     sheet: Hash
     expires_ms: Ms
 

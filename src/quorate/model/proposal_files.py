@@ -8,7 +8,7 @@ import msgspec
 
 from quorate.model.codec import Part, Value
 from quorate.model.identity import KeyBundle
-from quorate.model.job import INPUT_BYTES_MAX, PARTS
+from quorate.model.job import INPUT_BYTES_MAX, PARTS, Job
 from quorate.model.owners import OwnersProposal, SignedConsent
 from quorate.model.plan import INPUTS_MAX
 from quorate.model.program import ShownProgram
@@ -54,7 +54,9 @@ class JoinedFile(Value, frozen=True, tag="joined_file"):
     size_max: ClassVar[int] = PARTS * INPUT_BYTES_MAX
 
     signed: SignedConsent
-    parts: Annotated[tuple[bytes, ...], msgspec.Meta(max_length=PARTS)]
+    parts: Annotated[
+        tuple[Annotated[bytes, msgspec.Meta(max_length=INPUT_BYTES_MAX)], ...], msgspec.Meta(max_length=PARTS)
+    ]
 
 
 class JobFile(Value, frozen=True, tag="job_file"):
@@ -62,7 +64,7 @@ class JobFile(Value, frozen=True, tag="job_file"):
 
     size_max: ClassVar[int] = 48 * MIB
 
-    job: bytes
+    job: Annotated[bytes, msgspec.Meta(max_length=Job.size_max)]
     program: ShownProgram
     draws: Draws
 

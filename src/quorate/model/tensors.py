@@ -31,7 +31,7 @@ class Tensor(Part, frozen=True):
     name: Annotated[str, msgspec.Meta(max_length=NAME_MAX)]
     dtype: NumberType
     shape: Annotated[tuple[Small, ...], msgspec.Meta(max_length=AXES_MAX)]
-    data: bytes
+    data: Annotated[bytes, msgspec.Meta(max_length=INPUT_BYTES_MAX)]
 
     def __post_init__(self) -> None:
         """`data` has exactly the bytes that `shape` and `dtype` need. The axes that are not 0 span less than 2^31
