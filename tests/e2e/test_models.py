@@ -9,8 +9,10 @@ import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
+from msgspec.structs import replace
 from tests.e2e.test_share_sessions import memory_of
 from tests.support import onnx_models as made
 from tests.support import rogue_provider
@@ -21,7 +23,14 @@ from tests.support.network import Network, running, until
 from tests.support.onnx_models import CLASSIFIER, ROW, WEIGHTS, np
 
 from quorate import Job, Quorate
-from quorate.errors import ContradictoryOptions, JobFailed, WrongResult
+from quorate.client import client as client_module
+from quorate.client.client import Client
+from quorate.client.courier import Courier
+from quorate.errors import BadCommitment, ContradictoryOptions, JobFailed, UnknownBlob, WrongResult
+from quorate.model.output import Output
+from quorate.model.trap import RunStatus
+from quorate.model.units import Digest
+from quorate.model.views import JobView
 from quorate.node.site.configs import Switches
 from quorate.receipt.verify import check
 
@@ -192,3 +201,32 @@ def test_a_provider_that_lies_is_caught_by_the_second_run(network: Network, clie
         with pytest.raises(WrongResult, match="1 of 3 numbers of 'topic' differ"):
             opening()
     is_refused(quorate(network.home, "result", caught.job), "WrongResult", "do not use it")
+
+
+@pytest.mark.parametrize("lie", ["no model", "other model", "other media", "failure first"])
+def test_a_node_cannot_help_a_lie_past_the_second_run(
+    network: Network, client: Quorate, liar: None, lie: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    draft = Job.builder().model(CLASSIFIER, ROW, one_in=1).build()
+    job = client.run(draft).job
+    get, status, read = Courier.get, Client.status, client_module.read_output
+
+    async def other_blob(courier: Courier, digest: Digest) -> bytes:
+        if digest == draft.program.digest and lie == "no model":
+            raise UnknownBlob("no such bytes here")
+        return b"other" if digest == draft.program.digest else await get(courier, digest)
+
+    async def other_view(asker: Client, job: str) -> JobView:
+        return replace(await status(asker, job), output_media="")
+
+    async def failure(*given: Any) -> Output:
+        return replace(await read(*given), status=RunStatus.WALL_CLOCK)
+
+    if lie == "failure first":
+        with monkeypatch.context() as once:
+            once.setattr(client_module, "read_output", failure)
+            assert not client.result(job).ok
+    else:
+        monkeypatch.setattr(*((Client, "status", other_view) if lie == "other media" else (Courier, "get", other_blob)))
+    with pytest.raises({"no model": UnknownBlob, "other model": BadCommitment}.get(lie, WrongResult)):
+        client.result(job).decrypt()

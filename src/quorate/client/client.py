@@ -296,13 +296,14 @@ class Client(MemberVerbs, Watching):
             keys = await self._keys(view)
             if keys and keys.job.parts:
                 return await self.shares.result(found, keys, fetch)
-            if view.elements > 1:
+            is_own_model = self._keyring.has_model(_id(view.job))  # the view is only the node's word
+            if view.elements > 1 and not is_own_model:
                 return Result(found, await read_array(found, keys, fetch, view.elements))
             output = await read_output(found, keys, fetch)
             if keys and (terms := keys.job.core.split):
                 middle = await model_result(found, output, self._keyring, self._courier.get)
                 return await split_result(middle, terms, self._submitter.splits)
-            if view.output_media == TENSORS:
+            if is_own_model or view.output_media == TENSORS:
                 return await model_result(found, output, self._keyring, self._courier.get)
             return Result(found, output)
         except WorldError:

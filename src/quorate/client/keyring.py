@@ -246,6 +246,9 @@ class Keyring:
         with contextlib.suppress(WorldError):  # the job is then checked once more
             replace_file(self._folder / "models" / job.hex(), msgspec.msgpack.encode(kept))
 
+    def has_model(self, job: JobId) -> bool:
+        return (self._folder / "models" / job.hex()).exists()
+
     def model(self, job: JobId) -> KeptModel:
         return self._kept("models", job, KeptModel)
 

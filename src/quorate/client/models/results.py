@@ -15,7 +15,7 @@ import msgspec
 from quorate.client.keyring import KeptModel, Keyring
 from quorate.client.results import FetchBlob, Result
 from quorate.crypto.digests import blob_digest
-from quorate.errors import JobFailed, MissingExtra, MissingKey, QuorateError, WrongResult
+from quorate.errors import BadCommitment, JobFailed, MissingExtra, MissingKey, QuorateError, WrongResult
 from quorate.execute.engine import Execution, Limits, Task
 from quorate.model.outcome import Outcome
 from quorate.model.output import Output
@@ -26,6 +26,8 @@ TOLERANCE = {"float16": 2e-2, "float32": 1e-3, "float64": 1e-3}
 """How far a number may be off, as a share of the largest number of its output. Whole numbers must be equal."""
 SMALLEST = 1e-3
 """An output that is all zeros in theory holds only rounding errors. So its largest number counts as at least this."""
+_FAILED = b"failed"
+"""No output has this digest. So a node cannot show a failure first, and numbers once the input is gone."""
 
 
 class ModelResult(Result):
@@ -69,12 +71,15 @@ async def model_result(outcome: Outcome, output: Output, keyring: Keyring, fetch
         return ModelResult(outcome, output, None)
     result = ModelResult(outcome, output, kept)
     if not result.ok and kept.tensors:
-        keyring.replace_model(job, msgspec.structs.replace(kept, tensors=b""))
+        keyring.replace_model(job, msgspec.structs.replace(kept, tensors=b"", passed=_FAILED))
     if not result.ok or not (kept.tensors or kept.passed):
         return result
     if kept.tensors:
+        # The node sees the draw by this question. If it could refuse the model, it could turn the check off.
+        if blob_digest(model := await fetch(kept.digest)) != kept.digest:
+            raise BadCommitment("the node has sent another one for the check", field="model", fix="check your node")
         try:
-            own = await _run_again(kept, fetch)
+            own = await _run_again(kept, model)
         except QuorateError as fault:
             result.check_line = f"not checked, because the run on this machine failed ({fault.message})"
             return result
@@ -93,12 +98,12 @@ def _refused(outcome: Outcome, kept: KeptModel, wrong: str) -> ModelResult:
     return ModelResult(outcome, fault, kept)
 
 
-async def _run_again(kept: KeptModel, fetch: FetchBlob) -> Execution:
+async def _run_again(kept: KeptModel, model: bytes) -> Execution:
     from quorate.client.model_worker import with_worker
     from quorate.execute.models.engine import execution_of
 
     limits = Limits(run_ms=kept.limits.run_ms, output_bytes=kept.limits.output_bytes)
-    task = Task(id=b"", module=await fetch(kept.digest), digest=kept.digest, stdin=kept.tensors, limits=limits)
+    task = Task(id=b"", module=model, digest=kept.digest, stdin=kept.tensors, limits=limits)
     running = with_worker(kept.digest, kept.limits.memory_bytes, lambda worker: execution_of(worker, task))
     own = await asyncio.wrap_future(running)
     if own.status not in (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT, RunStatus.OUTPUT_LIMIT):
