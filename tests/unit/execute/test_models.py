@@ -25,6 +25,7 @@ from quorate.execute import jail
 from quorate.execute.engine import Limits
 from quorate.execute.models import probe
 from quorate.execute.models.engine import WithModels
+from quorate.execute.models.graph import DOMAINS
 from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
 from quorate.execute.models.onnxruntime_session import ModelSession
 from quorate.execute.models.task import ModelTask
@@ -139,6 +140,23 @@ HIDDEN_WEIGHTS = made.model(
 def test_a_bad_model_is_refused_by_name(model: bytes, error: type[UserError], words: str) -> None:
     with pytest.raises(error, match=words):
         ModelSession(model)
+
+
+def _with_function(domain: str, name: str) -> bytes:
+    model = made.onnx.load_from_string(made.one_step(name, domain=domain))
+    body, opsets = [node("Identity", ["a"], ["b"])], [made.helper.make_opsetid("", 17)]
+    model.functions.append(made.helper.make_function(domain, name, ["a"], ["b"], body, opsets))
+    return bytes(model.SerializeToString())
+
+
+def test_a_function_of_the_model_hides_no_operator() -> None:
+    """onnxruntime prefers its own operator to a function of the same name."""
+    assert ModelSession(_with_function("mine", "Gelu")).run({"x": ROW})["y"].tolist() == ROW.tolist()
+    assert ModelSession(_with_function("", "RandomNormalLike")).outline.is_random
+    schemas = sys.modules["onnxruntime"].capi._pybind_state.get_all_operator_schema()
+    for domain in {schema.domain for schema in schemas} - set(DOMAINS):
+        with pytest.raises(UnsupportedOperator, match="not in the ONNX standard"):
+            ModelSession(_with_function(domain, "Gelu"))
 
 
 @pytest.mark.parametrize("dtype", [*NUMBER_BYTES, ">f4"])

@@ -16,6 +16,8 @@ from quorate.execute.models.outline import ModelOutline, ModelPort
 from quorate.model.tensors import NUMBER_BYTES, TENSORS_MAX
 
 DOMAINS = ("", "ai.onnx", "ai.onnx.ml")
+VENDOR = ("com.microsoft", "com.ms.")
+"""How the domains of onnxruntime's own operators begin. It prefers those to a function of the same name."""
 RANDOM = ("Bernoulli", "Multinomial", "RandomNormal", "RandomNormalLike", "RandomUniform", "RandomUniformLike")
 EXPORT_AGAIN = "export the model again, with standard operators only"
 
@@ -49,7 +51,7 @@ def parsed_model(data: bytes) -> Any:
 
 def outline_of_model(model: Any) -> ModelOutline:
     """Raises ExternalWeights, UnsupportedOperator or NotAModel."""
-    own = {(function.domain, function.name) for function in model.functions}
+    own = {(one.domain, one.name) for one in model.functions if not _text(one.domain).startswith(VENDOR)}
     is_random = False
     for kind, part in _parts(model):
         if kind == "TensorProto" and (part.external_data or part.data_location):
@@ -57,7 +59,7 @@ def outline_of_model(model: Any) -> ModelOutline:
             raise ExternalWeights(f"the weights {part.name[:80]!r} lie in another file", field="model", fix=fix)
         if kind == "NodeProto" and (part.domain, part.op_type) not in own:
             _require_standard(_text(part.domain), _text(part.op_type))
-            is_random |= part.op_type in RANDOM
+        is_random |= kind == "NodeProto" and part.op_type in RANDOM
     weights = {tensor.name for tensor in model.graph.initializer}
     return ModelOutline(
         inputs=_ports([value for value in model.graph.input if value.name not in weights]),
