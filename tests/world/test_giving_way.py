@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 from itertools import count
+from typing import Any
 
 import pytest
 from tests.world.test_restore import BUSY, RUSH
@@ -60,7 +61,33 @@ def test_others_run_between_the_jobs_of_a_batch_and_it_still_begins_whole_or_not
         await asyncio.sleep(5)
         assert await world.customers[0].list() == ()
         assert not world.money.open
+        (requester,) = world.nodes[0].node.roles
+        assert (requester._lending._needs, requester._lending._jobs) == ({}, {})
         assert not world.computers["sequencer"].node.pacing.gives_way
 
     monkeypatch.setattr(JobDesk, "_begin", failing)
     play(story, providers=1)
+
+
+def test_a_second_cancellation_is_not_answered_before_the_first_is_saved() -> None:
+    async def story(world: World) -> None:
+        job = JobId(bytes.fromhex(await world.submit(world.draft(b"stop"))))
+        computer, room = world.nodes[0], asyncio.Event()
+        desk, save = computer.desks["requester"], computer.node.disk.save
+
+        async def late(*given: Any) -> None:
+            await room.wait()
+            await save(*given)
+
+        computer.node.disk.save = late
+        first = asyncio.ensure_future(desk.cancel(job))
+        await asyncio.sleep(0.05)
+        assert desk.state(job).ended_ms
+        second = asyncio.ensure_future(desk.cancel(job))
+        await asyncio.sleep(0.05)
+        answered = (first.done(), second.done())
+        room.set()
+        await asyncio.gather(first, second)
+        assert answered == (False, False)
+
+    assert play(story, providers=3).ends() == {"cancelled": 1}

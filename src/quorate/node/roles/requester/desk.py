@@ -264,8 +264,13 @@ class JobDesk:
 
     async def cancel(self, job: JobId) -> JobState:
         """Cancels the job. Returns when it has ended and none of its guests runs any more."""
-        if not self.state(job).ended_ms:
-            await in_turn(self._node.put, lambda turn: self._jobs.step(job, CancelAsked(), turn))
+
+        def inside(turn: Turn) -> None:
+            if not self.state(job).ended_ms:
+                self._jobs.step(job, CancelAsked(), turn)
+
+        self.state(job)  # an unknown job gets no turn
+        await in_turn(self._node.put, inside)  # also for a job that has ended, because that may not be saved yet
         if not self.state(job).ended_ms:
             await self._requester.waiting.until(_ended, (job,), least=1, timeout_ms=CANCEL_MS)
         return self.state(job)

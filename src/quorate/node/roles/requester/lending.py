@@ -42,6 +42,7 @@ class Lending:
             self._needs[job] = {*(digest for _, digest in blobs_of(value)), *(use.digest for use in value.core.data)}
             for digest in self._needs[job]:
                 self._jobs[digest].add(job)
+            turn.undoing.append(partial(self._forget, job))
 
     def _forget(self, job: bytes) -> None:
         for digest in self._needs.pop(job, ()):
