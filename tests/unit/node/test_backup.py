@@ -34,6 +34,9 @@ from quorate.ports import Row
 OTHERS = (
     *("node/addresses.json", "node/tls.pem", "node/tls.key", "client/identity.key", "client/data/größe.key"),
     *(f"client/plans/{'a' * 64}", f"client/places/{'a' * 64}", "client/shunned/operator-1"),
+    *(f"client/{folder}/{'a' * 64}" for folder in ("models", "tails", "splits", "as/clinic/tails")),
+    *(f"client/budgets/{'a' * 64}/12", f"client/proposals/{'a' * 64}.keys"),
+    *(f"client/tickets/ab12/{name}" for name in ("ticket.key", "order.key", "vault.key", "redeemed", "names/ab")),
     *(f"client/jobs/{'a' * 64}.key", f"node/blobs/ab/{'c' * 62}", f"node/data/{'d' * 64}/0"),
 )
 restore_backup = partial(backup.restore_backup, old_node_is_gone=True)

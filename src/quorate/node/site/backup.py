@@ -41,12 +41,14 @@ from quorate.node.wiring import backup_tools
 
 STORE, CONFIG, GENESIS = "node/store.db", "node/config.json", "network.cbor"
 _NAME = r"\w[\w.-]{0,79}"
+_USER = rf"client/(as/{_NAME}/)?(tickets/{_NAME}/)?"
 KEPT = re.compile(
     r"network\.cbor|authority\.pem|artefact\.key|node/store\.db"
     r"|(node|validator)/((config|addresses)\.json|tls\.pem|(identity|seal|tls|bucket|consensus|draw)\.key)"
     r"|node/blobs/[0-9a-f]{2}/[0-9a-f]{62,64}|node/data/[0-9a-f]{64}/[0-9]{1,12}"
-    rf"|client/(as/{_NAME}/)?((identity|vault|vault-[0-9]+)\.key|door\.json)"
-    rf"|client/(as/{_NAME}/)?(jobs|names|data|submitted|plans|places|shunned)/{_NAME}"
+    rf"|{_USER}((identity|vault|vault-[0-9]+|ticket|order)\.key|door\.json|shown|redeemed|closed)"
+    rf"|{_USER}(jobs|names|data|submitted|plans|places|shunned|models|tails|splits|budgets/{_NAME})/{_NAME}"
+    rf"|{_USER}proposals/[0-9a-f]{{64}}\.{_NAME}"
 )
 """The files of a backup. Logs, locks, compiled programs and unfinished downloads are left out."""
 _PAPERS, _SEAT = ("config.json", "identity.key", "tls.pem", "tls.key"), ("consensus.key", "draw.key")
@@ -96,8 +98,7 @@ def write_backup(home: Path, target: Path) -> Backup:
 
 
 def _files(home: Path, store: Path) -> Iterator[tuple[str, Path]]:
-    users = ("client/*", "client/*/*", "client/as/*/*", "client/as/*/*/*")
-    for pattern in ("*", "node/*", "node/blobs/*/*", "node/data/*/*", *users, "validator/*"):
+    for pattern in ("*", "node/*", "node/blobs/*/*", "node/data/*/*", "client/**/*", "validator/*"):
         for path in home.glob(pattern):
             if KEPT.fullmatch(name := path.relative_to(home).as_posix()) and (name != STORE or store.exists()):
                 yield name, store if name == STORE else path
