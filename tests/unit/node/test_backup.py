@@ -24,7 +24,7 @@ from quorate.adapters.zip_archive import write_archive
 from quorate.errors import AlreadyJoined, BadBackup, InvalidField, NoNetwork, PolicyRefused
 from quorate.model.codec import encode
 from quorate.node.config import NodeConfig, load_config
-from quorate.node.serving import RESTORED
+from quorate.node.serving import BACKUP_MARKS, RESTORED
 from quorate.node.site import backup
 from quorate.node.site.backup import STORE, write_backup
 from quorate.node.site.configs import save_config
@@ -75,7 +75,8 @@ def test_a_backup_has_everything_of_its_node_and_is_private(home: Path) -> None:
     assert all((new / name).read_bytes() == (home / name).read_bytes() for name in OTHERS)
     assert not (new / "node" / "log.txt").exists()
     assert not any(path.stat().st_mode & 0o077 for path in (file, new, *new.rglob("*")))
-    assert (rows_of(new / STORE, RESTORED.kind), rows_of(home / STORE, RESTORED.kind)) == ([RESTORED.value], [])
+    marks = [mark.value for mark in BACKUP_MARKS]
+    assert (rows_of(new / STORE, RESTORED.kind), rows_of(home / STORE, RESTORED.kind)) == (marks, [])
     with pytest.raises(AlreadyJoined, match="replaces nothing"):
         restore_backup(home, file)
     with pytest.raises(InvalidField, match="exists"):
