@@ -24,7 +24,7 @@ from quorate.adapters.zip_archive import write_archive
 from quorate.errors import AlreadyJoined, BadBackup, InvalidField, NoNetwork, PolicyRefused
 from quorate.model.codec import encode
 from quorate.node.config import NodeConfig, load_config
-from quorate.node.serving import RESTORED
+from quorate.node.serving import BACKUP_MARKS, RESTORED
 from quorate.node.site import backup
 from quorate.node.site.backup import STORE, write_backup
 from quorate.node.site.configs import save_config
@@ -34,6 +34,9 @@ from quorate.ports import Row
 OTHERS = (
     *("node/addresses.json", "node/tls.pem", "node/tls.key", "client/identity.key", "client/data/größe.key"),
     *(f"client/plans/{'a' * 64}", f"client/places/{'a' * 64}", "client/shunned/operator-1"),
+    *(f"client/{folder}/{'a' * 64}" for folder in ("models", "tails", "splits", "as/clinic/tails")),
+    *(f"client/budgets/{'a' * 64}/12", f"client/proposals/{'a' * 64}.keys"),
+    *(f"client/tickets/ab12/{name}" for name in ("ticket.key", "order.key", "vault.key", "redeemed", "names/ab")),
     *(f"client/jobs/{'a' * 64}.key", f"node/blobs/ab/{'c' * 62}", f"node/data/{'d' * 64}/0"),
 )
 restore_backup = partial(backup.restore_backup, old_node_is_gone=True)
@@ -72,7 +75,8 @@ def test_a_backup_has_everything_of_its_node_and_is_private(home: Path) -> None:
     assert all((new / name).read_bytes() == (home / name).read_bytes() for name in OTHERS)
     assert not (new / "node" / "log.txt").exists()
     assert not any(path.stat().st_mode & 0o077 for path in (file, new, *new.rglob("*")))
-    assert (rows_of(new / STORE, RESTORED.kind), rows_of(home / STORE, RESTORED.kind)) == ([RESTORED.value], [])
+    marks = [mark.value for mark in BACKUP_MARKS]
+    assert (rows_of(new / STORE, RESTORED.kind), rows_of(home / STORE, RESTORED.kind)) == (marks, [])
     with pytest.raises(AlreadyJoined, match="replaces nothing"):
         restore_backup(home, file)
     with pytest.raises(InvalidField, match="exists"):
