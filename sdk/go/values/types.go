@@ -2949,7 +2949,7 @@ type SessionView struct {
 	Role      string `json:"role"`
 }
 
-// One proof method. `state` is `chosen`, `available` or `not built`.
+// One proof method. `state` is `chosen`, `available`, `not for this job` or `not built`.
 type Setting struct {
 	Name    string `json:"name"`
 	State   string `json:"state"`

@@ -3319,7 +3319,7 @@ export interface SessionView {
 }
 
 /**
- * One proof method. `state` is `chosen`, `available` or `not built`.
+ * One proof method. `state` is `chosen`, `available`, `not for this job` or `not built`.
  */
 export interface Setting {
   readonly name: string;
