@@ -461,6 +461,9 @@ class BoxedDesk:
             raise UnknownJob(f"no job {job.hex()[:16]} here", field="job")
         return self.jobs[job]
 
+    async def once_saved(self, state: JobState) -> JobState:
+        return state
+
     def beginning(self, text: str) -> Iterable[JobState]:
         return [state for job, state in self.jobs.items() if job.hex().startswith(text)]
 

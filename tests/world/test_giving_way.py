@@ -8,6 +8,7 @@ from itertools import count
 from typing import Any
 
 import pytest
+from tests.world.computers import Computer
 from tests.world.test_restore import BUSY, RUSH
 from tests.world.world import World, play
 
@@ -69,17 +70,21 @@ def test_others_run_between_the_jobs_of_a_batch_and_it_still_begins_whole_or_not
     play(story, providers=1)
 
 
+def hold_saves(computer: Computer) -> asyncio.Event:
+    room, save = asyncio.Event(), computer.node.disk.save
+
+    async def late(*given: Any) -> None:
+        await room.wait()
+        await save(*given)
+
+    computer.node.disk.save = late
+    return room
+
+
 def test_a_second_cancellation_is_not_answered_before_the_first_is_saved() -> None:
     async def story(world: World) -> None:
         job = JobId(bytes.fromhex(await world.submit(world.draft(b"stop"))))
-        computer, room = world.nodes[0], asyncio.Event()
-        desk, save = computer.desks["requester"], computer.node.disk.save
-
-        async def late(*given: Any) -> None:
-            await room.wait()
-            await save(*given)
-
-        computer.node.disk.save = late
+        desk, room = world.nodes[0].desks["requester"], hold_saves(world.nodes[0])
         first = asyncio.ensure_future(desk.cancel(job))
         await asyncio.sleep(0.05)
         assert desk.state(job).ended_ms
@@ -91,3 +96,23 @@ def test_a_second_cancellation_is_not_answered_before_the_first_is_saved() -> No
         assert answered == (False, False)
 
     assert play(story, providers=3).ends() == {"cancelled": 1}
+
+
+def test_a_repeated_submission_is_not_answered_before_the_first_is_saved() -> None:
+    """The client asks for the status of the job under its key, and takes any answer as the acknowledgement."""
+
+    async def story(world: World) -> None:
+        customer, draft, room = world.customers[0], world.draft(b"once", "trust"), hold_saves(world.nodes[0])
+        first = asyncio.ensure_future(customer.submit(draft, "key"))
+        await asyncio.sleep(0.05)
+        first.cancel()
+        await asyncio.wait([first])
+        assert world.nodes[0].node.roles[0].jobs.live
+        second = asyncio.ensure_future(customer.submit(draft, "key"))
+        await asyncio.sleep(0.05)
+        is_early = second.done()
+        room.set()
+        world.submitted[await second] = draft
+        assert not is_early
+
+    assert play(story, providers=1).ends() == {"completed": 1}

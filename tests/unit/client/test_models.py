@@ -108,6 +108,13 @@ def test_a_model_with_its_own_tokenizer_runs_here() -> None:
     assert shown_outputs(run, draft.model.labels).element.written == b"topic: health\n"
 
 
+def test_a_model_cannot_make_an_error_long() -> None:
+    ports = [made.port("x", made.FLOAT, ["n" * 100_000])], [made.port("y", made.FLOAT, None)]
+    with pytest.raises(WrongTensor) as refusal:
+        Job.builder().model(made.model([made.node("Identity", ["x"], ["y"])], *ports), ROW)
+    assert len(str(refusal.value)) < 400
+
+
 def test_an_unsupported_operator_is_named_before_anything_is_sent() -> None:
     with pytest.raises(UnsupportedOperator, match="'Teleport'"):
         Job.builder().model(made.one_step("Teleport"), ROW)

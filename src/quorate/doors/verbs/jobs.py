@@ -103,7 +103,7 @@ async def wait(desk: JobDesk, caller: Caller, ask: Await) -> JobList:
 @verb("GET", "/v1/jobs/{job}", Scope.JOBS_READ)
 async def status(desk: JobDesk, caller: Caller, ask: JobName) -> JobView:
     """The state of one job."""
-    return desk.view(find_job(desk, caller, ask))
+    return desk.view(await desk.once_saved(find_job(desk, caller, ask)))
 
 
 @verb("GET", "/v1/jobs/{job}/live", Scope.RESULTS_READ)

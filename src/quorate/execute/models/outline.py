@@ -46,8 +46,8 @@ class ModelOutline(msgspec.Struct, frozen=True):
             tensor = given[port.name]
             if tensor.dtype != port.dtype or not port.fits(tensor.shape):
                 fix = f"convert it with .astype('{port.dtype}')" if port.fits(tensor.shape) else "give it this shape"
-                found = f"{port.name} is {tensor.dtype} {shape_text(tensor.shape)}"
-                raise WrongTensor(found, field="input", limit=str(port), fix=fix)
+                found = f"{port.name[:80]} is {tensor.dtype} {shape_text(tensor.shape)}"
+                raise WrongTensor(found, field="input", limit=str(port)[:200], fix=fix)
 
 
 def shape_text(shape: Sequence[int | str]) -> str:

@@ -55,6 +55,7 @@ class JobDesk:
         self._requester = requester
         self._jobs = requester.jobs
         self._unsaved_keys: dict[bytes, bytes] = {}
+        self._unsaved_jobs: dict[JobId, bool] = {}
         self.data = DataDesk(self._node.data)
         self.watch = WatchDesk(requester)
         self.genesis = self._node.genesis
@@ -180,7 +181,16 @@ class JobDesk:
         secret = self._node.ports.entropy.draw(32)
         begun = lifecycle.begin(order.job, job_id, secret, self._node.now(), order.kept, order.name)
         self._jobs.begin(job_id, *begun, turn)
+        turn.put(self._unsaved_jobs, job_id, True)
+        turn.after.append(lambda: self._unsaved_jobs.__delitem__(job_id))
         return job_id
+
+    async def once_saved(self, state: JobState) -> JobState:
+        """Waits if the job has only just begun. A client that repeats a submission takes a status as its answer."""
+        if state.job_id not in self._unsaved_jobs:
+            return state
+        await in_turn(self._node.put, lambda turn: None)
+        return self.state(state.job_id)
 
     def _save_key(self, key: bytes, job_id: JobId, turn: Turn) -> None:
         def saved() -> None:
