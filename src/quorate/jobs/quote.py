@@ -174,9 +174,10 @@ def _sentences(core: JobCore) -> tuple[str, ...]:
 
 def proof_dial(core: JobCore, proof: Proof) -> tuple[Setting, ...]:
     """Every proof method, for a proof as the agreement states it."""
+    chosen = method_of(proof)
     built = [
-        Setting(name, "chosen", method_of(proof).meaning) if name == proof.method else _instead(core, name)
-        for name in methods.METHODS
+        Setting(name, "chosen", chosen.meaning) if method is type(chosen) else _instead(core, name)
+        for name, method in methods.METHODS.items()
     ]
     planned = (Setting(name, "not built", text) for name, text in methods.PLANNED.items())
     return (*built, *(row for row in planned if row.name not in methods.METHODS))
