@@ -152,7 +152,7 @@ def test_what_cannot_be_honoured_is_refused() -> None:
         for error, said, changes in (
             (errors.NoAttestedMachine, "no attested machine here", {"demands": replace(good.demands, allow=())}),
             (errors.ContradictoryOptions, "it needs an enclave", {"privacy": ()}),
-            (errors.CohortTooLarge, "0 offer this", {"demands": replace(good.demands, enclave_code=bytes(48))}),
+            (errors.CohortTooLarge, "the code 0000", {"demands": replace(good.demands, enclave_code=bytes(48))}),
         ):
             with pytest.raises(error, match=said):
                 await client.submit(dataclasses.replace(good, **changes))

@@ -359,6 +359,14 @@ def _too_few(request: MatchRequest, fitting: Sequence[Listing], listings: Sequen
         return advice
     if offered and (family := tier_of(request.job.core).enclave) and family not in offered:
         return f"no provider offers {family}; fix: start providers with --{family}"
+    code, codes = (
+        request.job.core.demands.enclave_code,
+        {o.offer.enclave.measurement for o in listings if o.offer.enclave},
+    )
+    if code and codes and code not in codes:
+        return (
+            f"no enclave runs the code {code.hex()[:8]} that you have; fix: install the providers' version of Quorate"
+        )
     proof, width = request.job.core.proof, method_of(request.job.core.proof).places
     what = f"{width} replicas need {width}" if width == proof.replicas else f"proof {proof.method} needs {width}"
     demands, found = request.job.core.demands, _independent(request, fitting)
