@@ -17,6 +17,7 @@ from tests.support.onnx_models import np
 from tests.support.split_models import LETTER, array, example
 
 from quorate import Job, Split
+from quorate.client import noise
 from quorate.client.models.split_files import OwnSplits
 from quorate.client.models.split_results import _through_tail
 from quorate.client.sealing import Parties, quoted_core
@@ -68,6 +69,15 @@ def test_each_draft_has_its_own_noise_and_one_fingerprint() -> None:
     assert one.limits == model.draft(LETTER * 50).limits, "nothing public tells the length"
     with pytest.raises(WideBottleneck, match="one row"):
         model.draft(np.ones((2, 5), "int64"))
+
+
+def test_the_noise_that_is_sent_is_that_of_the_signed_epsilon() -> None:
+    """600 values give the deviation to 3 %, so chance alone never leaves the margin."""
+    model = Split(example("topics"), epsilon=16, allow=[READABLE])
+    drafts = [model.draft(LETTER) for _ in range(100)]
+    sent = np.concatenate([values for draft in drafts for values in unpacked_arrays(draft.input).values()])
+    assert drafts[0].split.terms.epsilon_milli == 16_000
+    assert sent.var(0, ddof=1).mean() ** 0.5 == pytest.approx(noise.deviation(16_000) / noise.GRID, rel=0.2)
 
 
 def test_a_readable_cut_is_refused_by_client_and_node_unless_it_is_allowed() -> None:
