@@ -16,7 +16,7 @@ from tests.support import onnx_models as made
 from tests.support.long_mode import full_run_only
 from tests.support.onnx_models import CLASSIFIER, ROW, np
 
-from quorate import Job
+from quorate import Job, ResourceLimits
 from quorate.cli.drafting import draft_of
 from quorate.cli.options import JobOptions
 from quorate.client.drafting.models import model_start
@@ -102,6 +102,13 @@ def test_a_provider_can_charge_only_for_the_short_time_of_a_model(
     (tmp_path / "m.onnx").write_bytes(CLASSIFIER)
     limits = draft_of(JobOptions(input=tmp_path / "x.npy", **options), [str(tmp_path / "m.onnx")]).limits
     assert (limits.run_ms, limits.fuel) == (run_ms, fuel)
+
+
+@pytest.mark.parametrize(
+    ("given", "fuel"), [({"memory_bytes": 1 << 30}, 15 * 10**10), ({"run_ms": 60_000}, 3 * 10**11), ({"fuel": 7}, 7)]
+)
+def test_limits_without_fuel_leave_a_model_all_of_its_time(given: Any, fuel: int) -> None:
+    assert Job.builder().model(CLASSIFIER, ROW).limits(ResourceLimits(**given)).build().limits.fuel == fuel
 
 
 def test_text_is_read_with_the_tokenizer_beside_the_model_and_cut_to_its_length(tmp_path: Path) -> None:

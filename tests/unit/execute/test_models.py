@@ -100,6 +100,7 @@ async def test_a_model_gets_only_the_processor_time_that_its_fuel_pays_for(engin
     assert (endless.status, pids(engine)) == ("out_of_fuel", [])
     quick = await engine.run(task(CLASSIFIER, ROW, fuel=1))
     assert (quick.status, quick.output) == ("out_of_fuel", b"")
+    assert pids(engine) == [], "loading computes all that is constant, and the next job would get it for nothing"
 
 
 @full_run_only

@@ -470,6 +470,9 @@ class Builder:
         tier."""
         named = self._asked.named if self._asked else {}
         if self._tier == "none":
+            if self._usual and self._limits and self._limits.fuel is None:  # a module's usual fuel lasts a model 2 s
+                timed = AskedLimits(run_ms=self._limits.run_ms).of_model()
+                return msgspec.structs.replace(self._limits, fuel=timed.fuel).exact(elements)
             generous = self._workspace or self._usual or named.get("run_ms", 0) > model.DEFAULT_LIMITS.run_ms
             asked = self._asked.of_model() if self._asked and self._usual else self._asked
             usual = asked.filled(elements) if asked and generous else self._usual or ResourceLimits(**named)

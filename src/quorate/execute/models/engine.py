@@ -101,10 +101,9 @@ async def _within_fuel(work: asyncio.Future[Execution], worker: ModelWorker, pai
             is_stopped = True
             worker.kill()
     ran = work.result()
-    if is_stopped:
-        worker.end()
-    elif ran.cpu_ms <= paid_ms:
+    if not is_stopped and ran.cpu_ms <= paid_ms:
         return ran
+    worker.end()  # loading computes all that is constant, and a warm worker would give it to the next job unpaid
     return msgspec.structs.replace(
         ran, status=RunStatus.OUT_OF_FUEL, exit_code=0, output=b"", log=b"", cpu_ms=max(paid_ms, ran.cpu_ms)
     )
