@@ -83,6 +83,16 @@ def test_a_backup_has_everything_of_its_node_and_is_private(home: Path) -> None:
         backup_of(home)
 
 
+def test_a_refused_family_of_enclaves_stays_refused_after_a_restore(home: Path) -> None:
+    new, prepared = home.with_name("new"), home.with_name("prepared")
+    (home / "enclaves.toml").write_text('refuse = ["sim-enclave"]')
+    write_secret(prepared / "enclaves.toml", b'refuse = ["WireTap"]')
+    file = backup_of(home)
+    for place, kept in ((new, "sim-enclave"), (prepared, "WireTap")):
+        restore_backup(place, file)
+        assert kept in (place / "enclaves.toml").read_text()
+
+
 async def test_a_backup_has_no_part_of_a_save(home: Path) -> None:
     store = SqliteStore(home / STORE)
 

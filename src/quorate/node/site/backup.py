@@ -18,6 +18,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from quorate.adapters.files import create_private_file, sync_folder, world_error
+from quorate.attestation.rules import RULES_FILE
 from quorate.errors import (
     AlreadyJoined,
     InvalidField,
@@ -43,7 +44,7 @@ STORE, CONFIG, GENESIS = "node/store.db", "node/config.json", "network.cbor"
 _NAME = r"\w[\w.-]{0,79}"
 _USER = rf"client/(as/{_NAME}/)?(tickets/{_NAME}/)?"
 KEPT = re.compile(
-    r"network\.cbor|authority\.pem|artefact\.key|node/store\.db"
+    r"network\.cbor|authority\.pem|artefact\.key|enclaves\.toml|node/store\.db"
     r"|(node|validator)/((config|addresses)\.json|tls\.pem|(identity|seal|tls|bucket|consensus|draw)\.key)"
     r"|node/blobs/[0-9a-f]{2}/[0-9a-f]{62,64}|node/data/[0-9a-f]{64}/[0-9]{1,12}"
     rf"|{_USER}((identity|vault|vault-[0-9]+|ticket|order)\.key|door\.json|shown|redeemed|closed)"
@@ -254,6 +255,8 @@ def _move_in(folder: Path, home: Path) -> None:
     with contextlib.ExitStack() as undo:
         for path in sorted(folder.iterdir(), key=lambda path: path.name == GENESIS):
             if path.name in _SURVIVORS and (home / GENESIS).exists() and (home / path.name).exists():
+                continue
+            if path.name == RULES_FILE and (home / RULES_FILE).exists():  # these rules may be newer
                 continue
             undo.callback(path.rename(home / path.name).rename, path)
             sync_folder(home)
