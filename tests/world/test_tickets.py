@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import stat
+from collections.abc import AsyncGenerator
 from dataclasses import replace as changed
 from random import Random
 
@@ -20,17 +21,20 @@ from tests.world.world import World, play
 
 from quorate import errors
 from quorate.access.caller import OWNER, holder_of_ticket
+from quorate.client.tickets import trading
 from quorate.client.tickets.trading import redemption_of
 from quorate.crypto.digests import blob_digest
-from quorate.doors import verbs
+from quorate.doors import routes, verbs
 from quorate.doors.bodies import SharedBytes
 from quorate.doors.verbs import tickets
+from quorate.doors.verbs.table import ACCESS
 from quorate.ledger.quotas import REGISTRATIONS
 from quorate.model.access_views import Quotas
 from quorate.model.codec import decode, encode
 from quorate.model.ticket import AMOUNTS_MICRO, EPOCH_MS, TicketsSold, TicketTerms
+from quorate.model.units import CLOCK_SKEW_MS_MAX
 from quorate.node import issuer
-from quorate.node.access import belongings
+from quorate.node.access import belongings, gate
 
 AMOUNT = AMOUNTS_MICRO[0]
 CREDITS = 10 * AMOUNT
@@ -284,5 +288,46 @@ def test_holders_cannot_buy_enough_to_keep_others_from_redeeming(monkeypatch: py
             await own._buy(2, AMOUNT, holder.name)
         assert len(await own.buy()) == 1, "the refused order is not in the way of a named buyer"
         assert await own.refund() == 3 * AMOUNT
+
+    play(story, providers=0)
+
+
+def test_an_order_is_not_old_while_a_late_ledger_could_take_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The buyer chooses when its order expires, and an old order passes the owner's stop and the quota of holders."""
+
+    async def story(world: World) -> None:
+        ann, _ = await two(world)
+        own = ann.client.tickets
+        monkeypatch.setattr(trading, "VALID_MS", -1_000)
+        await world.customers[0].tickets.terms(TicketTerms(sells=False))
+        key = next(iter((await own._sales())[1]))
+        order = own._ordered(key, "")
+        with pytest.raises(errors.PolicyRefused, match="sells no tickets"):
+            await own._finish(order)
+        await asyncio.sleep(CLOCK_SKEW_MS_MAX / 1000)
+        with pytest.raises(errors.ClockSkew):  # now the ledger is asked, and it has no such purchase
+            await own._finish(order)
+
+    play(story, providers=0)
+
+
+def test_holders_share_the_places_of_one_tenant_at_the_door(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(routes, "TENANT_QUESTIONS_MAX", 1)
+    monkeypatch.setattr(gate, "OF_ALL_TICKETS", Quotas(streams=1))
+
+    async def items() -> AsyncGenerator[int, None]:
+        yield 1
+
+    async def story(world: World) -> None:
+        door = routes.Door(world.nodes[0].desks)
+        one, other = (holder_of_ticket(bytes([at]) * 32, "") for at in (1, 2))
+        with door._in_progress(one), pytest.raises(errors.TooFast), door._in_progress(other):
+            pass
+        watched = world.nodes[0].desks[ACCESS].watched
+        async with contextlib.aclosing(await watched(one, items())):
+            with pytest.raises(errors.QuotaReached):
+                await watched(other, items())
+        with door._in_progress(other):
+            await (await watched(other, items())).aclose()
 
     play(story, providers=0)

@@ -120,15 +120,15 @@ class Door:
 
     @contextmanager
     def _in_progress(self, caller: Caller) -> Iterator[None]:
-        if caller.space and self._asking[caller.space] >= TENANT_QUESTIONS_MAX:
+        if caller.space and self._asking[caller.party] >= TENANT_QUESTIONS_MAX:
             limit, fix = f"{TENANT_QUESTIONS_MAX} for each tenant", "wait for many jobs in one question"
             error = TooFast("too many at once", field="questions", limit=limit, fix=fix).after(1)
             raise self._desks[ACCESS].turn_away(caller, "", error)
-        self._asking[caller.space] += 1
+        self._asking[caller.party] += 1
         try:
             yield
         finally:
-            self._asking[caller.space] -= 1
+            self._asking[caller.party] -= 1
 
     def _place(self, path: str) -> tuple[dict[str, _Handler], dict[str, str]]:
         if path in self._fixed:

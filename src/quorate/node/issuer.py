@@ -39,7 +39,7 @@ from quorate.model.ticket import (
     valid_until_ms,
 )
 from quorate.model.transaction import NOT_NOW
-from quorate.model.units import DIGEST_BYTES, HOUR_MS, Digest, MicroCredits
+from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, HOUR_MS, Digest, MicroCredits
 from quorate.node.access.belongings import Belongings
 from quorate.node.access.registry import Registry
 from quorate.node.admission.puzzle import solves, ticket_puzzle
@@ -177,7 +177,8 @@ class Issuer:
         node, tx = self._node, read_transaction(order.transaction)
         if not isinstance(tx.value, BuyTicket):
             raise errors.InvalidField(tx.signed.noun, field="transaction", limit=noun(BuyTicket))
-        if tx.value.expires_ms > node.ports.clock.now_ms():  # an older order can only finish a purchase
+        # An older order can only finish a purchase. The ledger's clock decides that, and it may be behind.
+        if tx.value.expires_ms + CLOCK_SKEW_MS_MAX > node.ports.clock.now_ms():
             self._require_selling()
             if self._registry.is_holder(tx.signer):
                 self._renewals.take(tx.signer + tx.id, node.now())

@@ -17,16 +17,14 @@ from quorate.access.limits import require_within
 from quorate.crypto.digests import EMPTY_BLOB
 from quorate.errors import QuotaReached, UnknownJob
 from quorate.market.pricing import spend_at_most
-from quorate.model.access_views import Quotas, QuotaUse
+from quorate.model.access_views import QuotaUse
 from quorate.model.job import Job
 from quorate.model.units import AMOUNT_MAX, DAY_MS, DIGEST_BYTES, NodeId
-from quorate.node.access.gate import Gatekeeper
+from quorate.node.access.gate import OF_ALL_TICKETS, Gatekeeper
 from quorate.node.roles.requester.role import Requester
 from quorate.node.rows import pack, unpack
 
 _BLOB, _CONTRACT, _JOB, _DAY = "tenant_blob", "tenant_contract", "tenant_job", "tenant_day"
-OF_ALL_TICKETS = Quotas()
-"""Each holder has quotas of its own, but one credit can make holders without end."""
 
 
 class _Day(msgspec.Struct, frozen=True):

@@ -24,6 +24,8 @@ BUCKETS_MAX = 10_000
 WITHOUT_TENANT = Quotas(streams=2_000)
 """The rate and the streams of the owner's tokens, and the rate of strangers at one address."""
 OF_A_TICKET = Quotas(jobs_open=16, upload_day_bytes=256 * MIB, streams=8)
+OF_ALL_TICKETS = Quotas()
+"""Each holder has quotas of its own, but one credit can make holders without end."""
 
 
 class Pass(NamedTuple):
@@ -123,10 +125,12 @@ class Gatekeeper:
         return stream
 
     async def _while_valid(self, caller: Caller, items: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
-        used = QuotaUse(streams=self.streams[caller.space])
-        self.streams[caller.space] += 1
+        quotas = {caller.party: OF_ALL_TICKETS, caller.space: self.quotas_of(caller)}  # only a holder has two
+        self.streams.update(quotas.keys())
         try:
-            require_within(self.quotas_of(caller), used, QuotaUse(streams=1), self._clock.now_ms())
+            for name, most in quotas.items():
+                used = QuotaUse(streams=self.streams[name] - 1)
+                require_within(most, used, QuotaUse(streams=1), self._clock.now_ms())
             item = None
             while True:
                 yield item
@@ -135,7 +139,7 @@ class Gatekeeper:
         except (StopAsyncIteration, TimeoutError, NotSignedIn):
             return
         finally:
-            self.streams[caller.space] -= 1
+            self.streams.subtract(quotas.keys())
             await items.aclose()
 
     async def _next(self, caller: Caller, items: AsyncGenerator[Any, None]) -> Any:
