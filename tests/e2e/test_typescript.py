@@ -192,8 +192,7 @@ def test_chromium_seals_the_same_bytes_verifies_and_runs_a_job(network: Network,
     files = {"key": "identity.key", "vault": "vault.key"}
     given = {name: (tenant["home"] / "client" / file).read_bytes().hex() for name, file in files.items()}
     given |= {"network": value_digest(network.genesis).hex(), "program": PROGRAM, "other": tenant["other"]}
-    known = (case for case in published_receipts.cases() if case["name"] != published_receipts.OF_OWNERS)
-    cases = list({(case["outcome"], case["step"]): case for case in known}.values())
+    cases = list({(case["outcome"], case["step"]): case for case in published_receipts.cases()}.values())
     with typescript.chromium() as in_page:
         for path in ("/", "/strict"):
             made = in_page(origin + path, "replay", VECTOR)

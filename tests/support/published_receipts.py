@@ -22,8 +22,6 @@ from quorate.model.outcome import Receipt
 from quorate.receipt.verify import check_json, to_json
 
 FOLDER = ROOT / "tests" / "vectors" / "receipts"
-OF_OWNERS = "several_owners"
-"""Only Python can check this case. The SDKs must refuse it by name."""
 Case = dict[str, Any]
 
 
@@ -54,7 +52,7 @@ def finding(data: bytes, network: str | None) -> Case:
 
 
 def unpublished() -> set[str]:
-    wanted = {"bottleneck", "split_enclave", OF_OWNERS, *(cheat.__name__ for _, cheat in TABLE)}
+    wanted = {"bottleneck", "split_enclave", "owners_drop_out", *(cheat.__name__ for _, cheat in TABLE)}
     return wanted - {case["name"] for case in cases()}
 
 

@@ -14,7 +14,8 @@ from msgspec.structs import replace
 from tests.support import enclave_forgeries
 from tests.support.forced import forced, posted
 from tests.support.job_town import Stream, Town
-from tests.support.published_receipts import OF_OWNERS, Specimen
+from tests.support.owner_forgeries import OwnersForge
+from tests.support.published_receipts import Specimen
 from tests.support.receipt_forge import Forge, altered, usual_receipts
 from tests.support.values import NO_DEMANDS, TRUST, quorum
 from tests.unit.receipt.test_forgeries import TABLE, payments_of, with_escrow, with_settlement
@@ -345,14 +346,35 @@ def of_splits_in_enclaves() -> Iterator[Specimen]:
         yield Specimen(f"split_enclave_without_its_{name}", replace(receipt, **changes), STEP[step], "split_enclave")
 
 
-async def _study(world: World) -> Receipt:
-    made = await Round(world).of_study()
-    made.owner("b").join(RIGHT)
-    return await made.client.receipt((await made.finished(["b"], LEFT)).job)
+async def _average(world: World) -> Receipt:
+    """Of four owners, one never joins and one gives no keys. Their shares need two primes and two chunks."""
+    made = await Round(world).of_average(4, 2, 5000, range=(-2 * 10**9, 2 * 10**9), places=8)
+    for name in ("o1", "o2", "o3"):
+        made.owner(name).join([1.0] * 5000)
+    return await made.client.receipt((await made.finished(["o1", "o3"])).job)
 
 
 def of_several_owners() -> Iterator[Specimen]:
-    yield Specimen(OF_OWNERS, _played(_study, providers=3, shares=True)[0])
+    second = []
+
+    async def study(world: World) -> Receipt:
+        made = await Round(world).of_study()
+        made.owner("b").join(RIGHT)
+        second.append(made.identity("b"))
+        return await made.client.receipt((await made.finished(["b"], LEFT)).job)
+
+    receipt, forge = _played(study, providers=3, shares=True)
+    yield Specimen("several_owners", receipt)
+    for name, forged, step in OwnersForge(forge, receipt, second[0]).forgeries():
+        yield Specimen(f"owners_with_{name}", forged, STEP[step], "several_owners")
+    receipt, _ = _played(_average, providers=3, shares=True)
+    yield Specimen("owners_drop_out", receipt)
+    for name, old, new in (
+        ("an_absent_owner_is_said_to_have_signed", "has not joined.", "signed the proposal."),
+        ("a_silent_owner_is_said_to_have_given_keys", "signed the proposal.", "signed the proposal and gave its keys."),
+    ):
+        trust = tuple(line.replace(old, new) for line in receipt.trust)
+        yield Specimen(name, replace(receipt, trust=trust), STEP["trust"], "owners_drop_out")
 
 
 def at_random(dice: Random, count: int) -> Iterator[Specimen]:

@@ -20,6 +20,7 @@ type exam struct {
 	verifier    *crypto.Verifier
 	job         values.Job
 	session     *plans.Cost
+	gathering   *values.Gathering
 	agreed      *values.Agreement
 	method      terms.Method
 	offers      map[id]values.Offer

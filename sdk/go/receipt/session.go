@@ -18,15 +18,12 @@ import (
 
 const sessionParts, sessionResults, fuelBucketMin, colludersPerMille = 3, 2, 1024, 100
 
-const ownersMedia = "application/vnd.quorate.owners"
-
 func (e *exam) partSizes() []int64 {
 	return lists.Map(e.job.Parts, func(part values.InputPart) int64 { return part.SizeBytes })
 }
 
 func (e *exam) checkSession() {
 	core, parts := &e.job.Core, e.job.Parts
-	must.Hold(core.InputMedia != ownersMedia, "this SDK cannot check a job of several owners: use quorate verify")
 	must.Hold(core.Program.Kind == "plan" && core.Elements == 1 && len(core.Data) == 0, "shares take one plan and one table")
 	own := core.Proof.Method == "quorum" && core.Proof.Replicas == sessionParts && core.Proof.Threshold == sessionResults
 	must.Hold(own, "shares have their own proof")
@@ -39,9 +36,16 @@ func (e *exam) checkSession() {
 	must.Hold(covered, "the parts are not those that the ownership proof covers")
 	shown := crypto.BlobDigest(e.Program) == core.Program.Digest && int64(len(e.Program)) == core.Program.SizeBytes
 	must.Hold(shown, "these bytes are not the plan of the job")
-	e.session = new(plans.CostOf(must.Get(values.Decode[values.Plan](e.Program))))
+	e.session = new(plans.CostOf(e.checkedPlan()))
 	fuel := max(fuelBucketMin, int64(1)<<bits.Len64(uint64(e.session.Fuel-1)))
 	must.Hold(core.Limits.Fuel == fuel, "the fuel is not that of the plan")
+}
+
+func (e *exam) checkedPlan() values.Plan {
+	if e.job.Core.InputMedia == ownersMedia {
+		return e.checkGathering()
+	}
+	return must.Get(values.Decode[values.Plan](e.Program))
 }
 
 func grouped(number int64) string {
@@ -87,7 +91,7 @@ func (e *exam) sessionLines() []string {
 	if terms.Sum(times...).Sign() > 0 {
 		lines = append(lines, fmt.Sprintf("Together they report %s the CPU of the busiest one.", timesTheMost(times)))
 	}
-	return append(lines, e.collusion())
+	return slices.Concat(e.ownersLines(), lines, []string{e.collusion()})
 }
 
 func (e *exam) collusion() string {

@@ -27,12 +27,6 @@ func TestPublishedReceipts(t *testing.T) {
 		data := vectors.Edited(published(each.Base), each.Edits, func(rest []any) []byte { return []byte(rest[0].(string)) })
 		network, _ := values.ParseDigest(each.Network)
 		report := must.Get(VerifyJSON(data, Pins{Network: network}))
-		if each.Name == "several_owners" {
-			each.Outcome, each.Step, each.Line = Invalid, 4, ""
-			if !strings.Contains(report.Line, "cannot check a job of several owners") {
-				t.Errorf("%s is not refused by name: %s", each.Name, report.Line)
-			}
-		}
 		if report.Outcome != each.Outcome || report.Step != each.Step || each.Line != "" && report.Line != each.Line ||
 			strings.Contains(report.Line, "a bug") {
 			t.Errorf("%s: want %s at step %d, got %s", each.Name, each.Outcome, each.Step, report.Line)

@@ -33,6 +33,8 @@ const ArrayOutputBytesMax = 64 << 20
 
 var mediaType = regexp.MustCompile(`^([a-z0-9][a-z0-9!#$&^_.+-]{0,62}/[a-z0-9][a-z0-9!#$&^_.+-]{0,62})?$`)
 
+var plainName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+
 func rule(holds bool, field, what string) { must.Be(holds, fault.MalformedBytes, field, "%s", what) }
 
 // Private reports whether input and result are sealed.
@@ -98,6 +100,19 @@ func (p *Program) rules() {
 	rule(!slices.Contains(p.Dependencies, p.Digest), "dependencies", "the program is listed among them")
 	rule(len(p.Dependencies) == 0 || p.Profile != "contract", "dependencies", "given to a contract")
 }
+
+func (p *OwnersProposal) rules() {
+	names := lists.Map(p.Owners, func(owner DataOwner) string { return owner.Name })
+	accounts := lists.Map(p.Owners, func(owner DataOwner) Digest { return owner.Account })
+	for _, name := range slices.Concat(names, p.Operators) {
+		rule(plainName.MatchString(name), "proposal", "a name is no word such as acme-1")
+	}
+	rule(lists.Unique(names) && lists.Unique(accounts), "owners", "a name or a key comes twice")
+	rule(len(p.Operators) == 3 && lists.Rising(p.Operators, strings.Compare), "operators", "not a sorted set of 3")
+	rule(2 <= p.Least && p.Least <= int64(len(p.Owners)), "least", "not 2 to the number of owners")
+}
+
+func (c *Consent) rules() { rule(len(c.Parts) == 3, "parts", "not 3") }
 
 func (b *KeyBundle) rules() {
 	rule(Suites[b.Suite] == Suite{len(b.Ed25519), len(b.MlDsa)}, "bundle", "a key has not the size of its suite")

@@ -10,19 +10,13 @@ import { bytes, fileOf, vector } from "./files.js";
 const CASES = vector("receipts/cases.json");
 const named = (name) => CASES.find((each) => each.name === name);
 
-for (const each of CASES.filter(({ name }) => name !== "several_owners")) {
+for (const each of CASES) {
   test(`published: ${each.name}`, () => {
     const { outcome, step, line, steps } = verify(fileOf(each), each);
     assert.deepEqual([outcome, step, step < 0 ? line : ""], [each.outcome, each.step, each.line], line);
     assert.equal(steps.length, step + 1 || 15);
   });
 }
-
-test("a good receipt of several owners is refused by name", () => {
-  const { outcome, step, line } = verify(fileOf(named("several_owners")), named("several_owners"));
-  assert.deepEqual([outcome, step], ["invalid", 4]);
-  assert.match(line, /cannot check a job of several owners/);
-});
 
 test("published: plans and their costs", () => {
   for (const { plan, cost } of vector("plans.json")) {

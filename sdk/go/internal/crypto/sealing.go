@@ -16,6 +16,11 @@ const (
 	wrappedKeyBytes = 1120 + KeyBytes + tagBytes
 )
 
+// SealedBytes is the size of a sealed input: one tag more for each chunk, and at least one chunk.
+func SealedBytes(plainBytes int64) int64 {
+	return plainBytes + tagBytes*max(1, (plainBytes+chunkBytes-1)/chunkBytes)
+}
+
 func gcm(key []byte) cipher.AEAD { return must.Get(cipher.NewGCM(must.Get(aes.NewCipher(key)))) }
 
 // chunks yields each nonce with its chunk. Empty data is one empty chunk.

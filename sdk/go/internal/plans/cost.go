@@ -126,12 +126,18 @@ func (c *circuit) turns() map[int64][]*gate {
 	return turns
 }
 
+// lanes is the number of primes that the values need.
+func (c *circuit) lanes() int64 {
+	if slices.ContainsFunc(c.gates, func(g *gate) bool { return max(g.bits(), g.maskedBits+maskRoomBits) > onePrimeBits }) {
+		return 2
+	}
+	return 1
+}
+
 // CostOf checks the plan. A bad one ends the chain of the package must.
 func CostOf(plan values.Plan) Cost {
-	made, t := check(plan), tally{lanes: 1}
-	if slices.ContainsFunc(made.gates, func(g *gate) bool { return max(g.bits(), g.maskedBits+maskRoomBits) > onePrimeBits }) {
-		t.lanes = 2
-	}
+	made := check(plan)
+	t := tally{lanes: made.lanes()}
 	for _, each := range made.gates {
 		t.gate(each)
 	}

@@ -17,6 +17,8 @@ type Direction = "encrypt" | "decrypt";
 
 /** The key of the tags of result and log. It opens nothing. */
 export const outKey = (contentKey: Bytes): Bytes => hkdf(sha256, contentKey, undefined, utf8("quorate v1 out"), 32);
+export const sealedBytes = (plainBytes: number): number =>
+  plainBytes + TAG_BYTES * Math.max(1, Math.ceil(plainBytes / CHUNK_BYTES));
 export const sealPublic = (seed: Bytes): Bytes => xwing.keygen(seed).publicKey;
 
 export async function cipher(direction: Direction, key: Bytes, additionalData: Bytes) {

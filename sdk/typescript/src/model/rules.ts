@@ -1,7 +1,7 @@
 /** What the fields of a type demand of each other, for the types in receipts and jobs. values.json says it in words. */
 import type * as v from "../generated/values.js";
 import { AMOUNT_MAX, max, sum } from "./amounts.js";
-import { MIB, among, isSortedSet, same, utf8 } from "./bytes.js";
+import { MIB, allDiffer, among, hex, isSortedSet, same, utf8 } from "./bytes.js";
 
 type Rule = [field: string, holds: boolean, limit: string];
 
@@ -9,6 +9,7 @@ export const SHORT_ID_BYTES = 16;
 export const ARRAY_OUTPUT_BYTES_MAX = BigInt(64 * MIB);
 export const PLAIN: v.Resources = { cpu_cores: 1, storage_bytes: 0n, bandwidth_bytes_per_s: 0n, gpu_units: 0 };
 const MEDIA = /^([a-z0-9][a-z0-9!#$&^_.+-]{0,62}\/[a-z0-9][a-z0-9!#$&^_.+-]{0,62})?$/;
+const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 const PUBLIC_BYTES: Record<v.KeyBundle["suite"], [number, number]> = {
   ed25519: [32, 0],
   "ml-dsa-44": [0, 1312],
@@ -76,6 +77,17 @@ function ofWorkspace({ name, environment, files }: v.Workspace): Rule[] {
   ];
 }
 
+function ofProposal({ owners, operators, least }: v.OwnersProposal): Rule[] {
+  const [names, accounts] = [owners.map(({ name }) => name), owners.map(({ account }) => hex(account))];
+  return [
+    ["owners", names.every((name) => NAME.test(name)), "names such as acme-1"],
+    ["owners", allDiffer(names) && allDiffer(accounts), "each name and each key once"],
+    ["operators", operators.every((name) => NAME.test(name)), "names such as acme-1"],
+    ["operators", operators.length === 3 && isSortedSet(operators), "a sorted set of 3"],
+    ["least", least >= 2n && least <= owners.length, "2 to the number of owners"],
+  ];
+}
+
 export const RULES: Record<string, ((item: never) => Rule[]) | undefined> = {
   JobLimits: positive,
   Timeouts: positive,
@@ -90,6 +102,8 @@ export const RULES: Record<string, ((item: never) => Rule[]) | undefined> = {
   ],
   ContractCall: ofCall,
   Workspace: ofWorkspace,
+  OwnersProposal: ofProposal,
+  Consent: ({ parts }: v.Consent) => [["parts", parts.length === 3, "3"]],
   Job: (job: v.Job) =>
     (["pedersen", "salted", "key_commitment", "out_key_commitment", "ownership_proof"] as const).map((field) =>
       onlyIfPrivate(job.core, field, job[field]),

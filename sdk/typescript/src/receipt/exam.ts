@@ -13,6 +13,8 @@ import { pricesFor } from "../rules/pricing.js";
 import { drawnMembers } from "../rules/selection.js";
 import { rootLine } from "./enclaves.js";
 
+const OWNERS_MEDIA = "application/vnd.quorate.owners";
+
 function once<T>(make: () => T): () => T {
   let made: T | undefined;
   return () => (made ??= make());
@@ -40,7 +42,11 @@ export class Exam {
   readonly eras = once(() => erasOf(this.receipt.genesis, this.receipt.handovers));
   readonly job = once(() => bodyOf(this.receipt.job, "job"));
   readonly jobId = once(() => digest("job", this.receipt.job.body));
-  readonly planCost = once(() => costOf(circuitOf(decode("plan", this.receipt.program))));
+  readonly gathering = once(() =>
+    this.job().core.input_media === OWNERS_MEDIA ? decode("gathering", this.receipt.program) : null,
+  );
+  readonly circuit = once(() => circuitOf(decode("plan", this.gathering()?.proposal.plan ?? this.receipt.program)));
+  readonly planCost = once(() => costOf(this.circuit()));
   readonly agreement = once(() => bodyOf(this.receipt.agreement, "agreement"));
   readonly agreementId = once(() => digest("agreement", this.receipt.agreement.body));
   readonly offers = once(() => this.receipt.offers.map((signed) => bodyOf(signed, "offer")));

@@ -6,14 +6,12 @@ import { tierOf } from "../rules/dials.js";
 import { need } from "../rules/need.js";
 import { neighbourhoodsIn } from "../rules/selection.js";
 import type { Exam } from "./exam.js";
+import { checkGathering, ownersLines } from "./owners.js";
 import { filled, general, grouped, oneDecimal } from "./wording.js";
-
-const OWNERS_MEDIA = "application/vnd.quorate.owners";
 
 export function checkSession(exam: Exam): void {
   const [{ core, parts, input_digest, input_bytes }, plan] = [exam.job(), exam.receipt.program];
   const { proof, program } = core;
-  need(core.input_media !== OWNERS_MEDIA, "this SDK cannot check a job of several owners: use quorate verify");
   need(
     program.kind === "plan" && core.elements === 1 && !core.data.length,
     "shares take one plan, no array and no data set",
@@ -30,6 +28,8 @@ export function checkSession(exam: Exam): void {
     "these bytes are not the plan of the job",
   );
   need(core.limits.fuel === 1n << BigInt(bitLength(exam.planCost().fuel - 1n)), "the fuel is not that of the plan");
+  const gathering = exam.gathering();
+  if (gathering) checkGathering(exam, gathering);
 }
 
 /** Empty for a job whose members each ran alone. */
@@ -46,6 +46,7 @@ export function sessionLines(exam: Exam): string[] {
     return `${names.get(hex(member))} reports ${sent} bytes sent, and up to ${seconds} s of CPU.`;
   });
   return [
+    ...ownersLines(exam),
     filled(tier.split, { operators: `${operators.slice(0, -1).join(", ")} and ${operators.at(-1)}` }),
     `By the plan, each operator sends ${grouped(sentBytes)} bytes to the others in ${rounds} round(s).`,
     `The client sent them ${sizes.map(grouped).join(" + ")} bytes, ${times(sizes)} the largest part.`,

@@ -1,0 +1,81 @@
+/** Jobs of several owners (ADR 0104): what step 4 checks of proposal and consents, and what the trust list says. */
+import { bodyOf } from "../crypto/batch.js";
+import { valueDigest } from "../crypto/digests.js";
+import { sealedBytes } from "../crypto/sealing.js";
+import { checkSignature } from "../crypto/signing.js";
+import { MalformedBytes } from "../generated/errors.js";
+import type { Gathering, OwnersProposal } from "../generated/values.js";
+import { WORDS } from "../generated/words.js";
+import { type Bytes, same, short } from "../model/bytes.js";
+import { decode } from "../model/codec.js";
+import { type Circuit, isMasked } from "../plans/checker.js";
+import { costOf } from "../plans/cost.js";
+import { sizeOf } from "../plans/shapes.js";
+import { need } from "../rules/need.js";
+import type { Exam } from "./exam.js";
+
+/** The job is on the terms that each consent has signed. */
+export function checkGathering(exam: Exam, { proposal, consents }: Gathering): void {
+  const [{ core }, id, due] = [exam.job(), valueDigest(proposal), partBytes(proposal, exam.circuit())];
+  need(same(core.network, proposal.network), "the job has another network than its proposal");
+  need(same(core.requester, proposal.proposer), "the requester is not the proposer");
+  need(same(core.demands.operators, proposal.operators), "the job has other operators than its proposal");
+  need(!core.demands.allow.length && core.dispute_disclosure === "none", "the job allows what no owner has signed");
+  let last = -1;
+  for (const { consent, bundle, signature } of consents) {
+    const at = Number(consent.owner);
+    need(at > last, "the consents are not in order, or one comes twice");
+    need(same(consent.proposal, id) && at < proposal.owners.length, "a consent is for another proposal");
+    const { name, account } = proposal.owners[at];
+    need(same(valueDigest(bundle), account), `a consent is not signed by ${name}`);
+    checkSignature(bundle, { domain: "consent", network: proposal.network, digest: valueDigest(consent) }, signature);
+    const fits = consent.parts.every((part) => part.size_bytes === BigInt(due[at]));
+    need(fits, `the shares of ${name} have another size than the plan takes`);
+    last = at;
+  }
+}
+
+/** The size of each owner's sealed parts. The plan must open nothing before its end, and make the operators talk. */
+function partBytes({ owners }: OwnersProposal, circuit: Circuit): number[] {
+  need(!circuit.gates.some(isMasked), "the plan compares or rounds, which an owner out of its range could unmask");
+  need(costOf(circuit).rounds, "the operators would not check the shares of the owners");
+  const left = circuit.gates.filter(({ kind }) => kind === "input");
+  need(left.length === owners.reduce((all, { inputs }) => all + inputs, 0), "the inputs are not those of the owners");
+  return owners.map(({ name, inputs }) => {
+    const own = left.splice(0, inputs);
+    const { shape, low, high } = own.at(-1)!;
+    need(same(shape, [1]) && low === 0n && high === 1n, `the last input of ${name} does not count it`);
+    return sealedBytes(WORDS.plan_cost.element_bytes * circuit.primes * own.reduce((all, x) => all + sizeOf(x), 0));
+  });
+}
+
+/** For each assignment, the wraps of the owners. With a malformed one, a member has computed nothing. */
+function ownerWraps(exam: Exam): (readonly Bytes[])[] {
+  const orders = exam.receipt.rounds.flatMap(({ assignments }) => assignments.map((one) => bodyOf(one, "assignment")));
+  try {
+    return orders.map(({ wrap }) => decode("owner_keys", wrap).owners);
+  } catch (error) {
+    if (error instanceof MalformedBytes) return [];
+    throw error;
+  }
+}
+
+/** Empty for a job of one owner. */
+export function ownersLines(exam: Exam): string[] {
+  const gathering = exam.gathering();
+  if (!gathering) return [];
+  const [{ owners, least, proposer }, wraps] = [gathering.proposal, ownerWraps(exam)];
+  const stateOf = (owner: number) => {
+    const at = gathering.consents.findIndex(({ consent }) => consent.owner === BigInt(owner));
+    if (at < 0) return "has not joined";
+    return `signed the proposal${wraps.length && wraps.every((keys) => keys[at]?.length) ? " and gave its keys" : ""}`;
+  };
+  const own = owners.find(({ account }) => same(account, proposer));
+  return [
+    `The data has ${owners.length} owners, of which at least ${least} must give their keys. Only the proposer ` +
+      `(${own ? `${own.name}, ` : ""}key ${short(proposer)}) learns the answer.`,
+    ...owners.map(({ name, account }, at) => `Owner ${name} (key ${short(account)}) ${stateOf(at)}.`),
+    "The proposer chose these names. Nothing proves that different keys are different people, or that an owner's " +
+      "numbers are true and within their range.",
+  ];
+}
