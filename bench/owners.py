@@ -79,7 +79,15 @@ def main() -> None:
         figures |= of_a_job(models, started.home)
         machine = facts(started.home)
     rounded = {name: round(value, 2) for name, value in figures.items()}
-    print(json.dumps({"figures": rounded | {"sum_by_numpy_float64_goal_max": 2}, "machine": machine}))
+    print(
+        json.dumps(
+            {
+                "figures": rounded | {"sum_by_numpy_float64_goal_max": 2},
+                "machine": machine,
+                "peers": {"numpy": np.__version__},
+            }
+        )
+    )
 
 
 if __name__ == "__main__":

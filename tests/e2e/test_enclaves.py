@@ -66,7 +66,7 @@ def test_the_provider_has_only_ciphertext_of_input_result_and_log(network: Netwo
     """The same search finds all three after a sealed job, so it can find them."""
     needs_runtime("python-small")
     script = network.home / "client" / "loud.py"
-    script.write_text("import sys\ntext = input()\nprint(text[::-1] * 999)\nprint(text.upper() * 999, file=sys.stderr)")
+    script.write_text("import sys\ntext = input()\nprint(text[::-1])\nprint(text.upper(), file=sys.stderr)")
 
     def found_after(*options: str) -> list[bool]:
         secret = "secret" + os.urandom(16).hex()
@@ -81,9 +81,12 @@ def test_the_provider_has_only_ciphertext_of_input_result_and_log(network: Netwo
                 seen = [was or needle in hay for was, needle in zip(seen, needles, strict=True)]
         return seen
 
-    script.write_text(script.read_text().replace(" * 999", ""))
-    assert found_after(*IN_ENCLAVE) == [False, False, False]
-    assert found_after() == [True, True, True]
+    assert found_after(*IN_ENCLAVE) == found_after(*IN_ENCLAVE) == [False, False, False]
+    found = [False] * 3
+    for _ in range(6):  # a provider may have reused the memory that it has freed
+        if all(found := [was or now for was, now in zip(found, found_after(), strict=True)]):
+            break
+    assert found == [True, True, True]
 
 
 def test_an_array_opens_only_with_the_key_of_its_job(network: Network, client: Quorate) -> None:
