@@ -171,12 +171,16 @@ def terminal_state_moves(patch: pytest.MonkeyPatch) -> None:
 def submission_forgotten(patch: pytest.MonkeyPatch) -> None:
     """The door acknowledges a job that is in memory only."""
 
-    async def in_turn(put: Any, work: Any) -> Any:
+    async def in_steps(put: Any, work: Any) -> Any:
         done = asyncio.get_running_loop().create_future()
-        put(lambda turn: done.set_result(work(turn)))
+
+        def unsaved(turn: Any) -> Any:
+            done.set_result((yield from work(turn)))
+
+        put(unsaved)
         return await done
 
-    patch.setattr("quorate.node.roles.requester.desk.in_turn", in_turn)
+    patch.setattr("quorate.node.roles.requester.desk.in_steps", in_steps)
 
 
 class Planted(NamedTuple):
