@@ -41,7 +41,7 @@ from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import Job, JobLimits
 from quorate.model.live import StreamName
 from quorate.model.network import PROTOCOL_VERSION, Caps, Checkpoint, Genesis, Windows
-from quorate.model.offer import Offer, Prices
+from quorate.model.offer import Offer, prices_of
 from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
 from quorate.model.signature import Stamp
 from quorate.model.submission import Accepted, Await, Draws, JobIds, QuoteRequest, Submission, Wraps
@@ -142,9 +142,7 @@ class Box:
             Offer,
             network=self.network,
             provider=provider.node_id,
-            prices=Prices(
-                base_micro=MicroCredits(10), per_mega_fuel_micro=MicroCredits(1), attempt_micro=MicroCredits(2)
-            ),
+            prices=prices_of(base=10, mega_fuel=1, attempt=2),
             seal_key=provider.seal_key.public,
             engine=ENGINE,
             capabilities=("wasm:command", "wasm:pure"),

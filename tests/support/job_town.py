@@ -47,7 +47,7 @@ from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import Suite
 from quorate.model.job import Job, JobCore, JobLimits
 from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, Joining, Windows
-from quorate.model.offer import Offer, Prices
+from quorate.model.offer import Offer, prices_of
 from quorate.model.outcome import Receipt
 from quorate.model.output import Log, Output
 from quorate.model.program import Program
@@ -69,7 +69,7 @@ CAPS = Caps(
     replicas=15,
 )
 TIMEOUTS = Timeouts(match_ms=30_000, transfer_ms=30_000, run_ms=10_000, verify_ms=30_000)
-PRICES = Prices(base_micro=100, per_mega_fuel_micro=10, attempt_micro=20)
+PRICES = prices_of(base=100, mega_fuel=10, attempt=20)
 
 
 class Stream:

@@ -39,7 +39,7 @@ from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.job import Job, JobCore, JobLimits
 from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, Joining, Windows
-from quorate.model.offer import Offer, Prices
+from quorate.model.offer import Offer, Prices, prices_of
 from quorate.model.program import Program
 from quorate.model.resources import PLAIN
 from quorate.model.signature import SALT_BYTES, Stamp
@@ -246,7 +246,7 @@ class World:
             Offer,
             network=self.network,
             provider=who.node_id,
-            prices=Prices(base_micro=100, per_mega_fuel_micro=10, attempt_micro=20),  # type: ignore[arg-type]
+            prices=prices_of(base=100, mega_fuel=10, attempt=20),
             seal_key=SOME_SEAL_KEY,
             engine="engine 1",
             capabilities=("bytecode:contract",),

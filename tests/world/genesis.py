@@ -14,7 +14,7 @@ from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity
 from quorate.model.job import JobLimits
 from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Joining, Windows
-from quorate.model.offer import Offer, Prices, TierPrice
+from quorate.model.offer import Offer, TierPrice, prices_of
 from quorate.model.units import DAY_MS, MIB, Digest, Fuel, MicroCredits, Millis, NodeId
 from quorate.model.validators import SeatKeys
 
@@ -98,10 +98,10 @@ class Promise(NamedTuple):
             Offer,
             network=self.network,
             provider=self.provider,
-            prices=Prices(
-                base_micro=MicroCredits(100 + self.number),
-                per_mega_fuel_micro=MicroCredits(3),
-                attempt_micro=MicroCredits(10 + self.number % 3),
+            prices=prices_of(
+                base=100 + self.number,
+                mega_fuel=3,
+                attempt=10 + self.number % 3,
             ),
             tiers=(TierPrice("shares", 1500), TierPrice("enclave", 1000), TierPrice("padded", 1000)),
             seal_key=seal_key,

@@ -79,13 +79,23 @@ func (e *exam) tally(round ballot) values.Tally {
 	return ended
 }
 
-func billedFuel(agreed []values.Opening) *big.Int {
-	if bucket := agreed[0].Body.Vote.FuelBucket; bucket != byProcessorTime {
-		return big.NewInt(bucket)
+// billed takes the middle of times and sizes, because they are no part of the vote.
+func billed(agreed []values.Opening) *terms.Usage {
+	middle := func(field func(values.Opening) int64) int64 {
+		amounts := lists.Map(agreed, field)
+		slices.Sort(amounts)
+		return amounts[(len(amounts)-1)/2]
 	}
-	times := lists.Map(agreed, func(item values.Opening) int64 { return item.Body.CpuBucketMs })
-	slices.Sort(times)
-	return terms.Product(fuelPerCPUMs, times[(len(times)-1)/2])
+	bucket := agreed[0].Body.Vote.FuelBucket
+	fuel := big.NewInt(bucket)
+	if bucket == byProcessorTime {
+		fuel = terms.Product(fuelPerCPUMs, middle(func(item values.Opening) int64 { return item.Body.CpuBucketMs }))
+	}
+	return &terms.Usage{
+		Fuel:        fuel,
+		Seconds:     middle(func(item values.Opening) int64 { return item.Body.Seconds }),
+		ResultBytes: middle(func(item values.Opening) int64 { return item.Body.ResultBytes }),
+	}
 }
 
 func (e *exam) isDelivered(agreed ballot) bool {
@@ -104,13 +114,13 @@ func (j *judgement) note(members []id, kind string) {
 	}
 }
 
-// dues has the prices for so much fuel, or without fuel the pay for an attempt.
-func (e *exam) dues(members []id, fuel *big.Int) []values.Payment {
+// dues has the prices for this usage, or without one the pay for an attempt.
+func (e *exam) dues(members []id, used *terms.Usage) []values.Payment {
 	return lists.Map(members, func(member id) values.Payment {
 		prices, due := terms.PricesFor(&e.job.Core, e.offers[member]), values.Payment{Source: e.agreed.Requester, Account: member}
 		due.Reason, due.AmountMicro = "attempt", min(prices.AttemptMicro, e.agreed.AttemptMaxMicro)
-		if fuel != nil {
-			due.Reason, due.AmountMicro = "price", terms.AtMost(terms.Price(prices, fuel), e.agreed.PriceMaxMicro)
+		if used != nil {
+			due.Reason, due.AmountMicro = "price", terms.AtMost(terms.Price(prices, &e.job, *used), e.agreed.PriceMaxMicro)
 		}
 		return due
 	})
@@ -127,7 +137,7 @@ func (e *exam) judge(rounds []ballot, payCommits bool) (ruled judgement) {
 			owed = round.committed
 		}
 		if ruled.paid = verdict.Accepted && e.isDelivered(agreed); ruled.paid {
-			ruled.dues = append(ruled.dues, e.dues(ended.Agreed, billedFuel(agreed.openings))...)
+			ruled.dues = append(ruled.dues, e.dues(ended.Agreed, billed(agreed.openings))...)
 			ruled.note(ended.Agreed, "agreed")
 			ruled.note(ended.Dissented, "dissented")
 		} else {

@@ -2,7 +2,6 @@ package receipt
 
 import (
 	"maps"
-	"math/big"
 	"slices"
 
 	"quorate/internal/crypto"
@@ -93,7 +92,7 @@ func (e *exam) checkRoster() {
 		must.Hold(listed[who] == crypto.Digest("offer", signed.Body), "the offer of %.16s is not that in the roster", who)
 		e.offers[who] = terms.ReadOffer(signed, e.verifier.Keys[who], core, e.agreed)
 		prices := terms.PricesFor(core, e.offers[who])
-		dear := terms.Above(terms.Price(prices, big.NewInt(core.FuelMost())), e.agreed.PriceMaxMicro)
+		dear := terms.Above(terms.PriceAtMost(prices, &e.job), e.agreed.PriceMaxMicro)
 		must.Hold(!dear && prices.AttemptMicro <= e.agreed.AttemptMaxMicro, "%.16s asks for more than was agreed", who)
 	}
 	must.Hold(len(e.offers) == len(e.Offers), "two offers of one provider")

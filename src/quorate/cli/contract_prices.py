@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from quorate.market.pricing import price
+from quorate.model import offer
 from quorate.model.offer import Prices
-from quorate.model.units import MicroCredits
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket
 
 
@@ -21,7 +21,7 @@ class Tariff(NamedTuple):
 
 def tariff(provider: str, base_micro: int, per_mega_cycle_micro: int) -> Tariff:
     """`base_micro` for each run, `per_mega_cycle_micro` for each 10^6 cycles begun."""
-    return Tariff(provider, Prices(MicroCredits(base_micro), MicroCredits(per_mega_cycle_micro), MicroCredits(0)))
+    return Tariff(provider, offer.prices_of(base_micro, per_mega_cycle_micro))
 
 
 def prices_of(cycles: int | None, limit: int, tariffs: Sequence[Tariff]) -> list[int | None]:

@@ -169,7 +169,7 @@ class Notary:
         if offer is None:
             offer = evidence.members[entry] = self._promised(entry, evidence.offers)
         terms, opened, job = context
-        engine = agreed_engine(job.core.program.kind, offer.engine)
+        engine = agreed_engine(job.core.program.kind, offer.engine_for(job.core.program))
         if engine != terms.engine or offer.expires_ms < opened.time_ms:
             name = entry.provider.hex()[:8]
             raise BadCommitment(f"the offer of member {name} does not serve this agreement", field="offer")

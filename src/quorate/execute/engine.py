@@ -155,6 +155,8 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
     fuel_used: int = 0
     counts_fuel: bool = True
     """If not, the run is billed by `cpu_ms`."""
+    metered_ms: int = 0
+    """The time on the wall that a price by the minute applies to. Only functions have one."""
     guest_memory_bytes: int = 0
     memory_peak_bytes: int = 0
     cpu_ms: int = 0

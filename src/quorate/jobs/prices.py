@@ -9,10 +9,10 @@ from msgspec.structs import replace
 from quorate.errors import UserError
 from quorate.jobs.admission import require_honoured
 from quorate.market.fitting import misfit
-from quorate.market.pricing import price, price_at_most, prices_for
+from quorate.market.pricing import NO_METER, Meter, price, price_at_most, prices_for
 from quorate.model.demands import Proof
 from quorate.model.job import JobCore
-from quorate.model.offer import Offer
+from quorate.model.offer import Offer, Prices
 from quorate.model.split import SplitTerms
 from quorate.model.views import TierLine
 from quorate.privacy.table import COMPARED
@@ -30,21 +30,26 @@ def fuel_least(core: JobCore) -> int:
     return core.fuel_most if tier.is_joint or tier.step_ms else core.fuel_least
 
 
-def price_range(core: JobCore, proof: Proof, offers: Sequence[Offer]) -> tuple[int, int]:
+def price_least(prices: Prices, core: JobCore, meter: Meter) -> int:
+    """The least that one member is paid. A function is billed for its input, and for its first second."""
+    return price(prices, fuel_least(core), min(1, meter.seconds_max), meter.input_bytes)
+
+
+def price_range(core: JobCore, proof: Proof, offers: Sequence[Offer], meter: Meter) -> tuple[int, int]:
     """The least and the most that an accepted result costs. Least: only as many members as must agree are paid, and
     they are the cheapest. Most: every place is paid at the highest price."""
     prices, method = [prices_for(core, offer) for offer in offers], method_of(proof)
-    least = sorted(price(one, fuel_least(core)) for one in prices)
-    most = sorted(price_at_most(one, core.fuel_most) for one in prices)
+    least = sorted(price_least(one, core, meter) for one in prices)
+    most = sorted(price_at_most(one, core.fuel_most, meter) for one in prices)
     return sum(least[: method.least]), sum(most[-method.places :])
 
 
-def tier_lines(core: JobCore, proof: Proof, roster: Sequence[Offer]) -> tuple[TierLine, ...]:
+def tier_lines(core: JobCore, proof: Proof, roster: Sequence[Offer], meter: Meter = NO_METER) -> tuple[TierLine, ...]:
     """One line for each tier. `proof` is as the agreement states it."""
-    return tuple(_line(core, tier, proof, roster) for tier in COMPARED)
+    return tuple(_line(core, tier, proof, roster, meter) for tier in COMPARED)
 
 
-def _line(core: JobCore, tier: Tier, proof: Proof, roster: Sequence[Offer]) -> TierLine:
+def _line(core: JobCore, tier: Tier, proof: Proof, roster: Sequence[Offer], meter: Meter) -> TierLine:
     is_chosen = tier is tier_of(core)
     prices, why_not = (0, 0), ""
     try:
@@ -59,7 +64,7 @@ def _line(core: JobCore, tier: Tier, proof: Proof, roster: Sequence[Offer]) -> T
         elif len(fitting) < method_of(proof).places:
             why_not = f"{len(fitting)} of the providers that fit this job offer it"
         else:
-            prices = price_range(other, proof, fitting)
+            prices = price_range(other, proof, fitting, meter)
     state = "chosen" if is_chosen else "not for this job" if why_not else "available"
     return TierLine(tier.name, state, tier.words.summary, why_not, *prices, *tier.words.compared)
 

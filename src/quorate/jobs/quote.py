@@ -15,9 +15,9 @@ from quorate.cohort.selection import operators
 from quorate.errors import UserError
 from quorate.execute.kinds import kind_of
 from quorate.jobs.admission import require_honoured
-from quorate.jobs.prices import fuel_least, price_range, tier_lines
+from quorate.jobs.prices import price_least, price_range, tier_lines
 from quorate.market.matching import Match, MatchRequest, NoMatch
-from quorate.market.pricing import escrow_micro, price, price_at_most, priced, spend_at_most
+from quorate.market.pricing import Meter, escrow_micro, meter_of, price_at_most, priced, spend_at_most
 from quorate.model.agreement import RosterEntry
 from quorate.model.demands import Proof, ProofMethod
 from quorate.model.job import JobCore
@@ -48,6 +48,7 @@ def quoted(
     """The quote for the job of `asked`, which was matched as `found`. `offers` has at least the offers of the roster,
     by provider. `colluders_per_mille` is the share of operators that may collude. `program` is a plan."""
     core, proof = asked.job.core, method_of(asked.job.core.proof).agreed(asked.genesis)
+    meter = meter_of(asked.job)
     session = tier_of(core).public.session(core, program)
     listed = [] if isinstance(found, NoMatch) else [offers[entry.provider] for entry in found.roster.entries]
     common: dict[str, Any] = {
@@ -57,7 +58,7 @@ def quoted(
         "elements": core.elements,
         "needed": method_of(proof).least,
         "who_sees": (*tier_of(core).public.owners(core, program), *_who_sees(core)),
-        "privacy": tier_lines(core, proof, listed),
+        "privacy": tier_lines(core, proof, listed, meter),
         "proof": proof_dial(core, proof),
         "sentences": tuple(line for line in _sentences(core) if line),
         "removed": tuple(removal.line for removal in found.removed),
@@ -70,7 +71,7 @@ def quoted(
     if session:
         odds_ppb, sentence = collusion(found.roster, terms, core.demands, colluders_per_mille)
         common["session"] = msgspec.structs.replace(session, odds_ppb=odds_ppb, sentence=sentence)
-    least, most = price_range(core, terms.proof, listed)
+    least, most = price_range(core, terms.proof, listed, meter)
     spend = spend_at_most(terms)
     return Quote(
         error="",
@@ -84,7 +85,7 @@ def quoted(
         rounds=terms.rounds,
         reserves=terms.reserves,
         engine=terms.engine,
-        offers=tuple(_line(core, entry, priced(core, offers[entry.provider])) for entry in found.roster.entries),
+        offers=tuple(_line(core, entry, priced(core, offers[entry.provider]), meter) for entry in found.roster.entries),
         risk=_risk(terms.proof, operators(found.roster), colluders_per_mille, terms.rounds, bool(core.call)),
         **common,
     )
@@ -105,7 +106,7 @@ def _unmatched(found: NoMatch, common: Mapping[str, Any]) -> Quote:
     )
 
 
-def _line(core: JobCore, entry: RosterEntry, offer: Offer) -> OfferLine:
+def _line(core: JobCore, entry: RosterEntry, offer: Offer, meter: Meter) -> OfferLine:
     return OfferLine(
         provider=offer.provider.hex(),
         operator=entry.operator,
@@ -113,8 +114,10 @@ def _line(core: JobCore, entry: RosterEntry, offer: Offer) -> OfferLine:
         region=offer.region,
         base_micro=offer.prices.base_micro,
         per_mega_fuel_micro=offer.prices.per_mega_fuel_micro,
-        least_micro=price(offer.prices, fuel_least(core)),
-        most_micro=price_at_most(offer.prices, core.fuel_most),
+        per_minute_micro=offer.prices.per_minute_micro,
+        per_mebibyte_micro=offer.prices.per_mebibyte_micro,
+        least_micro=price_least(offer.prices, core, meter),
+        most_micro=price_at_most(offer.prices, core.fuel_most, meter),
         attempt_micro=offer.prices.attempt_micro,
         memory_bytes_max=offer.memory_bytes_max,
         fuel_max=offer.fuel_max,

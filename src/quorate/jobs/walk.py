@@ -26,7 +26,7 @@ from quorate.ledger.call import BlockContext
 from quorate.ledger.settle import judged, payments, settlement_value, tallied
 from quorate.market import matching
 from quorate.market.book import Listing
-from quorate.market.pricing import spend_at_most
+from quorate.market.pricing import meter_of, prices_for, spend_at_most
 from quorate.model.agreement import Agreement
 from quorate.model.assignment import Assignment
 from quorate.model.claim import Claim, RoundClose
@@ -129,9 +129,9 @@ def match(job: Job, world: Surroundings) -> JudgedTerms:
     found = matching.match(request, world.listings, world.standing)
     if isinstance(found, matching.NoMatch):
         raise (CohortTooLarge if found.error == "CohortTooLarge" else UnaffordableJob)(found.detail)
-    prices = {listing.offer.provider: listing.offer.prices for listing in world.listings}
+    prices = {listing.offer.provider: prices_for(job.core, listing.offer) for listing in world.listings}
     agreement_id = body_digest("agreement", encode(found.agreement))
-    return terms_of(found.agreement, agreement_id, found.roster, prices, world.beacon)
+    return terms_of(found.agreement, agreement_id, found.roster, prices, world.beacon, meter_of(job))
 
 
 def assign(terms: JudgedTerms, ballots: Sequence[Ballot]) -> Cohort | None:

@@ -19,6 +19,7 @@ from quorate.cohort.selection import agreed_order, draw_seed, wrapped_members
 from quorate.crypto.digests import body_digest, digest
 from quorate.errors import PeerError
 from quorate.ledger.status import PRECEDENCE, Refusal, Status, refuse_if
+from quorate.market.pricing import NO_METER, Meter
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.assignment import Assignment, CancelAck
 from quorate.model.claim import Commit, DeliveryAck, Opening, RoundAbort, RoundClose
@@ -52,16 +53,22 @@ class JudgedTerms(msgspec.Struct, frozen=True):
     agreement_id: Digest
     members: tuple[NodeId, ...]
     prices: Mapping[NodeId, Prices]
+    meter: Meter = NO_METER
 
 
 def terms_of(
-    agreement: Agreement, agreement_id: Digest, roster: Roster, prices: Mapping[NodeId, Prices], beacon: bytes
+    agreement: Agreement,
+    agreement_id: Digest,
+    roster: Roster,
+    prices: Mapping[NodeId, Prices],
+    beacon: bytes,
+    meter: Meter,
 ) -> JudgedTerms:
     """Makes the terms. `prices` has the prices in the roster's offers, by provider. `beacon` comes from the ledger's
     answer."""
     order = agreed_order(roster, agreement, draw_seed(agreement_id, beacon))
     members = wrapped_members(order, method_of(agreement.proof).places, agreement.rounds, agreement.reserves)
-    return JudgedTerms(agreement, agreement_id, members, {member: prices[member] for member in members})
+    return JudgedTerms(agreement, agreement_id, members, {member: prices[member] for member in members}, meter)
 
 
 class Seat(msgspec.Struct, frozen=True):

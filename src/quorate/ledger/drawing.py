@@ -48,7 +48,7 @@ def drawn(state: State, undrawn: Undrawn, block: BlockContext) -> Done:
         height=block.height,
         time_ms=Millis(block.time_ms),
     )
-    terms = terms_of(agreement, undrawn.agreement_id, record.roster, record.prices, event.beacon)
+    terms = terms_of(agreement, undrawn.agreement_id, record.roster, record.prices, event.beacon, undrawn.meter)
     escrow = Escrow(
         terms=terms,
         opened=event,

@@ -27,8 +27,8 @@ from quorate.ledger.panels import least_of, members_of, shown
 from quorate.ledger.quotas import UNRUN_JOBS, used
 from quorate.ledger.state import Escrow, RosterRecord, State, Taken, Undrawn, credited, replace
 from quorate.ledger.status import Refusal, Status, refuse_if
-from quorate.market.fitting import broken_terms
-from quorate.market.pricing import escrow_micro, price_at_most, priced, spend_at_most, term_ms_least
+from quorate.market.fitting import broken_terms, lacks_function
+from quorate.market.pricing import escrow_micro, job_price_at_most, meter_of, priced, spend_at_most, term_ms_least
 from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.call import ContractCall
 from quorate.model.codec import V, decode
@@ -102,6 +102,7 @@ def _undrawn(state: State, call: Incoming[OpenEscrow], asked: _Asked, record: Ro
         price_micro=escrow_micro(asked.agreement),
         job_expires_ms=asked.job.core.expires_ms,
         key=call.signer + call.id,
+        meter=meter_of(asked.job),
     )
 
 
@@ -229,12 +230,13 @@ def _record(state: State, roster: Roster, key: Digest, offers: Sequence[Offer]) 
 
 
 def _priced(state: State, record: RosterRecord, core: JobCore) -> RosterRecord:
-    """The roster with the prices of the job's privacy tiers. The kept record serves all jobs, so it has plain ones."""
-    if not core.privacy:
+    """The roster with the prices of the job's function and privacy tiers. The kept record has the plain ones."""
+    if not core.privacy and not core.program.function:
         return record
     offers = [state.offers[entry.offer] for entry in record.roster.entries]
     served = all({tier.name for tier in offer.tiers}.issuperset(core.privacy) for offer in offers)
     refuse_if(not served, Status.DEMANDS_UNMET, "an offer lacks the privacy tier")
+    refuse_if(any(lacks_function(core, offer) for offer in offers), Status.DEMANDS_UNMET, "an offer lacks the function")
     return _record(state, record.roster, record.digest, [priced(core, offer) for offer in offers])
 
 
@@ -255,7 +257,7 @@ def _check_offers(record: RosterRecord, asked: _Asked) -> None:
     refuse_if(
         limits.memory_bytes > record.memory_bytes_max, Status.OFFER_TOO_SMALL, f"memory {record.memory_bytes_max}"
     )
-    dearest = max(price_at_most(prices, asked.job.core.fuel_most) for prices in record.tariffs)
+    dearest = max(job_price_at_most(prices, asked.job) for prices in record.tariffs)
     refuse_if(agreement.price_max_micro < dearest, Status.PRICE_BELOW_OFFER, f"price {dearest}")
     attempt = max(prices.attempt_micro for prices in record.tariffs)
     refuse_if(agreement.attempt_max_micro < attempt, Status.PRICE_BELOW_OFFER, f"attempt {attempt}")

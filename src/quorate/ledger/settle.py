@@ -25,7 +25,7 @@ from quorate.crypto.digests import value_digest
 from quorate.ledger.ballots import Ballot, Ballots, JudgedTerms, Verify, gathered
 from quorate.ledger.call import BlockContext
 from quorate.ledger.status import Status, refuse_if
-from quorate.market.pricing import attempt_pay, billed_fuel, member_pay
+from quorate.market.pricing import attempt_pay, billed, member_pay
 from quorate.model.claim import Opening, Vote
 from quorate.model.evidence import Signed
 from quorate.model.settlement import CallSettled, Payment, ReputationEvent, Settlement
@@ -154,9 +154,9 @@ def _delivered(terms: JudgedTerms, ballots: Ballots, ballot: Ballot, ended: Tall
 
 def _prices(terms: JudgedTerms, ballot: Ballot, ended: Tally) -> Iterator[Due]:
     agreed = {seat.member: seat.opening.body for seat in ballot.seats if seat.member in ended.agreed and seat.opening}
-    fuel = billed_fuel(list(agreed.values()))
+    usage = billed(list(agreed.values()), terms.meter)
     for member in agreed:
-        yield Due(member, member_pay(terms.prices[member], fuel, terms.agreement.price_max_micro), "price")
+        yield Due(member, member_pay(terms.prices[member], usage, terms.agreement.price_max_micro), "price")
 
 
 def _attempts(ballot: Ballot, pay_commits: bool) -> Iterator[NodeId]:

@@ -27,6 +27,7 @@ from quorate.ledger.ballots import Ballots, JudgedTerms
 from quorate.ledger.council import Council, first_council
 from quorate.ledger.status import Status
 from quorate.ledger.table import K, Table, V
+from quorate.market.pricing import NO_METER, Meter
 from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers, Roster
 from quorate.model.call import ContractCall
 from quorate.model.contract import ID_BYTES, Deployment
@@ -174,6 +175,7 @@ class Undrawn(msgspec.Struct, frozen=True):
     price_micro: int
     job_expires_ms: int
     key: bytes
+    meter: Meter = NO_METER
 
     @property
     def deposit_micro(self) -> int:

@@ -13,7 +13,7 @@ from quorate.model.agreement import Agreement, Roster
 from quorate.model.demands import Demands
 from quorate.model.job import Job, JobCore
 from quorate.model.offer import ON_RAY, TIER_CLASSES, Offer, tiers_of
-from quorate.model.program import Program
+from quorate.model.program import REPEATABLE, Program
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
@@ -78,6 +78,15 @@ def unfit_for(offer: Offer, program: Program) -> str:
     return f"does not offer {', '.join(lacking)}" if lacking else ""
 
 
+def lacks_function(core: JobCore, offer: Offer) -> str:
+    """Why the offer does not cover the job's function, or an empty text. The ledger asks this too."""
+    program, function = core.program, offer.function_for(core.program)
+    if function is None:
+        return f"does not offer function {program.function}" if program.function else ""
+    is_voted_on = program.profile == REPEATABLE
+    return f"says that results of {function.name} differ between machines" if is_voted_on and not function.exact else ""
+
+
 def _size(core: JobCore, offer: Offer) -> str:
     limits = core.limits
     if limits.memory_bytes > offer.memory_bytes_max:
@@ -132,6 +141,7 @@ def _simulated(core: JobCore, offer: Offer) -> str:
 
 RULES: tuple[tuple[str, str, Callable[[JobCore, Offer], str]], ...] = (
     ("capability", "program", lambda core, offer: unfit_for(offer, core.program)),
+    ("function", "program", lacks_function),
     ("size", "limits", _size),
     ("resources", "resources", _resources),
     ("region", "regions", _region),

@@ -25,7 +25,7 @@ from quorate.execute.kinds import agreed_engine, kind_of
 from quorate.market.book import Listing
 from quorate.market.fitting import misfit, unwanted
 from quorate.market.majority import DEAR_FACTOR, common_engine, dear_above, no_common_engine
-from quorate.market.pricing import price_at_most, priced, term_ms_least
+from quorate.market.pricing import job_price_at_most, meter_of, price_at_most, priced, term_ms_least
 from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.demands import Timeouts
 from quorate.model.identity import POST_QUANTUM, Suite
@@ -323,8 +323,9 @@ def _without_dear(request: MatchRequest, listings: list[Listing]) -> tuple[list[
     For a call, only the first counts, as in the ledger. If an operator has several offers, its most expensive one is
     compared."""
     core, kept, removed = request.job.core, listings, list[Removal]()
+    meter = meter_of(request.job)
     for fuel in (core.fuel_most,) if core.call else (core.fuel_most, core.fuel_least):
-        costs = [price_at_most(item.offer.prices, fuel) + item.offer.prices.attempt_micro for item in kept]
+        costs = [price_at_most(item.offer.prices, fuel, meter) + item.offer.prices.attempt_micro for item in kept]
         highest: dict[str, int] = {}
         for item, cost in zip(kept, costs, strict=True):
             highest[item.operator] = max(cost, highest.get(item.operator, 0))
@@ -400,7 +401,7 @@ class _Affordable(NamedTuple):
 
 
 def _cost(request: MatchRequest, listing: Listing) -> int:
-    return price_at_most(listing.offer.prices, request.job.core.fuel_most)
+    return job_price_at_most(listing.offer.prices, request.job)
 
 
 def _tariffs(listings: Sequence[Listing]) -> tuple[Prices, ...]:
@@ -409,7 +410,7 @@ def _tariffs(listings: Sequence[Listing]) -> tuple[Prices, ...]:
 
 def _worst_case(request: MatchRequest, tariffs: Sequence[Prices], rounds: int) -> _WorstCase:
     width = method_of(request.job.core.proof).places
-    price = max(price_at_most(prices, request.job.core.fuel_most) for prices in tariffs)
+    price = max(job_price_at_most(prices, request.job) for prices in tariffs)
     attempt = max(prices.attempt_micro for prices in tariffs)
     return _WorstCase(price, attempt, rounds, width * price + width * rounds * attempt)
 

@@ -5,11 +5,15 @@ A run costs `base`, and `per_mega_fuel` for each 10^6 of fuel begun. All element
 sum of their fuel. A member that agreed gets the price of its own offer, at most `price_max_micro` of the agreement. A
 valid opening in a round without a quorum earns the attempt fee of the offer, at most `attempt_max_micro` (protocol R6).
 The escrow holds enough for the worst case, so that everybody can be paid.
+
+A call of a function has the prices of that function. It also costs a sixtieth of `per_minute` for each second begun,
+and `per_mebibyte` for its input and its result, byte by byte. Each of the two amounts is rounded up.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 import msgspec
 
@@ -17,18 +21,46 @@ from quorate.model.agreement import Agreement
 from quorate.model.claim import BY_PROCESSOR_TIME, FUEL_PER_CPU_MS, ClaimBody
 from quorate.model.contract import Contract
 from quorate.model.demands import Timeouts
-from quorate.model.job import JobCore
+from quorate.model.job import Job, JobCore
 from quorate.model.network import Genesis, Windows
 from quorate.model.offer import Offer, Prices
-from quorate.model.units import AMOUNT_MAX, KIB, Fuel, MicroCredits, Millis
+from quorate.model.units import AMOUNT_MAX, KIB, MIB, MicroCredits, Millis
 from quorate.verify.methods import method_of
 
 MEGA_FUEL = 10**6
 
 
+class Meter(msgspec.Struct, frozen=True):
+    """The time and the bytes that a job can be billed for, whatever its members claim."""
+
+    seconds_max: int = 0
+    input_bytes: int = 0
+    result_bytes_max: int = 0
+
+
+NO_METER = Meter()
+
+
+class Usage(NamedTuple):
+    """What a run is billed for: the arguments of `price`."""
+
+    fuel: int
+    seconds: int = 0
+    size_bytes: int = 0
+
+
+def meter_of(job: Job) -> Meter:
+    """Only calls of functions are billed by time and bytes."""
+    core = job.core
+    if not core.program.function:
+        return NO_METER
+    return Meter(-(-core.limits.run_ms // 1000), job.input_bytes, core.limits.output_bytes)
+
+
 def prices_for(core: JobCore, offer: Offer) -> Prices:
     """The prices of an offer for this job: times the factor of each privacy tier that it asks for, rounded up."""
-    prices = offer.prices
+    function = offer.function_for(core.program)
+    prices = function.prices if function else offer.prices
     for factor in offer.tiers:
         if factor.name in core.privacy:
             raised = (-(-amount * factor.per_mille // 1000) for amount in msgspec.structs.astuple(prices))
@@ -37,18 +69,26 @@ def prices_for(core: JobCore, offer: Offer) -> Prices:
 
 
 def priced(core: JobCore, offer: Offer) -> Offer:
-    """A copy of the offer with its prices for this job. Nobody has signed it."""
-    return msgspec.structs.replace(offer, prices=prices_for(core, offer)) if core.privacy else offer
+    """A copy of the offer with its prices and its engine for this job. Nobody has signed it."""
+    if not core.privacy and not core.program.function:
+        return offer
+    return msgspec.structs.replace(offer, prices=prices_for(core, offer), engine=offer.engine_for(core.program))
 
 
-def price(prices: Prices, fuel_bucket: int) -> MicroCredits:
+def price(prices: Prices, fuel_bucket: int, seconds: int = 0, size_bytes: int = 0) -> MicroCredits:
     """The price of a run that used `fuel_bucket`. Each 10^6 of fuel begun counts."""
-    return MicroCredits(prices.base_micro + prices.per_mega_fuel_micro * -(-fuel_bucket // MEGA_FUEL))
+    metered = -(-prices.per_minute_micro * seconds // 60) + -(-prices.per_mebibyte_micro * size_bytes // MIB)
+    return MicroCredits(prices.base_micro + prices.per_mega_fuel_micro * -(-fuel_bucket // MEGA_FUEL) + metered)
 
 
-def price_at_most(prices: Prices, fuel_limit: int) -> MicroCredits:
-    """The most that a run with this fuel limit can cost."""
-    return price(prices, Fuel(fuel_limit))
+def price_at_most(prices: Prices, fuel_limit: int, meter: Meter = NO_METER) -> MicroCredits:
+    """The most that a run with these limits can cost."""
+    return price(prices, fuel_limit, meter.seconds_max, meter.input_bytes + meter.result_bytes_max)
+
+
+def job_price_at_most(prices: Prices, job: Job) -> MicroCredits:
+    """The most that one member can be paid for `job`. `prices` are those for this job."""
+    return price_at_most(prices, job.core.fuel_most, meter_of(job))
 
 
 def billed_fuel(agreed: Sequence[ClaimBody]) -> int:
@@ -56,13 +96,24 @@ def billed_fuel(agreed: Sequence[ClaimBody]) -> int:
     these are no part of the vote. The middle one counts, which a minority cannot move past the honest ones."""
     if agreed[0].vote.fuel_bucket != BY_PROCESSOR_TIME:
         return agreed[0].vote.fuel_bucket
-    times_ms = sorted(body.cpu_bucket_ms for body in agreed)
-    return FUEL_PER_CPU_MS * times_ms[(len(times_ms) - 1) // 2]
+    return FUEL_PER_CPU_MS * _middle(body.cpu_bucket_ms for body in agreed)
 
 
-def member_pay(prices: Prices, fuel_bucket: int, price_max_micro: int) -> MicroCredits:
+def billed(agreed: Sequence[ClaimBody], meter: Meter) -> Usage:
+    """What each of the agreeing members is paid for. Seconds and sizes are no part of the vote either."""
+    seconds = min(_middle(body.seconds for body in agreed), meter.seconds_max)
+    result_bytes = min(_middle(body.result_bytes for body in agreed), meter.result_bytes_max)
+    return Usage(billed_fuel(agreed), seconds, meter.input_bytes + result_bytes)
+
+
+def _middle(amounts: Iterable[int]) -> int:
+    ordered = sorted(amounts)
+    return ordered[(len(ordered) - 1) // 2]
+
+
+def member_pay(prices: Prices, usage: Usage, price_max_micro: int) -> MicroCredits:
     """The pay of a member that agreed."""
-    return MicroCredits(min(price(prices, fuel_bucket), price_max_micro))
+    return MicroCredits(min(price(prices, *usage), price_max_micro))
 
 
 def attempt_pay(prices: Prices, attempt_max_micro: int) -> MicroCredits:

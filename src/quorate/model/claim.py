@@ -45,7 +45,7 @@ class ClaimBody(Value, frozen=True, tag="claim_body"):
     """The content of a claim: the vote, the digests of the member's sealed result and log, the usage in buckets
     (memory, processor time, input and output), and the active jail layers. `evidence` is the digest of other evidence
     for the claim, which is the final attestation of an enclave. It is empty unless the agreement is
-    attested."""
+    attested. `seconds` are the seconds begun of a call of a function, by the member's clock, and 0 for other runs."""
 
     vote: Vote
     result_digest: Hash
@@ -54,6 +54,7 @@ class ClaimBody(Value, frozen=True, tag="claim_body"):
     log_bytes: Count
     memory_bucket_bytes: Count
     cpu_bucket_ms: Count
+    seconds: Count
     in_bucket_bytes: Count
     out_bucket_bytes: Count
     isolation: Annotated[tuple[Word, ...], msgspec.Meta(max_length=16)]

@@ -8,7 +8,8 @@ from typing import Annotated, Final, Literal
 import msgspec
 
 from quorate.model.codec import Part, Value
-from quorate.model.units import Count, FuelAmount, Hash, KeyBytes, Measurement, Micro, Ms, Node, Word
+from quorate.model.program import REPEATABLE, Program
+from quorate.model.units import Count, FuelAmount, Hash, KeyBytes, Measurement, Micro, MicroCredits, Ms, Node, Word
 
 DeviceClass = Literal["Minimal", "Community", "Gateway", "Backbone", "Inference"]
 DEVICE_CLASSES = ("Minimal", "Community", "Gateway", "Backbone", "Inference")
@@ -23,6 +24,7 @@ RAY_WEAKENS = (
     "and can take the provider's keys, because Ray unpickles what it gets."
 )
 Words = Annotated[tuple[Word, ...], msgspec.Meta(max_length=32)]
+FUNCTIONS_MAX = 16
 
 
 def tiers_of(device_class: str) -> tuple[str, ...]:
@@ -39,11 +41,29 @@ def enclave_classes(family: str) -> tuple[str, ...]:
 
 class Prices(Part, frozen=True):
     """Prices in micro-credits: for a run, for each 10^6 of fuel begun, and for a valid opening in a round without a
-    quorum (protocol R6)."""
+    quorum (protocol R6). A call of a function also costs its minutes, and the mebibytes of its input and result. What
+    does not apply is 0."""
 
     base_micro: Micro
     per_mega_fuel_micro: Micro
     attempt_micro: Micro
+    per_minute_micro: Micro
+    per_mebibyte_micro: Micro
+
+
+def prices_of(base: int = 0, mega_fuel: int = 0, attempt: int = 0, minute: int = 0, mebibyte: int = 0) -> Prices:
+    return Prices(*map(MicroCredits, (base, mega_fuel, attempt, minute, mebibyte)))
+
+
+class FunctionOffer(Part, frozen=True):
+    """A function that the provider has installed, with its own prices. `id` is the BLAKE3 of its name, and `build` the
+    digest of its installed files. It is `exact` if one build gives the same bytes on every machine."""
+
+    name: Word
+    id: Hash
+    build: Hash
+    exact: bool
+    prices: Prices
 
 
 class TierPrice(Part, frozen=True):
@@ -68,15 +88,16 @@ class Offer(Value, frozen=True, tag="offer"):
     real machines. Only jobs that ask for it use the `enclave`. In the self-test, a guest filled
     `memory_bytes_max`. Cores and storage were measured at the start. The operator states the bandwidth; nothing
     measures it. The self-test looks for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the
-    ledger does."""
+    ledger does. Each of the `functions` is also a capability, such as `function:search`."""
 
     network: Hash
     provider: Node
     prices: Prices
     tiers: Annotated[tuple[TierPrice, ...], msgspec.Meta(max_length=8)]
+    functions: Annotated[tuple[FunctionOffer, ...], msgspec.Meta(max_length=FUNCTIONS_MAX)]
     seal_key: KeyBytes
     engine: Word
-    capabilities: Words
+    capabilities: Annotated[tuple[Word, ...], msgspec.Meta(max_length=32 + FUNCTIONS_MAX)]
     isolation: Words
     simulated: Words
     enclave: EnclaveOffer | None
@@ -91,6 +112,18 @@ class Offer(Value, frozen=True, tag="offer"):
     slots: Count
     issued_ms: Ms
     expires_ms: Ms
+
+    def function_for(self, program: Program) -> FunctionOffer | None:
+        """The function that `program` calls, if it is on offer."""
+        called = (program.function, program.digest)
+        return next((one for one in self.functions if (one.name, one.id) == called), None) if program.function else None
+
+    def engine_for(self, program: Program) -> str:
+        """What computes the result of `program` here. For a function it is its build, so two builds never vote
+        together. Where nobody votes, any build will do."""
+        if (function := self.function_for(program)) is None:
+            return self.engine
+        return f"build {function.build.hex()[:48]}" if program.profile == REPEATABLE else ""
 
     @property
     def simulated_parts(self) -> tuple[str, ...]:

@@ -22,6 +22,7 @@ ShownProgram = Annotated[bytes, msgspec.Meta(max_length=PLAN_BYTES_MAX)]
 RUNTIME = "runtime"
 """The kind of programs that providers install beforehand. An offer names each by the beginning of its digest."""
 CONTAINER = "container"
+FUNCTION = "function"
 REPEATABLE: Final = "repeatable"
 LINKED = "wasm:linked"
 """An offer has this capability if its machine has run a program of several modules in the self-test."""
@@ -33,7 +34,7 @@ class Program(Value, frozen=True, tag="program"):
     declares. `dependencies` has the digests of all other modules that the program needs, directly or indirectly,
     sorted. `given` is what the program may use beside its arguments and its three streams. The `entry` of a
     container is its processor. Its profile is `repeatable` if the requester says that every run gives the same
-    bytes."""
+    bytes. The bytes and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it."""
 
     kind: Word
     digest: Hash
@@ -59,8 +60,13 @@ class Program(Value, frozen=True, tag="program"):
             raise InvalidField("given to a contract", field="dependencies", fix="link it into one program")
 
     @property
+    def function(self) -> str:
+        """The name of the function that providers have installed. Empty for a program that the requester sends."""
+        return self.entry if self.kind == FUNCTION else ""
+
+    @property
     def capabilities(self) -> tuple[str, ...]:
         """The capabilities that an offer needs to run this program."""
         tier = () if self.wasm_tier == "none" else (f"tier:{self.wasm_tier}",)
-        which = {RUNTIME: self.digest.hex()[:16], CONTAINER: self.entry}.get(self.kind, self.profile)
-        return (f"{self.kind}:{which}", *tier, *((LINKED,) if self.dependencies else ()))
+        which = {RUNTIME: self.digest.hex()[:16], CONTAINER: self.entry, FUNCTION: self.entry}
+        return (f"{self.kind}:{which.get(self.kind, self.profile)}", *tier, *((LINKED,) if self.dependencies else ()))

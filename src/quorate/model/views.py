@@ -195,7 +195,7 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True):
 
 class OfferLine(msgspec.Struct, frozen=True):
     """One offer of the roster: its prices for a run and for each 10^6 of fuel begun, the least and the most that a run
-    costs there, and its fee for an attempt."""
+    costs there, and its fee for an attempt. Minutes and mebibytes are billed for a function only."""
 
     provider: str
     operator: str
@@ -203,6 +203,8 @@ class OfferLine(msgspec.Struct, frozen=True):
     region: str
     base_micro: int
     per_mega_fuel_micro: int
+    per_minute_micro: int
+    per_mebibyte_micro: int
     least_micro: int
     most_micro: int
     attempt_micro: int

@@ -16,7 +16,7 @@ from quorate.crypto.signing import node_id
 from quorate.errors import BadSignature
 from quorate.ledger.ballots import Ballots, JudgedTerms, gathered, terms_of
 from quorate.ledger.settle import Judgement, judged
-from quorate.market.pricing import prices_for
+from quorate.market.pricing import meter_of, prices_for
 from quorate.model.agreement import Agreement, EscrowOpened
 from quorate.model.assignment import Assignment
 from quorate.model.claim import RoundClose
@@ -111,7 +111,9 @@ class Exam:
         """The terms by which the ledger judges the agreement, with the drawn members."""
         prices = {provider: prices_for(self.job.core, offer) for provider, offer in self.offers.items()}
         try:
-            return terms_of(self.agreement, self.agreement_id, self.receipt.roster, prices, self.opened.beacon)
+            return terms_of(
+                self.agreement, self.agreement_id, self.receipt.roster, prices, self.opened.beacon, meter_of(self.job)
+            )
         except KeyError as missing:
             raise StepFailed(f"the offer of drawn member {short(missing.args[0])} is not in the receipt") from None
 

@@ -16,7 +16,7 @@ from quorate.crypto.signing import check_bundle, node_id
 from quorate.execute.kinds import agreed_engine, kind_of
 from quorate.ledger.journal import event_leaf
 from quorate.market.fitting import broken_terms, misfit
-from quorate.market.pricing import escrow_micro, price_at_most, prices_for, spend_at_most
+from quorate.market.pricing import escrow_micro, job_price_at_most, prices_for, spend_at_most
 from quorate.model.agreement import RosterEntry
 from quorate.model.codec import decode, encode
 from quorate.model.demands import OWN_SEQUENCER
@@ -151,12 +151,14 @@ def _check_offer(exam: Exam, signed: Signed, entry: RosterEntry | None) -> None:
     named = (offer.network, offer.provider)
     require(named == (exam.network, entry.provider), f"the offer of {name} is not as the roster says")
     core = exam.job.core
-    engine = agreed_engine(core.program.kind, offer.engine)
-    require(engine == terms.engine, f"{name} offers engine {offer.engine}, agreed was {terms.engine or 'any'}")
+    engine = agreed_engine(core.program.kind, offer.engine_for(core.program))
+    require(
+        engine == terms.engine, f"{name} offers engine {engine or offer.engine}, agreed was {terms.engine or 'any'}"
+    )
     if found := misfit(core, offer):
         raise StepFailed(f"{name} {found.sentence}")
     prices = prices_for(core, offer)
-    dear = price_at_most(prices, core.fuel_most) > terms.price_max_micro
+    dear = job_price_at_most(prices, exam.job) > terms.price_max_micro
     dear = dear or prices.attempt_micro > terms.attempt_max_micro
     require(not dear, f"{name} asks for more than the agreement covers")
     weak = core.demands.require_post_quantum and not exam.keys[offer.provider].suite.post_quantum

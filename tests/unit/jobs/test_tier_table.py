@@ -11,7 +11,7 @@ from quorate.client.sealing import Parties, quoted_core
 from quorate.enclave.code import own_code
 from quorate.jobs.prices import tier_lines
 from quorate.model.demands import Proof
-from quorate.model.offer import SIM_ENCLAVE, EnclaveOffer, Offer, Prices, TierPrice
+from quorate.model.offer import SIM_ENCLAVE, EnclaveOffer, Offer, TierPrice, prices_of
 from quorate.model.views import TierLine
 from quorate.privacy.table import COMPARED, FOOTNOTE, TITLES
 
@@ -22,7 +22,7 @@ IN_ENCLAVE = replace(IN_ENCLAVE, proof=PROOF, limits=replace(IN_ENCLAVE.limits, 
 SEALED = replace(IN_ENCLAVE, privacy=(), demands=replace(IN_ENCLAVE.demands, allow=(), enclave_code=b""))
 OFFER = replace(
     Promise(ZERO, ZERO, 0).dated(NOW_MS, b"key"),
-    prices=Prices(100, 10, 20),
+    prices=prices_of(100, 10, 20),
     tiers=(TierPrice("enclave", 1000), TierPrice("padded", 2000)),
     enclave=EnclaveOffer(SIM_ENCLAVE, ZERO, own_code()),
 )

@@ -13,18 +13,18 @@ from quorate.ledger.state import with_account
 from quorate.market.book import Listing
 from quorate.market.matching import Match, MatchRequest, NoMatch, Scores, match
 from quorate.model.evidence import Signed
-from quorate.model.offer import Prices
+from quorate.model.offer import Prices, prices_of
 from quorate.model.program import Program
-from quorate.model.units import Digest, Fuel, JobId, MicroCredits, Millis
+from quorate.model.units import Digest, Fuel, JobId, Millis
 
 CALLED = made(Program, kind="bytecode", digest=PROGRAM, size_bytes=100, profile="contract", entry="run")
 
 
 def prices(base: int, per_mega_fuel: int = 0) -> Prices:
-    return Prices(
-        base_micro=MicroCredits(base),
-        per_mega_fuel_micro=MicroCredits(per_mega_fuel),
-        attempt_micro=MicroCredits(0),
+    return prices_of(
+        base=base,
+        mega_fuel=per_mega_fuel,
+        attempt=0,
     )
 
 

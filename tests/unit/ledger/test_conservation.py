@@ -22,7 +22,7 @@ from quorate.ledger.panels import is_due
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value, decode
 from quorate.model.demands import Proof
-from quorate.model.offer import Prices
+from quorate.model.offer import prices_of
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import (
     CloseForced,
@@ -166,10 +166,10 @@ class Simulation:
                 assert self.world.status(signer, value) == "ok"
             assert self.audit.transfer(payer.node_id, who.node_id, missing) == "ok"
             assert self.audit.deposit(who.node_id, missing) == "ok"
-        prices = Prices(
-            base_micro=self.random.randint(0, 300),  # type: ignore[arg-type]
-            per_mega_fuel_micro=self.random.randint(0, 30),  # type: ignore[arg-type]
-            attempt_micro=self.random.randint(0, 40),  # type: ignore[arg-type]
+        prices = prices_of(
+            base=self.random.randint(0, 300),
+            mega_fuel=self.random.randint(0, 30),
+            attempt=self.random.randint(0, 40),
         )
         region = f"region {self.fresh_nonce().hex()}"
         self.world.stand(who, prices=prices, region=region, expires_ms=self.world.now + MONTH_MS)
@@ -501,10 +501,10 @@ def test_ten_thousand_random_jobs_are_billed_by_the_quoted_rule_to_the_unit() ->
     for who in world.providers:
         world.stand(
             who,
-            prices=Prices(
-                base_micro=dice.randint(0, 500),  # type: ignore[arg-type]
-                per_mega_fuel_micro=dice.randint(0, 50),  # type: ignore[arg-type]
-                attempt_micro=dice.randint(0, 9),  # type: ignore[arg-type]
+            prices=prices_of(
+                base=dice.randint(0, 500),
+                mega_fuel=dice.randint(0, 50),
+                attempt=dice.randint(0, 9),
             ),
             expires_ms=world.now + MONTH_MS,
         )

@@ -20,7 +20,7 @@ from quorate.model.codec import decode
 from quorate.model.contract import ID_BYTES
 from quorate.model.demands import Proof
 from quorate.model.ledger_events import PanelDrawn, WindowsOpened
-from quorate.model.offer import Prices
+from quorate.model.offer import prices_of
 from quorate.model.program import Program
 from quorate.model.resources import PLAIN
 from quorate.model.transaction import CallRoll, Expire, Present, Settle
@@ -279,7 +279,7 @@ def test_an_offer_that_comes_after_the_draw_changes_nothing() -> None:
 def test_one_operator_cannot_price_a_contract_out_of_use() -> None:
     world = World(providers=4)
     calls = Calls(world)
-    dear = Prices(base_micro=10**12, per_mega_fuel_micro=0, attempt_micro=0)  # type: ignore[arg-type]
+    dear = prices_of(base=10**12, mega_fuel=0, attempt=0)
     calls.world.stand(world.providers[0], prices=dear)
     contract = calls.deploy()
     assert set(members(calls, contract)) == {who.node_id for who in world.providers[1:]}

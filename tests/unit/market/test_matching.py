@@ -34,7 +34,7 @@ from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.job import Job
-from quorate.model.offer import Prices
+from quorate.model.offer import prices_of
 from quorate.model.resources import asked
 from quorate.model.units import ROSTER_MAX, ROUNDS_MAX, Digest, JobId, Millis, NodeId
 from quorate.verify.methods import method_of
@@ -315,7 +315,7 @@ def test_without_a_majority_for_one_engine_the_job_waits() -> None:
 def test_who_asks_for_much_more_than_most_is_left_out() -> None:
     """Whether the job uses all of its fuel or hardly any. The budget would cover each of them."""
     usual = [priced(at, 100, 20) for at in range(4)]
-    greedy = [priced(7, 300_000), priced(8, 0, 50_000), listing(9, prices=Prices(1, 10**6, 0))]  # type: ignore[arg-type]
+    greedy = [priced(7, 300_000), priced(8, 0, 50_000), listing(9, prices=prices_of(1, 10**6, 0))]
     for dear in greedy:
         answer = found(request(budget_micro=10**9), [*usual, dear])
         assert [(item.provider, item.rule) for item in answer.removed] == [(dear.offer.provider, "price")]
@@ -434,7 +434,7 @@ def test_the_term_leaves_room_for_every_clock(rounds: int) -> None:
 
 
 def priced(at: int, base: int, attempt: int = 20) -> Listing:
-    return listing(at, prices=Prices(base_micro=base, per_mega_fuel_micro=0, attempt_micro=attempt))  # type: ignore[arg-type]
+    return listing(at, prices=prices_of(base=base, mega_fuel=0, attempt=attempt))
 
 
 def test_a_budget_to_the_unit() -> None:

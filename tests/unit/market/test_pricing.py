@@ -7,15 +7,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.execute.engine import Execution
-from quorate.market.pricing import attempt_pay, billed_fuel, member_pay, price, price_at_most
+from quorate.market.pricing import Usage, attempt_pay, billed_fuel, member_pay, price, price_at_most
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.demands import Proof
-from quorate.model.offer import Prices
+from quorate.model.offer import prices_of
 from quorate.model.trap import RunStatus
 from quorate.privacy.claims import claim
 from quorate.verify.methods import method_of
 
-PRICES = Prices(base_micro=7, per_mega_fuel_micro=3, attempt_micro=2)  # type: ignore[arg-type]
+PRICES = prices_of(base=7, mega_fuel=3, attempt=2)
 
 
 @pytest.mark.parametrize(("fuel", "expected"), [(0, 7), (1, 10), (10**6, 10), (10**6 + 1, 13), (10**9, 3_007)])
@@ -30,8 +30,8 @@ def test_no_run_costs_more_than_its_limit(used: int, limit: int) -> None:
 
 
 def test_caps_hold() -> None:
-    assert member_pay(PRICES, 10**9, 100) == 100
-    assert member_pay(PRICES, 0, 100) == 7
+    assert member_pay(PRICES, Usage(10**9), 100) == 100
+    assert member_pay(PRICES, Usage(0), 100) == 7
     assert (attempt_pay(PRICES, 1), attempt_pay(PRICES, 9)) == (1, 2)
 
 

@@ -106,7 +106,7 @@ func capabilities(program values.Program) []string {
 	switch program.Kind {
 	case "runtime":
 		which = program.Digest.String()[:16]
-	case "container":
+	case "container", "function":
 		which = program.Entry
 	}
 	needed := []string{program.Kind + ":" + which}
@@ -136,11 +136,16 @@ func ReadOffer(signed values.Signed, keys values.KeyBundle, core *values.JobCore
 		must.Be(holds, fault.PolicyRefused, field, "the offer of %.16s does not fit the job", signed.Signer)
 	}
 	fits(offer.Network == core.Network && offer.Provider == signed.Signer, "offer")
-	if KindOf(core.Program).AnyEngine {
-		fits(agreed.Engine == "", "engine")
-	} else {
-		fits(agreed.Engine == offer.Engine, "engine")
+	engine, isVotedOn := offer.Engine, core.Program.Profile == "repeatable"
+	function := FunctionFor(core.Program, offer)
+	if KindOf(core.Program).AnyEngine || function != nil && !isVotedOn {
+		engine = ""
+	} else if function != nil {
+		engine = "build " + function.Build.String()[:48] // two builds never vote together
+		fits(function.Exact, "program")
 	}
+	fits(function != nil || core.Program.Kind != "function", "program")
+	fits(agreed.Engine == engine, "engine")
 	fits(!slices.Contains(tooSmall[core.Program.WasmTier], offer.DeviceClass), "program")
 	fits(lists.Within(capabilities(core.Program), offer.Capabilities), "program")
 	fits(core.Limits.MemoryBytes <= offer.MemoryBytesMax && core.Limits.Fuel <= offer.FuelMax, "limits")

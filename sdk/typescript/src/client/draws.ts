@@ -49,7 +49,7 @@ export function checkDraw(answer: Draws, job: Job, genesis: Genesis): Drawn {
     need(signed && same(signed.signer, entry.provider), `no offer signed by member ${name}`);
     const bundle = verifier.check(signed);
     need(genesis.suites.includes(bundle.suite), `${name} has ${bundle.suite}, which the network refuses`);
-    const offer = fittingOffer(signed, bundle, roster, terms, job.core);
+    const offer = fittingOffer(signed, bundle, roster, terms, job);
     need(opened.time_ms < offer.expires_ms, `the offer of ${name} had expired`);
     return offer;
   });

@@ -58,6 +58,7 @@ export class Exam {
   readonly settlement = once(() => this.receipt.settlement && decode("settlement", this.receipt.settlement.event));
   readonly terms = once((): Terms => ({
     agreement: this.agreement(),
+    job: this.job(),
     id: this.agreementId(),
     members: this.drawn().map(({ provider }) => provider),
     prices: new Map(this.offers().map((offer) => [hex(offer.provider), pricesFor(this.job().core, offer)])),

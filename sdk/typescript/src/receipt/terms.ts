@@ -81,7 +81,7 @@ export function checkRoster(exam: Exam): string {
   else need(same(valueDigest(roster), terms.roster), "the roster is not the one of the agreement");
   checkRosterFits(roster, terms, exam.job(), genesis);
   for (const signed of offers)
-    fittingOffer(signed, exam.verifier().keys.get(hex(signed.signer))!, roster, terms, exam.job().core);
+    fittingOffer(signed, exam.verifier().keys.get(hex(signed.signer))!, roster, terms, exam.job());
   need(allDiffer(offers.map(({ signer }) => hex(signer))), "two offers of one provider");
   if (panel) return checkPanel(exam, panel);
   const operators = operatorsIn(roster);

@@ -10,6 +10,7 @@ import { need } from "./need.js";
 /** An agreement with its drawn members, in order, and their prices. */
 export interface Terms {
   readonly agreement: v.Agreement;
+  readonly job: v.Job;
   readonly id: Bytes;
   readonly members: readonly Bytes[];
   readonly prices: ReadonlyMap<string, v.Prices>;

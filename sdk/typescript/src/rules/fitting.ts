@@ -9,10 +9,9 @@ import { isPostQuantum } from "../crypto/signing.js";
 import type * as v from "../generated/values.js";
 import { dividedUp, max, sum } from "../model/amounts.js";
 import { among, hex, isSortedSet, same, short } from "../model/bytes.js";
-import { fuelMost } from "../model/rules.js";
 import { agreedProof, kindOf, tierOf } from "./dials.js";
 import { need } from "./need.js";
-import { price, pricesFor, spendAtMost } from "./pricing.js";
+import { functionFor, priceAtMost, pricesFor, spendAtMost } from "./pricing.js";
 import { neighbourhoodsIn } from "./selection.js";
 
 export const OWN_SEQUENCER = "own-sequencer";
@@ -78,8 +77,9 @@ export function fittingOffer(
   bundle: v.KeyBundle,
   roster: v.Roster,
   terms: v.Agreement,
-  core: v.JobCore,
+  job: v.Job,
 ): v.Offer {
+  const { core } = job;
   const [offer, name] = [bodyOf(signed, "offer"), short(signed.signer)];
   const entry = roster.entries.find(({ provider }) => same(provider, signed.signer));
   need(same(entry?.offer, digest("offer", signed.body)), `the offer of ${name} is not the one in the roster`);
@@ -87,19 +87,26 @@ export function fittingOffer(
     same([offer.network, offer.provider], [terms.network, signed.signer]),
     `the offer of ${name} is not as the roster says`,
   );
-  need(terms.engine === (kindOf(core.program).any_engine ? "" : offer.engine), `${name} offers another engine`);
+  need(terms.engine === engineFor(core.program, offer), `${name} offers another engine`);
   for (const [field, fits] of Object.entries(covered(core, offer)))
     need(fits, `${name} does not meet the job's ${field}`);
   const prices = pricesFor(core, offer);
   const affordable =
-    price(prices, fuelMost(core)) <= terms.price_max_micro && prices.attempt_micro <= terms.attempt_max_micro;
+    priceAtMost(prices, job) <= terms.price_max_micro && prices.attempt_micro <= terms.attempt_max_micro;
   need(affordable, `${name} asks for more than the agreement covers`);
   need(!core.demands.require_post_quantum || isPostQuantum(bundle), `${name} has no post-quantum signature`);
   return offer;
 }
 
+/** Two builds of a function never vote together. Where nobody votes, any build will do. */
+function engineFor(program: v.Program, offer: v.Offer): string {
+  const [{ any_engine }, called] = [kindOf(program), functionFor(program, offer)];
+  if (called) return program.profile === "repeatable" ? `build ${hex(called.build).slice(0, 48)}` : "";
+  return any_engine ? "" : offer.engine;
+}
+
 function capabilitiesFor({ kind, digest, entry, profile, wasm_tier, dependencies }: v.Program): string[] {
-  const which = kind === "runtime" ? short(digest) : kind === "container" ? entry : profile;
+  const which = kind === "runtime" ? short(digest) : ["container", "function"].includes(kind) ? entry : profile;
   return [
     `${kind}:${which}`,
     ...(wasm_tier === "none" ? [] : [`tier:${wasm_tier}`]),
@@ -122,9 +129,11 @@ function covered(core: v.JobCore, offer: v.Offer): Record<string, boolean> {
     core.data.map((use) => BigInt(use.size_bytes)).map((size) => size + 16n * dividedUp(size, 1n << 18n)),
   );
   const tiers = offer.tiers.map(({ name }) => name);
+  const called = functionFor(program, offer);
   return {
     wasm_tier: !CLASSES_TOO_SMALL[program.wasm_tier].includes(offer.device_class),
     program: within(capabilitiesFor(program), offer.capabilities),
+    function: called ? called.exact || program.profile !== "repeatable" : program.kind !== "function",
     memory_bytes: limits.memory_bytes <= offer.memory_bytes_max,
     fuel: limits.fuel <= offer.fuel_max,
     cpu_cores: resources.cpu_cores <= offer.cpu_cores,

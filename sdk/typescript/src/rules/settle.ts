@@ -5,7 +5,7 @@ import { min } from "../model/amounts.js";
 import { type Bytes, among, distinct, hex, same } from "../model/bytes.js";
 import type { Ballot, Seat, Terms } from "./ballots.js";
 import { type Method, methodOf } from "./dials.js";
-import { billedFuel, price, spendAtMost } from "./pricing.js";
+import { billed, spendAtMost } from "./pricing.js";
 
 const COHORT_MAX = 64;
 type Due = Omit<v.Payment, "source">;
@@ -49,7 +49,8 @@ function tallied(method: Method, { round, close, seats, assigned }: Ballot): v.T
 }
 
 /** Counts rounds up to the first accepted one. After a cancellation, a commitment earns the attempt fee unopened. */
-export function judged({ agreement, id, prices }: Terms, ballots: readonly Ballot[], cancelled = false): Judgement {
+export function judged(terms: Terms, ballots: readonly Ballot[], cancelled = false): Judgement {
+  const { agreement, id, job, prices } = terms;
   const method = methodOf(agreement.proof);
   const [rounds, dues, reputation]: [v.Tally[], Due[], v.ReputationEvent[]] = [[], [], []];
   const note = (accounts: readonly Bytes[], kind: v.ReputationEvent["kind"]) =>
@@ -64,7 +65,7 @@ export function judged({ agreement, id, prices }: Terms, ballots: readonly Ballo
     const arrived = agreed.map((claim) => claim.result_digest).filter((result) => among(ballot.received, result));
     paid = distinct(arrived.map(hex)).length >= agreement.results;
     if (paid) {
-      owe(ended.agreed, "price", (offered) => min(price(offered, billedFuel(agreed)), agreement.price_max_micro));
+      owe(ended.agreed, "price", (offered) => min(billed(offered, job, agreed), agreement.price_max_micro));
       note(ended.agreed, "agreed");
       note(ended.dissented, "dissented");
     } else {

@@ -7,7 +7,7 @@ from statistics import median_low
 from quorate.client.wording.units import age, money, plural, short
 from quorate.dashboard.page import Asking, Care, Headline, Page
 from quorate.market.pricing import price
-from quorate.model.offer import Prices
+from quorate.model.offer import prices_of
 from quorate.model.watch_views import ProviderList, ProviderView
 
 CARE_MAX = 5
@@ -28,7 +28,8 @@ async def prices(asking: Asking) -> Page:
     headline = Headline("good", f"A run has a base price of {money(median)}", more) if ready else NOBODY
     runs = {
         one.node: [
-            price(Prices(one.base_micro, one.per_mega_fuel_micro, one.attempt_micro), fuel) for fuel in FUELS.values()
+            price(prices_of(one.base_micro, one.per_mega_fuel_micro, one.attempt_micro), fuel)
+            for fuel in FUELS.values()
         ]
         for one in ready
     }

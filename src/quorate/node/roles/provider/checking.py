@@ -65,7 +65,7 @@ def _job(state: LeaseState, offer: Offer, now_ms: Millis) -> str:
     tier_of(job.core).public.verify(job)
     if terms.attested and not state.order.wrap:
         return "the client has no evidence of its enclave"
-    if terms.engine != agreed_engine(job.core.program.kind, offer.engine):
+    if terms.engine != agreed_engine(job.core.program.kind, offer.engine_for(job.core.program)):
         return "another engine version"
     if job.core.expires_ms + CLOCK_SKEW_MS_MAX < now_ms:
         return "job expired"

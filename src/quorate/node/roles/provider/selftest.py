@@ -21,10 +21,10 @@ from quorate.execute.engine import WASM_PAGE_BYTES, Engine, Execution, Limits, T
 from quorate.execute.kind import SELF_TEST_LIMITS, KnownProgram
 from quorate.execute.kinds import KINDS
 from quorate.execute.parties.task import RUNS_PLANS
-from quorate.model.offer import SIM_ENCLAVE, Offer, Prices, tiers_of
+from quorate.model.offer import SIM_ENCLAVE, Offer, prices_of, tiers_of
 from quorate.model.program import TIER_LIMITS
 from quorate.model.trap import RunStatus
-from quorate.model.units import DAY_MS, Digest, Fuel, MicroCredits, Millis, NodeId
+from quorate.model.units import DAY_MS, Digest, Fuel, Millis, NodeId
 from quorate.node.config import NodeConfig
 from quorate.node.roles.provider.memory import memory_for_a_guest, power_of_two_in
 from quorate.privacy.tiers import tier_prices
@@ -91,12 +91,9 @@ async def measured_offer(
     return Offer(
         network=network,
         provider=node,
-        prices=Prices(
-            base_micro=MicroCredits(config.base_micro),
-            per_mega_fuel_micro=MicroCredits(config.per_mega_fuel_micro),
-            attempt_micro=MicroCredits(config.attempt_micro),
-        ),
+        prices=prices_of(config.base_micro, config.per_mega_fuel_micro, config.attempt_micro),
         tiers=tier_prices((*shown.capabilities, RUNS_PLANS, SIM_ENCLAVE), config.tier_per_mille),
+        functions=(),
         seal_key=seal_public,
         engine=shown.engine_version,
         capabilities=shown.capabilities,

@@ -17,7 +17,7 @@ from quorate.jobs.requester.state import JobState
 from quorate.jobs.steps import steps_of, vote_state
 from quorate.model.agreement import EscrowOpened, RosterEntry
 from quorate.model.codec import decode
-from quorate.model.offer import Offer, Prices
+from quorate.model.offer import Offer, prices_of
 from quorate.model.units import JobId, MicroCredits, NodeId
 from quorate.model.views import JobView
 from quorate.model.watch_views import Counts, JobChange, Period, PlaceView, ProviderList, ProviderView, Timeline
@@ -181,7 +181,7 @@ class WatchDesk:
         absence, service = presence.absence(node), presence.service_of(node)
         has_offer = offer is not None and reputation is not None and not presence.is_withdrawing(node)
         is_away = node in presence.departed or (service != "serving" and not has_offer)
-        prices = offer.prices if offer else Prices(_NOTHING, _NOTHING, _NOTHING)
+        prices = offer.prices if offer else prices_of()
         return ProviderView(
             node=node.hex(),
             name=name,
