@@ -2,7 +2,7 @@
 
 Importing is most of what the start of a node costs. A fork has the arguments, folder, environment, log and session that
 `processes.spawn` gives. But all forks share one salt of Python's hashes, and their self-test writes to less memory. So
-the full run starts its nodes as users do.
+the long mode starts its nodes as users do, like the tests of commands and documents in every run.
 """
 
 from __future__ import annotations

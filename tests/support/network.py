@@ -22,7 +22,7 @@ from typing import TypeVar
 
 from tests.support.book import Book, read_book
 from tests.support.forks import can_fork, forked
-from tests.support.long_mode import FULL
+from tests.support.long_mode import LONG
 
 import quorate
 from quorate import Draft, Quorate
@@ -213,7 +213,7 @@ def running(
     users: int = 1,
     supervised: bool = False,
     windows: Windows = WINDOWS,
-    forks: bool = not FULL,
+    forks: bool = LONG == 1,
 ) -> Iterator[Network]:
     """A fresh network in a folder with a short name (a socket's path has 107 bytes at most); nothing is left of it. It
     has no supervisor, unless it is `supervised`: the test decides who lives. For `forks`, see `forks.py`."""
