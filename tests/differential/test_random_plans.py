@@ -1,6 +1,6 @@
 """Random programs are traced, computed by three real parties, and compared with plain numpy and with MPyC.
 
-The full run draws 250 exact plans, and QUORATE_LONG=4 draws 1,000.
+The full run draws 1,000 exact plans.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ def exact_plans():
 @pytest.mark.timeout(1800)
 def test_random_plans_equal_numpy_exactly() -> None:
     used, primes = set(), set()
-    for made, traced in islice(exact_plans(), sample(50, in_ci=250)):
+    for made, traced in islice(exact_plans(), sample(50, in_ci=1_000)):
         previews = qs.program(made.function).preview(secrets_of(made))
         for found, preview, plain in zip(by_three(traced), previews, made.function(made.exact_inputs()), strict=True):
             expected = plain.astype(float) if found.dtype == float else plain
