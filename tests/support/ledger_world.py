@@ -342,6 +342,8 @@ class World:
             job=self.signatures.sign(owner, job),
             agreement=agreement,
             roster=roster,
+            ask=None,
+            offers=(),
         )
 
     def open(

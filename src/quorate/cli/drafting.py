@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Literal
 import msgspec
 
 from quorate.cli import standard_input
+from quorate.cli.buying import give_way_to_buy
 from quorate.cli.options import FOR_SHARES, FOR_SPLIT, JobOptions
 from quorate.cli.summary import FewNotes
 from quorate.cli.usage import WrongUsage
@@ -65,6 +66,7 @@ def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> 
         builder.media(input=options.input_type, output=options.output_type)
     if budget := budget_of(options.budget):
         builder.budget(budget)
+    give_way_to_buy(builder, options)
     if options.no_ray:
         builder.no_ray()
     if options.allow:

@@ -11,7 +11,7 @@ from quorate.cli.drafting import draft_of
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.files_out import write_whole
 from quorate.cli.handing_out import Destination, bad_end, ends_as_data, files_of, saved_as_data, shown_model, stdout_of
-from quorate.cli.options import JobOptions
+from quorate.cli.options import FOR_BUYING, JobOptions
 from quorate.client.here import arun_here
 from quorate.client.result_files import save_files
 from quorate.doors.problems import exit_code
@@ -22,6 +22,7 @@ FOR_NETWORKS = (
     *("public", "replication", "proof", "threshold", "one_in", "allow", "budget", "region", "operators"),
     *("cpu_cores", "storage_mib", "bandwidth_kib", "gpu_units", "match_seconds", "transfer_seconds", "verify_seconds"),
     *("no_ray", "name", "anonymous", "metadata"),
+    *FOR_BUYING,
 )
 
 
@@ -37,7 +38,7 @@ class _Terms(NamedTuple):
 def refuse_network_options(options: JobOptions, key: str, *others: str) -> None:
     given = [name for name in (*FOR_NETWORKS, *others) if getattr(options, name) != getattr(JobOptions, name)]
     if given or key:
-        field = given[0].replace("_", "-") if given else "key"
+        field = given[0].rstrip("_").replace("_", "-") if given else "key"
         raise ContradictoryOptions("given with --here, which asks no providers", field=field, fix="give one of them")
 
 

@@ -14,6 +14,7 @@ from cyclopts import Group, Parameter, Token
 
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.errors import InvalidField
+from quorate.model.buying import Way
 from quorate.model.demands import ProofMethod
 from quorate.verify.methods import DEFAULT_FOR_ONE, DEFAULT_FOR_SEVERAL, METHODS
 
@@ -24,6 +25,7 @@ SPLIT = Group("For --privacy split", sort_key=2.7)
 LIMITS = Group("Limits", sort_key=3)
 NEEDS = Group("The machine it runs on: matched with offers, not enforced", sort_key=4)
 CLOCKS = Group("Clocks and money", sort_key=5)
+BUYING = Group("Ways to buy", sort_key=5.5)
 MODULES = Group("For WebAssembly modules", sort_key=6)
 OLDER = Group("Older spellings", sort_key=7)
 
@@ -33,6 +35,7 @@ PROOF_HELP = (
 )
 OPERATORS_HELP = "Only these operators may get the job, such as acme,north,uni. quorate network members lists them."
 FOR_SHARES = ("secret", "places", "range", "categories", "decimal")
+FOR_BUYING = ("buy", "price", "bid_seconds", "batch", "from_", "until", "machines")
 FOR_SPLIT = ("cut", "epsilon", "samples")
 OPTION_OF_FIELD = {
     "memory_bytes": "--memory-mib",
@@ -179,6 +182,22 @@ class JobOptions(TableOptions):
     """The longest that votes may take after the first one, in seconds (default 60)."""
     budget: Annotated[int | None, Parameter(group=CLOCKS, converter=whole_number)] = None
     """The most that may be held for the job until it is paid, in micro-credits (default 100,000,000)."""
+
+    buy: Annotated[Literal["now", Way] | None, Parameter(group=BUYING)] = None
+    """now (the default): at the standing prices. negotiate: name a --price. auction: the lowest sealed bids win.
+    stoppable: cheaper, but may be stopped. reserved: machines are kept for you. friend: from a friend's node."""
+    price: Annotated[int | None, Parameter(group=BUYING, converter=whole_number)] = None
+    """The most that one provider may ask for the run, in micro-credits, if it uses all of its limits."""
+    bid_seconds: Annotated[float | None, Parameter(group=BUYING)] = None
+    """The longest that providers have to answer or to bid, in seconds (default 30)."""
+    batch: Annotated[int | None, Parameter(group=BUYING)] = None
+    """Hold one auction for N equal jobs. Submit each of them with the same options."""
+    from_: Annotated[str | None, Parameter(name="--from", group=BUYING)] = None
+    """When a reservation begins, such as 18:00 or +2h (default: now)."""
+    until: Annotated[str | None, Parameter(group=BUYING)] = None
+    """When a reservation ends, such as 20:00, or +2h after its beginning."""
+    machines: Annotated[int | None, Parameter(group=BUYING)] = None
+    """How many machines a reservation keeps (default 1)."""
 
     dependency: Annotated[tuple[Path, ...], Parameter(group=MODULES)] = ()
     """A module that the program imports functions from, as blake3:DIGEST. Repeat it for each module, up to 16."""

@@ -15,6 +15,7 @@ from quorate.errors import (
 from quorate.execute.kinds import kind_of
 from quorate.execute.models.split.orders import TailNeeds
 from quorate.model import job as model
+from quorate.model.buying import Buy
 from quorate.model.call import ContractCall
 from quorate.model.dataset import DataUse
 from quorate.model.demands import Demands, Proof, Timeouts
@@ -104,6 +105,7 @@ class Draft:
     regions: tuple[str, ...]
     demands: Demands
     call: ContractCall | None = None
+    buy: Buy | None = None
     privacy: tuple[str, ...] = ()
     left_open: frozenset[str] = frozenset()
     name: str = field(default="", repr=False)

@@ -70,6 +70,7 @@ def _core(draft: Draft, parties: Parties, now_ms: Millis, keys: CoreKeys, nonce:
         split=draft.split.terms if draft.split else None,
         proof=draft.proof,
         budget_micro=draft.budget_micro,
+        buy=draft.buy,
         timeouts=draft.timeouts,
         started_ms=now_ms,
         expires_ms=Millis(now_ms + draft.expires_in_ms),

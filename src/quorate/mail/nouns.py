@@ -10,6 +10,7 @@ from typing import ClassVar
 
 from quorate.ledger.call import KINDS
 from quorate.model.agreement import EscrowOpened
+from quorate.model.ask import Reply
 from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import Value, noun, noun_in
@@ -67,6 +68,7 @@ _PLAIN: tuple[type[Value], ...] = (
     Opening,
     Proven,
     Pulse,
+    Reply,
     Standing,
     Started,
     TicketNews,

@@ -12,6 +12,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from quorate.errors import InvalidField
+from quorate.model.buying import Buy
 from quorate.model.call import ContractCall
 from quorate.model.codec import Part, Value
 from quorate.model.dataset import JOB_SETS_MAX, DataUse, stored_bytes
@@ -115,7 +116,8 @@ class JobCore(Value, frozen=True, tag="job_core"):
     life cycle: it signs the agreement, the assignments and the closing of rounds. The keys are empty for a public job.
     `elements` is 1 for an ordinary job. If it is higher, the input is an `ArrayInput`. With a `call`, the program is a
     deployed contract and the input is a `CallArguments`; such a job is always public. The guest's clock begins at
-    `started_ms`. `data` names the data sets of the sealed input, in their order."""
+    `started_ms`. `data` names the data sets of the sealed input, in their order. Without `buy`, the job buys at
+    the standing prices."""
 
     network: Hash
     requester: Node
@@ -136,6 +138,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
     split: SplitTerms | None
     proof: Proof
     budget_micro: Micro
+    buy: Buy | None
     timeouts: Timeouts
     started_ms: Ms
     expires_ms: Ms

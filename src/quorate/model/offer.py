@@ -7,6 +7,7 @@ from typing import Annotated, Final, Literal
 
 import msgspec
 
+from quorate.model.buying import Hold
 from quorate.model.codec import Part, Value
 from quorate.model.units import Count, FuelAmount, Hash, KeyBytes, Measurement, Micro, Ms, Node, Word
 
@@ -68,7 +69,8 @@ class Offer(Value, frozen=True, tag="offer"):
     real machines. Only jobs that ask for it use the `enclave`. In the self-test, a guest filled
     `memory_bytes_max`. Cores and storage were measured at the start. The operator states the bandwidth; nothing
     measures it. The self-test looks for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the
-    ledger does."""
+    ledger does. `answers` is the digest of an `Ask`, and empty in a standing offer. An offer that answers one serves
+    only that ask, and at most `slots` of its jobs."""
 
     network: Hash
     provider: Node
@@ -89,6 +91,8 @@ class Offer(Value, frozen=True, tag="offer"):
     stated_bandwidth_bytes_per_s: Count
     gpu_units: Count
     slots: Count
+    answers: Annotated[bytes, msgspec.Meta(max_length=32)]
+    hold: Hold
     issued_ms: Ms
     expires_ms: Ms
 

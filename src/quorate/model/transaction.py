@@ -7,6 +7,7 @@ from typing import Annotated
 import msgspec
 
 from quorate.model.agreement import Agreement, Roster
+from quorate.model.ask import BIDS_MAX, Ask
 from quorate.model.call import BALANCES_MAX, Balance, Id
 from quorate.model.claim import Opening
 from quorate.model.codec import Part, Value
@@ -92,12 +93,15 @@ class WithdrawOffer(Value, frozen=True, tag="withdraw_offer"):
 
 class OpenEscrow(Value, frozen=True, tag="open_escrow"):
     """Opens the escrow of an agreement. The requester's node signs the transaction, and so the agreement in it. It also
-    has the job as the requester signed it, and the roster, unless the ledger knows it."""
+    has the job as the requester signed it, and the roster, unless the ledger knows it. `offers` are those of the
+    roster that answer `ask`. They do not stand, so the ledger has not seen them."""
 
     network: Hash
     job: Signed
     agreement: Agreement
     roster: Roster | None
+    ask: Ask | None
+    offers: Annotated[tuple[Signed, ...], msgspec.Meta(max_length=BIDS_MAX)]
 
 
 class Deploy(Value, frozen=True, tag="deploy"):

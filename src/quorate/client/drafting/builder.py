@@ -11,11 +11,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, Unpack
 
 import msgspec
 
 from quorate.client.draft import Draft, ResourceLimits, SplitEnds
+from quorate.client.drafting.buying import BuyTerms, buy_of
 from quorate.client.drafting.calls import Called, called
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, TRUST, AskedLimits
 from quorate.client.drafting.programs import check_use, linked, outline_of, program_of
@@ -288,6 +289,13 @@ class Builder:
         self._rest["budget_micro"] = MicroCredits(micro)
         return self
 
+    def buy(self, way: str, **terms: Unpack[BuyTerms]) -> Builder:
+        """How to buy: now (the default), negotiate, auction, stoppable, reserved or friend. `price_micro` is the most
+        for one provider's run. Providers have `answer_ms` to answer. So many equal `jobs` share one auction. A
+        reservation has `from_ms`, `until_ms` and `machines`."""
+        self._rest["buy"] = buy_of(way, terms)
+        return self
+
     def expires_in(self, milliseconds: int) -> Builder:
         self._rest["expires_in_ms"] = Millis(milliseconds)
         return self
@@ -455,6 +463,8 @@ class Builder:
                 raise ContradictoryOptions(
                     "given to a call of a contract", field=name, limit=f"{rule}, as its owner chose", fix="leave it out"
                 )
+        if self._rest.get("buy"):
+            raise ContradictoryOptions("given to a call of a contract", field="buy", fix="leave it out")
         regions, resources = self._rest.get("regions", ()), self._rest.pop("resources", PLAIN)
         demand = demand_on_members(regions, resources, self._rest.get("demands", NO_DEMANDS))
         if demand:
@@ -496,6 +506,8 @@ class Builder:
         run_ms = max(limits.run_ms, min(elements * limits.run_ms, ARRAY_RUN_MS))
         clocks = {"match_ms": MATCH_MS, "transfer_ms": TRANSFER_MS, "run_ms": run_ms, "verify_ms": VERIFY_MS}
         clocks["transfer_ms"] += sum(use.size_bytes for use in self._rest.get("data", ())) // DATA_BYTES_PER_MS
+        if buy := self._rest.get("buy"):
+            clocks["match_ms"] += buy.answer_ms
         code_bytes = len(self._module or b"") + sum(map(len, self._dependencies.values()))
         clocks["transfer_ms"] += code_bytes // MIB * PREPARE_MS_PER_MIB
         return Timeouts(**{name: Millis(value) for name, value in (clocks | self._timeouts).items()})

@@ -42,6 +42,8 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
     replication: _Positive | None = None
     operators: list[str] = []
     budget: _Positive | None = None
+    buy: str = "now"
+    price: _Positive | None = None
     home: str | None = None
     here: bool = False
 
@@ -75,6 +77,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     def applied(self, builder: Builder) -> Builder:
         builder.operators(*self.operators).name(self.name).allow(*self.allow)
+        builder.buy(self.buy, price_micro=self.price)
         if self.privacy:
             tier = tier_called(self.privacy)
             if not tier.enclave or self.public or self.here:

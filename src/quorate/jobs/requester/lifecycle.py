@@ -111,7 +111,9 @@ def _matched(state: JobState, event: JobEvent, now: Millis) -> JobStep:
 def _open(state: JobState) -> tuple[Post, ...]:
     """Signs the agreement on its own too, because members and the client get to see it."""
     terms = state.terms
-    opening = OpenEscrow(network=terms.network, job=state.job, agreement=terms, roster=state.roster)
+    opening = OpenEscrow(
+        network=terms.network, job=state.job, agreement=terms, roster=state.roster, ask=None, offers=()
+    )
     return (Post(opening, beside=(terms,)),)
 
 

@@ -21,6 +21,7 @@ from quorate.execute.engine import WASM_PAGE_BYTES, Engine, Execution, Limits, T
 from quorate.execute.kind import SELF_TEST_LIMITS, KnownProgram
 from quorate.execute.kinds import KINDS
 from quorate.execute.parties.task import RUNS_PLANS
+from quorate.model.buying import FIRM
 from quorate.model.offer import SIM_ENCLAVE, Offer, Prices, tiers_of
 from quorate.model.program import TIER_LIMITS
 from quorate.model.trap import RunStatus
@@ -112,6 +113,8 @@ async def measured_offer(
         stated_bandwidth_bytes_per_s=config.stated_bandwidth_bytes_per_s,
         gpu_units=0,
         slots=config.slots,
+        answers=b"",
+        hold=FIRM,
         issued_ms=Millis(now_ms),
         expires_ms=Millis(now_ms + OFFER_VALID_MS),
     )

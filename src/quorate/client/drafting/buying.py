@@ -1,0 +1,66 @@
+"""Turns the words of a user into the way in which a job buys. Each term is honoured, or refused by its name."""
+
+from __future__ import annotations
+
+from typing import TypedDict, cast
+
+from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.model.buying import BATCH_JOBS_MAX, MACHINES_MAX, NOW, Buy, Way
+from quorate.model.units import AMOUNT_MAX, HOUR_MS, MicroCredits, Millis
+
+ANSWER_MS = 30_000
+"""How long providers have, unless the user says otherwise. The asking ends earlier when all have answered."""
+
+
+class BuyTerms(TypedDict, total=False):
+    price_micro: int | None
+    answer_ms: int | None
+    jobs: int | None
+    from_ms: int | None
+    until_ms: int | None
+    machines: int | None
+
+
+TERMS: dict[str, tuple[str, ...]] = {
+    NOW: (),
+    "negotiate": ("price_micro", "answer_ms"),
+    "auction": ("price_micro", "answer_ms", "jobs"),
+    "stoppable": ("price_micro", "answer_ms"),
+    "reserved": ("price_micro", "answer_ms", "from_ms", "until_ms", "machines"),
+    "friend": ("answer_ms",),
+}
+"""The terms that each way has."""
+NEEDED = {"negotiate": "price_micro", "reserved": "until_ms"}
+MOST = {"answer_ms": HOUR_MS, "jobs": BATCH_JOBS_MAX, "machines": MACHINES_MAX}
+
+
+def buy_of(way: str, terms: BuyTerms) -> Buy | None:
+    """None buys at the standing prices. Raises a UserError."""
+    if way not in TERMS:
+        raise InvalidField(repr(way)[:40], field="buy", limit=", ".join(TERMS), fix="choose one of them")
+    given = {name: amount for name, amount in terms.items() if amount is not None}
+    amounts = {name: _checked(way, name, amount) for name, amount in given.items()}
+    if way in NEEDED and NEEDED[way] not in amounts:
+        raise InvalidField("missing", field=NEEDED[way], fix=f"buy {way} needs it")
+    if way == NOW:
+        return None
+    return Buy(
+        way=cast(Way, way),
+        price_micro=MicroCredits(amounts.get("price_micro", 0)),
+        answer_ms=Millis(amounts.get("answer_ms", ANSWER_MS)),
+        jobs=amounts.get("jobs", 1),
+        from_ms=Millis(amounts.get("from_ms", 0)),
+        until_ms=Millis(amounts.get("until_ms", 0)),
+        machines=amounts.get("machines", 1 if "machines" in TERMS[way] else 0),
+    )
+
+
+def _checked(way: str, name: str, amount: object) -> int:
+    if name not in TERMS[way]:
+        ways = " or ".join(other for other, names in TERMS.items() if name in names)
+        fix = f"buy {ways}, or leave it out" if ways else "leave it out"
+        raise ContradictoryOptions(f"given with buy {way}", field=name, fix=fix)
+    most = MOST.get(name, AMOUNT_MAX)
+    if type(amount) is not int or not 1 <= amount <= most:
+        raise InvalidField(repr(amount)[:40], field=name, limit=f"1 to {most}", fix="give a whole number in between")
+    return amount

@@ -1,0 +1,56 @@
+"""The ways to buy. A job says how it wants to buy (`Buy`), and an offer says how it keeps its machine (`Hold`)."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final, Literal
+
+import msgspec
+
+from quorate.model.codec import Part
+from quorate.model.units import Micro, MicroCredits, Millis, Ms
+
+Way = Literal["auction", "friend", "negotiate", "reserved", "stoppable"]
+"""The ways that need an `Ask`. A job without one buys `NOW`, at the standing prices."""
+NOW: Final = "now"
+BATCH_JOBS_MAX = 256
+MACHINES_MAX = 64
+Jobs = Annotated[int, msgspec.Meta(ge=1, le=BATCH_JOBS_MAX)]
+Machines = Annotated[int, msgspec.Meta(ge=0, le=MACHINES_MAX)]
+
+
+class Hold(Part, frozen=True):
+    """A `firm` job runs to its end. A `stoppable` one may be stopped after a notice. With `reserved`, so many
+    `machines` are kept from `from_ms` until `until_ms`. These three fields are 0 for the other kinds."""
+
+    kind: Literal["firm", "reserved", "stoppable"]
+    from_ms: Ms
+    until_ms: Ms
+    machines: Machines
+
+
+FIRM = Hold(kind="firm", from_ms=Millis(0), until_ms=Millis(0), machines=0)
+STOPPABLE = msgspec.structs.replace(FIRM, kind="stoppable")
+
+
+class Buy(Part, frozen=True):
+    """How a job buys, if not at the standing prices. `price_micro` is the most that it pays one provider for a run; 0
+    leaves that to the budget. Providers have `answer_ms` to answer or to bid. So many equal `jobs` share one auction.
+    The last three fields are those of a reservation."""
+
+    way: Way
+    price_micro: Micro
+    answer_ms: Ms
+    jobs: Jobs
+    from_ms: Ms
+    until_ms: Ms
+    machines: Machines
+
+    @property
+    def hold(self) -> Hold:
+        """What the offers for this job must say."""
+        if self.way == "reserved":
+            return Hold(kind="reserved", from_ms=self.from_ms, until_ms=self.until_ms, machines=self.machines)
+        return STOPPABLE if self.way == "stoppable" else FIRM
+
+
+ANY_PRICE = MicroCredits(0)
