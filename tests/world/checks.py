@@ -33,7 +33,9 @@ from quorate.ports import Row
 RANK = {"pending": 0, "assigned": 1, "running": 2}
 TERMINAL_RANK = 3
 WALK_EVERY_BLOCKS = 100
-FAILURES = {"wall_clock", "compile_clock", "native_stack_overflow", "worker_death", "cancelled", "session_failed"}
+FAILURES = {
+    "wall_clock", "cpu_share", "compile_clock", "native_stack_overflow", "worker_death", "cancelled", "session_failed",
+}  # fmt: skip
 
 
 class Violation(AssertionError):

@@ -115,7 +115,7 @@ class Promise(NamedTuple):
             fuel_max=LIMITS.fuel,
             cpu_cores=2,
             storage_bytes=1 << 30,
-            stated_bandwidth_bytes_per_s=0,
+            bandwidth_bytes_per_s=0,
             gpu_units=0,
             slots=SLOTS,
             issued_ms=now_ms,

@@ -90,7 +90,7 @@ def _resources(core: JobCore, offer: Offer) -> str:
     for unit, has, wanted in (
         ("cores", offer.cpu_cores, asked.cpu_cores),
         ("bytes of storage", offer.storage_bytes, max(asked.storage_bytes, core.data_stored_bytes)),
-        ("bytes per second as stated", offer.stated_bandwidth_bytes_per_s, asked.bandwidth_bytes_per_s),
+        ("bytes per second", offer.bandwidth_bytes_per_s, asked.bandwidth_bytes_per_s),
         ("GPUs", offer.gpu_units, asked.gpu_units),
     ):
         if has < wanted:

@@ -67,8 +67,10 @@ class Offer(Value, frozen=True, tag="offer"):
     """`capabilities` has the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`.
     `isolation` has the active jail layers. `simulated` names parts that every job would rely on, and is empty on
     real machines. Only jobs that ask for it use the `enclave`. In the self-test, a guest filled
-    `memory_bytes_max`. Cores and storage were measured at the start. The operator states the bandwidth; nothing
-    measures it. The self-test looks for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the
+    `memory_bytes_max`. Cores, storage, the speed of one guest (`fuel_per_s`) and the bandwidth were measured at the
+    start, and the operator may have lowered them. The bandwidth is that of the machine, not of its line to a peer. With
+    a `device_profile`, the machine holds itself to the memory and speed of a small board; it is not that board.
+    The self-test looks for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the
     ledger does. `answers` is the digest of an `Ask`, and empty in a standing offer. An offer that answers one serves
     only that ask, and at most `slots` of its jobs."""
 
@@ -88,7 +90,9 @@ class Offer(Value, frozen=True, tag="offer"):
     fuel_max: FuelAmount
     cpu_cores: Count
     storage_bytes: Count
-    stated_bandwidth_bytes_per_s: Count
+    bandwidth_bytes_per_s: Count
+    fuel_per_s: Count
+    device_profile: Word
     gpu_units: Count
     slots: Count
     answers: Annotated[bytes, msgspec.Meta(max_length=32)]

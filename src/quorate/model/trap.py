@@ -22,6 +22,7 @@ class RunStatus(StrEnum):
     MEMORY_LIMIT = "memory_limit"
     OUTPUT_LIMIT = "output_limit"
     FILE_LIMIT = "file_limit"
+    DISK_LIMIT = "disk_limit"
     NOT_GIVEN = "not_given"
     UNREACHABLE = "unreachable"
     OUT_OF_BOUNDS = "out_of_bounds"
@@ -35,6 +36,7 @@ class RunStatus(StrEnum):
     UNRESOLVED = "unresolved"
 
     WALL_CLOCK = "wall_clock"
+    CPU_SHARE = "cpu_share"
     COMPILE_CLOCK = "compile_clock"
     NATIVE_STACK_OVERFLOW = "native_stack_overflow"
     WORKER_DEATH = "worker_death"
@@ -45,6 +47,7 @@ class RunStatus(StrEnum):
 FAILURES = frozenset(
     {
         RunStatus.WALL_CLOCK,
+        RunStatus.CPU_SHARE,
         RunStatus.COMPILE_CLOCK,
         RunStatus.NATIVE_STACK_OVERFLOW,
         RunStatus.WORKER_DEATH,
@@ -53,6 +56,8 @@ FAILURES = frozenset(
     }
 )
 VOTABLE = frozenset(RunStatus) - FAILURES
+LATE = frozenset({RunStatus.WALL_CLOCK, RunStatus.CPU_SHARE})
+"""The run has reached its time limit. With `cpu_share`, it was held to its share of the processor meanwhile."""
 
 
 def is_votable(status: str) -> bool:

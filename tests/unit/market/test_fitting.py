@@ -39,7 +39,7 @@ def test_a_job_within_the_offer_is_covered() -> None:
     [
         ({"resources": asked({"cpu_cores": 3})}, "has 2 cores, the job asks for 3"),
         ({"resources": asked({"storage_bytes": 1 << 40})}, "bytes of storage"),
-        ({"resources": asked({"bandwidth_bytes_per_s": 1})}, "has 0 bytes per second as stated"),
+        ({"resources": asked({"bandwidth_bytes_per_s": 1})}, "has 0 bytes per second"),
         ({"resources": asked({"gpu_units": 1})}, "has 0 GPUs"),
         ({"regions": ("south",)}, "is in north"),
         ({"limits": msgspec.structs.replace(LIMITS, memory_bytes=(1 << 30) + 1)}, "bytes of memory"),

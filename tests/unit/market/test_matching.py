@@ -94,7 +94,7 @@ def refused(asked: MatchRequest, listings: list[Listing], known: Scores | None =
     return answer
 
 
-LARGE = {"cpu_cores": 8, "storage_bytes": 1 << 40, "stated_bandwidth_bytes_per_s": 1 << 30, "gpu_units": 1}
+LARGE = {"cpu_cores": 8, "storage_bytes": 1 << 40, "bandwidth_bytes_per_s": 1 << 30, "gpu_units": 1}
 
 
 def asking(**amounts: int) -> dict[str, Any]:
@@ -127,8 +127,8 @@ REMOVALS: list[tuple[str, dict[str, Any], dict[str, Any], str]] = [
     (
         "resources",
         asking(bandwidth_bytes_per_s=10),
-        {"stated_bandwidth_bytes_per_s": 9},
-        "has 9 bytes per second as stated, the job asks for 10",
+        {"bandwidth_bytes_per_s": 9},
+        "has 9 bytes per second, the job asks for 10",
     ),
     ("resources", asking(gpu_units=1), {"gpu_units": 0}, "has 0 GPUs, the job asks for 1"),
     ("region", {"regions": ("north", "west")}, {"region": "south"}, "is in south, the job allows north, west"),
@@ -162,7 +162,7 @@ def test_the_edge_of_each_bound_still_fits() -> None:
         "fuel_max": LIMITS.fuel,
         "cpu_cores": 8,
         "storage_bytes": 1 << 40,
-        "stated_bandwidth_bytes_per_s": 1 << 30,
+        "bandwidth_bytes_per_s": 1 << 30,
         "gpu_units": 1,
     }
     most = asking(cpu_cores=8, storage_bytes=1 << 40, bandwidth_bytes_per_s=1 << 30, gpu_units=1)

@@ -15,6 +15,7 @@ def test_votable_words_are_pinned():
         "contract_trap",
         "division_by_zero",
         "file_limit",
+        "disk_limit",
         "indirect_call",
         "integer_overflow",
         "memory_limit",
@@ -31,7 +32,7 @@ def test_votable_words_are_pinned():
 
 
 def test_failures_never_vote():
-    for word in ("wall_clock", "compile_clock", "native_stack_overflow", "worker_death", "cancelled"):
+    for word in ("wall_clock", "cpu_share", "compile_clock", "native_stack_overflow", "worker_death", "cancelled"):
         assert word in FAILURES
         assert not is_votable(word)
 

@@ -118,9 +118,9 @@ async def test_no_gpu_is_offered_without_a_device_that_passed_a_test(tmp_path: P
 
 
 async def test_bandwidth_is_what_the_operator_states_and_nothing_else(tmp_path: Path) -> None:
-    assert (await offer_of(tmp_path)).stated_bandwidth_bytes_per_s == 0
+    assert (await offer_of(tmp_path)).bandwidth_bytes_per_s == 0
     stated = await offer_of(tmp_path, stated_bandwidth_bytes_per_s=125_000_000)
-    assert stated.stated_bandwidth_bytes_per_s == 125_000_000
+    assert stated.bandwidth_bytes_per_s == 125_000_000
 
 
 @pytest.mark.parametrize("stated", ["-1", "9223372036854775808", "1.5", '"much"'])

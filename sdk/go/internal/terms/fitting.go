@@ -149,7 +149,7 @@ func ReadOffer(signed values.Signed, keys values.KeyBundle, core *values.JobCore
 		stored += use.SizeBytes + dataTagBytes*((use.SizeBytes+dataBlockBytes-1)/dataBlockBytes)
 	}
 	fits(asked.CpuCores <= offer.CpuCores && max(asked.StorageBytes, stored) <= offer.StorageBytes, "resources")
-	fits(asked.BandwidthBytesPerS <= offer.StatedBandwidthBytesPerS && asked.GpuUnits <= offer.GpuUnits, "resources")
+	fits(asked.BandwidthBytesPerS <= offer.BandwidthBytesPerS && asked.GpuUnits <= offer.GpuUnits, "resources")
 	fits(len(core.Regions) == 0 || slices.Contains(core.Regions, offer.Region), "regions")
 	tiers := lists.Map(offer.Tiers, func(tier values.TierPrice) string { return tier.Name })
 	fits(lists.Within(core.Privacy, tiers) && servesTier(core, &offer), "privacy")

@@ -129,7 +129,7 @@ function covered(core: v.JobCore, offer: v.Offer): Record<string, boolean> {
     fuel: limits.fuel <= offer.fuel_max,
     cpu_cores: resources.cpu_cores <= offer.cpu_cores,
     storage_bytes: max(resources.storage_bytes, dataBytes) <= offer.storage_bytes,
-    bandwidth_bytes_per_s: resources.bandwidth_bytes_per_s <= offer.stated_bandwidth_bytes_per_s,
+    bandwidth_bytes_per_s: resources.bandwidth_bytes_per_s <= offer.bandwidth_bytes_per_s,
     gpu_units: resources.gpu_units <= offer.gpu_units,
     regions: !core.regions.length || core.regions.includes(offer.region),
     privacy: within(core.privacy, tiers) && servesTier(core, offer),
