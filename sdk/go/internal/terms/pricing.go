@@ -38,7 +38,7 @@ func AtMost(amount *big.Int, most int64) int64 {
 // FunctionFor is the function that the program calls, or nil if it is not on offer.
 func FunctionFor(program values.Program, offer values.Offer) *values.FunctionOffer {
 	for _, function := range offer.Functions {
-		if program.Kind == "function" && function.Name == program.Entry && function.Id == program.Digest {
+		if program.Kind == "function" && function.Name == program.Entry && function.ID == program.Digest {
 			return &function
 		}
 	}

@@ -123,6 +123,27 @@ export interface ArrayOutcome {
 }
 
 /**
+ * Signed by the buyer's `node`, for so many equal `jobs` of `requester`. Each job has `places` for different
+ * operators. A run may cost at most `price_micro`; 0 names no price. Answers and bids must arrive by `closes_ms`, and
+ * the offers must be valid until `holds_until_ms`.
+ */
+export interface Ask {
+  readonly type: "ask";
+  readonly network: Uint8Array;
+  readonly node: Uint8Array;
+  readonly requester: Uint8Array;
+  readonly way: "auction" | "friend" | "negotiate" | "reserved" | "stoppable";
+  readonly hold: Hold;
+  readonly wanted: Wanted;
+  readonly jobs: number;
+  readonly places: number;
+  readonly price_micro: bigint;
+  readonly closes_ms: bigint;
+  readonly holds_until_ms: bigint;
+  readonly nonce: Uint8Array;
+}
+
+/**
  * A node asks the ledger for the money of an account. The answer repeats `nonce`. `after` is a transaction of this
  * account: a validator that has not applied it yet stays silent.
  */
@@ -265,6 +286,27 @@ export interface Balance {
 }
 
 /**
+ * A provider's sealed bid: `commitment` is the salted digest of its offer.
+ */
+export interface Bid {
+  readonly type: "bid";
+  readonly network: Uint8Array;
+  readonly ask: Uint8Array;
+  readonly provider: Uint8Array;
+  readonly commitment: Uint8Array;
+}
+
+/**
+ * The buyer's node names the commitments of all bids that came in time, sorted. Only these may be opened.
+ */
+export interface BidsClosed {
+  readonly type: "bids_closed";
+  readonly network: Uint8Array;
+  readonly ask: Uint8Array;
+  readonly commitments: ReadonlyArray<Uint8Array>;
+}
+
+/**
  * Everything that a replay needs: the context, the transactions with the stamps of their signers, and the resulting
  * digest.
  */
@@ -302,6 +344,21 @@ export interface Brief {
   readonly agreement: Signed;
   readonly escrow: Proven;
   readonly roster: Roster;
+}
+
+/**
+ * How a job buys, if not at the standing prices. `price_micro` is the most that it pays one provider for a run; 0
+ * leaves that to the budget. Providers have `answer_ms` to answer or to bid. So many equal `jobs` share one auction.
+ * The last three fields are those of a reservation.
+ */
+export interface Buy {
+  readonly way: "auction" | "friend" | "negotiate" | "reserved" | "stoppable";
+  readonly price_micro: bigint;
+  readonly answer_ms: bigint;
+  readonly jobs: number;
+  readonly from_ms: bigint;
+  readonly until_ms: bigint;
+  readonly machines: number;
 }
 
 /**
@@ -458,7 +515,8 @@ export interface ChunkList {
 /**
  * The content of a claim: the vote, the digests of the member's sealed result and log, the usage in buckets (memory,
  * processor time, input and output), and the active jail layers. `evidence` is the digest of other evidence for the
- * claim, which is the final attestation of an enclave. It is empty unless the agreement is attested.
+ * claim, which is the final attestation of an enclave. It is empty unless the agreement is attested. `seconds` are the
+ * seconds begun of a call of a function, by the member's clock, and 0 for other runs.
  */
 export interface ClaimBody {
   readonly type: "claim_body";
@@ -469,6 +527,7 @@ export interface ClaimBody {
   readonly log_bytes: bigint;
   readonly memory_bucket_bytes: bigint;
   readonly cpu_bucket_ms: bigint;
+  readonly seconds: bigint;
   readonly in_bucket_bytes: bigint;
   readonly out_bucket_bytes: bigint;
   readonly isolation: ReadonlyArray<string>;
@@ -976,6 +1035,18 @@ export interface ForceRound {
 }
 
 /**
+ * A function that the provider has installed, with its own prices. `id` is the BLAKE3 of its name, and `build` the
+ * digest of its installed files. It is `exact` if one build gives the same bytes on every machine.
+ */
+export interface FunctionOffer {
+  readonly name: string;
+  readonly id: Uint8Array;
+  readonly build: Uint8Array;
+  readonly exact: boolean;
+  readonly prices: Prices;
+}
+
+/**
  * A function that may be called from outside.
  */
 export interface FunctionSignature {
@@ -1130,6 +1201,17 @@ export interface Hello {
 }
 
 /**
+ * A `firm` job runs to its end. A `stoppable` one may be stopped after a notice. With `reserved`, so many `machines`
+ * are kept from `from_ms` until `until_ms`. These three fields are 0 for the other kinds.
+ */
+export interface Hold {
+  readonly kind: "firm" | "reserved" | "stoppable";
+  readonly from_ms: bigint;
+  readonly until_ms: bigint;
+  readonly machines: number;
+}
+
+/**
  * The money of one account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving` comes
  * in addition to `stake_micro`, the earliest first.
  */
@@ -1181,7 +1263,8 @@ export interface Job {
  * cycle: it signs the agreement, the assignments and the closing of rounds. The keys are empty for a public job.
  * `elements` is 1 for an ordinary job. If it is higher, the input is an `ArrayInput`. With a `call`, the program is a
  * deployed contract and the input is a `CallArguments`; such a job is always public. The guest's clock begins at
- * `started_ms`. `data` names the data sets of the sealed input, in their order.
+ * `started_ms`. `data` names the data sets of the sealed input, in their order. Without `buy`, the job buys at the
+ * standing prices.
  */
 export interface JobCore {
   readonly type: "job_core";
@@ -1204,6 +1287,7 @@ export interface JobCore {
   readonly split: SplitTerms | null;
   readonly proof: Proof;
   readonly budget_micro: bigint;
+  readonly buy: Buy | null;
   readonly timeouts: Timeouts;
   readonly started_ms: bigint;
   readonly expires_ms: bigint;
@@ -1504,9 +1588,13 @@ export interface Obligations {
 /**
  * `capabilities` has the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`.
  * `isolation` has the active jail layers. `simulated` names parts that every job would rely on, and is empty on real
- * machines. Only jobs that ask for it use the `enclave`. In the self-test, a guest filled `memory_bytes_max`. Cores
- * and storage were measured at the start. The operator states the bandwidth; nothing measures it. The self-test looks
- * for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the ledger does.
+ * machines. Only jobs that ask for it use the `enclave`. In the self-test, a guest filled `memory_bytes_max`. Cores,
+ * storage, the speed of one guest (`fuel_per_s`) and the bandwidth were measured at the start, and the operator may
+ * have lowered them. The bandwidth is that of the machine, not of its line to a peer. With a `device_profile`, the
+ * machine holds itself to the memory and speed of a small board; it is not that board. The self-test looks for no GPU,
+ * so `gpu_units` is 0. The offer does not name the operator, because the ledger does. `answers` is the digest of an
+ * `Ask`, and empty in a standing offer. An offer that answers one serves only that ask, and at most `slots` of its
+ * jobs. Each of the `functions` is also a capability, such as `function:search`.
  */
 export interface Offer {
   readonly type: "offer";
@@ -1514,6 +1602,7 @@ export interface Offer {
   readonly provider: Uint8Array;
   readonly prices: Prices;
   readonly tiers: ReadonlyArray<TierPrice>;
+  readonly functions: ReadonlyArray<FunctionOffer>;
   readonly seal_key: Uint8Array;
   readonly engine: string;
   readonly capabilities: ReadonlyArray<string>;
@@ -1526,16 +1615,21 @@ export interface Offer {
   readonly fuel_max: bigint;
   readonly cpu_cores: bigint;
   readonly storage_bytes: bigint;
-  readonly stated_bandwidth_bytes_per_s: bigint;
+  readonly bandwidth_bytes_per_s: bigint;
+  readonly fuel_per_s: bigint;
+  readonly device_profile: string;
   readonly gpu_units: bigint;
   readonly slots: bigint;
+  readonly answers: Uint8Array;
+  readonly hold: Hold;
   readonly issued_ms: bigint;
   readonly expires_ms: bigint;
 }
 
 /**
  * Opens the escrow of an agreement. The requester's node signs the transaction, and so the agreement in it. It also
- * has the job as the requester signed it, and the roster, unless the ledger knows it.
+ * has the job as the requester signed it, and the roster, unless the ledger knows it. `offers` are those of the roster
+ * that answer `ask`. They do not stand, so the ledger has not seen them.
  */
 export interface OpenEscrow {
   readonly type: "open_escrow";
@@ -1543,6 +1637,8 @@ export interface OpenEscrow {
   readonly job: Signed;
   readonly agreement: Agreement;
   readonly roster: Roster | null;
+  readonly ask: Ask | null;
+  readonly offers: ReadonlyArray<Signed>;
 }
 
 /**
@@ -1782,12 +1878,15 @@ export interface Present {
 
 /**
  * Prices in micro-credits: for a run, for each 10^6 of fuel begun, and for a valid opening in a round without a quorum
- * (protocol R6).
+ * (protocol R6). A call of a function also costs its minutes, and the mebibytes of its input and result. What does not
+ * apply is 0.
  */
 export interface Prices {
   readonly base_micro: bigint;
   readonly per_mega_fuel_micro: bigint;
   readonly attempt_micro: bigint;
+  readonly per_minute_micro: bigint;
+  readonly per_mebibyte_micro: bigint;
 }
 
 /**
@@ -1795,7 +1894,8 @@ export interface Prices {
  * module may have; contracts have the profile `contract`. `wasm_tier` is the class of limits that the program
  * declares. `dependencies` has the digests of all other modules that the program needs, directly or indirectly,
  * sorted. `given` is what the program may use beside its arguments and its three streams. The `entry` of a container
- * is its processor. Its profile is `repeatable` if the requester says that every run gives the same bytes.
+ * is its processor. Its profile is `repeatable` if the requester says that every run gives the same bytes. The bytes
+ * and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it.
  */
 export interface Program {
   readonly type: "program";
@@ -2020,6 +2120,18 @@ export interface RenewRequest {
 export interface Renewed {
   readonly type: "renewed";
   readonly certificate_pem: Uint8Array;
+}
+
+/**
+ * A provider's signed offer for an ask, or else its `refusal`. In an auction, `salt` opens the bid.
+ */
+export interface Reply {
+  readonly type: "reply";
+  readonly network: Uint8Array;
+  readonly ask: Uint8Array;
+  readonly offer: Signed | null;
+  readonly salt: Uint8Array;
+  readonly refusal: string;
 }
 
 /**
@@ -2571,6 +2683,18 @@ export interface Vote {
 }
 
 /**
+ * What an ask tells about its jobs: nothing of program or input but the `capabilities` that they need. `fuel` and
+ * `run_ms` are the most that one job can be billed for.
+ */
+export interface Wanted {
+  readonly capabilities: ReadonlyArray<string>;
+  readonly privacy: ReadonlyArray<string>;
+  readonly memory_bytes: bigint;
+  readonly fuel: bigint;
+  readonly run_ms: bigint;
+}
+
+/**
  * The ledger has registered the newcomer, and this is what it needs to begin. `connect` has the addresses of the
  * founder's processes on the mesh.
  */
@@ -3076,7 +3200,7 @@ export interface NoteView {
 
 /**
  * One offer of the roster: its prices for a run and for each 10^6 of fuel begun, the least and the most that a run
- * costs there, and its fee for an attempt.
+ * costs there, and its fee for an attempt. Minutes and mebibytes are billed for a function only.
  */
 export interface OfferLine {
   readonly provider: string;
@@ -3085,6 +3209,8 @@ export interface OfferLine {
   readonly region: string;
   readonly base_micro: bigint;
   readonly per_mega_fuel_micro: bigint;
+  readonly per_minute_micro: bigint;
+  readonly per_mebibyte_micro: bigint;
   readonly least_micro: bigint;
   readonly most_micro: bigint;
   readonly attempt_micro: bigint;
@@ -3477,6 +3603,7 @@ export interface Nouns {
   array_input: ArrayInput;
   array_log: ArrayLog;
   array_outcome: ArrayOutcome;
+  ask: Ask;
   ask_account: AskAccount;
   ask_contract: AskContract;
   ask_engine: AskEngine;
@@ -3490,6 +3617,8 @@ export interface Nouns {
   assignment: Assignment;
   attestation: Attestation;
   await: Await;
+  bid: Bid;
+  bids_closed: BidsClosed;
   block: Block;
   block_entry: BlockEntry;
   brief: Brief;
@@ -3591,6 +3720,7 @@ export interface Nouns {
   removed: Removed;
   renew_request: RenewRequest;
   renewed: Renewed;
+  reply: Reply;
   roster: Roster;
   round_abort: RoundAbort;
   round_close: RoundClose;
