@@ -121,6 +121,26 @@ type ArrayOutcome struct {
 
 func (ArrayOutcome) ValueNoun() string { return "array_outcome" }
 
+// Signed by the buyer's `node`, for so many equal `jobs` of `requester`. Each job has `places` for different
+// operators. A run may cost at most `price_micro`; 0 names no price. Answers and bids must arrive by `closes_ms`, and
+// the offers must be valid until `holds_until_ms`.
+type Ask struct {
+	Network      Digest `json:"network"`
+	Node         Digest `json:"node"`
+	Requester    Digest `json:"requester"`
+	Way          string `json:"way"`
+	Hold         Hold   `json:"hold"`
+	Wanted       Wanted `json:"wanted"`
+	Jobs         int64  `json:"jobs"`
+	Places       int64  `json:"places"`
+	PriceMicro   int64  `json:"price_micro"`
+	ClosesMs     int64  `json:"closes_ms"`
+	HoldsUntilMs int64  `json:"holds_until_ms"`
+	Nonce        Digest `json:"nonce"`
+}
+
+func (Ask) ValueNoun() string { return "ask" }
+
 // A node asks the ledger for the money of an account. The answer repeats `nonce`. `after` is a transaction of this
 // account: a validator that has not applied it yet stays silent.
 type AskAccount struct {
@@ -248,6 +268,25 @@ type Balance struct {
 	AmountMicro int64  `json:"amount_micro"`
 }
 
+// A provider's sealed bid: `commitment` is the salted digest of its offer.
+type Bid struct {
+	Network    Digest `json:"network"`
+	Ask        Digest `json:"ask"`
+	Provider   Digest `json:"provider"`
+	Commitment Digest `json:"commitment"`
+}
+
+func (Bid) ValueNoun() string { return "bid" }
+
+// The buyer's node names the commitments of all bids that came in time, sorted. Only these may be opened.
+type BidsClosed struct {
+	Network     Digest   `json:"network"`
+	Ask         Digest   `json:"ask"`
+	Commitments []Digest `json:"commitments"`
+}
+
+func (BidsClosed) ValueNoun() string { return "bids_closed" }
+
 // Everything that a replay needs: the context, the transactions with the stamps of their signers, and the resulting
 // digest.
 type Block struct {
@@ -284,6 +323,19 @@ type Brief struct {
 }
 
 func (Brief) ValueNoun() string { return "brief" }
+
+// How a job buys, if not at the standing prices. `price_micro` is the most that it pays one provider for a run; 0
+// leaves that to the budget. Providers have `answer_ms` to answer or to bid. So many equal `jobs` share one auction.
+// The last three fields are those of a reservation.
+type Buy struct {
+	Way        string `json:"way"`
+	PriceMicro int64  `json:"price_micro"`
+	AnswerMs   int64  `json:"answer_ms"`
+	Jobs       int64  `json:"jobs"`
+	FromMs     int64  `json:"from_ms"`
+	UntilMs    int64  `json:"until_ms"`
+	Machines   int64  `json:"machines"`
+}
 
 // Pays the amount of `key` for a signature of `blinded`. It expires like a transfer. The money comes back with the end
 // of the key if the issuer has not signed.
@@ -1023,6 +1075,15 @@ type Hello struct {
 
 func (Hello) ValueNoun() string { return "hello" }
 
+// A `firm` job runs to its end. A `stoppable` one may be stopped after a notice. With `reserved`, so many `machines`
+// are kept from `from_ms` until `until_ms`. These three fields are 0 for the other kinds.
+type Hold struct {
+	Kind     string `json:"kind"`
+	FromMs   int64  `json:"from_ms"`
+	UntilMs  int64  `json:"until_ms"`
+	Machines int64  `json:"machines"`
+}
+
 // The money of one account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving` comes
 // in addition to `stake_micro`, the earliest first.
 type Holdings struct {
@@ -1069,7 +1130,8 @@ func (Job) ValueNoun() string { return "job" }
 // cycle: it signs the agreement, the assignments and the closing of rounds. The keys are empty for a public job.
 // `elements` is 1 for an ordinary job. If it is higher, the input is an `ArrayInput`. With a `call`, the program is a
 // deployed contract and the input is a `CallArguments`; such a job is always public. The guest's clock begins at
-// `started_ms`. `data` names the data sets of the sealed input, in their order.
+// `started_ms`. `data` names the data sets of the sealed input, in their order. Without `buy`, the job buys at the
+// standing prices.
 type JobCore struct {
 	Network           Digest        `json:"network"`
 	Requester         Digest        `json:"requester"`
@@ -1090,6 +1152,7 @@ type JobCore struct {
 	Split             *SplitTerms   `json:"split"`
 	Proof             Proof         `json:"proof"`
 	BudgetMicro       int64         `json:"budget_micro"`
+	Buy               *Buy          `json:"buy"`
 	Timeouts          Timeouts      `json:"timeouts"`
 	StartedMs         int64         `json:"started_ms"`
 	ExpiresMs         int64         `json:"expires_ms"`
@@ -1358,42 +1421,53 @@ func (Obligations) ValueNoun() string { return "obligations" }
 
 // `capabilities` has the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`.
 // `isolation` has the active jail layers. `simulated` names parts that every job would rely on, and is empty on real
-// machines. Only jobs that ask for it use the `enclave`. In the self-test, a guest filled `memory_bytes_max`. Cores
-// and storage were measured at the start. The operator states the bandwidth; nothing measures it. The self-test looks
-// for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the ledger does.
+// machines. Only jobs that ask for it use the `enclave`. In the self-test, a guest filled `memory_bytes_max`. Cores,
+// storage, the speed of one guest (`fuel_per_s`) and the bandwidth were measured at the start, and the operator may
+// have lowered them. The bandwidth is that of the machine, not of its line to a peer. With a `device_profile`, the
+// machine holds itself to the memory and speed of a small board; it is not that board. The self-test looks for no GPU,
+// so `gpu_units` is 0. The offer does not name the operator, because the ledger does. `answers` is the digest of an
+// `Ask`, and empty in a standing offer. An offer that answers one serves only that ask, and at most `slots` of its
+// jobs.
 type Offer struct {
-	Network                  Digest        `json:"network"`
-	Provider                 Digest        `json:"provider"`
-	Prices                   Prices        `json:"prices"`
-	Tiers                    []TierPrice   `json:"tiers"`
-	SealKey                  []byte        `json:"seal_key"`
-	Engine                   string        `json:"engine"`
-	Capabilities             []string      `json:"capabilities"`
-	Isolation                []string      `json:"isolation"`
-	Simulated                []string      `json:"simulated"`
-	Enclave                  *EnclaveOffer `json:"enclave"`
-	DeviceClass              string        `json:"device_class"`
-	Region                   string        `json:"region"`
-	MemoryBytesMax           int64         `json:"memory_bytes_max"`
-	FuelMax                  int64         `json:"fuel_max"`
-	CpuCores                 int64         `json:"cpu_cores"`
-	StorageBytes             int64         `json:"storage_bytes"`
-	StatedBandwidthBytesPerS int64         `json:"stated_bandwidth_bytes_per_s"`
-	GpuUnits                 int64         `json:"gpu_units"`
-	Slots                    int64         `json:"slots"`
-	IssuedMs                 int64         `json:"issued_ms"`
-	ExpiresMs                int64         `json:"expires_ms"`
+	Network            Digest        `json:"network"`
+	Provider           Digest        `json:"provider"`
+	Prices             Prices        `json:"prices"`
+	Tiers              []TierPrice   `json:"tiers"`
+	SealKey            []byte        `json:"seal_key"`
+	Engine             string        `json:"engine"`
+	Capabilities       []string      `json:"capabilities"`
+	Isolation          []string      `json:"isolation"`
+	Simulated          []string      `json:"simulated"`
+	Enclave            *EnclaveOffer `json:"enclave"`
+	DeviceClass        string        `json:"device_class"`
+	Region             string        `json:"region"`
+	MemoryBytesMax     int64         `json:"memory_bytes_max"`
+	FuelMax            int64         `json:"fuel_max"`
+	CpuCores           int64         `json:"cpu_cores"`
+	StorageBytes       int64         `json:"storage_bytes"`
+	BandwidthBytesPerS int64         `json:"bandwidth_bytes_per_s"`
+	FuelPerS           int64         `json:"fuel_per_s"`
+	DeviceProfile      string        `json:"device_profile"`
+	GpuUnits           int64         `json:"gpu_units"`
+	Slots              int64         `json:"slots"`
+	Answers            []byte        `json:"answers"`
+	Hold               Hold          `json:"hold"`
+	IssuedMs           int64         `json:"issued_ms"`
+	ExpiresMs          int64         `json:"expires_ms"`
 }
 
 func (Offer) ValueNoun() string { return "offer" }
 
 // Opens the escrow of an agreement. The requester's node signs the transaction, and so the agreement in it. It also
-// has the job as the requester signed it, and the roster, unless the ledger knows it.
+// has the job as the requester signed it, and the roster, unless the ledger knows it. `offers` are those of the roster
+// that answer `ask`. They do not stand, so the ledger has not seen them.
 type OpenEscrow struct {
 	Network   Digest    `json:"network"`
 	Job       Signed    `json:"job"`
 	Agreement Agreement `json:"agreement"`
 	Roster    *Roster   `json:"roster"`
+	Ask       *Ask      `json:"ask"`
+	Offers    []Signed  `json:"offers"`
 }
 
 func (OpenEscrow) ValueNoun() string { return "open_escrow" }
@@ -1413,12 +1487,14 @@ type Opening struct {
 func (Opening) ValueNoun() string { return "opening" }
 
 // One signed job, with the client's idempotency key (R14). If the key is empty, the job id is the key. `kept` is the
-// content key of a private job, sealed for the vault of its owner.
+// content key of a private job, sealed for the vault of its owner. `wrap` has it for the node itself, and only if the
+// node is to run the job (proof `own`).
 type Order struct {
 	Job  Signed `json:"job"`
 	Key  string `json:"key"`
 	Name string `json:"name"`
 	Kept []byte `json:"kept"`
+	Wrap []byte `json:"wrap"`
 }
 
 // How the job ended, the accepted vote, each agreeing member's copy of the result, and the sum that the members were
@@ -1629,7 +1705,7 @@ type Program struct {
 func (Program) ValueNoun() string { return "program" }
 
 // The proof method. `replicas` is K, the number of members. `threshold` is T, how many of them must agree; in a job, 0
-// means the network's share. A re-run repeats one job in `one_in`.
+// means the network's share. A re-run or a spot check covers one job in `one_in`.
 type Proof struct {
 	Method    string `json:"method"`
 	Replicas  int64  `json:"replicas"`
@@ -1822,6 +1898,17 @@ type Renewed struct {
 }
 
 func (Renewed) ValueNoun() string { return "renewed" }
+
+// A provider's signed offer for an ask, or else its `refusal`. In an auction, `salt` opens the bid.
+type Reply struct {
+	Network Digest  `json:"network"`
+	Ask     Digest  `json:"ask"`
+	Offer   *Signed `json:"offer"`
+	Salt    []byte  `json:"salt"`
+	Refusal string  `json:"refusal"`
+}
+
+func (Reply) ValueNoun() string { return "reply" }
 
 // `kind` is agreed, attempted, dissented, withheld or equivocated. Only agreed, withheld and equivocated change the
 // score.
@@ -2306,6 +2393,16 @@ type Vote struct {
 	Tag        Digest `json:"tag"`
 	LogTag     Digest `json:"log_tag"`
 	FuelBucket int64  `json:"fuel_bucket"`
+}
+
+// What an ask tells about its jobs: nothing of program or input but the `capabilities` that they need. `fuel` and
+// `run_ms` are the most that one job can be billed for.
+type Wanted struct {
+	Capabilities []string `json:"capabilities"`
+	Privacy      []string `json:"privacy"`
+	MemoryBytes  int64    `json:"memory_bytes"`
+	Fuel         int64    `json:"fuel"`
+	RunMs        int64    `json:"run_ms"`
 }
 
 // The ledger has registered the newcomer, and this is what it needs to begin. `connect` has the addresses of the
@@ -3082,6 +3179,7 @@ var Nouns = map[string]func() Value{
 	"array_input":       func() Value { return new(ArrayInput) },
 	"array_log":         func() Value { return new(ArrayLog) },
 	"array_outcome":     func() Value { return new(ArrayOutcome) },
+	"ask":               func() Value { return new(Ask) },
 	"ask_account":       func() Value { return new(AskAccount) },
 	"ask_contract":      func() Value { return new(AskContract) },
 	"ask_engine":        func() Value { return new(AskEngine) },
@@ -3095,6 +3193,8 @@ var Nouns = map[string]func() Value{
 	"assignment":        func() Value { return new(Assignment) },
 	"attestation":       func() Value { return new(Attestation) },
 	"await":             func() Value { return new(Await) },
+	"bid":               func() Value { return new(Bid) },
+	"bids_closed":       func() Value { return new(BidsClosed) },
 	"block":             func() Value { return new(Block) },
 	"block_entry":       func() Value { return new(BlockEntry) },
 	"brief":             func() Value { return new(Brief) },
@@ -3196,6 +3296,7 @@ var Nouns = map[string]func() Value{
 	"removed":           func() Value { return new(Removed) },
 	"renew_request":     func() Value { return new(RenewRequest) },
 	"renewed":           func() Value { return new(Renewed) },
+	"reply":             func() Value { return new(Reply) },
 	"roster":            func() Value { return new(Roster) },
 	"round_abort":       func() Value { return new(RoundAbort) },
 	"round_close":       func() Value { return new(RoundClose) },

@@ -212,7 +212,7 @@ class Submitter:
             signed, stamp = self._notary.sign_jobs([(job.job_id, job.body) for job in sealed])
             submission = Submission(
                 orders=tuple(
-                    Order(job=job, key=key, name=draft.listed_name, kept=made.kept)
+                    Order(job=job, key=key, name=draft.listed_name, kept=made.kept, wrap=b"")
                     for job, draft, made in zip(signed, drafts, sealed, strict=True)
                 ),
                 stamps=(stamp,),

@@ -178,6 +178,7 @@ def proof_dial(core: JobCore, proof: Proof) -> tuple[Setting, ...]:
     built = [
         Setting(name, "chosen", chosen.meaning) if method is type(chosen) else _instead(core, name)
         for name, method in methods.METHODS.items()
+        if method.is_bought or method is type(chosen)
     ]
     planned = (Setting(name, "not built", text) for name, text in methods.PLANNED.items())
     return (*built, *(row for row in planned if row.name not in methods.METHODS))

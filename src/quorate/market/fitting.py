@@ -51,6 +51,8 @@ def broken_terms(job: Job, terms: Agreement, roster: Roster) -> Misfit | None:
         return Misfit("terms", "privacy", "the agreement draws or delivers otherwise than the privacy tier")
     if method_of(terms.proof).needs_enclave and not terms.attested:
         return Misfit("terms", "proof", "the proof needs an enclave, and the job has none")
+    if not method_of(terms.proof).is_bought:
+        return Misfit("terms", "proof", "the job is for the requester's own node")
     if len(job.parts) != (terms.proof.replicas if tier.is_joint else 0):
         return Misfit("terms", "parts", f"the input has {len(job.parts)} parts")
     for entry in roster.entries if demands.operators or demands.shunned else ():

@@ -23,6 +23,7 @@ from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import digest, remembered_digest
 from quorate.execute.kinds import agreed_engine, kind_of
 from quorate.market.book import Listing
+from quorate.market.experience import GATE, STRANGER, left_out
 from quorate.market.fitting import misfit, unwanted
 from quorate.market.majority import DEAR_FACTOR, common_engine, dear_above, no_common_engine
 from quorate.market.pricing import price_at_most, priced, term_ms_least
@@ -70,6 +71,7 @@ class Scores(NamedTuple):
     suites: Mapping[NodeId, Suite] = MappingProxyType({})
     absence: Callable[[NodeId], str] = lambda provider: ""
     unheard: Sequence[NodeId] = ()
+    experience: Callable[[str, str], int] = lambda operator, kind: STRANGER
 
 
 class Removal(NamedTuple):
@@ -119,8 +121,9 @@ def match(request: MatchRequest, listings: Sequence[Listing], standing: Scores) 
     removed += alike.removed
     if alike.divided:
         return NoMatch("CohortTooLarge", alike.divided, tuple(removed))
-    fitting, others = _largest_roster(alike.listings, standing)
-    removed += others
+    fitting, avoided = _by_experience(request, alike.listings, standing)
+    fitting, others = _largest_roster(fitting, standing)
+    removed += avoided + others
     if _independent(request, fitting) < method_of(request.job.core.proof).places:
         dear = sum(removal.rule == "price" for removal in removed)
         detail = _too_few(request, fitting, listings) + (f", and {dear} for {TOO_DEAR}" if dear else "")
@@ -146,16 +149,16 @@ def _match_call(
         pool, others, divided = _alike(request, fitting)
         if divided:
             return NoMatch("CohortTooLarge", divided, (*removed, *others))
-    left_out = (*removed, *others)
+    gone = (*removed, *others)
     if operators(pool) < least:
-        return NoMatch("CohortTooLarge", f"{least} operators must agree, {operators(pool)} offer this", left_out)
+        return NoMatch("CohortTooLarge", f"{least} operators must agree, {operators(pool)} offer this", gone)
     terms = _worst_case(request, request.panel or _tariffs(pool), 1)
     if terms.total_micro > core.budget_micro:
         detail = f"the call may cost up to {terms.total_micro:,} micro-credits, its budget is {core.budget_micro:,}"
-        return NoMatch("UnaffordableJob", detail, left_out, MicroCredits(terms.total_micro))
+        return NoMatch("UnaffordableJob", detail, gone, MicroCredits(terms.total_micro))
     roster = Roster(network=request.network, entries=tuple(_entry(item, standing) for item in pool))
     drawn = _agreement(request, pool, roster, terms)
-    return Match(msgspec.structs.replace(drawn, roster=core.call.contract, reserves=0), roster, left_out)
+    return Match(msgspec.structs.replace(drawn, roster=core.call.contract, reserves=0), roster, gone)
 
 
 def weight(reputation: int, load_per_mille: int) -> int:
@@ -307,6 +310,19 @@ def _on_engine(request: MatchRequest, listings: list[Listing], engine: str) -> t
             why = f"runs {item.offer.engine}, most others run {engine}"
             others.append(Removal(_provider(item), "engine", why))
     return same, others
+
+
+def _by_experience(request: MatchRequest, pool: list[Listing], scores: Scores) -> tuple[list[Listing], list[Removal]]:
+    """A user who names operators has chosen them."""
+    core = request.job.core
+    seen = {item.operator: scores.experience(item.operator, core.program.kind) for item in pool}
+    bad = frozenset() if core.demands.operators else left_out(seen, method_of(core.proof).places)
+    kept = [item for item in pool if item.operator not in bad]
+    if not bad or _independent(request, kept) < method_of(core.proof).places:
+        return pool, []
+    why = "belongs to {}, with whom this node's own experience is {:,}; the gate is {:,}"
+    gone = (item for item in pool if item.operator in bad)
+    return kept, [Removal(_provider(it), "experience", why.format(it.operator, seen[it.operator], GATE)) for it in gone]
 
 
 def _largest_roster(listings: Sequence[Listing], standing: Scores) -> tuple[list[Listing], list[Removal]]:

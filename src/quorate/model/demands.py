@@ -14,7 +14,7 @@ from quorate.model.members import check_name
 from quorate.model.split import READABLE
 from quorate.model.units import COHORT_MAX, Measurement, Ms, Word
 
-ProofMethod = Literal["trust", "rerun", "quorum", "attestation"]
+ProofMethod = Literal["trust", "rerun", "quorum", "attestation", "spot", "own"]
 """The registry of proof methods. Each name is a file in `verify/methods/`."""
 ONE_IN_MAX = 1_000_000
 OPERATORS_MAX = 64
@@ -28,7 +28,7 @@ SIMULATED = "sim-"
 
 class Proof(Part, frozen=True):
     """The proof method. `replicas` is K, the number of members. `threshold` is T, how many of them must agree; in a
-    job, 0 means the network's share. A re-run repeats one job in `one_in`."""
+    job, 0 means the network's share. A re-run or a spot check covers one job in `one_in`."""
 
     method: ProofMethod
     replicas: Annotated[int, msgspec.Meta(ge=1, le=COHORT_MAX)]

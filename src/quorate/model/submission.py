@@ -27,12 +27,14 @@ KeptSecret = Annotated[bytes, msgspec.Meta(max_length=80)]
 
 class Order(Part, frozen=True):
     """One signed job, with the client's idempotency key (R14). If the key is empty, the job id is the key.
-    `kept` is the content key of a private job, sealed for the vault of its owner."""
+    `kept` is the content key of a private job, sealed for the vault of its owner. `wrap` has it for the node itself,
+    and only if the node is to run the job (proof `own`)."""
 
     job: Signed
     key: ClientKey
     name: Annotated[str, msgspec.Meta(max_length=NAME_CHARACTERS_MAX)]
     kept: KeptSecret
+    wrap: KeyBytes
 
 
 class JobSecrets(Value, frozen=True, tag="job_secrets"):

@@ -28,6 +28,12 @@ class Method(ABC):
     """How many members run a job if the user does not choose."""
     needs_enclave: ClassVar[bool] = False
     """Whether the method rests on the evidence of an enclave."""
+    one_in: ClassVar[int] = 10
+    """One job in so many is checked, if the method has that option and the user does not choose."""
+    is_checked_by_owner: ClassVar[bool] = False
+    """Whether the client compares some results with answers that it knows (`client/spot.py`)."""
+    is_bought: ClassVar[bool] = True
+    """If not, the requester's node runs the job itself, and no agreement may name the method."""
 
     def __init__(self, proof: Proof) -> None:
         self.proof = proof

@@ -14,11 +14,15 @@ import (
 // RoundsMax is the most rounds of any job.
 const RoundsMax = 3
 
+// OwnRun is all that the receipt of a job with proof "own" says.
+const OwnRun = "ran on the requester's own node: proves nothing to others"
+
 // Method mirrors src/quorate/verify/methods.
 type Method values.Proof
 
 // Agreed is the proof that an agreement must have if the job asks for this one.
 func Agreed(proof values.Proof, genesis *values.Genesis) values.Proof {
+	must.Hold(proof.Method != "own", OwnRun)
 	must.Hold(proof.Method == "quorum" || proof.Replicas == 1, "%d replicas with proof %s", proof.Replicas, proof.Method)
 	if proof.Method == "quorum" && proof.Threshold == 0 {
 		proof.Threshold = Ceil(Product(genesis.Threshold[0], proof.Replicas), big.NewInt(genesis.Threshold[1])).Int64()
@@ -64,6 +68,8 @@ func (m Method) Rule() string {
 		return fmt.Sprintf("quorum: %d of %d equal claims", m.Threshold, m.Replicas)
 	case "attestation":
 		return "attestation: 1 claim with the evidence of its enclave"
+	case "spot":
+		return fmt.Sprintf("spot: 1 claim, 1 in %d compared with a known answer", m.OneIn)
 	case "rerun":
 		return fmt.Sprintf("rerun: 1 claim, 1 in %d re-executed", m.OneIn)
 	}
@@ -79,6 +85,9 @@ func (m Method) Trusted(reexecuted bool) string {
 		return fmt.Sprintf(quorum, m.Threshold, m.Replicas)
 	case m.Method == "attestation":
 		return "Proof attestation: one enclave vouches for the result. Whoever holds the key of its root can vouch for any result."
+	case m.Method == "spot":
+		const spot = "Proof spot: one provider says that the result is right. The requester may check 1 job in %d in secret, so this receipt does not show any check."
+		return fmt.Sprintf(spot, m.OneIn)
 	case m.Method == "rerun" && reexecuted:
 		return fmt.Sprintf(rerun, m.OneIn, "was")
 	case m.Method == "rerun":

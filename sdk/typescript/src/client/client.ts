@@ -98,7 +98,7 @@ export class Client {
     if (code.length) named.set(hex(job.core.program.digest), code);
     const blobs = await this.#upload(named);
     const { signed, ...evidence } = this.#signed(job);
-    const [orders, wait_ms] = [[{ job: signed, key: "", name, kept }], kept.length ? DRAW_WAIT_MS : 0n];
+    const [orders, wait_ms] = [[{ job: signed, key: "", name, kept, wrap: new Uint8Array() }], kept.length ? DRAW_WAIT_MS : 0n];
     const accepted = await this.door.ask("submit", {
       body: { type: "submission", orders, ...evidence, blobs, wait_ms },
     });

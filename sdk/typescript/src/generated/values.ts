@@ -123,6 +123,27 @@ export interface ArrayOutcome {
 }
 
 /**
+ * Signed by the buyer's `node`, for so many equal `jobs` of `requester`. Each job has `places` for different
+ * operators. A run may cost at most `price_micro`; 0 names no price. Answers and bids must arrive by `closes_ms`, and
+ * the offers must be valid until `holds_until_ms`.
+ */
+export interface Ask {
+  readonly type: "ask";
+  readonly network: Uint8Array;
+  readonly node: Uint8Array;
+  readonly requester: Uint8Array;
+  readonly way: "auction" | "friend" | "negotiate" | "reserved" | "stoppable";
+  readonly hold: Hold;
+  readonly wanted: Wanted;
+  readonly jobs: number;
+  readonly places: number;
+  readonly price_micro: bigint;
+  readonly closes_ms: bigint;
+  readonly holds_until_ms: bigint;
+  readonly nonce: Uint8Array;
+}
+
+/**
  * A node asks the ledger for the money of an account. The answer repeats `nonce`. `after` is a transaction of this
  * account: a validator that has not applied it yet stays silent.
  */
@@ -265,6 +286,27 @@ export interface Balance {
 }
 
 /**
+ * A provider's sealed bid: `commitment` is the salted digest of its offer.
+ */
+export interface Bid {
+  readonly type: "bid";
+  readonly network: Uint8Array;
+  readonly ask: Uint8Array;
+  readonly provider: Uint8Array;
+  readonly commitment: Uint8Array;
+}
+
+/**
+ * The buyer's node names the commitments of all bids that came in time, sorted. Only these may be opened.
+ */
+export interface BidsClosed {
+  readonly type: "bids_closed";
+  readonly network: Uint8Array;
+  readonly ask: Uint8Array;
+  readonly commitments: ReadonlyArray<Uint8Array>;
+}
+
+/**
  * Everything that a replay needs: the context, the transactions with the stamps of their signers, and the resulting
  * digest.
  */
@@ -302,6 +344,21 @@ export interface Brief {
   readonly agreement: Signed;
   readonly escrow: Proven;
   readonly roster: Roster;
+}
+
+/**
+ * How a job buys, if not at the standing prices. `price_micro` is the most that it pays one provider for a run; 0
+ * leaves that to the budget. Providers have `answer_ms` to answer or to bid. So many equal `jobs` share one auction.
+ * The last three fields are those of a reservation.
+ */
+export interface Buy {
+  readonly way: "auction" | "friend" | "negotiate" | "reserved" | "stoppable";
+  readonly price_micro: bigint;
+  readonly answer_ms: bigint;
+  readonly jobs: number;
+  readonly from_ms: bigint;
+  readonly until_ms: bigint;
+  readonly machines: number;
 }
 
 /**
@@ -1130,6 +1187,17 @@ export interface Hello {
 }
 
 /**
+ * A `firm` job runs to its end. A `stoppable` one may be stopped after a notice. With `reserved`, so many `machines`
+ * are kept from `from_ms` until `until_ms`. These three fields are 0 for the other kinds.
+ */
+export interface Hold {
+  readonly kind: "firm" | "reserved" | "stoppable";
+  readonly from_ms: bigint;
+  readonly until_ms: bigint;
+  readonly machines: number;
+}
+
+/**
  * The money of one account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving` comes
  * in addition to `stake_micro`, the earliest first.
  */
@@ -1181,7 +1249,8 @@ export interface Job {
  * cycle: it signs the agreement, the assignments and the closing of rounds. The keys are empty for a public job.
  * `elements` is 1 for an ordinary job. If it is higher, the input is an `ArrayInput`. With a `call`, the program is a
  * deployed contract and the input is a `CallArguments`; such a job is always public. The guest's clock begins at
- * `started_ms`. `data` names the data sets of the sealed input, in their order.
+ * `started_ms`. `data` names the data sets of the sealed input, in their order. Without `buy`, the job buys at the
+ * standing prices.
  */
 export interface JobCore {
   readonly type: "job_core";
@@ -1204,6 +1273,7 @@ export interface JobCore {
   readonly split: SplitTerms | null;
   readonly proof: Proof;
   readonly budget_micro: bigint;
+  readonly buy: Buy | null;
   readonly timeouts: Timeouts;
   readonly started_ms: bigint;
   readonly expires_ms: bigint;
@@ -1504,9 +1574,13 @@ export interface Obligations {
 /**
  * `capabilities` has the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`.
  * `isolation` has the active jail layers. `simulated` names parts that every job would rely on, and is empty on real
- * machines. Only jobs that ask for it use the `enclave`. In the self-test, a guest filled `memory_bytes_max`. Cores
- * and storage were measured at the start. The operator states the bandwidth; nothing measures it. The self-test looks
- * for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the ledger does.
+ * machines. Only jobs that ask for it use the `enclave`. In the self-test, a guest filled `memory_bytes_max`. Cores,
+ * storage, the speed of one guest (`fuel_per_s`) and the bandwidth were measured at the start, and the operator may
+ * have lowered them. The bandwidth is that of the machine, not of its line to a peer. With a `device_profile`, the
+ * machine holds itself to the memory and speed of a small board; it is not that board. The self-test looks for no GPU,
+ * so `gpu_units` is 0. The offer does not name the operator, because the ledger does. `answers` is the digest of an
+ * `Ask`, and empty in a standing offer. An offer that answers one serves only that ask, and at most `slots` of its
+ * jobs.
  */
 export interface Offer {
   readonly type: "offer";
@@ -1526,16 +1600,21 @@ export interface Offer {
   readonly fuel_max: bigint;
   readonly cpu_cores: bigint;
   readonly storage_bytes: bigint;
-  readonly stated_bandwidth_bytes_per_s: bigint;
+  readonly bandwidth_bytes_per_s: bigint;
+  readonly fuel_per_s: bigint;
+  readonly device_profile: string;
   readonly gpu_units: bigint;
   readonly slots: bigint;
+  readonly answers: Uint8Array;
+  readonly hold: Hold;
   readonly issued_ms: bigint;
   readonly expires_ms: bigint;
 }
 
 /**
  * Opens the escrow of an agreement. The requester's node signs the transaction, and so the agreement in it. It also
- * has the job as the requester signed it, and the roster, unless the ledger knows it.
+ * has the job as the requester signed it, and the roster, unless the ledger knows it. `offers` are those of the roster
+ * that answer `ask`. They do not stand, so the ledger has not seen them.
  */
 export interface OpenEscrow {
   readonly type: "open_escrow";
@@ -1543,6 +1622,8 @@ export interface OpenEscrow {
   readonly job: Signed;
   readonly agreement: Agreement;
   readonly roster: Roster | null;
+  readonly ask: Ask | null;
+  readonly offers: ReadonlyArray<Signed>;
 }
 
 /**
@@ -1562,13 +1643,15 @@ export interface Opening {
 
 /**
  * One signed job, with the client's idempotency key (R14). If the key is empty, the job id is the key. `kept` is the
- * content key of a private job, sealed for the vault of its owner.
+ * content key of a private job, sealed for the vault of its owner. `wrap` has it for the node itself, and only if the
+ * node is to run the job (proof `own`).
  */
 export interface Order {
   readonly job: Signed;
   readonly key: string;
   readonly name: string;
   readonly kept: Uint8Array;
+  readonly wrap: Uint8Array;
 }
 
 /**
@@ -1811,10 +1894,10 @@ export interface Program {
 
 /**
  * The proof method. `replicas` is K, the number of members. `threshold` is T, how many of them must agree; in a job, 0
- * means the network's share. A re-run repeats one job in `one_in`.
+ * means the network's share. A re-run or a spot check covers one job in `one_in`.
  */
 export interface Proof {
-  readonly method: "attestation" | "quorum" | "rerun" | "trust";
+  readonly method: "attestation" | "own" | "quorum" | "rerun" | "spot" | "trust";
   readonly replicas: number;
   readonly threshold: number;
   readonly one_in: number;
@@ -2020,6 +2103,18 @@ export interface RenewRequest {
 export interface Renewed {
   readonly type: "renewed";
   readonly certificate_pem: Uint8Array;
+}
+
+/**
+ * A provider's signed offer for an ask, or else its `refusal`. In an auction, `salt` opens the bid.
+ */
+export interface Reply {
+  readonly type: "reply";
+  readonly network: Uint8Array;
+  readonly ask: Uint8Array;
+  readonly offer: Signed | null;
+  readonly salt: Uint8Array;
+  readonly refusal: string;
 }
 
 /**
@@ -2568,6 +2663,18 @@ export interface Vote {
   readonly tag: Uint8Array;
   readonly log_tag: Uint8Array;
   readonly fuel_bucket: bigint;
+}
+
+/**
+ * What an ask tells about its jobs: nothing of program or input but the `capabilities` that they need. `fuel` and
+ * `run_ms` are the most that one job can be billed for.
+ */
+export interface Wanted {
+  readonly capabilities: ReadonlyArray<string>;
+  readonly privacy: ReadonlyArray<string>;
+  readonly memory_bytes: bigint;
+  readonly fuel: bigint;
+  readonly run_ms: bigint;
 }
 
 /**
@@ -3477,6 +3584,7 @@ export interface Nouns {
   array_input: ArrayInput;
   array_log: ArrayLog;
   array_outcome: ArrayOutcome;
+  ask: Ask;
   ask_account: AskAccount;
   ask_contract: AskContract;
   ask_engine: AskEngine;
@@ -3490,6 +3598,8 @@ export interface Nouns {
   assignment: Assignment;
   attestation: Attestation;
   await: Await;
+  bid: Bid;
+  bids_closed: BidsClosed;
   block: Block;
   block_entry: BlockEntry;
   brief: Brief;
@@ -3591,6 +3701,7 @@ export interface Nouns {
   removed: Removed;
   renew_request: RenewRequest;
   renewed: Renewed;
+  reply: Reply;
   roster: Roster;
   round_abort: RoundAbort;
   round_close: RoundClose;

@@ -34,6 +34,7 @@ export const WORDS = {
   "aborted",
   "bad_conversion",
   "contract_trap",
+  "disk_limit",
   "division_by_zero",
   "file_limit",
   "indirect_call",

@@ -20,6 +20,8 @@ export interface Method {
   trusted(verdict: Verdict): string;
 }
 
+export const OWN_RUN = "ran on the requester's own node: proves nothing to others";
+
 const METHODS: Record<Proof["method"], (proof: Proof) => Method> = {
   trust: () => ({
     places: 1,
@@ -29,6 +31,18 @@ const METHODS: Record<Proof["method"], (proof: Proof) => Method> = {
     needed: () => 1,
     trusted: () => "Proof trust: one provider says that the result is right, and nobody checked it.",
   }),
+  spot: ({ one_in }) => ({
+    places: 1,
+    least: 1,
+    rule: `spot: 1 claim, 1 in ${one_in} compared with a known answer`,
+    width: () => 1,
+    needed: () => 1,
+    trusted: () =>
+      `Proof spot: one provider says that the result is right. The requester may check 1 job in ${one_in} in secret, so this receipt does not show any check.`,
+  }),
+  own: () => {
+    throw new Error(OWN_RUN); // `agreedProof` refuses it
+  },
   attestation: () => ({
     places: 1,
     least: 1,
@@ -66,6 +80,7 @@ export const methodOf = (proof: Proof): Method => METHODS[proof.method](proof);
 
 /** The proof as an agreement states it, with the numbers that the job left to the network. */
 export function agreedProof(proof: Proof, { threshold: [part, whole] }: Genesis): Proof {
+  need(proof.method !== "own", OWN_RUN);
   if (proof.method === "quorum")
     return { ...proof, threshold: proof.threshold || Number(dividedUp(part * BigInt(proof.replicas), whole)) };
   need(proof.replicas === 1, `${proof.replicas} replicas with proof ${proof.method}`);

@@ -193,6 +193,11 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     def settled(self) -> Settlement | None:
         return decode(self.settlement.event, Settlement) if self.settlement else None
 
+    def operator_of(self, member: NodeId) -> str:
+        """Empty if the roster does not have this member."""
+        entries = self.roster.entries if self.roster else ()
+        return next((entry.operator for entry in entries if entry.provider == member), "")
+
     def cohort_salt(self, number: int) -> Digest:
         return cohort_salt(self.secret, number)
 

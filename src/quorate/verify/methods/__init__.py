@@ -20,15 +20,12 @@ from quorate.verify.method import Method, ProofOption
 METHODS: Mapping[ProofMethod, type[Method]] = {
     name: import_module(f"{__name__}.{name}").METHOD for name in get_args(ProofMethod)
 }
-PLANNED = {
-    "spot": "known-answer jobs mixed in: statistical",
-    "stark": "a succinct proof of the run",
-}
+PLANNED = {"stark": "a succinct proof of the run"}
 """A quote lists these as not built, until they are in `METHODS`."""
 
 DEFAULT_FOR_ONE: ProofMethod = "rerun"
 DEFAULT_FOR_SEVERAL: ProofMethod = "quorum"
-ONE_IN_DEFAULT = 10
+DEFAULT_IF_RESULTS_DIFFER: ProofMethod = "spot"
 
 
 @lru_cache(maxsize=256)
@@ -53,7 +50,7 @@ def chosen(
         fix = "add replication 3, or choose proof trust"
         raise ContradictoryOptions(f"one provider is no {name}: nobody would check it", field="proof", fix=fix)
     replicas = usual if replicas is None else replicas
-    one_in = ONE_IN_DEFAULT if one_in is None else one_in
+    one_in = METHODS[name].one_in if one_in is None else one_in
     _require_between("replication", replicas, COHORT_MAX)
     require_options(name, {"replication": replicas != usual})
     _require_between("threshold", threshold or 1, replicas)

@@ -49,6 +49,7 @@ from quorate.node.roles.requester.ageing import delivered, job_ageing
 from quorate.node.roles.requester.challenges import EvidenceDesk
 from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
+from quorate.node.roles.requester.experience import OwnExperience
 from quorate.node.roles.requester.history import JobHistory, listing
 from quorate.node.roles.requester.lending import Lending
 from quorate.node.roles.requester.live import LiveJobs
@@ -86,6 +87,8 @@ class Requester(Role):
         )
         self.trade.absence = node.presence.absence
         self.trade.is_withdrawing = node.presence.is_withdrawing
+        self.experience = OwnExperience(node)
+        self.trade.experience = self.experience.score
         self.offers = Offers(node, self.trade)
         self.contracts = ContractDesk(node)
         self.waiting = Waiting()
@@ -120,6 +123,7 @@ class Requester(Role):
 
     def restore(self, turn: Turn) -> None:
         self.offers.restore()
+        self.experience.restore()
 
     def lends(self, peer: NodeId, digest: Digest) -> bool:
         return self._lending.allows(peer, digest)
@@ -206,6 +210,7 @@ class Requester(Role):
     def _changed(self, key: bytes, state: JobState, turn: Turn) -> None:
         if state.stage == "done":
             turn.drop(self._agreements, key)
+            self.experience.job_ended(state, turn)
             if state.agreement:
                 turn.drop(self.by_agreement, state.agreement_id)
             if state.value.core.call:

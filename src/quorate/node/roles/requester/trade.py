@@ -14,6 +14,7 @@ from quorate.jobs.explain import removal_note
 from quorate.jobs.quote import quoted
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
 from quorate.market.book import Book, Listing
+from quorate.market.experience import STRANGER
 from quorate.market.matching import Match, MatchRequest, Scores, match
 from quorate.model.agreement import Agreement
 from quorate.model.codec import decode
@@ -62,6 +63,7 @@ class Trade:
         self.has_heard = False
         self.absence: Callable[[NodeId], str] = lambda provider: ""
         """Says why a provider cannot be reached."""
+        self.experience: Callable[[str, str], int] = lambda operator, kind: STRANGER
         self.is_withdrawing: Callable[[NodeId], bool] = lambda provider: False
 
     def learn(self, signed: Signed, offer: Offer) -> None:
@@ -175,7 +177,8 @@ class Trade:
         share one roster."""
         if now_ms >= self._weighed_ms + WEIGH_EVERY_MS or not self._weighed.reputation:
             unheard = sorted(self._reputation.keys() - {one.offer.provider for one in self._live(now_ms)})
-            self._weighed = Scores(self._reputation, self._loads(jobs), self._suites(), self.absence, unheard)
+            scores = Scores(self._reputation, self._loads(jobs), self._suites(), self.absence, unheard)
+            self._weighed = scores._replace(experience=self.experience)
             self._weighed_ms = now_ms
         return self._weighed
 

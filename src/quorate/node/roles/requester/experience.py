@@ -1,0 +1,62 @@
+"""Keeps the node's own experience on its disk (`market/experience.py`). No letter and no verb shows it."""
+
+from __future__ import annotations
+
+import msgspec
+
+from quorate.jobs.requester.state import JobState
+from quorate.market.experience import Experience, Lesson
+from quorate.model.units import NodeId
+from quorate.node.rows import pack, unpack
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+
+ROWS = "experience"
+
+
+class _Saved(msgspec.Struct, frozen=True):
+    operator: str
+    kind: str
+    experience: Experience
+
+
+class OwnExperience:
+    """`kind` is that of a job's program. There is one row for each kind and each operator that has worked here."""
+
+    def __init__(self, node: Shell) -> None:
+        self._node = node
+        self._known: dict[tuple[str, str], Experience] = {}
+
+    def restore(self) -> None:
+        for _, row in self._node.ports.store.scan(ROWS):
+            saved = unpack(row, _Saved)
+            self._known[saved.operator, saved.kind] = saved.experience
+
+    def score(self, operator: str, kind: str) -> int:
+        """0 to 10,000. A stranger has 5,000."""
+        known = self._known.get((operator, kind))
+        return known.at(self._node.ports.clock.now_ms()) if known else Experience().score
+
+    def learn(self, operator: str, kind: str, lesson: Lesson, turn: Turn) -> None:
+        after = self._known.get((operator, kind), Experience()).after(lesson, self._node.ports.clock.now_ms())
+        turn.put(self._known, (operator, kind), after)
+        turn.save(ROWS, f"{kind} {operator}".encode(), pack(_Saved(operator, kind, after)))
+
+    def learn_of(self, state: JobState, member: NodeId, lesson: Lesson, turn: Turn) -> None:
+        """A lesson about one member of a job."""
+        if operator := state.operator_of(member):
+            self.learn(operator, state.value.core.program.kind, lesson, turn)
+
+    def job_ended(self, state: JobState, turn: Turn) -> None:
+        """Only a job with a result teaches something. Without one, the job or this node may be at fault."""
+        last = state.current.tally if state.accepted and state.rounds else None
+        if last is None:
+            return
+        for past in state.rounds:
+            for slot in past.slots:
+                if slot.member in last.agreed:
+                    self.learn_of(state, slot.member, "good", turn)
+                elif slot.member in last.dissented:
+                    self.learn_of(state, slot.member, "wrong", turn)
+                elif past is state.current or not slot.opening:
+                    self.learn_of(state, slot.member, "failed", turn)

@@ -1,0 +1,24 @@
+"""Proof `own`: the requester's own node runs the job. Nobody is asked or paid, and nothing is proved to others."""
+
+from __future__ import annotations
+
+from quorate.model.verdict import Verdict
+from quorate.verify.method import Method
+
+
+class Own(Method):
+    summary = "your own node runs it, as with --here"
+    is_bought = False
+
+    def unfit_for_contracts(self) -> str:
+        return "it proves nothing to others"
+
+    @property
+    def rule(self) -> str:
+        return "own: 1 run on the requester's own node"
+
+    def trusted(self, verdict: Verdict) -> str:
+        return "ran on the requester's own node: proves nothing to others"
+
+
+METHOD = Own

@@ -1,0 +1,49 @@
+"""Proof `spot`: one provider runs the job, and the requester's side knows the answer to one job in N.
+
+The checked jobs are real ones, drawn in secret (`client/spot.py`). So a provider cannot tell them from the others.
+"""
+
+from __future__ import annotations
+
+from math import ceil, log
+
+from quorate.model.verdict import Verdict
+from quorate.verify.method import Method
+
+LIE_IN, CERTAINTY = 10, 0.95
+"""The liar of the quote's example gives one wrong answer in ten."""
+
+
+class Spot(Method):
+    summary = "one provider; 1 in N of its answers is compared with a known one: statistical"
+    options = ("one_in",)
+    one_in = 20
+    is_checked_by_owner = True
+
+    def unfit_for_contracts(self) -> str:
+        return "only the caller would check it"
+
+    @property
+    def rule(self) -> str:
+        return f"spot: 1 claim, 1 in {self.proof.one_in} compared with a known answer"
+
+    def trusted(self, verdict: Verdict) -> str:
+        return (
+            f"Proof spot: one provider says that the result is right. The requester may check 1 job in "
+            f"{self.proof.one_in} in secret, so this receipt does not show any check."
+        )
+
+    @property
+    def meaning(self) -> str:
+        jobs = ceil(log(1 - CERTAINTY) / log(1 - 1 / (LIE_IN * self.proof.one_in)))
+        return (
+            f"one provider; about 1 in {self.proof.one_in} of its answers is checked; one lie in {LIE_IN} answers is "
+            f"found within {jobs:,} jobs, with {CERTAINTY:.0%} certainty"
+        )
+
+    @property
+    def further_readers(self) -> str:
+        return "Your machine runs a checked job again. If it cannot, other providers do, and they see the input too."
+
+
+METHOD = Spot
