@@ -474,7 +474,8 @@ func (ChunkList) ValueNoun() string { return "chunk_list" }
 
 // The content of a claim: the vote, the digests of the member's sealed result and log, the usage in buckets (memory,
 // processor time, input and output), and the active jail layers. `evidence` is the digest of other evidence for the
-// claim, which is the final attestation of an enclave. It is empty unless the agreement is attested.
+// claim, which is the final attestation of an enclave. It is empty unless the agreement is attested. `seconds` are the
+// seconds begun of a call of a function, by the member's clock, and 0 for other runs.
 type ClaimBody struct {
 	Vote              Vote     `json:"vote"`
 	ResultDigest      Digest   `json:"result_digest"`
@@ -483,6 +484,7 @@ type ClaimBody struct {
 	LogBytes          int64    `json:"log_bytes"`
 	MemoryBucketBytes int64    `json:"memory_bucket_bytes"`
 	CpuBucketMs       int64    `json:"cpu_bucket_ms"`
+	Seconds           int64    `json:"seconds"`
 	InBucketBytes     int64    `json:"in_bucket_bytes"`
 	OutBucketBytes    int64    `json:"out_bucket_bytes"`
 	Isolation         []string `json:"isolation"`
@@ -935,6 +937,16 @@ type ForceRound struct {
 }
 
 func (ForceRound) ValueNoun() string { return "force_round" }
+
+// A function that the provider has installed, with its own prices. `id` is the BLAKE3 of its name, and `build` the
+// digest of its installed files. It is `exact` if one build gives the same bytes on every machine.
+type FunctionOffer struct {
+	Name   string `json:"name"`
+	ID     Digest `json:"id"`
+	Build  Digest `json:"build"`
+	Exact  bool   `json:"exact"`
+	Prices Prices `json:"prices"`
+}
 
 // A function that may be called from outside.
 type FunctionSignature struct {
@@ -1427,33 +1439,34 @@ func (Obligations) ValueNoun() string { return "obligations" }
 // machine holds itself to the memory and speed of a small board; it is not that board. The self-test looks for no GPU,
 // so `gpu_units` is 0. The offer does not name the operator, because the ledger does. `answers` is the digest of an
 // `Ask`, and empty in a standing offer. An offer that answers one serves only that ask, and at most `slots` of its
-// jobs.
+// jobs. Each of the `functions` is also a capability, such as `function:search`.
 type Offer struct {
-	Network            Digest        `json:"network"`
-	Provider           Digest        `json:"provider"`
-	Prices             Prices        `json:"prices"`
-	Tiers              []TierPrice   `json:"tiers"`
-	SealKey            []byte        `json:"seal_key"`
-	Engine             string        `json:"engine"`
-	Capabilities       []string      `json:"capabilities"`
-	Isolation          []string      `json:"isolation"`
-	Simulated          []string      `json:"simulated"`
-	Enclave            *EnclaveOffer `json:"enclave"`
-	DeviceClass        string        `json:"device_class"`
-	Region             string        `json:"region"`
-	MemoryBytesMax     int64         `json:"memory_bytes_max"`
-	FuelMax            int64         `json:"fuel_max"`
-	CpuCores           int64         `json:"cpu_cores"`
-	StorageBytes       int64         `json:"storage_bytes"`
-	BandwidthBytesPerS int64         `json:"bandwidth_bytes_per_s"`
-	FuelPerS           int64         `json:"fuel_per_s"`
-	DeviceProfile      string        `json:"device_profile"`
-	GpuUnits           int64         `json:"gpu_units"`
-	Slots              int64         `json:"slots"`
-	Answers            []byte        `json:"answers"`
-	Hold               Hold          `json:"hold"`
-	IssuedMs           int64         `json:"issued_ms"`
-	ExpiresMs          int64         `json:"expires_ms"`
+	Network            Digest          `json:"network"`
+	Provider           Digest          `json:"provider"`
+	Prices             Prices          `json:"prices"`
+	Tiers              []TierPrice     `json:"tiers"`
+	Functions          []FunctionOffer `json:"functions"`
+	SealKey            []byte          `json:"seal_key"`
+	Engine             string          `json:"engine"`
+	Capabilities       []string        `json:"capabilities"`
+	Isolation          []string        `json:"isolation"`
+	Simulated          []string        `json:"simulated"`
+	Enclave            *EnclaveOffer   `json:"enclave"`
+	DeviceClass        string          `json:"device_class"`
+	Region             string          `json:"region"`
+	MemoryBytesMax     int64           `json:"memory_bytes_max"`
+	FuelMax            int64           `json:"fuel_max"`
+	CpuCores           int64           `json:"cpu_cores"`
+	StorageBytes       int64           `json:"storage_bytes"`
+	BandwidthBytesPerS int64           `json:"bandwidth_bytes_per_s"`
+	FuelPerS           int64           `json:"fuel_per_s"`
+	DeviceProfile      string          `json:"device_profile"`
+	GpuUnits           int64           `json:"gpu_units"`
+	Slots              int64           `json:"slots"`
+	Answers            []byte          `json:"answers"`
+	Hold               Hold            `json:"hold"`
+	IssuedMs           int64           `json:"issued_ms"`
+	ExpiresMs          int64           `json:"expires_ms"`
 }
 
 func (Offer) ValueNoun() string { return "offer" }
@@ -1679,18 +1692,22 @@ type Present struct {
 func (Present) ValueNoun() string { return "present" }
 
 // Prices in micro-credits: for a run, for each 10^6 of fuel begun, and for a valid opening in a round without a quorum
-// (protocol R6).
+// (protocol R6). A call of a function also costs its minutes, and the mebibytes of its input and result. What does not
+// apply is 0.
 type Prices struct {
 	BaseMicro        int64 `json:"base_micro"`
 	PerMegaFuelMicro int64 `json:"per_mega_fuel_micro"`
 	AttemptMicro     int64 `json:"attempt_micro"`
+	PerMinuteMicro   int64 `json:"per_minute_micro"`
+	PerMebibyteMicro int64 `json:"per_mebibyte_micro"`
 }
 
 // `kind` is a word of the registry in `execute/kinds/`, or of a newer one. `profile` is the set of imports that a WASM
 // module may have; contracts have the profile `contract`. `wasm_tier` is the class of limits that the program
 // declares. `dependencies` has the digests of all other modules that the program needs, directly or indirectly,
 // sorted. `given` is what the program may use beside its arguments and its three streams. The `entry` of a container
-// is its processor. Its profile is `repeatable` if the requester says that every run gives the same bytes.
+// is its processor. Its profile is `repeatable` if the requester says that every run gives the same bytes. The bytes
+// and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it.
 type Program struct {
 	Kind         string   `json:"kind"`
 	Digest       Digest   `json:"digest"`
@@ -2839,7 +2856,7 @@ type NoteView struct {
 }
 
 // One offer of the roster: its prices for a run and for each 10^6 of fuel begun, the least and the most that a run
-// costs there, and its fee for an attempt.
+// costs there, and its fee for an attempt. Minutes and mebibytes are billed for a function only.
 type OfferLine struct {
 	Provider         string   `json:"provider"`
 	Operator         string   `json:"operator"`
@@ -2847,6 +2864,8 @@ type OfferLine struct {
 	Region           string   `json:"region"`
 	BaseMicro        int64    `json:"base_micro"`
 	PerMegaFuelMicro int64    `json:"per_mega_fuel_micro"`
+	PerMinuteMicro   int64    `json:"per_minute_micro"`
+	PerMebibyteMicro int64    `json:"per_mebibyte_micro"`
 	LeastMicro       int64    `json:"least_micro"`
 	MostMicro        int64    `json:"most_micro"`
 	AttemptMicro     int64    `json:"attempt_micro"`

@@ -515,7 +515,8 @@ export interface ChunkList {
 /**
  * The content of a claim: the vote, the digests of the member's sealed result and log, the usage in buckets (memory,
  * processor time, input and output), and the active jail layers. `evidence` is the digest of other evidence for the
- * claim, which is the final attestation of an enclave. It is empty unless the agreement is attested.
+ * claim, which is the final attestation of an enclave. It is empty unless the agreement is attested. `seconds` are the
+ * seconds begun of a call of a function, by the member's clock, and 0 for other runs.
  */
 export interface ClaimBody {
   readonly type: "claim_body";
@@ -526,6 +527,7 @@ export interface ClaimBody {
   readonly log_bytes: bigint;
   readonly memory_bucket_bytes: bigint;
   readonly cpu_bucket_ms: bigint;
+  readonly seconds: bigint;
   readonly in_bucket_bytes: bigint;
   readonly out_bucket_bytes: bigint;
   readonly isolation: ReadonlyArray<string>;
@@ -1030,6 +1032,18 @@ export interface ForceRound {
   readonly round: bigint;
   readonly evidence: ReadonlyArray<Signed>;
   readonly sealed_opening: Uint8Array;
+}
+
+/**
+ * A function that the provider has installed, with its own prices. `id` is the BLAKE3 of its name, and `build` the
+ * digest of its installed files. It is `exact` if one build gives the same bytes on every machine.
+ */
+export interface FunctionOffer {
+  readonly name: string;
+  readonly id: Uint8Array;
+  readonly build: Uint8Array;
+  readonly exact: boolean;
+  readonly prices: Prices;
 }
 
 /**
@@ -1580,7 +1594,7 @@ export interface Obligations {
  * machine holds itself to the memory and speed of a small board; it is not that board. The self-test looks for no GPU,
  * so `gpu_units` is 0. The offer does not name the operator, because the ledger does. `answers` is the digest of an
  * `Ask`, and empty in a standing offer. An offer that answers one serves only that ask, and at most `slots` of its
- * jobs.
+ * jobs. Each of the `functions` is also a capability, such as `function:search`.
  */
 export interface Offer {
   readonly type: "offer";
@@ -1588,6 +1602,7 @@ export interface Offer {
   readonly provider: Uint8Array;
   readonly prices: Prices;
   readonly tiers: ReadonlyArray<TierPrice>;
+  readonly functions: ReadonlyArray<FunctionOffer>;
   readonly seal_key: Uint8Array;
   readonly engine: string;
   readonly capabilities: ReadonlyArray<string>;
@@ -1865,12 +1880,15 @@ export interface Present {
 
 /**
  * Prices in micro-credits: for a run, for each 10^6 of fuel begun, and for a valid opening in a round without a quorum
- * (protocol R6).
+ * (protocol R6). A call of a function also costs its minutes, and the mebibytes of its input and result. What does not
+ * apply is 0.
  */
 export interface Prices {
   readonly base_micro: bigint;
   readonly per_mega_fuel_micro: bigint;
   readonly attempt_micro: bigint;
+  readonly per_minute_micro: bigint;
+  readonly per_mebibyte_micro: bigint;
 }
 
 /**
@@ -1878,7 +1896,8 @@ export interface Prices {
  * module may have; contracts have the profile `contract`. `wasm_tier` is the class of limits that the program
  * declares. `dependencies` has the digests of all other modules that the program needs, directly or indirectly,
  * sorted. `given` is what the program may use beside its arguments and its three streams. The `entry` of a container
- * is its processor. Its profile is `repeatable` if the requester says that every run gives the same bytes.
+ * is its processor. Its profile is `repeatable` if the requester says that every run gives the same bytes. The bytes
+ * and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it.
  */
 export interface Program {
   readonly type: "program";
@@ -3183,7 +3202,7 @@ export interface NoteView {
 
 /**
  * One offer of the roster: its prices for a run and for each 10^6 of fuel begun, the least and the most that a run
- * costs there, and its fee for an attempt.
+ * costs there, and its fee for an attempt. Minutes and mebibytes are billed for a function only.
  */
 export interface OfferLine {
   readonly provider: string;
@@ -3192,6 +3211,8 @@ export interface OfferLine {
   readonly region: string;
   readonly base_micro: bigint;
   readonly per_mega_fuel_micro: bigint;
+  readonly per_minute_micro: bigint;
+  readonly per_mebibyte_micro: bigint;
   readonly least_micro: bigint;
   readonly most_micro: bigint;
   readonly attempt_micro: bigint;
