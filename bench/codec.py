@@ -58,7 +58,11 @@ def values() -> list[Value]:
         entries=(RosterEntry(offer=HASH, provider=HASH, operator="one", neighbourhood="one", weight=5000),) * 3,
     )
     brief = Brief(
-        job=signed("job", bytes(2400)), agreement=signed("agreement", encode(agreement())), escrow=proven, roster=roster
+        offer=None,
+        job=signed("job", bytes(2400)),
+        agreement=signed("agreement", encode(agreement())),
+        escrow=proven,
+        roster=roster,
     )
     envelope = Envelope(stamp=stamp, plain=(), leaves=(leaf,) * 32, stamps=(stamp,), parcels=())
     closed = RoundClose(
@@ -69,6 +73,7 @@ def values() -> list[Value]:
 
 def agreement() -> Agreement:
     return Agreement(
+        channel=b"",
         network=HASH, job=HASH, requester=HASH, node=HASH, roster=HASH,
         proof=Proof(method="quorum", replicas=3, threshold=3, one_in=1), rounds=3, reserves=0,
         results=1, by_neighbourhood=False,

@@ -351,7 +351,11 @@ def large_brief(eve: Stranger, network: Digest, number: int) -> Brief:
     escrow = Proven(event=b"", index=0, path=(), checkpoints=(said(b""),))
     roster = Roster(network=network, entries=())
     return Brief(
-        job=said(bytes(4 * MIB - 4_000)), agreement=said(number.to_bytes(4, "big")), escrow=escrow, roster=roster
+        offer=None,
+        job=said(bytes(4 * MIB - 4_000)),
+        agreement=said(number.to_bytes(4, "big")),
+        escrow=escrow,
+        roster=roster,
     )
 
 

@@ -105,7 +105,7 @@ def member_of(play: Halted, place: int) -> LeaseState:
     assert state.agreement_signed is not None
     assert state.escrow is not None
     assert state.roster is not None
-    brief = Brief(job=state.job, agreement=state.agreement_signed, escrow=state.escrow, roster=state.roster)
+    brief = Brief(job=state.job, agreement=state.agreement_signed, escrow=state.escrow, roster=state.roster, offer=None)
     (signed,) = play.town.sign(play.town.node, assignment)
     now = Millis(play.town.now)
     return LeaseState(

@@ -16,13 +16,13 @@ from quorate.crypto.signing import node_id
 from quorate.model.demands import Demands, Proof
 from quorate.model.identity import KeyBundle
 from quorate.model.job import JobCore
-from quorate.model.network import TERM_MS, Genesis, GenesisAccount
+from quorate.model.network import CHANNEL_WINDOW_MS, TERM_MS, Genesis, GenesisAccount
 from quorate.model.program import Program
 from quorate.model.units import MicroCredits
 
 V = TypeVar("V", bound=msgspec.Struct)
 USUAL: dict[type[msgspec.Struct], dict[str, Any]] = {
-    Genesis: {"term_ms_max": TERM_MS},
+    Genesis: {"channel_window_ms": CHANNEL_WINDOW_MS, "term_ms_max": TERM_MS},
     JobCore: {"dispute_disclosure": "none"},
     Program: {"wasm_tier": "none"},
 }

@@ -21,6 +21,7 @@ from quorate.ledger.state import (
     withdrawn,
 )
 from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.model.channel import OpenChannel
 from quorate.model.codec import decode
 from quorate.model.money import Holdings
 from quorate.model.offer import Offer
@@ -31,7 +32,7 @@ from quorate.model.units import DAY_MS, HOUR_MS, MicroCredits, NodeId
 OFFERS_MAX = 16
 """The most valid offers of one account. An offer is binding until it expires; a newer one does not end it."""
 OFFER_TERM_MS_MAX = 30 * DAY_MS
-_Expiring = TypeVar("_Expiring", TransferCredits, DepositStake, TakeStake, BuyTicket)
+_Expiring = TypeVar("_Expiring", TransferCredits, DepositStake, TakeStake, BuyTicket, OpenChannel)
 
 
 def transfer(state: State, call: Incoming[TransferCredits]) -> Done:
@@ -84,6 +85,7 @@ def holdings_of(state: State, key: NodeId, now_ms: int) -> Holdings | None:
         balance_micro=MicroCredits(account.balance_micro),
         stake_micro=MicroCredits(account.stake_micro),
         lent_micro=MicroCredits(min(account.lent_micro, account.stake_micro + account.leaving_micro)),
+        channels_micro=MicroCredits(sum(state.channels[one].held_micro for one in account.channels)),
         leaving=account.leaving,
     )
 

@@ -17,6 +17,7 @@ import msgspec
 from quorate.crypto.digests import digest
 from quorate.ledger import (
     accounts,
+    channels,
     closing,
     contracts,
     drawing,
@@ -35,6 +36,7 @@ from quorate.ledger.quotas import REFUSALS, UNRUN_JOBS, given_back, used, used_u
 from quorate.ledger.state import RETAIN_MS, Answered, State, Told, advanced, replace, with_escrow
 from quorate.ledger.status import NOT_YET, Refusal, Status
 from quorate.model.agreement import EscrowOpened
+from quorate.model.channel import DrawChannel, OpenChannel
 from quorate.model.codec import Value, encode
 from quorate.model.settlement import Settlement
 from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
@@ -89,8 +91,10 @@ RULES: dict[type[Value], Rule[Any]] = {
     BuyTicket: tickets.buy,
     SignTicket: tickets.sign,
     RedeemTicket: tickets.redeem,
+    OpenChannel: channels.open_channel,
+    DrawChannel: channels.draw_channel,
 }
-CLOSED_TO_REMOVED = (DepositStake, Deploy, PostOffer, OpenEscrow, DrawPanel, CallRoll, TicketKey)
+CLOSED_TO_REMOVED = (DepositStake, Deploy, PostOffer, OpenEscrow, DrawPanel, CallRoll, TicketKey, OpenChannel)
 """A removed account begins nothing new. Through a member, it can still send its money away and end its jobs."""
 OPEN_TO_SEQUENCERS = (Expire, CloseForced)
 """The ledger's own keys may post these without an account, so that no escrow stays open because a party is gone."""

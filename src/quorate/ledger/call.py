@@ -11,6 +11,7 @@ from quorate.errors import InvalidField, MalformedBytes
 from quorate.ledger.ballots import Verify
 from quorate.ledger.state import State
 from quorate.ledger.status import Refusal, Status
+from quorate.model.channel import DrawChannel, OpenChannel
 from quorate.model.codec import Value, decode, noun
 from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
@@ -69,6 +70,8 @@ Transaction: TypeAlias = (
     | BuyTicket
     | SignTicket
     | RedeemTicket
+    | OpenChannel
+    | DrawChannel
 )
 KINDS: dict[str, type[Transaction]] = {noun(kind): kind for kind in Transaction.__args__}
 

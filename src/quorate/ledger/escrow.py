@@ -159,6 +159,7 @@ def _check_terms(state: State, now: int, asked: _Asked) -> None:
     ):
         refuse_if(value > getattr(genesis.caps, name), Status.ABOVE_CAP, f"{name} {getattr(genesis.caps, name)}")
     refuse_if(agreement.proof != checked_method(core.proof).agreed(genesis), Status.TERMS_MISMATCH, "proof")
+    refuse_if(bool(agreement.channel), Status.TERMS_MISMATCH, "a channel pays for it")
     refuse_if(agreement.timeouts != core.timeouts, Status.TERMS_MISMATCH, "timeouts")
     refuse_if(agreement.bond_micro != genesis.bond_micro, Status.TERMS_MISMATCH, f"bond_micro {genesis.bond_micro}")
 

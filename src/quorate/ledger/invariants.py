@@ -15,14 +15,15 @@ from quorate.model.contract import ID_BYTES
 
 
 def held_micro(state: State) -> int:
-    """All money in balances, stakes, escrows, contracts and tickets."""
+    """All money in balances, stakes, escrows, contracts, tickets and channels."""
     accounts = sum(item.balance_micro + item.stake_micro + item.leaving_micro for item in state.accounts.values())
     contracts = sum(record.balance_micro + record.storage_micro for record in state.contracts.values())
     escrows = sum(escrow.balance_micro + escrow.deposit_micro for escrow in state.escrows.values())
     undrawn = sum(undrawn.held_micro for undrawn in state.undrawn.values())
     unsigned = sum(state.ticket_funds[one.key].key.amount_micro for one in state.purchases.values() if one.blinded)
     tickets = unsigned + sum(fund.left_micro for fund in state.ticket_funds.values())
-    return accounts + contracts + escrows + undrawn + tickets + state.council.burnt_micro
+    channels = sum(channel.held_micro for channel in state.channels.values())
+    return accounts + contracts + escrows + undrawn + tickets + channels + state.council.burnt_micro
 
 
 def faults(state: State) -> list[str]:
@@ -37,7 +38,7 @@ def faults(state: State) -> list[str]:
             found.append(f"account {key.hex()[:16]}: score {account.score}")
         if any(offer not in state.offers for offer in account.offers):
             found.append(f"account {key.hex()[:16]}: an offer that does not stand")
-    found += _member_faults(state) + _ticket_faults(state)
+    found += _member_faults(state) + _ticket_faults(state) + _channel_faults(state)
     for contract, record in state.contracts.items():
         if record.balance_micro < 0:
             found.append(f"contract {contract.hex()[:16]}: negative")
@@ -67,6 +68,14 @@ def _ticket_faults(state: State) -> list[str]:
         for key, fund in state.ticket_funds.items()
         if not spent[key] == fund.redeemed <= fund.sales.sold == sold[key]
     ]
+
+
+def _channel_faults(state: State) -> list[str]:
+    listed = {(key, channel) for key, account in state.accounts.items() for channel in account.channels}
+    held = {(channel.opened.payer, key) for key, channel in state.channels.items()}
+    found = [f"channel {key.hex()[:16]}: not listed with its payer" for _, key in listed ^ held]
+    overdrawn = (key for key, one in state.channels.items() if not 0 <= one.drawn_micro <= one.opened.amount_micro)
+    return found + [f"channel {key.hex()[:16]}: overdrawn" for key in overdrawn]
 
 
 def _escrow_faults(state: State, escrow: Escrow) -> list[str]:

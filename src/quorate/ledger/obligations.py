@@ -16,11 +16,13 @@ def obligations_of(state: State, node: NodeId, ask: AskObligations) -> Obligatio
         if escrow.settlement is None and (node == escrow.agreement.node or node in escrow.terms.members)
     ]
     due = [one for one in found if one.may_cancel or one.sealed_opening]
+    channels = (key for key, one in state.channels.items() if node in (one.opened.node, one.opened.payee))
     return Obligations(
         network=state.network,
         nonce=ask.nonce,
         offered_ms=max((state.offers[key].issued_ms for key in account.offers), default=0) if account else 0,
         agreements=len(found) + sum(_may_concern(undrawn, node) for undrawn in state.undrawn.values()),
+        channels=tuple(sorted(channels)[:OBLIGATIONS_MAX]),
         due=tuple(sorted(due, key=lambda one: (not one.sealed_opening, one.agreement))[:OBLIGATIONS_MAX]),
     )
 

@@ -30,6 +30,7 @@ from quorate.ledger.table import K, Table, V
 from quorate.market.pricing import NO_METER, Meter
 from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers, Roster
 from quorate.model.call import ContractCall
+from quorate.model.channel import ChannelOpened
 from quorate.model.contract import ID_BYTES, Deployment
 from quorate.model.identity import KeyBundle
 from quorate.model.money import LeavingStake
@@ -64,6 +65,7 @@ class Account(msgspec.Struct, frozen=True):
     removed: bool = False
     lent_micro: int = 0
     leaving: tuple[LeavingStake, ...] = ()
+    channels: tuple[Digest, ...] = ()
 
     @property
     def leaving_micro(self) -> int:
@@ -235,6 +237,19 @@ class Purchase(msgspec.Struct, frozen=True):
     blinded: bytes
 
 
+class Channel(msgspec.Struct, frozen=True):
+    """An open channel. `opened` is at `place` in the log. `ends_ms` is the end of the payer's window, or 0."""
+
+    opened: ChannelOpened
+    place: int
+    drawn_micro: int = 0
+    ends_ms: int = 0
+
+    @property
+    def held_micro(self) -> int:
+        return self.opened.amount_micro - self.drawn_micro
+
+
 class Past(Protocol):
     """The archive of rows that are no longer in memory (`ledger.archive`)."""
 
@@ -269,6 +284,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     undrawn: Table[Digest, Undrawn]
     undrawn_panels: Table[Digest, tuple[bytes, ...]]
     jobs: Table[JobId, Taken]
+    channels: Table[Digest, Channel]
     answered: Table[bytes, Answered]
     used: Table[tuple[bytes, str], int]
     ticket_funds: Table[Digest, TicketFund]
@@ -364,6 +380,7 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
         undrawn=Table(),
         undrawn_panels=Table(),
         jobs=Table(),
+        channels=Table(),
         answered=Table(),
         used=Table(),
         ticket_funds=Table(),

@@ -49,6 +49,7 @@ class Status(StrEnum):
 
     # which agreement, and who may speak for it
     UNKNOWN_AGREEMENT = "unknown_agreement"
+    UNKNOWN_CHANNEL = "unknown_channel"
     ALREADY_SETTLED = "already_settled"
     NOT_AUTHORISED = "not_authorised"
     JOB_MISMATCH = "job_mismatch"
@@ -95,10 +96,12 @@ class Status(StrEnum):
     STAKE_IN_USE = "stake_in_use"
     REPUTATION_TOO_LOW = "reputation_too_low"
     TOO_MANY_OFFERS = "too_many_offers"
+    TOO_MANY_CHANNELS = "too_many_channels"
     NO_SEAT = "no_seat"
 
     # evidence: each statement for itself, then together
     WRONG_AGREEMENT = "wrong_agreement"
+    VOUCHER_FOREIGN = "voucher_foreign"
     ROUND_OUT_OF_RANGE = "round_out_of_range"
     WRONG_SIGNER = "wrong_signer"
     NOT_DRAWN = "not_drawn"
@@ -124,6 +127,8 @@ class Status(StrEnum):
     OUTCOME_MISMATCH = "outcome_mismatch"
     UNDECIDED = "undecided"
     NOT_DELIVERED = "not_delivered"
+    VOUCHER_TOO_HIGH = "voucher_too_high"
+    VOUCHER_OLD = "voucher_old"
 
     # tickets
     TICKET_EXPIRED = "ticket_expired"
@@ -151,6 +156,7 @@ NOT_YET = frozenset(
         Status.TREASURY_EMPTY,
         Status.IRREMOVABLE,
         Status.UNKNOWN_AGREEMENT,
+        Status.UNKNOWN_CHANNEL,
         Status.ALREADY_SETTLED,
         Status.REQUESTER_UNREGISTERED,
         Status.ALREADY_OPEN,

@@ -12,6 +12,7 @@ from quorate.ledger.call import KINDS
 from quorate.model.agreement import EscrowOpened
 from quorate.model.ask import Reply
 from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOrder, Started
+from quorate.model.channel import AskChannel, AskVoucher, ChannelDrawn, ChannelNews, ChannelOpened, Voucher
 from quorate.model.claim import Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import Value, noun, noun_in
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
@@ -40,12 +41,14 @@ _LETTERS: tuple[type[Value], ...] = (
     RoundAbort,
     RoundClose,
     Started,
+    Voucher,
 )
 VALUES: dict[str, type[Value]] = {noun(kind): kind for kind in _LETTERS}
 _PLAIN: tuple[type[Value], ...] = (
     AccountNews,
     Answer,
     AskAccount,
+    AskChannel,
     AskContract,
     AskEngine,
     AskLog,
@@ -54,7 +57,9 @@ _PLAIN: tuple[type[Value], ...] = (
     AskOffer,
     AskStanding,
     AskTickets,
+    AskVoucher,
     Brief,
+    ChannelNews,
     ContractHead,
     Delivery,
     EnclaveChallenge,
@@ -78,7 +83,7 @@ _PLAIN: tuple[type[Value], ...] = (
 )
 PLAIN: frozenset[str] = frozenset(noun(kind) for kind in _PLAIN)
 """The nouns of statements that are not signed."""
-_ANSWERS: tuple[type[Value], ...] = (AccountNews, Answer, ContractHead, Obligations, Standing, TicketNews)
+_ANSWERS: tuple[type[Value], ...] = (AccountNews, Answer, ChannelNews, ContractHead, Obligations, Standing, TicketNews)
 LEDGER_ANSWERS: frozenset[str] = frozenset(noun(kind) for kind in _ANSWERS)
 """The nouns of what the ledger says without a proof. Enough validators must send the same bytes."""
 TRANSACTIONS: frozenset[str] = frozenset(KINDS)
@@ -90,7 +95,18 @@ class Events:
 
     _kinds: ClassVar[dict[str, type[Value]]] = {
         noun(kind): kind
-        for kind in (Deployed, EscrowOpened, Joined, PanelDrawn, Registered, Removed, Settlement, WindowsOpened)
+        for kind in (
+            ChannelDrawn,
+            ChannelOpened,
+            Deployed,
+            EscrowOpened,
+            Joined,
+            PanelDrawn,
+            Registered,
+            Removed,
+            Settlement,
+            WindowsOpened,
+        )
     }
 
     def of(self, event: bytes) -> type[Value] | None:

@@ -495,5 +495,6 @@ def _agreement(request: MatchRequest, listings: Sequence[Listing], roster: Roste
         engine=agreed_engine(core.program.kind, listings[0].offer.engine),
         ledger_trust=trust_of(genesis),
         audit_commitment=digest("audit-seed", request.audit_seed),
+        channel=b"",
         settle_by_ms=Millis(request.now_ms + core.timeouts.match_ms + term),
     )

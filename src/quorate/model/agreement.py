@@ -11,6 +11,7 @@ from quorate.model.codec import Part, Value
 from quorate.model.demands import Proof, Timeouts
 from quorate.model.units import (
     COHORT_MAX,
+    DIGEST_BYTES,
     LEDGER_KEYS_MAX,
     ROSTER_MAX,
     ROUNDS_MAX,
@@ -58,7 +59,8 @@ class Agreement(Value, frozen=True, tag="agreement"):
     fixes the choice of a re-run before any claim is made (R13). `engine` is empty if each member may run another one
     (`execute.kinds`). `roster` is the digest of the roster. For a contract call it is the contract's id, and the
     ledger names the members. A delivery has the `results` of so many agreeing members. With `by_neighbourhood`, the
-    draw takes one member of each neighbourhood. If it is `attested`, each claim names the evidence of an enclave."""
+    draw takes one member of each neighbourhood. If it is `attested`, each claim names the evidence of an enclave.
+    `channel` pays for the job, and the roster has only its payee. It is empty if an escrow pays."""
 
     network: Hash
     job: Job32
@@ -78,6 +80,7 @@ class Agreement(Value, frozen=True, tag="agreement"):
     engine: Word
     ledger_trust: LedgerTrust
     audit_commitment: Hash
+    channel: Annotated[bytes, msgspec.Meta(max_length=DIGEST_BYTES)]
     settle_by_ms: Ms
 
     @property

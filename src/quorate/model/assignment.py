@@ -6,6 +6,7 @@ from __future__ import annotations
 from quorate.model.agreement import Roster
 from quorate.model.codec import Value
 from quorate.model.evidence import Proven, Signed
+from quorate.model.offer import Offer
 from quorate.model.owners import WrapBytes
 from quorate.model.units import Count, Hash, Node, Word
 
@@ -24,12 +25,14 @@ class Assignment(Value, frozen=True, tag="assignment"):
 
 class Brief(Value, frozen=True, tag="brief"):
     """Everything that a member needs to check its assignment: the signed job and agreement, the proof of the escrow,
-    the roster, and the nodes that have the blobs."""
+    and the roster. If a channel pays, `escrow` proves its opening, and `offer` is the one in the roster: the member
+    works out its pay from it."""
 
     job: Signed
     agreement: Signed
     escrow: Proven
     roster: Roster
+    offer: Offer | None
 
 
 class Ack(Value, frozen=True, tag="ack"):

@@ -40,12 +40,14 @@ class Obligation(Part, frozen=True):
 
 class Obligations(Value, frozen=True, tag="obligations"):
     """The ledger's answer. `agreements` counts the open ones that the node has made or was drawn for. `due` has some of
-    them. `offered_ms` is the time of the newest offer of the node that is not withdrawn, or 0."""
+    them. `offered_ms` is the time of the newest offer of the node that is not withdrawn, or 0. `channels` has some
+    of those whose vouchers the node signs or gets."""
 
     network: Hash
     nonce: Bytes32
     offered_ms: Count
     agreements: Count
+    channels: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=OBLIGATIONS_MAX)]
     due: Annotated[tuple[Obligation, ...], msgspec.Meta(max_length=OBLIGATIONS_MAX)]
 
 

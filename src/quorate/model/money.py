@@ -27,7 +27,7 @@ class LeavingStake(Part, frozen=True):
 
 class Holdings(Part, frozen=True):
     """The money of one account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving`
-    comes in addition to `stake_micro`, the earliest first."""
+    comes in addition to `stake_micro`, the earliest first. `channels_micro` is what its channels still hold."""
 
     account: Node
     name: Word
@@ -38,6 +38,7 @@ class Holdings(Part, frozen=True):
     balance_micro: Micro
     stake_micro: Micro
     lent_micro: Micro
+    channels_micro: Micro
     leaving: Annotated[tuple[LeavingStake, ...], msgspec.Meta(max_length=LEAVING_MAX)]
 
 
@@ -60,7 +61,8 @@ class AccountNews(Value, frozen=True, tag="account_news"):
 
 
 class MoneyOrder(Value, frozen=True, tag="money_order"):
-    """A signed `transfer`, `deposit`, `take_stake` or `buy_ticket`, with the stamp and keys of its signer."""
+    """A signed `transfer`, `deposit`, `take_stake`, `open_channel` or `buy_ticket`, with the stamp and keys of its
+    signer."""
 
     transaction: Signed
     stamp: Stamp
@@ -76,7 +78,7 @@ class LeavingView(msgspec.Struct, frozen=True):
 
 class AccountView(msgspec.Struct, frozen=True):
     """The money of an account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving`
-    comes in addition to `stake_micro`. `reputation` is of 10,000."""
+    comes in addition to `stake_micro`. `channels_micro` is what its channels still hold. `reputation` is of 10,000."""
 
     account: str
     name: str
@@ -87,4 +89,5 @@ class AccountView(msgspec.Struct, frozen=True):
     balance_micro: int
     stake_micro: int
     lent_micro: int
+    channels_micro: int
     leaving: tuple[LeavingView, ...]

@@ -34,6 +34,7 @@ DRAW_BLOCKS_MAX = 1
 TERM_MS = 7 * DAY_MS
 """The longest term of an agreement, unless the founder chooses another one."""
 TERM_MS_MAX = 30 * DAY_MS
+CHANNEL_WINDOW_MS = DAY_MS
 PUZZLE_BITS_MAX = 40
 LIMITS_MAX = JobLimits(memory_bytes=4096 * MIB, fuel=Fuel(10**15), run_ms=Millis(DAY_MS), output_bytes=64 * MIB)
 """The caps of a local network, and of a run on the user's own machine: a day, and fuel for about as long (a second
@@ -104,7 +105,8 @@ class Genesis(Value, frozen=True, tag="genesis"):
     when they are deployed, and 0 makes that free. `draw_blocks` says which block gives the beacon of an escrow: 0 the
     one with its transaction, 1 the next one. `epoch_ms` is the length of an epoch for contracts. `seed` makes each
     genesis unique. `term_ms_max` is the longest term of an agreement; stake takes a day longer to come back. With
-    `hubs`, nodes talk through some public nodes, and not each with each."""
+    `hubs`, nodes talk through some public nodes, and not each with each. After a payer has closed a channel, the payee
+    has `channel_window_ms` to show a higher voucher."""
 
     version: Count
     name: Word
@@ -122,6 +124,7 @@ class Genesis(Value, frozen=True, tag="genesis"):
     joining: Joining
     hubs: bool
     term_ms_max: Annotated[int, msgspec.Meta(ge=1, le=TERM_MS_MAX)]
+    channel_window_ms: Annotated[int, msgspec.Meta(ge=1, le=TERM_MS_MAX)]
     epoch_ms: Annotated[int, msgspec.Meta(ge=1, le=31_536_000_000)]
     created_ms: Ms
     seed: Bytes32

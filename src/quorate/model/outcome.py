@@ -82,7 +82,8 @@ class Receipt(Value, frozen=True, tag="receipt"):
     misses it). `outcome` is the agreed output of a contract call. It is empty for other jobs, or if the node has no
     copy. `handovers` lead from the genesis to the validators that signed its checkpoints. `program` is the plan of
     members that compute together, and empty for other jobs. For a job in enclaves, `evidence` has that for the wrap
-    of each assignment, and then that for each opening."""
+    of each assignment, and then that for each opening. If a channel paid, `escrow` proves its opening, and `voucher`
+    stands in place of the settlement."""
 
     size_max = 16 * MIB
     simulated: Annotated[tuple[Word, ...], Many]
@@ -101,5 +102,6 @@ class Receipt(Value, frozen=True, tag="receipt"):
     verdict: Verdict
     outcome: Annotated[bytes, msgspec.Meta(max_length=POSTED_RESULT_BYTES_MAX)]
     settlement: Proven | None
+    voucher: Signed | None
     bundles: Annotated[tuple[KeyBundle, ...], Many]
     stamps: Annotated[tuple[Stamp, ...], Many]

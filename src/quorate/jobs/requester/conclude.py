@@ -79,6 +79,7 @@ def receipt(
         outcome=shown if state.value.core.call else b"",
         program=shown if state.terms.is_joint else b"",
         settlement=state.settlement,
+        voucher=next((signed for signed in own if signed.noun == "voucher"), None),
         bundles=(),
         stamps=(),
     )

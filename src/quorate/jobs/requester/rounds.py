@@ -74,7 +74,7 @@ def _ask(state: JobState, *members: NodeId, again: bool = False) -> tuple[Effect
     assert state.agreement_signed is not None
     assert state.escrow is not None
     assert state.roster is not None
-    brief = Brief(job=state.job, agreement=state.agreement_signed, escrow=state.escrow, roster=state.roster)
+    brief = Brief(state.job, state.agreement_signed, state.escrow, state.roster, state.offer)
     wait = state.wraps_keys and not again
     asked: list[Effect] = []
     for member in members:

@@ -14,12 +14,14 @@ from quorate.crypto.digests import body_digest, digest
 from quorate.jobs.bodies import agreement_of, job_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
+from quorate.model.channel import Voucher
 from quorate.model.claim import Opening, RoundAbort, RoundClose, Vote
 from quorate.model.codec import decode
 from quorate.model.effects import Effect
 from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Proven, Signed
 from quorate.model.job import Job
+from quorate.model.offer import Offer
 from quorate.model.outcome import Ending, ending_of
 from quorate.model.settlement import Settlement
 from quorate.model.units import Digest, JobId, Millis, NodeId
@@ -110,7 +112,8 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that a restarted node needs to continue a job. `stage` is its row in the table of `lifecycle`.
     `ending` is how the protocol will end, and how it ended once `ended_ms` is set; `state` also looks at how the
     program ended. `begun`: some member has started the program. `secret` (32 bytes) never leaves the node; salts and
-    the re-run choice are derived from it. `acknowledged` has the results that make the delivery."""
+    the re-run choice are derived from it. `acknowledged` has the results that make the delivery. If a channel
+    pays, `escrow` proves its opening, `offer` is that of its payee, and `voucher` stands for the settlement."""
 
     job: Signed
     job_id: JobId
@@ -143,6 +146,8 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     notes: tuple[Note, ...] = ()
     name: str = ""
     kept: bytes = b""
+    offer: Offer | None = None
+    voucher: Voucher | None = None
 
     @property
     def state(self) -> StateWord:

@@ -19,7 +19,17 @@ from quorate.model.codec import encode
 from quorate.model.endpoints import Endpoint, parse_endpoint
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.network import LIMITS_MAX, PROTOCOL_VERSION, TERM_MS, Caps, Genesis, GenesisAccount, Joining, Windows
+from quorate.model.network import (
+    CHANNEL_WINDOW_MS,
+    LIMITS_MAX,
+    PROTOCOL_VERSION,
+    TERM_MS,
+    Caps,
+    Genesis,
+    GenesisAccount,
+    Joining,
+    Windows,
+)
 from quorate.model.units import MIB, MicroCredits, Millis
 from quorate.model.validators import SeatKeys
 from quorate.node.addresses import LOOPBACK, in_a_row, require_free
@@ -189,6 +199,7 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
     ]
     return Genesis(
         version=PROTOCOL_VERSION,
+        channel_window_ms=CHANNEL_WINDOW_MS,
         epoch_ms=founding.epoch_ms,
         name=name[:64] or "quorate",
         ledger=tuple(identities[name].bundle for name in LEDGER_FOLDERS if name in identities),

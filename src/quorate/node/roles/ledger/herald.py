@@ -13,12 +13,13 @@ from quorate.ledger.accounts import holdings_of
 from quorate.ledger.state import State
 from quorate.ledger.tickets import funds_of
 from quorate.mail.postbox import Letter
+from quorate.model.channel import AskChannel, ChannelNews, ChannelStanding
 from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Hello, Proven
 from quorate.model.members import NEWS_MAX, AskMembers, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
 from quorate.model.ticket import AskTickets, TicketNews
-from quorate.model.units import Millis, NodeId
+from quorate.model.units import MicroCredits, Millis, NodeId
 from quorate.node.role import LetterReader
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
@@ -47,6 +48,7 @@ class Herald:
             Hello: self._greeted,
             AskAccount: self._asked_account,
             AskTickets: self._asked_tickets,
+            AskChannel: self._asked_channel,
         }
 
     def end_of_turn(self, turn: Turn) -> None:
@@ -103,6 +105,16 @@ class Herald:
         holdings = holdings_of(self._state(), ask.account, self._node.ports.clock.now_ms())
         news = AccountNews(network=self._node.network, nonce=ask.nonce, holdings=holdings)
         turn.send(letter.sender, news, after_save=True)
+
+    def _asked_channel(self, letter: Letter, turn: Turn) -> None:
+        ask = decode(letter.body, AskChannel)
+        if self._state().height < ask.height:
+            return  # its "no such channel" would be taken for the end
+        found = self._state().channels.get(ask.channel)
+        if found and ask.proof and (proven := self._prove(encode(found.opened), found.place)):
+            turn.send(letter.sender, proven, after_save=True)
+        standing = ChannelStanding(MicroCredits(found.drawn_micro), Millis(found.ends_ms)) if found else None
+        turn.send(letter.sender, ChannelNews(self._node.network, ask.channel, standing, ask.asked_ms), after_save=True)
 
     def _asked_tickets(self, letter: Letter, turn: Turn) -> None:
         ask = decode(letter.body, AskTickets)

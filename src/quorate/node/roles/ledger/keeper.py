@@ -38,6 +38,7 @@ from quorate.ledger.status import Status
 from quorate.mail.nouns import EVENTS
 from quorate.mail.postbox import Letter
 from quorate.model.agreement import EscrowOpened
+from quorate.model.channel import ChannelDrawn, ChannelOpened, OpenChannel
 from quorate.model.codec import Value, decode
 from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import AskObligations
@@ -75,7 +76,18 @@ from quorate.node.turn import Turn
 from quorate.ports import Row
 
 ROLL_AGAIN_MS = 1_000
-NEW_WORK = (Register, TransferCredits, DepositStake, TakeStake, Deploy, PostOffer, OpenEscrow, TicketKey, BuyTicket)
+NEW_WORK = (
+    Register,
+    TransferCredits,
+    DepositStake,
+    TakeStake,
+    Deploy,
+    PostOffer,
+    OpenEscrow,
+    TicketKey,
+    BuyTicket,
+    OpenChannel,
+)
 
 
 class Brought(NamedTuple):
@@ -339,6 +351,8 @@ class LedgerKeeper(Role, ABC):
         value: Value = decode(event, kind)
         if isinstance(value, Registered):
             self.node.postbox.directory.hold(NodeId(value.account), self.state.accounts[value.account].bundle)
+        if isinstance(value, ChannelOpened | ChannelDrawn):
+            return {value.node, value.payee}
         if not isinstance(value, (EscrowOpened, Settlement, WindowsOpened)):
             return set()
         escrow = self.state.escrows.get(value.agreement)

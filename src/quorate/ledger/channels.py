@@ -1,0 +1,115 @@
+"""Channels: money that a payer has put aside for one payee (docs/adr/0114).
+
+    OpenChannel ──▶ open ──the payee closes──▶ ended
+                      └──the payer closes──▶ window ──the payee closes, or anyone after the window──▶ ended
+
+Until the end, a higher voucher pays the payee at once. So a payer gains nothing by closing with an old one, and nobody
+has to be punished.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from quorate.crypto.digests import digest
+from quorate.errors import PeerError
+from quorate.ledger.accounts import refuse_out_of_term
+from quorate.ledger.ballots import check_signatures
+from quorate.ledger.call import Done, Incoming
+from quorate.ledger.quotas import MOVES, used
+from quorate.ledger.state import Channel, State, credited, replace, with_account
+from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.model.channel import CHANNELS_MAX, ChannelDrawn, ChannelOpened, DrawChannel, OpenChannel, Voucher
+from quorate.model.codec import decode
+from quorate.model.evidence import Signed
+from quorate.model.units import Digest, MicroCredits, Millis, NodeId
+
+
+def channel_id(payer: NodeId, transaction: Digest) -> Digest:
+    """The transaction expires before the ledger forgets it, so no id is opened twice."""
+    return digest("channel", payer, transaction)
+
+
+def open_channel(state: State, call: Incoming[OpenChannel]) -> Done:
+    value, payer = call.value, state.accounts[call.signer]
+    refuse_if(value.amount_micro == 0, Status.AMOUNT_ZERO)
+    refuse_if(value.payee in (call.signer, value.node), Status.TO_ITSELF)
+    for key in (value.payee, value.node):
+        account = state.accounts.get(key)
+        refuse_if(account is None or account.removed, Status.ACCOUNT_UNKNOWN, key.hex())
+    refuse_out_of_term(call)
+    refuse_if(len(payer.channels) >= CHANNELS_MAX, Status.TOO_MANY_CHANNELS, str(CHANNELS_MAX))
+    refuse_if(payer.balance_micro < value.amount_micro, Status.BALANCE_TOO_LOW)
+    opened = ChannelOpened(
+        network=state.network,
+        channel=channel_id(call.signer, call.id),
+        payer=call.signer,
+        node=value.node,
+        payee=value.payee,
+        amount_micro=value.amount_micro,
+        height=call.block.height,
+        time_ms=Millis(call.block.time_ms),
+    )
+    state = credited(used(state, MOVES, call.signer), call.signer, -value.amount_micro)
+    state = with_account(state, call.signer, channels=(*payer.channels, opened.channel))
+    return Done(replace(state, channels=state.channels.put(opened.channel, Channel(opened, state.events))), (opened,))
+
+
+def draw_channel(state: State, call: Incoming[DrawChannel]) -> Done:
+    """Only a draw that leaves the channel as it is counts towards a quota. So a payee can always get its money."""
+    value, now = call.value, call.block.time_ms
+    before = state.channels.get(value.channel)
+    if before is None:
+        raise Refusal(Status.UNKNOWN_CHANNEL)
+    opened = before.opened
+    if value.then == "close":
+        refuse_if(call.signer not in (opened.payer, opened.node, opened.payee), Status.NOT_AUTHORISED)
+    if value.then == "end":
+        refuse_if(not before.ends_ms, Status.NO_WINDOW)
+        refuse_if(now <= before.ends_ms, Status.WINDOW_OPEN, f"until {before.ends_ms}")
+    drawn = max(before.drawn_micro, _vouched(call, opened, value.voucher) if value.voucher else 0)
+    ends = value.then == "end" or (value.then == "close" and call.signer == opened.payee)
+    closes = value.then == "close" and not ends and not before.ends_ms
+    if not ends and not closes:
+        refuse_if(drawn == before.drawn_micro, Status.VOUCHER_OLD, f"{before.drawn_micro} are drawn")
+        state = used(state, MOVES, call.signer)
+    ends_ms = now + state.genesis.channel_window_ms if closes else before.ends_ms
+    after = msgspec.structs.replace(before, drawn_micro=drawn, ends_ms=ends_ms)
+    event = ChannelDrawn(
+        network=state.network,
+        channel=opened.channel,
+        payer=opened.payer,
+        node=opened.node,
+        payee=opened.payee,
+        amount_micro=MicroCredits(drawn - before.drawn_micro),
+        drawn_micro=MicroCredits(drawn),
+        ends_ms=Millis(ends_ms),
+        ended=ends,
+        refund_micro=MicroCredits(after.held_micro if ends else 0),
+        height=call.block.height,
+        time_ms=Millis(now),
+    )
+    state = credited(state, opened.payee, event.amount_micro)
+    if ends:
+        return Done(_ended(state, after), (event,))
+    return Done(replace(state, channels=state.channels.put(opened.channel, after)), (event,))
+
+
+def _vouched(call: Incoming[DrawChannel], opened: ChannelOpened, signed: Signed) -> int:
+    refuse_if(signed.noun != "voucher", Status.MALFORMED, signed.noun)
+    try:
+        voucher = decode(signed.body, Voucher)
+    except PeerError as fault:
+        raise Refusal(Status.MALFORMED, f"voucher: {fault.field}") from None
+    refuse_if((voucher.network, voucher.channel) != (opened.network, opened.channel), Status.VOUCHER_FOREIGN)
+    refuse_if(signed.signer != opened.node, Status.WRONG_SIGNER, "only the payer's node signs vouchers")
+    check_signatures((signed,), call.verify)
+    refuse_if(voucher.paid_micro > opened.amount_micro, Status.VOUCHER_TOO_HIGH, f"it holds {opened.amount_micro}")
+    return voucher.paid_micro
+
+
+def _ended(state: State, channel: Channel) -> State:
+    key, payer = channel.opened.channel, channel.opened.payer
+    others = tuple(other for other in state.accounts[payer].channels if other != key)
+    state = with_account(credited(state, payer, channel.held_micro), payer, channels=others)
+    return replace(state, channels=state.channels.without(key))
