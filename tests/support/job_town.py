@@ -34,6 +34,7 @@ from quorate.jobs.requester.statements import own_statements
 from quorate.ledger.blocks import Reply, next_context, produce
 from quorate.ledger.call import read_transaction
 from quorate.ledger.journal import Journal
+from quorate.ledger.reputation import score_of
 from quorate.ledger.state import State, genesis_state
 from quorate.market.book import Book
 from quorate.market.matching import Match, MatchRequest, Scores, match
@@ -270,7 +271,7 @@ class Town:
         )
 
     def standing(self, **changes: Any) -> Scores:
-        scores = {who.node_id: self.ledger.accounts[who.node_id].score for who in self.providers}
+        scores = {who.node_id: score_of(self.ledger, who.node_id) for who in self.providers}
         suites = {who.node_id: who.bundle.suite for who in self.providers}
         return Scores(scores, {}, suites)._replace(**changes)
 

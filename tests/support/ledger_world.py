@@ -26,6 +26,7 @@ from quorate.ledger.ballots import JudgedTerms, Verify
 from quorate.ledger.blocks import Block, Produced, Reply, encode_block, next_context, produce, replay
 from quorate.ledger.call import AuthenticatedTx, read_transaction
 from quorate.ledger.journal import Journal
+from quorate.ledger.reputation import score_of
 from quorate.ledger.snapshot import opened, packed, read_head, signed_head
 from quorate.ledger.state import State, genesis_state
 from quorate.ledger.table import Table
@@ -239,7 +240,7 @@ class World:
         return self.state.accounts[who if isinstance(who, bytes) else who.node_id].stake_micro
 
     def score(self, who: NodeId) -> int:
-        return self.state.accounts[who].score
+        return score_of(self.state, who)
 
     def offer(self, who: Identity, **changes: Any) -> Offer:
         offer = made(

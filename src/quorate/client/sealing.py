@@ -56,6 +56,7 @@ def _core(draft: Draft, parties: Parties, now_ms: Millis, keys: CoreKeys, nonce:
         node=parties.node,
         program=draft.program,
         call=draft.call,
+        disputes=None,
         arguments=draft.arguments,
         input_media=draft.input_media,
         output_media=draft.output_media,

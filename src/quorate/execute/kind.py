@@ -78,6 +78,9 @@ class ProgramKind(ABC):
     """Whether its guests can read data sets."""
     runs_in_enclave = False
     """Whether the workers of an enclave can run it."""
+    is_judged = False
+    """Whether a jury may judge it. The engine itself must make each run exact. A promise of the program's author is not
+    enough: it could be made to take the bond of an honest member."""
     any_engine = False
     """Whether result and fuel are the same on every engine."""
     other_engines = (

@@ -9,7 +9,9 @@ from quorate.crypto.wrapping import check_seal_public
 from quorate.errors import PeerError
 from quorate.ledger.ballots import check_signatures
 from quorate.ledger.call import Done, Incoming
+from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import MOVES, OFFERS, used
+from quorate.ledger.reputation import score_of
 from quorate.ledger.stakes import sent_back
 from quorate.ledger.state import (
     RETAIN_MS,
@@ -21,9 +23,11 @@ from quorate.ledger.state import (
     withdrawn,
 )
 from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.uptime import observed
 from quorate.model.channel import OpenChannel
 from quorate.model.codec import decode
-from quorate.model.money import Holdings
+from quorate.model.members import UNINVITED
+from quorate.model.money import MACHINES_MAX, Earnings, Holdings
 from quorate.model.offer import Offer
 from quorate.model.ticket import BuyTicket
 from quorate.model.transaction import DepositStake, PostOffer, TakeStake, TransferCredits, WithdrawOffer
@@ -43,6 +47,8 @@ def transfer(state: State, call: Incoming[TransferCredits]) -> Done:
     refuse_out_of_term(call)
     refuse_if(state.accounts[call.signer].balance_micro < amount, Status.BALANCE_TOO_LOW)
     state = used(state, MOVES, call.signer)
+    state = noted(state, call.signer, movement(state, -amount, "sent", other=call.value.to))
+    state = noted(state, call.value.to, movement(state, amount, "received", other=call.signer))
     return Done(credited(credited(state, call.signer, -amount), call.value.to, amount))
 
 
@@ -81,13 +87,25 @@ def holdings_of(state: State, key: NodeId, now_ms: int) -> Holdings | None:
         role=account.role,
         operator=account.operator,
         removed=account.removed,
-        reputation=account.score,
+        reputation=score_of(state, key),
         balance_micro=MicroCredits(account.balance_micro),
         stake_micro=MicroCredits(account.stake_micro),
         lent_micro=MicroCredits(min(account.lent_micro, account.stake_micro + account.leaving_micro)),
         channels_micro=MicroCredits(sum(state.channels[one].held_micro for one in account.channels)),
         leaving=account.leaving,
+        earned_micro=MicroCredits(account.earned_micro),
+        uptime=observed(account.uptime, state.active_hours),
+        movements=account.movements,
+        machines=_machines(state, account.operator),
     )
+
+
+def _machines(state: State, operator: str) -> tuple[Earnings, ...]:
+    if not operator or operator == UNINVITED:
+        return ()
+    own = (one for one in state.accounts.values() if one.operator == operator)
+    ranked = sorted((-one.earned_micro, one.name) for one in own if one.earned_micro or one.offers)
+    return tuple(Earnings(name, MicroCredits(-earned)) for earned, name in ranked[:MACHINES_MAX])
 
 
 def refuse_out_of_term(call: Incoming[_Expiring]) -> None:
@@ -114,13 +132,13 @@ def post_offer(state: State, call: Incoming[PostOffer]) -> Done:
         state = with_account(state, call.signer, answer_by_ms=0)
     if key in state.offers:
         return Done(state)
-    account, genesis = state.accounts[call.signer], state.genesis
+    account, genesis, gate = state.accounts[call.signer], state.genesis, state.genesis.reputation_gate
     refuse_if(offer.expires_ms <= now, Status.OFFER_EXPIRED)
     refuse_if(offer.expires_ms > now + OFFER_TERM_MS_MAX, Status.TERM_TOO_LONG, f"{OFFER_TERM_MS_MAX} ms")
     refuse_if(offer.issued_ms <= account.withdrawn_ms, Status.OFFER_WITHDRAWN, f"issued by {account.withdrawn_ms}")
     refuse_if(not account.operator, Status.NOT_ADMITTED)
     refuse_if(account.stake_micro < genesis.bond_micro, Status.STAKE_TOO_LOW, f"bond {genesis.bond_micro}")
-    refuse_if(account.score < genesis.reputation_gate, Status.REPUTATION_TOO_LOW, f"gate {genesis.reputation_gate}")
+    refuse_if(score_of(state, call.signer) < gate, Status.REPUTATION_TOO_LOW, f"gate {gate}")
     live = tuple(other for other in account.offers if state.offers[other].expires_ms > now)
     refuse_if(len(live) >= OFFERS_MAX, Status.TOO_MANY_OFFERS, str(OFFERS_MAX))
     check_signatures((signed,), call.verify)

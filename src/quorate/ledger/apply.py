@@ -29,6 +29,7 @@ from quorate.ledger import (
     seats,
     slashing,
     tickets,
+    uptime,
 )
 from quorate.ledger.ballots import Verify
 from quorate.ledger.call import AuthenticatedTx, BlockContext, Done, Incoming, Rule
@@ -170,7 +171,8 @@ def _ruled(state: State, tx: AuthenticatedTx, block: BlockContext, verify: Verif
         raise Refusal(Status.SIGNER_UNREGISTERED)
     if isinstance(value, CLOSED_TO_REMOVED) and state.accounts[tx.signer].removed:
         raise Refusal(Status.REMOVED)
-    return RULES[type(value)](state, Incoming(value, tx.id, tx.signer, block, verify))
+    done = RULES[type(value)](state, Incoming(value, tx.id, tx.signer, block, verify))
+    return done if done.state is state else uptime.reckoned(done, value, tx.signer)
 
 
 def _unrecorded(state: State, key: bytes, refusal: Refusal) -> Applied:
@@ -208,7 +210,7 @@ def _remembered(state: State, key: bytes, answer: Answered, said: tuple[Value, .
         case (EscrowOpened() as opened,):
             held = state.escrows[opened.agreement]
             return with_escrow(state, msgspec.structs.replace(held, told_opened=Told(answer.place, key)))
-        case (Settlement() as settled,):
+        case (Settlement() as settled, *_):
             held = state.escrows[settled.agreement]
             if settled.reputation:
                 state = given_back(state, UNRUN_JOBS, held.agreement.requester)

@@ -22,10 +22,12 @@ from quorate.ledger.ballots import NOTHING, Ballots, JudgedTerms, gathered, merg
 from quorate.ledger.call import BlockContext, Done, Incoming
 from quorate.ledger.contracts import agreed_output, effect_of, moved
 from quorate.ledger.drawing import NEXT_BLOCK_DRAWS
+from quorate.ledger.movements import noted_settlement
 from quorate.ledger.panels import with_divided_panel
+from quorate.ledger.refuting import ruled
 from quorate.ledger.reputation import with_reputation
 from quorate.ledger.settle import Cause, Judgement, examined, judged, payments, settlement_value
-from quorate.ledger.slashing import slash_stake
+from quorate.ledger.slashing import noted_bonds, slash_stake
 from quorate.ledger.state import Escrow, OpenWindows, State, credited, with_escrow
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.ledger_events import WindowsOpened
@@ -165,10 +167,10 @@ def _close_pending(state: State, escrow: Escrow, block: BlockContext) -> Done:
 
 def may_go_on(escrow: Escrow, block: BlockContext) -> bool:
     """Whether the windows of a forced round are over and have not ended the agreement. A result that is paid for ends
-    it, unless it is a single claim that another member may still be re-executing. A call has only one round, so its
-    windows always end it."""
+    it, unless it is a single claim that another member may still be re-executing. A call or a jury has only one
+    round, so its windows always end it."""
     pending, agreement = escrow.pending, escrow.agreement
-    if pending is None or pending.cause != "force" or escrow.call is not None:
+    if pending is None or pending.cause != "force" or escrow.opened.panel is not None:
         return False
     if not pending.reveal_by_ms < block.time_ms <= agreement.settle_by_ms:
         return False
@@ -206,6 +208,9 @@ def closed(
     state = with_divided_panel(state, escrow) if ruling.divided else state
     ended = ruling._replace(reputation=scores)
     settlement = settlement_value(terms, ended, (*transfers, *effect.payments, *slashes), cause, block, effect.settled)
+    state = noted_bonds(noted_settlement(state, terms.agreement.requester, settlement), escrow, slashes, "withheld")
+    vote = ruling.verdict.vote if ruling.paid else None
+    state, settlement, refuted = ruled(state, escrow, vote, settlement)
     escrow = msgspec.structs.replace(
         escrow,
         balance_micro=0,
@@ -213,6 +218,7 @@ def closed(
         deposit_micro=0,
         pending=None,
         settlement=settlement,
+        vote=vote,
         slashed=(*escrow.slashed, *withheld),
     )
-    return Done(with_escrow(state, escrow), (settlement,))
+    return Done(with_escrow(state, escrow), (settlement, *refuted))

@@ -20,6 +20,7 @@ from quorate.crypto.sealing import public_result_tag
 from quorate.errors import PeerError
 from quorate.ledger.ballots import check_signatures
 from quorate.ledger.call import Done, Incoming, checked_method
+from quorate.ledger.movements import movement, noted
 from quorate.ledger.panels import panel_of
 from quorate.ledger.settle import Judgement
 from quorate.ledger.state import ContractRecord, Escrow, State, credited, replace, with_contract
@@ -61,6 +62,7 @@ def deploy(state: State, call: Incoming[Deploy]) -> Done:
     price = storage_price(state.genesis, len(signed.body))
     refuse_if(price > deployer.balance_micro, Status.BALANCE_TOO_LOW, f"{price} micro-credits for its place")
     state = credited(state, deployment.deployer, -price)
+    state = noted(state, deployment.deployer, movement(state, -price, "storage", other=key))
     record = ContractRecord(deployment, deployment.contract.state, 0, 0, (call.signer,), storage_micro=price)
     state = replace(with_contract(state, key, record), ids=state.ids.put(key[:ID_BYTES], key))
     event = Deployed(

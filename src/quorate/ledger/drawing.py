@@ -16,6 +16,7 @@ from typing import NamedTuple
 from quorate.crypto.digests import digest
 from quorate.ledger.ballots import terms_of
 from quorate.ledger.call import BlockContext, Done
+from quorate.ledger.jury import seated
 from quorate.ledger.panels import drawn_panel
 from quorate.ledger.state import Answered, Escrow, State, Undrawn, credited, replace, with_escrow
 from quorate.ledger.status import Refusal
@@ -37,18 +38,21 @@ class Late(NamedTuple):
 
 def drawn(state: State, undrawn: Undrawn, block: BlockContext) -> Done:
     """Opens an escrow whose money is held. The beacon combines the entropy of `block` with the agreement."""
-    agreement, record = undrawn.agreement, undrawn.record
+    agreement, record, panel = undrawn.agreement, undrawn.record, undrawn.panel
+    if undrawn.dispute:
+        state, panel = seated(state, undrawn, block)
     event = EscrowOpened(
         network=state.network,
         agreement=undrawn.agreement_id,
         job=agreement.job,
         beacon=digest("beacon", block.entropy32, undrawn.agreement_id),
-        panel=undrawn.panel,
+        panel=panel,
         escrow_micro=MicroCredits(undrawn.held_micro),
         height=block.height,
         time_ms=Millis(block.time_ms),
     )
-    terms = terms_of(agreement, undrawn.agreement_id, record.roster, record.prices, event.beacon, undrawn.meter)
+    roster = panel.roster if panel else record.roster
+    terms = terms_of(agreement, undrawn.agreement_id, roster, record.prices, event.beacon, undrawn.meter)
     escrow = Escrow(
         terms=terms,
         opened=event,
@@ -57,6 +61,9 @@ def drawn(state: State, undrawn: Undrawn, block: BlockContext) -> Done:
         bond_micro=agreement.bond_micro,
         call=undrawn.call,
         deposit_micro=undrawn.deposit_micro,
+        job=undrawn.job,
+        beyond_juries=undrawn.beyond_juries,
+        dispute=undrawn.dispute,
     )
     return Done(with_escrow(state, escrow), (event,))
 

@@ -5,7 +5,8 @@ The requester has signed the job with its budget, its node has signed the agreem
 offer. The ledger checks that they fit together, so nobody has to negotiate. A job has one escrow: the same agreement
 gets the first event again, and another agreement is refused. `ledger.drawing` draws the members.
 
-A contract call has no roster. Its members come from the contract's panel, and the event names them.
+A contract call has no roster. Its members come from the contract's panel, and the event names them. Nor has a
+jury (`ledger.jury`).
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import body_digest, remembered_digest, value_digest
 from quorate.errors import PeerError, PolicyRefused
 from quorate.execute.kinds import agreed_engine
+from quorate.ledger import jury
 from quorate.ledger.ballots import check_signatures
 from quorate.ledger.call import Done, Incoming, checked_method
 from quorate.ledger.contracts import check_call
@@ -64,7 +66,12 @@ def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
     asked = _read(state, call)
     _check_parties(state, call, asked)
     _check_terms(state, call.block.time_ms, asked)
-    if asked.job.core.call:
+    if asked.job.core.disputes:
+        docket = jury.checked_docket(state, call.block.time_ms, asked.job, asked.agreement, call.value.roster)
+        record = _chosen(state, docket.offers, asked.agreement)
+        _check_tier(record, asked)
+        _check_offers(record, asked)
+    elif asked.job.core.call:
         check_call(state, call.block.time_ms, asked.job.core)
         record = _panel(state, call, asked.job.core.call, asked.agreement)
         _check_tier(record, asked)
@@ -83,7 +90,7 @@ def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
     )
     price = undrawn.held_micro
     refuse_if(price > state.accounts[agreement.requester].balance_micro, Status.BALANCE_TOO_LOW, str(price))
-    taken = Taken(asked.agreement_id, undrawn.job_expires_ms)
+    taken = Taken(asked.agreement_id, max(undrawn.job_expires_ms, jury.disputable_until_ms(state.genesis, agreement)))
     state = credited(used(state, UNRUN_JOBS, agreement.requester), agreement.requester, -price)
     state = replace(state, jobs=state.jobs.put(asked.job_id, taken))
     if state.genesis.draw_blocks:
@@ -92,7 +99,7 @@ def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
 
 
 def _undrawn(state: State, call: Incoming[OpenEscrow], asked: _Asked, record: RosterRecord) -> Undrawn:
-    call_of = asked.job.core.call
+    call_of, beyond = asked.job.core.effective_call, jury.beyond_juries(asked.job.core, call.value.job.body)
     return Undrawn(
         agreement=asked.agreement,
         agreement_id=asked.agreement_id,
@@ -102,6 +109,9 @@ def _undrawn(state: State, call: Incoming[OpenEscrow], asked: _Asked, record: Ro
         price_micro=escrow_micro(asked.agreement),
         job_expires_ms=asked.job.core.expires_ms,
         key=call.signer + call.id,
+        job=b"" if beyond else call.value.job.body,
+        beyond_juries=beyond,
+        dispute=asked.job.core.disputes,
         meter=meter_of(asked.job),
     )
 
@@ -208,6 +218,11 @@ def _panel(state: State, call: Incoming[OpenEscrow], wanted: ContractCall, agree
     offers = sorted(members_of(state, call.block.time_ms, record), key=lambda offer: offer.provider)
     least = least_of(record)
     refuse_if(len(offers) < least, Status.PANEL_TOO_SMALL, f"{len(offers)} members stand, {least} must agree")
+    return _chosen(state, offers, agreement)
+
+
+def _chosen(state: State, offers: Sequence[Offer], agreement: Agreement) -> RosterRecord:
+    """The roster of offers that the ledger itself has chosen."""
     entries = tuple(
         RosterEntry(remembered_digest(offer), provider, account.operator, account.neighbourhood, weight=1)
         for offer, provider, account in ((offer, offer.provider, state.accounts[offer.provider]) for offer in offers)

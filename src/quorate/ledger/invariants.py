@@ -34,10 +34,9 @@ def faults(state: State) -> list[str]:
     for key, account in state.accounts.items():
         if min(account.balance_micro, account.stake_micro, account.lent_micro) < 0:
             found.append(f"account {key.hex()[:16]}: negative")
-        if not 0 <= account.score <= SCORE_MAX:
-            found.append(f"account {key.hex()[:16]}: score {account.score}")
         if any(offer not in state.offers for offer in account.offers):
             found.append(f"account {key.hex()[:16]}: an offer that does not stand")
+    found += (f"operator {name}: score {score}" for name, score in state.scores.items() if not 0 <= score <= SCORE_MAX)
     found += _member_faults(state) + _ticket_faults(state) + _channel_faults(state)
     for contract, record in state.contracts.items():
         if record.balance_micro < 0:

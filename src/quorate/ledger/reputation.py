@@ -1,47 +1,69 @@
-"""The published score of an account: an integer from 0 to 10,000. Anyone can recompute it from settlements and
-slashings.
+"""The published score of an operator: an integer from 0 to 10,000. Anyone can recompute it from the ledger's events.
 
-Everyone starts at 5,000. A claim that agreed adds 1/64 of the distance to 10,000, rounded up. A withheld opening halves
-the score. Proven equivocation sets it to zero. Dissent and attempts without a quorum change nothing, because they prove
-no fault (R7).
+All machines of an operator share it, so a new machine inherits it and a new key gains nothing. Everyone starts at 500.
+
+    agreed                 adds 1/64 of the distance to 10,000, rounded up
+    absent, for one hour   takes 1/16, rounded up, but never below the gate: whoever was only away may come back
+    withheld               halves it
+    refuted, equivocated   set it to 0
+
+Dissent and attempts without a quorum change nothing, because they prove no fault (R7).
 """
 
 from __future__ import annotations
 
-from quorate.ledger.state import State, with_account, withdrawn
+from quorate.ledger.state import NO_UPTIME, State, replace, with_account, withdrawn
+from quorate.model.members import UNINVITED
+from quorate.model.network import SCORE_AT_START
 from quorate.model.settlement import ReputationEvent
 from quorate.model.units import NodeId
 
 SCORE_MAX = 10_000
 AGREED_SHARE = 64
+ABSENT_SHARE = 16
 
 
-def moved(score: int, event: ReputationEvent) -> int:
-    """The score after `event`."""
-    if event.kind == "agreed":
+def moved(score: int, kind: str, gate: int) -> int:
+    """The score after an event of this kind, in a network with this gate."""
+    if kind == "agreed":
         return score + -(-(SCORE_MAX - score) // AGREED_SHARE)
-    if event.kind == "withheld":
+    if kind == "absent":
+        return max(min(score, gate), score + score // -ABSENT_SHARE)
+    if kind == "withheld":
         return score // 2
-    if event.kind == "equivocated":
-        return 0
-    return score
+    return 0 if kind in ("refuted", "equivocated") else score
+
+
+def scorer(account: NodeId, operator: str) -> str:
+    """Whose score an account has. Uninvited members share one operator without knowing each other, so each has its own.
+    So has an account without an operator."""
+    return operator if operator and operator != UNINVITED else account.hex()
+
+
+def score_of(state: State, key: NodeId) -> int:
+    score = state.scores.get(scorer(key, state.accounts[key].operator))
+    return SCORE_AT_START if score is None else score
 
 
 def with_reputation(state: State, events: tuple[ReputationEvent, ...]) -> State:
-    """Changes the scores by `events`. Offers of accounts that fall below the gate become invalid."""
+    """Changes the scores by `events`. The offers of an operator that falls below the gate become invalid."""
+    gate = state.genesis.reputation_gate
     for event in events:
-        account = state.accounts[event.account]
-        score = moved(account.score, event)
-        if score != account.score:
-            state = with_account(state, event.account, score=score)
-            state = withdraw_unbacked(state, event.account)
+        name, before = scorer(event.account, state.accounts[event.account].operator), score_of(state, event.account)
+        score = moved(before, event.kind, gate)
+        if score != before:
+            state = replace(state, scores=state.scores.put(name, score))
+        if score < gate <= before:
+            for key in sorted(key for key, one in state.accounts.items() if scorer(key, one.operator) == name):
+                state = withdraw_unbacked(state, key)
     return state
 
 
 def withdraw_unbacked(state: State, key: NodeId) -> State:
-    """Withdraws the offers of an account whose score or stake has become too low."""
+    """Withdraws the offers of an account whose score or stake has become too low. It then misses no hours."""
     account, genesis = state.accounts[key], state.genesis
-    backed = account.stake_micro >= genesis.bond_micro and account.score >= genesis.reputation_gate
+    backed = account.stake_micro >= genesis.bond_micro and score_of(state, key) >= genesis.reputation_gate
     if backed or not account.offers:
         return state
+    state = with_account(state, key, uptime=NO_UPTIME)
     return withdrawn(state, key, max(state.offers[offer].issued_ms for offer in account.offers))

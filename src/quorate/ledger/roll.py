@@ -20,9 +20,9 @@ from quorate.model.units import Millis, NodeId
 
 
 def call_roll(state: State, call: Incoming[CallRoll]) -> Done:
-    """Asks the members of an open call whether they are there. They have to answer within the commit window."""
+    """Asks the members of an open call or jury whether they are there. They must answer within the commit window."""
     escrow = open_escrow_of(state, call.value.agreement)
-    refuse_if(escrow.call is None, Status.CALL_MISMATCH, "not a call")
+    refuse_if(escrow.opened.panel is None, Status.CALL_MISMATCH, "not a call")
     refuse_if(call.signer != escrow.agreement.node, Status.NOT_AUTHORISED)
     now = call.block.time_ms
     until = now + state.genesis.windows.commit_ms

@@ -24,6 +24,7 @@ import msgspec
 from quorate.errors import PeerError
 from quorate.ledger.ballots import check_signatures
 from quorate.ledger.call import Done, Incoming
+from quorate.ledger.movements import movement, noted
 from quorate.ledger.reputation import with_reputation, withdraw_unbacked
 from quorate.ledger.stakes import forfeited
 from quorate.ledger.state import Escrow, State, credited, with_escrow
@@ -93,7 +94,7 @@ def punish_equivocation(state: State, call: Incoming[Equivocation]) -> Done:
         state, msgspec.structs.replace(state.escrows[escrow.terms.agreement_id], slashed=(*escrow.slashed, offender))
     )
     reputation = (ReputationEvent(offender, "equivocated"),)
-    state = with_reputation(state, reputation)
+    state = noted_bonds(with_reputation(state, reputation), escrow, lost, "equivocated")
     event = Slashed(
         network=state.network,
         agreement=escrow.terms.agreement_id,
@@ -110,6 +111,15 @@ def _named(escrow: Escrow, *said: _Said) -> tuple[NodeId, ...]:
     """The drawn members that the closings name. They worked under these closings."""
     named = {member for item in said if isinstance(item.value, RoundClose) for member in item.value.members}
     return tuple(member for member in escrow.terms.members if member in named)
+
+
+def noted_bonds(state: State, escrow: Escrow, lost: tuple[Payment, ...], why: str) -> State:
+    """Notes lost bonds for both sides."""
+    for paid in lost:
+        state = noted(state, paid.source, movement(state, -paid.amount_micro, why, escrow.agreement.job))
+        gained = movement(state, paid.amount_micro, "bond", escrow.agreement.job, paid.source)
+        state = noted(state, paid.account, gained)
+    return state
 
 
 def slash_stake(state: State, escrow: Escrow, offender: NodeId) -> tuple[State, tuple[Payment, ...]]:

@@ -4,7 +4,7 @@ escrows, answers.
 Only accounts, their keys, the changes of members and the heads of contracts are kept for ever. Offers are removed when
 they expire. Rosters are removed every hour, because an agreement can bring its roster again. Answers and settled
 escrows are removed after `RETAIN_MS`: equivocation can be punished until then, and no transfer or deposit is valid for
-longer, so a copy cannot move the money again. The mark that a job had its escrow is removed when the job expires.
+longer, so a copy cannot move the money again. The mark that a job had its escrow stays until the job expires.
 Purchases and spent tickets are removed when their key ends.
 
 `digest` is a running digest. It starts with the network id and covers every transaction with its signer, status and
@@ -31,9 +31,11 @@ from quorate.market.pricing import NO_METER, Meter
 from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers, Roster
 from quorate.model.call import ContractCall
 from quorate.model.channel import ChannelOpened
+from quorate.model.claim import Vote
 from quorate.model.contract import ID_BYTES, Deployment
+from quorate.model.dispute import Dispute
 from quorate.model.identity import KeyBundle
-from quorate.model.money import LeavingStake
+from quorate.model.money import LeavingStake, Movement
 from quorate.model.network import Genesis, require_spoken
 from quorate.model.offer import Offer, Prices
 from quorate.model.settlement import Settlement
@@ -42,7 +44,21 @@ from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, Digest, JobId, Node
 
 RETAIN_MS = DAY_MS
 NEVER_MS = 1 << 62
-SCORE_AT_START = 5_000
+
+
+class UptimeRecord(msgspec.Struct, frozen=True):
+    """A promise of uptime (`ledger.uptime`). Hours are numbered by `State.active_hours`. Those before `counted` are
+    worked out, and the last offer covers those before `covered`. `allowance` is in thousandths of an hour."""
+
+    per_mille: int = 0
+    counted: int = 0
+    covered: int = 0
+    allowance: int = 0
+    hours: int = 0
+    missed: int = 0
+
+
+NO_UPTIME = UptimeRecord()
 
 
 class Account(msgspec.Struct, frozen=True):
@@ -56,7 +72,6 @@ class Account(msgspec.Struct, frozen=True):
     operator: str
     balance_micro: int
     stake_micro: int
-    score: int = SCORE_AT_START
     offers: tuple[Digest, ...] = ()
     withdrawn_ms: int = 0
     answer_by_ms: int = 0
@@ -65,6 +80,9 @@ class Account(msgspec.Struct, frozen=True):
     removed: bool = False
     lent_micro: int = 0
     leaving: tuple[LeavingStake, ...] = ()
+    earned_micro: int = 0
+    movements: tuple[Movement, ...] = ()
+    uptime: UptimeRecord = NO_UPTIME
     channels: tuple[Digest, ...] = ()
 
     @property
@@ -139,7 +157,8 @@ class Told(msgspec.Struct, frozen=True):
 class Escrow(msgspec.Struct, frozen=True):
     """The money of one agreement. `balance_micro` includes `bond_micro`, the requester's bond. `deposit_micro` comes in
     addition, for a called contract. With a `settlement`, the escrow is closed and empty. `told_opened` and
-    `told_settled` are the answers to the transactions that opened and closed it."""
+    `told_settled` are the answers to the transactions that opened and closed it. For a jury, the escrow keeps the
+    body of the `job` and the `vote` that was paid for, unless a word says why the job is `beyond_juries`."""
 
     terms: JudgedTerms
     opened: EscrowOpened
@@ -153,6 +172,10 @@ class Escrow(msgspec.Struct, frozen=True):
     slashed: tuple[NodeId, ...] = ()
     told_opened: Told | None = None
     told_settled: Told | None = None
+    job: bytes = b""
+    beyond_juries: str = ""
+    vote: Vote | None = None
+    dispute: Dispute | None = None
 
     @property
     def agreement(self) -> Agreement:
@@ -177,6 +200,9 @@ class Undrawn(msgspec.Struct, frozen=True):
     price_micro: int
     job_expires_ms: int
     key: bytes
+    job: bytes = b""
+    beyond_juries: str = ""
+    dispute: Dispute | None = None
     meter: Meter = NO_METER
 
     @property
@@ -189,7 +215,7 @@ class Undrawn(msgspec.Struct, frozen=True):
 
 
 class Taken(msgspec.Struct, frozen=True):
-    """A mark that a job has had its escrow. A second escrow is refused until the job expires."""
+    """A mark that a job has had its escrow. It stays until the job has expired and cannot be disputed any more."""
 
     agreement: Digest
     until_ms: int
@@ -211,6 +237,20 @@ class KeptEvent(msgspec.Struct, frozen=True):
 
     event: bytes
     place: int
+
+
+class CaseRecord(msgspec.Struct, frozen=True):
+    """A job that was disputed. Its jurors are the first of `order` that stand and cost at most `cost_max_micro`. `node`
+    ran the job, and is told if it is `refuted`."""
+
+    order: tuple[NodeId, ...]
+    beacon: Digest
+    operators: int
+    cost_max_micro: int
+    node: NodeId
+    time_ms: int
+    until_ms: int
+    refuted: KeptEvent | None = None
 
 
 class TicketFund(msgspec.Struct, frozen=True):
@@ -263,7 +303,8 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     signer (`ledger.quotas`). `ids` maps the short ids that contracts use to accounts and contracts. `undrawn` has the
     escrows that get their draw in the next block. `undrawn_panels` has the contracts that get a panel there, each with
     the transactions that asked for it. `changes` has the changes of members, by their numbers. `roll` is the latest
-    roll call; an answer to it counts for all earlier ones too."""
+    roll call; an answer to it counts for all earlier ones too. `scores` has those that have changed, by operator.
+    `active_hours` counts the hours that had a block."""
 
     network: Digest
     genesis: Genesis
@@ -291,6 +332,9 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     purchases: Table[bytes, Purchase]
     ticket_buyers: Table[tuple[Digest, NodeId], bool]
     spent_tickets: Table[tuple[Digest, bytes], bool]
+    scores: Table[str, int]
+    cases: Table[JobId, CaseRecord]
+    active_hours: int
     roll: KeptEvent | None
     council: Council
     events: int
@@ -387,6 +431,9 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
         purchases=Table(),
         ticket_buyers=Table(),
         spent_tickets=Table(),
+        scores=Table(),
+        cases=Table(),
+        active_hours=0,
         roll=None,
         council=first_council(genesis),
         events=0,
@@ -424,7 +471,9 @@ def _swept(state: State, hour: int) -> State:
         escrows=_without_old(state.escrows, now, lambda escrow: escrow.until_ms),
         jobs=_without_old(state.jobs, now, lambda taken: taken.until_ms),
         answered=_without_old(state.answered, now, lambda answered: answered.until_ms),
+        cases=_without_old(state.cases, now, lambda case: case.until_ms),
         used=Table(),
+        active_hours=state.active_hours + 1,
         swept_hour=hour,
     )
 

@@ -74,6 +74,11 @@ class Status(StrEnum):
     CALL_DEMANDS = "call_demands"
     EPOCH_WRONG = "epoch_wrong"
     STATE_CONFLICT = "state_conflict"
+    NEVER_SETTLED = "never_settled"
+    NOT_DISPUTABLE = "not_disputable"
+    ALREADY_REFUTED = "already_refuted"
+    JURY_TOO_SMALL = "jury_too_small"
+    DISPUTE_MISMATCH = "dispute_mismatch"
     ROSTER_UNKNOWN = "roster_unknown"
     ROSTER_MISMATCH = "roster_mismatch"
     ROSTER_UNSORTED = "roster_unsorted"
@@ -164,6 +169,8 @@ NOT_YET = frozenset(
         Status.WINDOW_OPEN,
         Status.TOO_EARLY,
         Status.TOO_LATE,
+        Status.NEVER_SETTLED,
+        Status.JURY_TOO_SMALL,
         Status.ROSTER_UNKNOWN,
         Status.PANEL_TOO_SMALL,
         Status.OFFER_NOT_STANDING,

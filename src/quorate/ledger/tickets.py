@@ -14,6 +14,7 @@ from quorate.crypto import blind_rsa
 from quorate.crypto.digests import digest
 from quorate.ledger.accounts import refuse_out_of_term
 from quorate.ledger.call import Done, Incoming
+from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import MOVES, used
 from quorate.ledger.state import Purchase, State, TicketFund, credited, replace, with_account
 from quorate.ledger.status import Refusal, Status, refuse_if
@@ -65,6 +66,7 @@ def buy(state: State, call: Incoming[BuyTicket]) -> Done:
     refuse_if(value.blinded >= key.modulus, Status.TICKET_FORGED, "blinded")
     refuse_if(state.accounts[call.signer].balance_micro < key.amount_micro, Status.BALANCE_TOO_LOW)
     state = credited(used(state, MOVES, call.signer), call.signer, -key.amount_micro)
+    state = noted(state, call.signer, movement(state, -key.amount_micro, "ticket"))
     purchase = Purchase(value.key, call.signer, value.blinded)
     return Done(replace(state, purchases=state.purchases.put(call.signer + call.id, purchase)))
 

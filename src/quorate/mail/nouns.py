@@ -15,6 +15,7 @@ from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOr
 from quorate.model.channel import AskChannel, AskVoucher, ChannelDrawn, ChannelNews, ChannelOpened, Voucher
 from quorate.model.claim import Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import Value, noun, noun_in
+from quorate.model.dispute import AskCase, AskExhibits, CaseNews
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
 from quorate.model.evidence import Hello, Proven
 from quorate.model.leaving import AskObligations, Goodbye, Obligations
@@ -49,6 +50,9 @@ _PLAIN: tuple[type[Value], ...] = (
     Answer,
     AskAccount,
     AskChannel,
+    AskCase,
+    AskExhibits,
+    CaseNews,
     AskContract,
     AskEngine,
     AskLog,
@@ -83,7 +87,16 @@ _PLAIN: tuple[type[Value], ...] = (
 )
 PLAIN: frozenset[str] = frozenset(noun(kind) for kind in _PLAIN)
 """The nouns of statements that are not signed."""
-_ANSWERS: tuple[type[Value], ...] = (AccountNews, Answer, ChannelNews, ContractHead, Obligations, Standing, TicketNews)
+_ANSWERS: tuple[type[Value], ...] = (
+    AccountNews,
+    Answer,
+    CaseNews,
+    ChannelNews,
+    ContractHead,
+    Obligations,
+    Standing,
+    TicketNews,
+)
 LEDGER_ANSWERS: frozenset[str] = frozenset(noun(kind) for kind in _ANSWERS)
 """The nouns of what the ledger says without a proof. Enough validators must send the same bytes."""
 TRANSACTIONS: frozenset[str] = frozenset(KINDS)

@@ -17,6 +17,7 @@ from quorate.model.call import ContractCall
 from quorate.model.codec import Part, Value
 from quorate.model.dataset import JOB_SETS_MAX, DataUse, stored_bytes
 from quorate.model.demands import Demands, Level, Proof, Timeouts
+from quorate.model.dispute import Dispute
 from quorate.model.media import Media, require_media
 from quorate.model.program import Program
 from quorate.model.resources import PLAIN, Resources
@@ -35,6 +36,7 @@ from quorate.model.units import (
     Millis,
     Ms,
     Node,
+    NodeId,
     Word,
 )
 
@@ -116,7 +118,8 @@ class JobCore(Value, frozen=True, tag="job_core"):
     life cycle: it signs the agreement, the assignments and the closing of rounds. The keys are empty for a public job.
     `elements` is 1 for an ordinary job. If it is higher, the input is an `ArrayInput`. With a `call`, the program is a
     deployed contract and the input is a `CallArguments`; such a job is always public. The guest's clock begins at
-    `started_ms`. `data` names the data sets of the sealed input, in their order. Without `buy`, the job buys at
+    `started_ms`. `data` names the data sets of the sealed input, in their order. A job that `disputes` another one is a
+    copy of it, for a jury. Without `buy`, the job buys at
     the standing prices."""
 
     network: Hash
@@ -124,6 +127,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
     node: Node
     program: Program
     call: ContractCall | None
+    disputes: Dispute | None
     arguments: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=4096)], ...], msgspec.Meta(max_length=64)]
     input_media: Media
     output_media: Media
@@ -181,6 +185,21 @@ class JobCore(Value, frozen=True, tag="job_core"):
             raise InvalidField(str(self.elements), field="elements", limit="1, for a call of a contract")
         if self.arguments:
             raise InvalidField("given to a contract", field="arguments", fix="they are the input of a call")
+
+    @property
+    def is_drawn_by_ledger(self) -> bool:
+        """Whether the ledger chooses the members, so that the job has no roster and one round."""
+        return self.call is not None or self.disputes is not None
+
+    @property
+    def effective_call(self) -> ContractCall | None:
+        """The call, if it can change the contract. A jury runs a call again without any effect."""
+        return None if self.disputes else self.call
+
+    @property
+    def sender(self) -> NodeId:
+        """Whom a contract sees as its caller."""
+        return self.disputes.sender if self.disputes else self.requester
 
     @property
     def is_array(self) -> bool:

@@ -8,7 +8,7 @@ import msgspec
 
 from quorate.model.codec import Value
 from quorate.model.settlement import Payment, ReputationEvent
-from quorate.model.units import ROSTER_MAX, Bytes32, Count, Hash, Ms, Node, Word
+from quorate.model.units import ROSTER_MAX, Bytes32, Count, Hash, Micro, Ms, Node, Word
 
 
 class Registered(Value, frozen=True, tag="registered"):
@@ -57,6 +57,18 @@ class WindowsOpened(Value, frozen=True, tag="windows_opened"):
     round: Count
     commit_by_ms: Ms
     reveal_by_ms: Ms
+    height: Count
+    time_ms: Ms
+
+
+class Absent(Value, frozen=True, tag="absent"):
+    """Ledger event: `account` has missed more hours than its promise of uptime allows. `reputation` has one entry for
+    each of them. `burnt_micro` came from its stake."""
+
+    network: Hash
+    account: Node
+    burnt_micro: Micro
+    reputation: Annotated[tuple[ReputationEvent, ...], msgspec.Meta(max_length=1024)]
     height: Count
     time_ms: Ms
 

@@ -11,9 +11,11 @@ from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.signature import Stamp
 from quorate.model.transaction import DepositStake, TakeStake, TransferCredits
-from quorate.model.units import Bytes32, Count, Hash, Micro, Ms, Node, Small, Word
+from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, Bytes32, Count, Hash, Micro, Ms, Node, Small, Word
 
 Move: TypeAlias = TransferCredits | DepositStake | TakeStake
+MOVEMENTS_MAX = 10
+MACHINES_MAX = 64
 LEAVING_MAX = 1_024
 """More than the hours of the longest delay. Stake that comes back in the same hour is one entry."""
 
@@ -23,6 +25,55 @@ class LeavingStake(Part, frozen=True):
 
     amount_micro: Micro
     due_ms: Ms
+
+
+class Movement(Part, frozen=True):
+    """Money that came to an account or left it, from its balance or its stake. `why` is a word of
+    `WHY`. `job` and `other`, the account on the other side, may be empty. `count` is the size of
+    a jury, or a number of hours."""
+
+    amount_micro: Annotated[int, msgspec.Meta(ge=-AMOUNT_MAX, le=AMOUNT_MAX)]
+    why: Word
+    job: Annotated[bytes, msgspec.Meta(max_length=DIGEST_BYTES)]
+    other: Annotated[bytes, msgspec.Meta(max_length=DIGEST_BYTES)]
+    count: Count
+    time_ms: Ms
+
+
+WHY = {
+    "price": "paid by {other}",
+    "attempt": "attempt fee, paid by {other}",
+    "job": "paid to its members",
+    "deposit": "deposit to contract {other}",
+    "transfer": "paid by contract {other}",
+    "channel": "through a channel with {other}",
+    "sent": "sent to {other}",
+    "received": "sent by {other}",
+    "bond": "from the bond of {other}",
+    "refuted": "a jury of {count} refuted your result",
+    "withheld": "you did not open your commitment",
+    "equivocated": "you signed two statements that contradict each other",
+    "absent": "you missed {count} hour(s) more than you promised",
+    "storage": "for the place of a contract",
+    "ticket": "for a ticket",
+    "reward": "your share of the network fee",
+}
+"""The reasons for a movement, and how to say each."""
+
+
+class Uptime(Part, frozen=True):
+    """What a provider has promised. Of the `hours` with a block since then, it has missed `missed_hours`."""
+
+    promised_per_mille: Count
+    hours: Count
+    missed_hours: Count
+
+
+class Earnings(Part, frozen=True):
+    """What the machine with this `name` has earned in all."""
+
+    name: Word
+    earned_micro: Micro
 
 
 class Holdings(Part, frozen=True):
@@ -40,6 +91,10 @@ class Holdings(Part, frozen=True):
     lent_micro: Micro
     channels_micro: Micro
     leaving: Annotated[tuple[LeavingStake, ...], msgspec.Meta(max_length=LEAVING_MAX)]
+    earned_micro: Micro
+    uptime: Uptime
+    movements: Annotated[tuple[Movement, ...], msgspec.Meta(max_length=MOVEMENTS_MAX)]
+    machines: Annotated[tuple[Earnings, ...], msgspec.Meta(max_length=MACHINES_MAX)]
 
 
 class AskAccount(Value, frozen=True, tag="ask_account"):
@@ -76,9 +131,22 @@ class LeavingView(msgspec.Struct, frozen=True):
     due_ms: int
 
 
+class MovementView(msgspec.Struct, frozen=True):
+    """Money that came or went. `why` is one word, and `line` says it for people. `job` and `other`, the account on the
+    other side, may be empty."""
+
+    amount_micro: int
+    why: str
+    line: str
+    job: str
+    other: str
+    time_ms: int
+
+
 class AccountView(msgspec.Struct, frozen=True):
     """The money of an account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving`
-    comes in addition to `stake_micro`. `channels_micro` is what its channels still hold. `reputation` is of 10,000."""
+    comes in addition to `stake_micro`. `channels_micro` is what its channels still hold. `reputation` is the score of its operator, of 10,000. `movements` has the newest
+    first. `machines` says what the providers of its operator have earned."""
 
     account: str
     name: str
@@ -91,3 +159,7 @@ class AccountView(msgspec.Struct, frozen=True):
     lent_micro: int
     channels_micro: int
     leaving: tuple[LeavingView, ...]
+    earned_micro: int
+    uptime: Uptime
+    movements: tuple[MovementView, ...]
+    machines: tuple[Earnings, ...]

@@ -36,6 +36,8 @@ TERM_MS = 7 * DAY_MS
 TERM_MS_MAX = 30 * DAY_MS
 CHANNEL_WINDOW_MS = DAY_MS
 PUZZLE_BITS_MAX = 40
+SCORE_AT_START = 500
+"""The score of a new operator, of 10,000. With a higher gate, nobody could ever begin."""
 LIMITS_MAX = JobLimits(memory_bytes=4096 * MIB, fuel=Fuel(10**15), run_ms=Millis(DAY_MS), output_bytes=64 * MIB)
 """The caps of a local network, and of a run on the user's own machine: a day, and fuel for about as long (a second
 takes up to 10^10)."""

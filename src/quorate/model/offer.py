@@ -91,7 +91,7 @@ class Offer(Value, frozen=True, tag="offer"):
     start, and the operator may have lowered them. The bandwidth is that of the machine, not of its line to a peer. With
     a `device_profile`, the machine holds itself to the memory and speed of a small board; it is not that board.
     The self-test looks for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the
-    ledger does. `answers` is the digest of an `Ask`, and empty in a standing offer. An offer that answers one serves
+    ledger does. The provider promises to post an offer in `uptime_per_mille` of all hours; 0 promises nothing. `answers` is the digest of an `Ask`, and empty in a standing offer. An offer that answers one serves
     only that ask, and at most `slots` of its jobs. Each of the `functions` is also a capability, such as
     `function:search`."""
 
@@ -117,6 +117,7 @@ class Offer(Value, frozen=True, tag="offer"):
     device_profile: Word
     gpu_units: Count
     slots: Count
+    uptime_per_mille: Annotated[int, msgspec.Meta(ge=0, le=1000)]
     answers: Annotated[bytes, msgspec.Meta(max_length=32)]
     hold: Hold
     issued_ms: Ms

@@ -23,11 +23,11 @@ class Payment(Part, frozen=True):
 
 
 class ReputationEvent(Part, frozen=True):
-    """`kind` is agreed, attempted, dissented, withheld or equivocated. Only agreed, withheld and equivocated change the
-    score."""
+    """`kind` says what the account did. All but attempted and dissented change the score of its operator. `absent`
+    stands for one hour."""
 
     account: Node
-    kind: Literal["agreed", "attempted", "dissented", "withheld", "equivocated"]
+    kind: Literal["agreed", "attempted", "dissented", "withheld", "equivocated", "refuted", "absent"]
 
 
 class CallSettled(Part, frozen=True):

@@ -79,6 +79,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     attempt_micro: int = 20
     tier_per_mille: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)] = 1000
     """A job on shares, or of another named privacy tier, costs so many thousandths of these prices."""
+    uptime_per_mille: Annotated[int, msgspec.Meta(ge=0, le=1000)] = 0
+    """In how many thousandths of all hours a provider promises to be there. Further missed hours cost it."""
     free_bytes_min: Count = 64 * MIB
     data_bytes_max: Count = 128 * 1024 * MIB
     keep_days: Count = 0

@@ -12,7 +12,8 @@ from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField
 from quorate.ledger.invariants import check
 from quorate.ledger.reputation import moved
-from quorate.ledger.state import RETAIN_MS, SCORE_AT_START, genesis_state
+from quorate.ledger.state import RETAIN_MS, genesis_state
+from quorate.model.network import SCORE_AT_START
 from quorate.model.codec import decode
 from quorate.model.ledger_events import Registered
 from quorate.model.settlement import ReputationEvent
@@ -138,19 +139,21 @@ def test_each_network_has_its_own_gate_and_it_is_exact(gate: int, status: str) -
 
 
 def test_scores_move_as_documented() -> None:
-    node = seeded("node").node_id
     kinds = {
-        "agreed": SCORE_AT_START + 79,
+        "agreed": 649,
+        "absent": 468,
+        "refuted": 0,
         "withheld": SCORE_AT_START // 2,
         "equivocated": 0,
         "attempted": SCORE_AT_START,
         "dissented": SCORE_AT_START,
     }
     for kind, after in kinds.items():
-        assert moved(SCORE_AT_START, ReputationEvent(node, kind)) == after  # type: ignore[arg-type]
+        assert moved(SCORE_AT_START, kind, 200) == after
+    assert (moved(205, "absent", 200), moved(150, "absent", 200)) == (200, 150)
     score = SCORE_AT_START
     for _ in range(2_000):
-        score = moved(score, ReputationEvent(node, "agreed"))
+        score = moved(score, "agreed", 200)
     assert score == 10_000
 
 

@@ -94,7 +94,7 @@ def test_a_roster_is_checked_again_when_an_offer_ceased_to_stand() -> None:
             break
     job, roster = world.job(), world.roster()
     reply = world.post(world.node, world.order(job, world.agreement(job, roster), roster))
-    assert world.state.accounts[liar].score == 0
+    assert world.score(liar) == 0
     assert (reply.answer.status == "offer_not_standing") == (world.stake(liar) < BOND)
 
 

@@ -106,7 +106,7 @@ def test_a_withheld_opening_costs_the_bond_and_dissent_does_not() -> None:
     assert not result.accepted
     assert [(item.source, item.amount_micro) for item in result.payments if item.reason == "slash"] == [(silent, BOND)]
     assert world.stake(silent) == 20_000 - BOND
-    assert world.score(silent) == 2_500
+    assert world.score(silent) == 250
     assert world.stake(claims[2].member) == 20_000
     assert world.balance(claims[0].member) == world.balance(claims[2].member) == 1_020
     assert world.balance(world.requester) == BALANCE - 40 + BOND

@@ -43,7 +43,7 @@ def test_a_quorum_pays_those_who_agree_and_refunds_the_rest() -> None:
         (claims[1].member, "agreed"),
         (claims[2].member, "dissented"),
     ]
-    assert world.score(claims[0].member) > world.score(claims[2].member) == 5_000
+    assert world.score(claims[0].member) > world.score(claims[2].member) == 500
     assert world.stake(claims[2].member) == 20_000
     check(world.state)
 

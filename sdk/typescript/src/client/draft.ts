@@ -262,7 +262,7 @@ export class Draft {
       demands: { ...NO_DEMANDS, ...chosen.demands },
       started_ms: nowMs, expires_ms: nowMs + lifeMs,
       arguments: [], output_media: "", resources: PLAIN, privacy: [], split: null, priority: 0,
-      buy: null, wrap_authority: "client", dispute_disclosure: "none",
+      buy: null, disputes: null, wrap_authority: "client", dispute_disclosure: "none",
     };
     return { core, input, code, name: chosen.name ?? "" };
   }

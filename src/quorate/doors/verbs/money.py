@@ -8,7 +8,7 @@ import msgspec
 
 from quorate.doors.forms import Parameters
 from quorate.doors.verbs.table import PURSE, Caller, Scope, verb
-from quorate.model.money import AccountView, Holdings, LeavingView, MoneyOrder
+from quorate.model.money import WHY, AccountView, Holdings, LeavingView, MoneyOrder, Movement, MovementView
 
 if TYPE_CHECKING:
     from quorate.node.purse import Purse
@@ -43,4 +43,10 @@ def _view(holdings: Holdings) -> AccountView:
     fields = msgspec.structs.asdict(holdings)
     fields["account"] = holdings.account.hex()
     fields["leaving"] = tuple(LeavingView(part.amount_micro, part.due_ms) for part in holdings.leaving)
+    fields["movements"] = tuple(map(_movement_view, holdings.movements))
     return AccountView(**fields)
+
+
+def _movement_view(moved: Movement) -> MovementView:
+    line = WHY.get(moved.why, "{why}").format(why=moved.why, other=moved.other.hex()[:8], count=moved.count)
+    return MovementView(moved.amount_micro, moved.why, line, moved.job.hex(), moved.other.hex(), moved.time_ms)

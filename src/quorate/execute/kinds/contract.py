@@ -54,6 +54,7 @@ class ContractKind(ProgramKind):
     """What both forms of contracts share. The function `run` of the contract `known` answers 42."""
 
     profiles = (CONTRACT,)
+    is_judged = True
     known: bytes
 
     def trusted(self, program: Program) -> tuple[str, ...]:
@@ -94,7 +95,7 @@ class ContractKind(ProgramKind):
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         """The contract sees the requester of the job as the sender of the call."""
         assert core.call is not None
-        world = world_of(core.call, core.requester[:ID_BYTES], guest.blobs["state"])
+        world = world_of(core.call, core.sender[:ID_BYTES], guest.blobs["state"])
         return msgspec.structs.replace(super().task(key, core, guest), world=encode(world))
 
     def left_behind(self, guest: Guest, execution: Execution) -> bytes:

@@ -28,6 +28,7 @@ HANDS_ON = bytes.fromhex(
 
 class WasmKind(ProgramKind):
     word = "wasm"
+    is_judged = True
     suffix = ".wasm"
     is_module = True
     reads_data = True

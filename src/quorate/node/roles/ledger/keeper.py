@@ -32,6 +32,7 @@ from quorate.ledger.call import KINDS, AuthenticatedTx, read_transaction
 from quorate.ledger.contracts import head_of
 from quorate.ledger.obligations import obligations_of
 from quorate.ledger.panels import is_absent
+from quorate.ledger.reputation import score_of
 from quorate.ledger.roll import RollCalls
 from quorate.ledger.state import NEVER_MS, State
 from quorate.ledger.status import Status
@@ -253,7 +254,7 @@ class LedgerKeeper(Role, ABC):
     def _standing(self) -> Standing:
         now = self.node.ports.clock.now_ms()
         entries = [
-            StandingEntry(provider, account.operator, account.neighbourhood, offer, account.score)
+            StandingEntry(provider, account.operator, account.neighbourhood, offer, score_of(self.state, provider))
             for provider, account in sorted(self.state.accounts.items())
             if not is_absent(account, now)
             for offer in account.offers

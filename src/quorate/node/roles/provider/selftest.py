@@ -112,6 +112,7 @@ async def measured_offer(
         device_profile="",
         gpu_units=0,
         slots=config.slots,
+        uptime_per_mille=config.uptime_per_mille,
         answers=b"",
         hold=FIRM,
         issued_ms=Millis(now_ms),

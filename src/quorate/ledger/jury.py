@@ -1,0 +1,205 @@
+"""Who judges a disputed job, and on which terms (docs/adr/0118). `ledger.refuting` has what follows from the verdict.
+
+    settled public job ──within a day──▶ a copy with `disputes` ──▶ the ledger draws 2K+1 members ──▶ one round
+
+Anybody may open the escrow of such a copy, and pays for it. The jury has one member of each operator, and no operator
+that had a part in the first job. The ledger draws the order of the jurors once for each job. A later dispute gets the
+same jurors, so nobody can try again until friends are drawn.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import msgspec
+
+from quorate.cohort.selection import panel_order
+from quorate.crypto.digests import digest
+from quorate.errors import InvalidField
+from quorate.execute.kinds import agreed_engine, kind_of
+from quorate.ledger.call import BlockContext
+from quorate.ledger.panels import is_absent
+from quorate.ledger.state import RETAIN_MS, CaseRecord, Escrow, State, Undrawn, replace
+from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.market.fitting import misfit
+from quorate.market.juries import copy_fault, jury_proof, without_wishes
+from quorate.market.majority import dear_above
+from quorate.market.pricing import price_at_most
+from quorate.model.agreement import Agreement, PanelMembers, Roster
+from quorate.model.codec import decode
+from quorate.model.dispute import JOB_BYTES_MAX, Case, CaseNews, Dispute
+from quorate.model.job import Job, JobCore
+from quorate.model.network import Genesis
+from quorate.model.offer import Offer
+from quorate.model.units import COHORT_MAX, JobId, Millis, NodeId
+
+PRIVATE, INEXACT, LONG = "private", "inexact", "long"
+"""Why no jury can judge a job. Escrows and answers have these words."""
+
+
+class Docket(NamedTuple):
+    """A case, its job, and one offer of each operator that may be drawn for it."""
+
+    case: Case
+    job: Job
+    offers: list[Offer]
+
+
+def beyond_juries(core: JobCore, body: bytes) -> str:
+    """Why no jury could ever judge this job, or an empty text."""
+    if core.privacy_level != "public" or core.privacy:
+        return PRIVATE
+    try:
+        is_exact = kind_of(core.program).is_judged
+    except InvalidField:
+        is_exact = False
+    return INEXACT if not is_exact else LONG if len(body) > JOB_BYTES_MAX else ""
+
+
+def disputable_until_ms(genesis: Genesis, agreement: Agreement) -> int:
+    """The end of the day after the latest settlement of this agreement."""
+    windows = genesis.windows
+    return agreement.settle_by_ms + windows.cancel_ms + windows.commit_ms + windows.reveal_ms + RETAIN_MS
+
+
+def news_of(state: State, now: int, job: JobId) -> CaseNews:
+    """What the ledger would say to a dispute of `job` at `now`."""
+    try:
+        return CaseNews(state.network, job, Status.OK.value, "", docket_of(state, max(now, state.time_ms), job).case)
+    except Refusal as refusal:
+        return CaseNews(state.network, job, refusal.status.value, refusal.detail, None)
+
+
+def docket_of(state: State, now: int, key: JobId) -> Docket:
+    """Raises Refusal unless a jury can judge the job now."""
+    escrow = _disputable(state, now, key)
+    job, dispute = decode(escrow.job, Job), _dispute_of(escrow)
+    assert escrow.settlement is not None
+    proof = jury_proof(state.genesis, escrow.agreement.proof.replicas, len(dispute.members))
+    most = min(COHORT_MAX, state.genesis.caps.replicas)
+    if proof is None:
+        raise Refusal(Status.JURY_TOO_SMALL, f"a jury has {most} members at most, and would not outnumber the cohort")
+    worked = tuple(dict.fromkeys(event.account for event in escrow.settlement.reputation))
+    offers = _possible_jurors(state, now, escrow, without_wishes(job.core), worked)
+    few = f"a jury of {proof.replicas} needs as many operators that had no part in the job, {len(offers)} offer this"
+    refuse_if(len(offers) < proof.replicas, Status.JURY_TOO_SMALL, few)
+    case = Case(
+        job=escrow.job,
+        dispute=dispute,
+        proof=proof,
+        engine=escrow.agreement.engine,
+        price_max_micro=max(price_at_most(offer.prices, job.core.fuel_most) for offer in offers),
+        attempt_max_micro=max(offer.prices.attempt_micro for offer in offers),
+        holders=tuple(dict.fromkeys((escrow.agreement.node, *worked)))[:COHORT_MAX],
+        until_ms=Millis(escrow.until_ms),
+    )
+    return Docket(case, job, offers)
+
+
+def _disputable(state: State, now: int, key: JobId) -> Escrow:
+    taken = state.jobs.get(key)
+    escrow = state.escrows.get(taken.agreement) if taken else None
+    if taken and escrow is None and taken.agreement not in state.undrawn:
+        raise Refusal(Status.TOO_LATE)
+    if escrow is None:
+        raise Refusal(Status.NEVER_SETTLED, "open" if taken else "unknown")
+    refuse_if(now > escrow.until_ms, Status.TOO_LATE)
+    refuse_if(escrow.settlement is None, Status.NEVER_SETTLED, "open")
+    refuse_if(escrow.vote is None, Status.NEVER_SETTLED, "no result")
+    refuse_if(bool(escrow.beyond_juries), Status.NOT_DISPUTABLE, escrow.beyond_juries)
+    record = state.cases.get(key)
+    refuse_if(record is not None and record.refuted is not None, Status.ALREADY_REFUTED)
+    return escrow
+
+
+def _dispute_of(escrow: Escrow) -> Dispute:
+    """A jury can be disputed too. Those whom it has refuted are then the harmed."""
+    settlement, vote, requester = escrow.settlement, escrow.vote, escrow.agreement.requester
+    assert settlement is not None
+    assert vote is not None
+    refuted = tuple(event.account for event in settlement.reputation if event.kind == "refuted")
+    return Dispute(
+        job=settlement.job,
+        agreement=settlement.agreement,
+        sender=escrow.dispute.sender if escrow.dispute else requester,
+        status=vote.status,
+        tag=vote.tag,
+        members=tuple(event.account for event in settlement.reputation if event.kind == "agreed"),
+        harmed=refuted or (requester,),
+    )
+
+
+def _possible_jurors(state: State, now: int, escrow: Escrow, core: JobCore, worked: tuple[NodeId, ...]) -> list[Offer]:
+    """The newest fitting offer of each operator, without the dearest ones. After the first draw, only its first
+    members that still stand."""
+    barred = {state.accounts[member].operator for member in worked}
+    record = state.cases.get(escrow.agreement.job)
+    providers = record.order if record else [key for key, account in state.accounts.items() if account.offers]
+    fitting = (_fitting(state, now, provider, core, escrow.agreement.engine) for provider in providers)
+    by_age = sorted(filter(None, fitting), key=lambda offer: (offer.issued_ms, offer.provider))
+    newest = {state.accounts[offer.provider].operator: offer for offer in by_age}
+    offers = [offer for operator, offer in newest.items() if operator not in barred]
+    costs = [price_at_most(offer.prices, core.fuel_most) + offer.prices.attempt_micro for offer in offers]
+    # A later draw keeps the first limit. Otherwise jurors could change their prices to push others out.
+    most = record.cost_max_micro if record else dear_above(costs) if costs else 0
+    cheap = (offer for offer, cost in zip(offers, costs, strict=True) if cost <= min(most, state.supply_micro))
+    return sorted(cheap, key=lambda offer: offer.provider)
+
+
+def _fitting(state: State, now: int, provider: NodeId, core: JobCore, engine: str) -> Offer | None:
+    account = state.accounts[provider]
+    for offer in () if is_absent(account, now) else (state.offers[key] for key in reversed(account.offers)):
+        if offer.expires_ms > now and agreed_engine(core.program.kind, offer.engine) == engine:
+            return None if misfit(core, offer) else offer
+    return None
+
+
+def checked_docket(state: State, now: int, job: Job, agreement: Agreement, roster: Roster | None) -> Docket:
+    """Checks that `job` is a true copy of the one that it disputes, on the terms of its jury. Raises Refusal."""
+    dispute = job.core.disputes
+    assert dispute is not None
+    docket = docket_of(state, now, dispute.job)
+    refuse_if(dispute != docket.case.dispute, Status.DISPUTE_MISMATCH, "disputes")
+    refuse_if(agreement.proof != docket.case.proof, Status.DISPUTE_MISMATCH, "proof")
+    fault = copy_fault(job, docket.job)
+    refuse_if(bool(fault), Status.DISPUTE_MISMATCH, fault)
+    named = agreement.roster != dispute.agreement or roster is not None
+    refuse_if(named, Status.ROSTER_MISMATCH, "the ledger draws a jury")
+    refuse_if((agreement.rounds, agreement.reserves) != (1, 0), Status.ROUNDS_OUT_OF_RANGE, "a jury has one round")
+    return docket
+
+
+def seated(state: State, undrawn: Undrawn, block: BlockContext) -> tuple[State, PanelMembers]:
+    """The jurors of an escrow whose roster has all who may be drawn. The first escrow of a case fixes their order."""
+    assert undrawn.dispute is not None
+    key, entries = undrawn.dispute.job, undrawn.record.roster.entries
+    record = state.cases.get(key) or _new_case(state, undrawn, block)
+    until_ms = max(record.until_ms, disputable_until_ms(state.genesis, undrawn.agreement))
+    state = replace(state, cases=state.cases.put(key, msgspec.structs.replace(record, until_ms=until_ms)))
+    standing = {entry.provider for entry in entries}
+    jurors = [provider for provider in record.order if provider in standing][: undrawn.agreement.proof.replicas]
+    last = record.order.index(jurors[-1]) if jurors else 0
+    return state, PanelMembers(
+        roster=Roster(network=state.network, entries=tuple(entry for entry in entries if entry.provider in jurors)),
+        passed_over=tuple(provider for provider in record.order[:last] if provider not in standing),
+        beacon=record.beacon,
+        operators=record.operators,
+        drawn_ms=Millis(record.time_ms),
+    )
+
+
+def _new_case(state: State, undrawn: Undrawn, block: BlockContext) -> CaseRecord:
+    assert undrawn.dispute is not None
+    terms, beacon = undrawn.agreement, digest("jury", block.entropy32, undrawn.dispute.job)
+    disputed = state.escrows.get(undrawn.dispute.agreement)
+    fuel = decode(disputed.job, Job).core.fuel_most if disputed else 0
+    costs = [price_at_most(prices, fuel) + prices.attempt_micro for prices in undrawn.record.prices.values()]
+    return CaseRecord(
+        order=panel_order(undrawn.record.prices, beacon)[:COHORT_MAX],
+        beacon=beacon,
+        operators=len(undrawn.record.prices),
+        cost_max_micro=min(max(dear_above(costs), *costs), state.supply_micro),
+        node=disputed.agreement.node if disputed else terms.node,
+        time_ms=block.time_ms,
+        until_ms=0,
+    )

@@ -1,0 +1,66 @@
+"""The rules of a jury that need no ledger: its size, what its job copies, and where the bonds of the refuted go. The
+ledger, the accuser and the reader of a receipt use the same ones."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import msgspec
+
+from quorate.model.demands import OWN_SEQUENCER, Demands, Proof
+from quorate.model.dispute import Dispute
+from quorate.model.job import Job, JobCore, demand_on_members
+from quorate.model.network import Genesis
+from quorate.model.resources import PLAIN
+from quorate.model.settlement import Payment
+from quorate.model.units import COHORT_MAX, MicroCredits, NodeId
+
+NO_DEMANDS = Demands(False, (), (), 0, (), (), False, b"")
+OWN_FIELDS = frozenset(
+    {"requester", "node", "proof", "budget_micro", "buy", "timeouts", "expires_ms", "nonce", "disputes"}
+    | {"resources", "regions", "demands"}
+)
+"""The fields of a job that no guest can see. A jury copies all others, also those that are added later."""
+
+
+def jury_proof(genesis: Genesis, replicas: int, agreed: int) -> Proof | None:
+    """2K+1 members. The network's share of them must agree, and always more than had agreed on the disputed result.
+    None if the network allows no cohort so large."""
+    size, (part, whole) = 2 * replicas + 1, genesis.threshold
+    if size > min(COHORT_MAX, genesis.caps.replicas):
+        return None
+    return Proof(method="quorum", replicas=size, threshold=max(-(-part * size // whole), agreed + 1), one_in=1)
+
+
+def without_wishes(core: JobCore) -> JobCore:
+    """The job without its demands on members, because nobody may choose a jury."""
+    return msgspec.structs.replace(core, resources=PLAIN, regions=(), demands=NO_DEMANDS, buy=None)
+
+
+def copy_fault(copy: Job, first: Job) -> str:
+    """The first field in which the job of a jury is no true copy of `first`, or an empty text."""
+    core = copy.core
+    if wish := demand_on_members(core.regions, core.resources, core.demands):
+        return wish
+    if core.buy is not None or not {OWN_SEQUENCER}.issuperset(core.demands.allow):
+        return "buy" if core.buy else "allow"
+    if msgspec.structs.replace(copy, core=first.core) != first:
+        return "input"
+    copied = (name for name in core.__struct_fields__ if name not in OWN_FIELDS)
+    return next((name for name in copied if getattr(core, name) != getattr(first.core, name)), "")
+
+
+def repayments(dispute: Dispute, accuser: NodeId, jury_micro: int, lost: Mapping[NodeId, int]) -> tuple[Payment, ...]:
+    """Where the `lost` bonds go. They first give the accuser back what the jury was paid. The harmed share the rest,
+    and the first of them gets the remainder."""
+    left, total = dict(lost), sum(lost.values())
+    share, rest = divmod(max(0, total - jury_micro), len(dispute.harmed))
+    shares = ((one, share + (0 if place else rest)) for place, one in enumerate(dispute.harmed))
+    paid = []
+    for account, claim in ((accuser, min(total, jury_micro)), *shares):
+        owed = claim
+        for member in dispute.members:
+            if amount := min(owed, left[member]):
+                owed, left[member] = owed - amount, left[member] - amount
+                paid.append(Payment(member, account, MicroCredits(amount), "slash"))
+    return tuple(paid)
