@@ -16,6 +16,7 @@ from quorate.errors import PeerError
 from quorate.ledger.accounts import refuse_out_of_term
 from quorate.ledger.ballots import check_signatures
 from quorate.ledger.call import Done, Incoming
+from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import MOVES, used
 from quorate.ledger.state import Channel, State, credited, replace, with_account
 from quorate.ledger.status import Refusal, Status, refuse_if
@@ -90,6 +91,8 @@ def draw_channel(state: State, call: Incoming[DrawChannel]) -> Done:
         time_ms=Millis(now),
     )
     state = credited(state, opened.payee, event.amount_micro)
+    state = noted(state, opened.payee, movement(state, event.amount_micro, "channel", other=opened.payer))
+    state = noted(state, opened.payer, movement(state, -event.amount_micro, "channel", other=opened.payee))
     if ends:
         return Done(_ended(state, after), (event,))
     return Done(replace(state, channels=state.channels.put(opened.channel, after)), (event,))

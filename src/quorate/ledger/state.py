@@ -10,6 +10,8 @@ Purchases and spent tickets are removed when their key ends.
 `digest` is a running digest. It starts with the network id and covers every transaction with its signer, status and
 events. Since the ledger is deterministic, equal digests mean equal histories and equal states. A wrong replay gives
 another digest.
+
+Longer than 500 lines because every kind of row is declared beside the one value that holds them all.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOr
 from quorate.model.channel import AskChannel, AskVoucher, ChannelDrawn, ChannelNews, ChannelOpened, Voucher
 from quorate.model.claim import Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import Value, noun, noun_in
-from quorate.model.dispute import AskCase, AskExhibits, CaseNews
+from quorate.model.dispute import AskCase, AskExhibits, CaseNews, Refuted
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
 from quorate.model.evidence import Hello, Proven
 from quorate.model.leaving import AskObligations, Goodbye, Obligations
@@ -115,6 +115,7 @@ class Events:
             EscrowOpened,
             Joined,
             PanelDrawn,
+            Refuted,
             Registered,
             Removed,
             Settlement,

@@ -78,7 +78,9 @@ class Earnings(Part, frozen=True):
 
 class Holdings(Part, frozen=True):
     """The money of one account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving`
-    comes in addition to `stake_micro`, the earliest first. `channels_micro` is what its channels still hold."""
+    comes in addition to `stake_micro`, the earliest first. `channels_micro` is what its channels still hold.
+    `reputation` is the score of its operator. `movements` has the newest first. `machines` are the providers of its
+    operator that have earned most."""
 
     account: Node
     name: Word
@@ -145,8 +147,9 @@ class MovementView(msgspec.Struct, frozen=True):
 
 class AccountView(msgspec.Struct, frozen=True):
     """The money of an account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving`
-    comes in addition to `stake_micro`. `channels_micro` is what its channels still hold. `reputation` is the score of its operator, of 10,000. `movements` has the newest
-    first. `machines` says what the providers of its operator have earned."""
+    comes in addition to `stake_micro`. `channels_micro` is what its channels still hold. `reputation` is the score of
+    its operator, of 10,000. `movements` has the newest first. `machines` says what the providers of its operator have
+    earned."""
 
     account: str
     name: str

@@ -91,9 +91,9 @@ class Offer(Value, frozen=True, tag="offer"):
     start, and the operator may have lowered them. The bandwidth is that of the machine, not of its line to a peer. With
     a `device_profile`, the machine holds itself to the memory and speed of a small board; it is not that board.
     The self-test looks for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the
-    ledger does. The provider promises to post an offer in `uptime_per_mille` of all hours; 0 promises nothing. `answers` is the digest of an `Ask`, and empty in a standing offer. An offer that answers one serves
-    only that ask, and at most `slots` of its jobs. Each of the `functions` is also a capability, such as
-    `function:search`."""
+    ledger does. The provider promises to post an offer in `uptime_per_mille` of all hours; 0 promises nothing.
+    `answers` is the digest of an `Ask`, and empty in a standing offer. An offer that answers one serves only that ask,
+    and at most `slots` of its jobs. Each of the `functions` is also a capability, such as `function:search`."""
 
     network: Hash
     provider: Node
