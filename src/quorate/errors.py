@@ -50,6 +50,8 @@
     │   ├── NotFinished           the result is asked for before there is one
     │   ├── IdempotencyConflict   one client key, two different bodies
     │   ├── CohortTooLarge        more replicas than the roster has operators
+    │   ├── NoDeal                too few providers made an offer that counts: names how many lost, and why
+    │   ├── OfferRefused          the offers for an ask have expired, were changed, or are used up
     │   ├── NoAttestedMachine     a job asks for an enclave, and only simulated ones exist
     │   ├── UnaffordableJob       the balance or budget does not cover the escrow
     │   ├── OtherVersion          a network or receipt of another version of the protocol
@@ -371,6 +373,14 @@ class NoAttestedMachine(UserError):
 
 
 class CohortTooLarge(UserError):
+    pass
+
+
+class NoDeal(UserError):
+    pass
+
+
+class OfferRefused(UserError):
     pass
 
 

@@ -64,6 +64,8 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.NotFinished: ErrorCodes(33, 409),
     errors.IdempotencyConflict: ErrorCodes(34, 409),
     errors.CohortTooLarge: ErrorCodes(35, 422),
+    errors.NoDeal: ErrorCodes(175, 409),
+    errors.OfferRefused: ErrorCodes(176, 409),
     errors.NoAttestedMachine: ErrorCodes(205, 422),
     errors.UnaffordableJob: ErrorCodes(36, 402),
     errors.PolicyRefused: ErrorCodes(37, 403),

@@ -117,6 +117,7 @@ def require_honoured(core: JobCore) -> None:
         field = "enclave_code" if core.demands.enclave_code else "proof"
         raise ContradictoryOptions("it needs an enclave, and the job has none", field=field, fix="--privacy enclave")
     operators_named(core.demands.operators)
+    _require_way_to_buy(core)
     kind.require_options(core)
     if method_of(core.proof).places > 1 and not kind.is_repeatable(core.program):
         raise ContradictoryOptions(
@@ -125,6 +126,19 @@ def require_honoured(core: JobCore) -> None:
             limit="one provider",
             fix=kind.instead_of_votes,
         )
+
+
+def _require_way_to_buy(core: JobCore) -> None:
+    if core.buy is None:
+        return
+    if core.call or not method_of(core.proof).is_bought:
+        raise ContradictoryOptions("the job does not choose its providers", field="buy", fix="leave it out")
+    if core.buy.answer_ms >= core.timeouts.match_ms:
+        said, limit = (
+            f"{core.timeouts.match_ms} ms",
+            f"more than the {core.buy.answer_ms} ms that providers have to answer",
+        )
+        raise ContradictoryOptions(said, field="match_ms", limit=limit, fix="raise it, or lower --bid-seconds")
 
 
 def _demands(job: Job, genesis: Genesis) -> None:

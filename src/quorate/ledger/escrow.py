@@ -11,7 +11,7 @@ jury (`ledger.jury`).
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -21,6 +21,7 @@ from quorate.crypto.digests import body_digest, remembered_digest, value_digest
 from quorate.errors import PeerError, PolicyRefused
 from quorate.execute.kinds import agreed_engine
 from quorate.ledger import jury
+from quorate.ledger.answers import answering
 from quorate.ledger.ballots import check_signatures
 from quorate.ledger.call import Done, Incoming, checked_method
 from quorate.ledger.contracts import check_call
@@ -66,6 +67,7 @@ def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
     asked = _read(state, call)
     _check_parties(state, call, asked)
     _check_terms(state, call.block.time_ms, asked)
+    state, answers = answering(state, call.block.time_ms, call.value, asked.job.core)
     if asked.job.core.disputes:
         docket = jury.checked_docket(state, call.block.time_ms, asked.job, asked.agreement, call.value.roster)
         record = _chosen(state, docket.offers, asked.agreement)
@@ -77,13 +79,13 @@ def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
         _check_tier(record, asked)
         _check_offers(record, asked)
     else:
-        state, record = _roster(state, call.block.time_ms, call.value.roster, asked.agreement)
+        state, record = _roster(state, call.block.time_ms, call.value.roster, asked.agreement, answers)
         _check_tier(record, asked)
-        record = _priced(state, record, asked.job.core)
+        record = _priced(state, record, asked.job.core, answers)
         _check_offers(record, asked)
         _check_rounds(record, asked.agreement)
     _check_term(state, call.block.time_ms, asked.agreement)
-    check_signatures((call.value.job,), call.verify)
+    check_signatures((call.value.job, *call.value.offers), call.verify)
     agreement, undrawn = asked.agreement, _undrawn(state, call, asked, record)
     refuse_if(
         spend_at_most(agreement) > asked.job.core.budget_micro, Status.BUDGET_TOO_LOW, str(spend_at_most(agreement))
@@ -174,9 +176,12 @@ def _check_terms(state: State, now: int, asked: _Asked) -> None:
     refuse_if(agreement.bond_micro != genesis.bond_micro, Status.TERMS_MISMATCH, f"bond_micro {genesis.bond_micro}")
 
 
-def _roster(state: State, now: int, given: Roster | None, agreement: Agreement) -> tuple[State, RosterRecord]:
-    """The roster. If it was not checked before, it is checked now against the valid offers, and kept."""
-    record = state.rosters.get(agreement.roster)
+def _roster(
+    state: State, now: int, given: Roster | None, agreement: Agreement, answers: Mapping[Digest, Offer]
+) -> tuple[State, RosterRecord]:
+    """The roster. If it was not checked before, it is checked now against the valid offers, and kept. One of `answers`
+    is not kept, or a job without their ask could name it."""
+    record = None if answers else state.rosters.get(agreement.roster)
     if record and record.version == state.offers_version and now < record.expires_ms:
         refuse_if(given not in (None, record.roster), Status.ROSTER_MISMATCH, "the agreement names another one")
         return state, record
@@ -184,18 +189,20 @@ def _roster(state: State, now: int, given: Roster | None, agreement: Agreement) 
     if roster is None:
         raise Refusal(Status.ROSTER_UNKNOWN)
     refuse_if(value_digest(roster) != agreement.roster, Status.ROSTER_MISMATCH)
-    record = _checked_roster(state, now, roster, agreement.roster)
-    return replace(state, rosters=state.rosters.put(agreement.roster, record)), record
+    record = _checked_roster(state, now, roster, agreement.roster, answers)
+    return state if answers else replace(state, rosters=state.rosters.put(agreement.roster, record)), record
 
 
-def _checked_roster(state: State, now: int, roster: Roster, key: Digest) -> RosterRecord:
+def _checked_roster(
+    state: State, now: int, roster: Roster, key: Digest, answers: Mapping[Digest, Offer]
+) -> RosterRecord:
     entries = roster.entries
     names = [entry.provider for entry in entries]
     ordered = bool(names) and all(low < high for low, high in pairwise(names))
     refuse_if(not ordered, Status.ROSTER_UNSORTED)
     offers: list[Offer] = []
     for entry in entries:
-        offer = state.offers.get(entry.offer)
+        offer = answers.get(entry.offer) or state.offers.get(entry.offer)
         if offer is None or offer.provider != entry.provider:
             raise Refusal(Status.OFFER_NOT_STANDING, entry.provider.hex()[:16])
         offers.append(offer)
@@ -245,11 +252,11 @@ def _record(state: State, roster: Roster, key: Digest, offers: Sequence[Offer]) 
     )
 
 
-def _priced(state: State, record: RosterRecord, core: JobCore) -> RosterRecord:
+def _priced(state: State, record: RosterRecord, core: JobCore, answers: Mapping[Digest, Offer]) -> RosterRecord:
     """The roster with the prices of the job's function and privacy tiers. The kept record has the plain ones."""
     if not core.privacy and not core.program.function:
         return record
-    offers = [state.offers[entry.offer] for entry in record.roster.entries]
+    offers = [answers.get(entry.offer) or state.offers[entry.offer] for entry in record.roster.entries]
     served = all({tier.name for tier in offer.tiers}.issuperset(core.privacy) for offer in offers)
     refuse_if(not served, Status.DEMANDS_UNMET, "an offer lacks the privacy tier")
     refuse_if(any(lacks_function(core, offer) for offer in offers), Status.DEMANDS_UNMET, "an offer lacks the function")

@@ -223,6 +223,13 @@ class Taken(msgspec.Struct, frozen=True):
     until_ms: int
 
 
+class AskUse(msgspec.Struct, frozen=True):
+    """How many jobs the offers for one `Ask` have served. They end at `until_ms`."""
+
+    jobs: int
+    until_ms: int
+
+
 class Answered(msgspec.Struct, frozen=True):
     """The first answer to a transaction: the bytes of its events, and the place of the first one in the log. Answers
     that opened or closed an escrow are kept in the escrow instead. The words of a refusal are not kept, because the
@@ -327,6 +334,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     undrawn: Table[Digest, Undrawn]
     undrawn_panels: Table[Digest, tuple[bytes, ...]]
     jobs: Table[JobId, Taken]
+    asks: Table[Digest, AskUse]
     channels: Table[Digest, Channel]
     answered: Table[bytes, Answered]
     used: Table[tuple[bytes, str], int]
@@ -426,6 +434,7 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
         undrawn=Table(),
         undrawn_panels=Table(),
         jobs=Table(),
+        asks=Table(),
         channels=Table(),
         answered=Table(),
         used=Table(),
@@ -472,6 +481,7 @@ def _swept(state: State, hour: int) -> State:
         rosters=Table(),
         escrows=_without_old(state.escrows, now, lambda escrow: escrow.until_ms),
         jobs=_without_old(state.jobs, now, lambda taken: taken.until_ms),
+        asks=_without_old(state.asks, now, lambda use: use.until_ms),
         answered=_without_old(state.answered, now, lambda answered: answered.until_ms),
         cases=_without_old(state.cases, now, lambda case: case.until_ms),
         used=Table(),

@@ -84,6 +84,8 @@ class Status(StrEnum):
     ROSTER_UNSORTED = "roster_unsorted"
     OFFER_NOT_STANDING = "offer_not_standing"
     OFFER_EXPIRED = "offer_expired"
+    OFFER_CHANGED = "offer_changed"
+    OFFER_USED = "offer_used"
     PANEL_TOO_SMALL = "panel_too_small"
     OPERATOR_MISMATCH = "operator_mismatch"
     DEMANDS_UNMET = "demands_unmet"

@@ -10,7 +10,7 @@ from typing import ClassVar
 
 from quorate.ledger.call import KINDS
 from quorate.model.agreement import EscrowOpened
-from quorate.model.ask import Reply
+from quorate.model.ask import AskReply
 from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOrder, Started
 from quorate.model.channel import AskChannel, AskVoucher, ChannelDrawn, ChannelNews, ChannelOpened, Voucher
 from quorate.model.claim import Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
@@ -77,7 +77,7 @@ _PLAIN: tuple[type[Value], ...] = (
     Opening,
     Proven,
     Pulse,
-    Reply,
+    AskReply,
     Standing,
     Started,
     TicketNews,

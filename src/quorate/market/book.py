@@ -44,7 +44,7 @@ class Book:
     def learn(self, signed: Signed, offer: Offer) -> bool:
         """Adds an offer. Returns whether it is now the newest one of its provider."""
         listing = Listing(body_digest("offer", signed.body), offer, signed)
-        if listing.digest in self._by_digest:
+        if offer.answers or listing.digest in self._by_digest:  # an answer serves only its ask
             return False
         if offer.provider not in self._held and not self._made_room(offer):
             return False

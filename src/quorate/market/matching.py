@@ -129,8 +129,13 @@ def match(request: MatchRequest, listings: Sequence[Listing], standing: Scores) 
         detail = _too_few(request, fitting, listings) + (f", and {dear} for {TOO_DEAR}" if dear else "")
         detail += out_of_reach(sum(removal.rule == UNREACHABLE for removal in removed))
         return NoMatch("CohortTooLarge", detail if listings or removed else NO_PROVIDERS, tuple(removed))
-    found = _within_budget(request, fitting)
-    removed += found.removed
+    return terms_among(request, fitting, standing, removed)
+
+
+def terms_among(request: MatchRequest, fit: list[Listing], standing: Scores, gone: list[Removal]) -> Match | NoMatch:
+    """The terms for offers that have passed all rules but the budget. They are sorted, and priced for the job."""
+    found = _within_budget(request, fit)
+    removed = gone + found.removed
     if found.terms is None:
         return NoMatch("UnaffordableJob", found.detail, tuple(removed), found.needed_micro)
     roster = Roster(network=request.network, entries=tuple(_entry(item, standing) for item in found.roster))

@@ -60,9 +60,12 @@ def meter_of(job: Job) -> Meter:
 def prices_for(core: JobCore, offer: Offer) -> Prices:
     """The prices of an offer for this job: times the factor of each privacy tier that it asks for, rounded up."""
     function = offer.function_for(core.program)
-    prices = function.prices if function else offer.prices
+    return in_tiers(function.prices if function else offer.prices, offer, core.privacy)
+
+
+def in_tiers(prices: Prices, offer: Offer, privacy: Sequence[str]) -> Prices:
     for factor in offer.tiers:
-        if factor.name in core.privacy:
+        if factor.name in privacy:
             raised = (-(-amount * factor.per_mille // 1000) for amount in msgspec.structs.astuple(prices))
             prices = Prices(*(MicroCredits(min(amount, AMOUNT_MAX)) for amount in raised))
     return prices

@@ -1,7 +1,7 @@
 """Ask: a buyer's node asks providers for offers of their own. There is one round, and no counter-offer (ADR 0115).
 
-    negotiation:  Ask ──▶ Reply with the offer
-    auction:      Ask ──▶ Bid ──▶ BidsClosed ──▶ Reply with the offer that the bid has sealed
+    negotiation:  Ask ──▶ AskReply with the offer
+    auction:      Ask ──▶ Bid ──▶ BidsClosed ──▶ AskReply with the offer that the bid has sealed
 
 The answers are ordinary offers, which name the ask in `answers`.
 """
@@ -22,7 +22,7 @@ BIDS_MAX = 256
 """Most providers that take part in one ask."""
 
 
-class Wanted(Part, frozen=True):
+class AskedWork(Part, frozen=True):
     """What an ask tells about its jobs: nothing of program or input but the `capabilities` that they need. `fuel` and
     `run_ms` are the most that one job can be billed for."""
 
@@ -43,7 +43,7 @@ class Ask(Value, frozen=True, tag="ask"):
     requester: Node
     way: Way
     hold: Hold
-    wanted: Wanted
+    wanted: AskedWork
     jobs: Jobs
     places: Annotated[int, msgspec.Meta(ge=1, le=COHORT_MAX)]
     price_micro: Micro
@@ -74,7 +74,7 @@ class BidsClosed(Value, frozen=True, tag="bids_closed"):
     commitments: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=BIDS_MAX)]
 
 
-class Reply(Value, frozen=True, tag="reply"):
+class AskReply(Value, frozen=True, tag="ask_reply"):
     """A provider's signed offer for an ask, or else its `refusal`. In an auction, `salt` opens the bid."""
 
     network: Hash

@@ -15,7 +15,7 @@ NOW: Final = "now"
 BATCH_JOBS_MAX = 256
 MACHINES_MAX = 64
 Jobs = Annotated[int, msgspec.Meta(ge=1, le=BATCH_JOBS_MAX)]
-Machines = Annotated[int, msgspec.Meta(ge=0, le=MACHINES_MAX)]
+MachineCount = Annotated[int, msgspec.Meta(ge=0, le=MACHINES_MAX)]
 
 
 class Hold(Part, frozen=True):
@@ -25,7 +25,7 @@ class Hold(Part, frozen=True):
     kind: Literal["firm", "reserved", "stoppable"]
     from_ms: Ms
     until_ms: Ms
-    machines: Machines
+    machines: MachineCount
 
 
 FIRM = Hold(kind="firm", from_ms=Millis(0), until_ms=Millis(0), machines=0)
@@ -43,7 +43,7 @@ class Buy(Part, frozen=True):
     jobs: Jobs
     from_ms: Ms
     until_ms: Ms
-    machines: Machines
+    machines: MachineCount
 
     @property
     def hold(self) -> Hold:

@@ -101,7 +101,7 @@ def deadline(state: JobState) -> Millis | None:
 def _matched(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     assert isinstance(event, Matched)
     state = replace(state, stage="escrow", stage_ms=now, agreement=encode(event.agreement), roster=event.roster)
-    state = replace(state, notes=(*state.notes, *event.removed))
+    state = replace(state, notes=(*state.notes, *event.removed), ask=event.ask, answers=event.answers)
     terms = event.agreement
     offers = f"{len(event.roster.entries)} offers" if event.roster else "the ledger draws the members"
     rounds_said = f"up to {terms.rounds} round(s), {terms.reserves} reserve(s)"
@@ -112,13 +112,16 @@ def _open(state: JobState) -> tuple[Post, ...]:
     """Signs the agreement on its own too, because members and the client get to see it."""
     terms = state.terms
     opening = OpenEscrow(
-        network=terms.network, job=state.job, agreement=terms, roster=state.roster, ask=None, offers=()
+        network=terms.network, job=state.job, agreement=terms, roster=state.roster, ask=state.ask, offers=state.answers
     )
     return (Post(opening, beside=(terms,)),)
 
 
 def _unmatched(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     assert isinstance(event, Unmatched)
+    if event.is_final:
+        state = replace(state, notes=(*state.notes, *event.removed))
+        return endings.give_up(state, now, "failed", event.error, event.detail)
     state = replace(state, stage_ms=now, error=event.error, detail=event.detail)
     if not any(line.text == event.detail for line in state.notes):
         state = note(replace(state, notes=(*state.notes, *event.removed)), now, event.detail)
@@ -147,6 +150,7 @@ def _opened(state: JobState, event: JobEvent, now: Millis) -> JobStep:
         beacon=event.event.beacon,
         roster=_roster(state, event.event),
         agreement_signed=event.agreement,
+        answers=(),
     )
     if state.ending != "completed":
         return endings.cancel(state, now)
@@ -168,6 +172,9 @@ def _refused(state: JobState, event: JobEvent, now: Millis) -> JobStep:
         return state, ()
     if state.ended_ms:
         return replace(state, stage="done"), ()
+    if state.ask and event.status in ANSWER_REFUSALS:
+        said = f"{event.status.replace('_', ' ')}: {event.detail}; fix: submit the job again, and it asks anew"
+        return endings.give_up(replace(state, stage="matching"), now, "failed", "OfferRefused", said)
     if event.status in RETRY_STATUSES:
         # Do not match again at once: until the ledger has listed the valid offers, the same ones would be chosen.
         state = replace(state, stage="matching", stage_ms=now, agreement=b"", roster=None)
@@ -292,6 +299,7 @@ REFUSALS = {
     "unknown_contract": "UnknownContract",
     "panel_too_small": "CohortTooLarge",
 }
+ANSWER_REFUSALS = frozenset({"offer_expired", "offer_changed", "offer_used"})
 RETRY_STATUSES = frozenset({"offer_not_standing", "offer_expired", "agreement_expired", "price_below_offer"})
 
 TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {

@@ -14,6 +14,7 @@ from quorate.crypto.digests import body_digest, digest
 from quorate.jobs.bodies import agreement_of, job_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
+from quorate.model.ask import Ask
 from quorate.model.channel import Voucher
 from quorate.model.claim import Opening, RoundAbort, RoundClose, Vote
 from quorate.model.codec import decode
@@ -124,6 +125,8 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     agreement: bytes = b""
     agreement_signed: Signed | None = None
     roster: Roster | None = None
+    ask: Ask | None = None
+    answers: tuple[Signed, ...] = ()
     escrow: Proven | None = None
     beacon: bytes = b""
     escrow_ms: Millis = Millis(0)
@@ -236,19 +239,23 @@ def order_of(roster: Roster, terms: Agreement, seed: Digest) -> tuple[RosterEntr
 
 class Matched(msgspec.Struct, frozen=True):
     """Enough offers fit. The event has the terms, the roster (none for a call, whose members the ledger names), and the
-    nodes that were left out."""
+    nodes that were left out. If the offers answer an `ask`, the ledger needs to see these `answers`."""
 
     agreement: Agreement
     roster: Roster | None
     removed: tuple[Note, ...] = ()
+    ask: Ask | None = None
+    answers: tuple[Signed, ...] = ()
 
 
 class Unmatched(msgspec.Struct, frozen=True):
-    """No agreement is possible now. The event has the name of the error, and the nodes that were left out."""
+    """No agreement is possible now. The event has the name of the error, and the nodes that were left out. If it
+    `is_final`, waiting does not help."""
 
     error: str
     detail: str
     removed: tuple[Note, ...] = ()
+    is_final: bool = False
 
 
 class Opened(msgspec.Struct, frozen=True):

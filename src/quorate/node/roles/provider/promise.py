@@ -17,9 +17,9 @@ from quorate.model.agreement import Roster
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
 from quorate.model.evidence import Signed
-from quorate.model.offer import Offer
+from quorate.model.offer import Offer, Prices
 from quorate.model.transaction import Answer, AskOffer, PostOffer, WithdrawOffer
-from quorate.model.units import DIGEST_BYTES, Millis, NodeId
+from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
 from quorate.model.views import NO_STAKE
 from quorate.node.roles.provider.selftest import same_but_dates, still_true
 from quorate.node.shell import Shell
@@ -80,6 +80,9 @@ class Promise:
         """Whether the roster names this provider by an offer that this store has made."""
         return any(entry.offer in self._made for entry in roster.entries if entry.provider == self.offer.provider)
 
+    def has_made(self, offer: Digest) -> bool:
+        return offer in self._made
+
     @property
     def _is_off(self) -> bool:
         return bool(self._node.disk.lack) or not self._node.service.takes_work
@@ -122,6 +125,11 @@ class Promise:
             self.withdraw(self.offer.issued_ms, turn)
         self.runtimes = runtimes
         self.offer = _able_to(self.offer, self._measured + runtimes)
+        self.renew(turn)
+
+    def offer_prices(self, prices: Prices, turn: Turn) -> None:
+        """Makes a new offer. The old one stays binding until it expires."""
+        self.offer = msgspec.structs.replace(self.offer, prices=prices)
         self.renew(turn)
 
     def reconsider(self, turn: Turn) -> None:

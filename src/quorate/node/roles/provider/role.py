@@ -27,6 +27,7 @@ from quorate.jobs.member.state import LeaseStage, brief_of
 from quorate.jobs.member.statements import claim, nothing_runs
 from quorate.mail.nouns import EVENTS, VALUES
 from quorate.mail.postbox import Letter
+from quorate.market.answering import Seller
 from quorate.model.assignment import Assignment, Brief, CancelOrder
 from quorate.model.claim import (
     INLINE_BYTES_MAX,
@@ -63,10 +64,12 @@ from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after, hold_until_newer_head
 from quorate.node.role import LetterReader, Role, RoleCondition
 from quorate.node.roles.provider.ageing import LEASE_AGEING
+from quorate.node.roles.provider.answers import Answers
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.checking import refusal_of
 from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.held import HeldBlobs
+from quorate.node.roles.provider.prices import OwnPrices
 from quorate.node.roles.provider.promise import Promise
 from quorate.node.roles.provider.pulses import Pulses
 from quorate.node.roles.provider.runs import Ended, Runs, named
@@ -126,6 +129,8 @@ class Provider(Role):
         self.leases = Machines(node, LEASE, self._carry_out, LeaseSpans(node).changed)
         node.telemetry.read["quorate_leases_open"] = lambda: by_stage(LeaseStage, self.leases.live.values())
         node.telemetry.read["quorate_workers"] = lambda: self.promise.offer.slots
+        self.prices = OwnPrices(node, self._busy, lambda prices, turn: self.promise.offer_prices(prices, turn))
+        self.answers = Answers(node, self._seller, lambda offer: self.promise.has_made(offer))
         self.briefs = Briefs()
         self.pulses = Pulses(
             node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: key in self.runs.fetching
@@ -142,7 +147,7 @@ class Provider(Role):
             measured = msgspec.structs.replace(measured, enclave=self.enclave.launcher.offer)
         if self._parties is not None:
             self.engine = WithSessions(self.engine, self._parties, self.node.ports, measured)
-        self.promise = Promise(self.node, measured, self._installed(measured))
+        self.promise = Promise(self.node, self.prices.open(measured), self._installed(measured))
         arrays = Arrays(self.engine, self.promise.offer.slots)
         self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)
         self.runs.enclave = self.enclave
@@ -213,6 +218,14 @@ class Provider(Role):
     def awaiting(self) -> frozenset[NodeId]:
         return frozenset(state.node for state in self.leases.live.values() if lease.is_at_work(state))
 
+    def _busy(self) -> int:
+        """The share of the slots that is in use, in thousandths."""
+        at_work = sum(map(lease.is_at_work, self.leases.live.values()))
+        return min(1000, 1000 * at_work // max(1, self.promise.offer.slots))
+
+    def _seller(self) -> Seller | None:
+        return self.prices.seller(self.promise.offer) if self.promise.status == "ok" else None
+
     def _data_in_use(self) -> list[DataUse]:
         return [use for state in self.leases.live.values() if lease.is_at_work(state) for use in state.job.core.data]
 
@@ -223,6 +236,7 @@ class Provider(Role):
             AskOffer: lambda letter, turn: self.promise.asked(letter, turn),
             AskLog: self.pulses.asked,
             **({EnclaveChallenge: self.enclave.challenged} if self.enclave else {}),
+            **self.answers.letters(),
             Brief: self._remember,
             Assignment: self._assigned,
             CancelOrder: self._ordered_to_stop,
@@ -361,7 +375,7 @@ class Provider(Role):
         now_ms = node.ports.clock.now_ms()
         refusal = "disk full" if node.disk.lack else ""
         refusal = refusal or refusal_of(state, self.promise.offer, node.lineage, node.postbox, now_ms)
-        if not refusal and not self.promise.is_in(state.context.roster):
+        if not refusal and not (self.promise.is_in(state.context.roster) or self.answers.is_in(state.context.roster)):
             refusal = "its offer is from before a restore, or of a lost store"
         if refusal:
             node.complaints.tell(logging.INFO, state.node.hex()[:8], f"assignment refused: {refusal}", kind=refusal)

@@ -13,6 +13,7 @@ from quorate.execute.kinds import blobs_of
 from quorate.jobs.requester.state import JobState
 from quorate.model.units import Digest
 from quorate.node.host import Ageing, Needs
+from quorate.node.roles.requester.asks import ANSWER_ROWS
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.views import quoted_by
 from quorate.node.rows import pack
@@ -50,7 +51,7 @@ def _receipt_needs(trade: Trade, state: JobState) -> Needs:
             statements.append(trade.signed_offer(offer))
     outcomes = [arrival.result_digest for arrival in state.arrivals] if state.value.core.call else []
     plans = [state.value.core.program.digest] if state.value.parts else []
-    return Needs(outcomes + plans, statements, [("offer", offer) for offer in offers])
+    return Needs(outcomes + plans, statements, [(ANSWER_ROWS if state.ask else "offer", offer) for offer in offers])
 
 
 def _remains(state: JobState) -> bytes:

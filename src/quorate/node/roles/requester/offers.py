@@ -19,6 +19,7 @@ from quorate.model.offer import Offer
 from quorate.model.signature import Stamp
 from quorate.model.transaction import AskOffer
 from quorate.model.units import Digest, Millis, NodeId
+from quorate.node.roles.requester.asks import ANSWER_ROWS
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.rows import pack, unpack
 from quorate.node.shell import Shell
@@ -80,7 +81,7 @@ class Offers:
 
     def kept(self, offer: Digest) -> Signed | None:
         """A saved offer. It was valid once, but may have expired long ago."""
-        row = self._shell.ports.store.load("offer", offer)
+        row = self._shell.ports.store.load("offer", offer) or self._shell.ports.store.load(ANSWER_ROWS, offer)
         return unpack(row, Signed) if row else None
 
     def heard(self, letter: Letter, turn: Turn) -> None:

@@ -46,6 +46,7 @@ from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after
 from quorate.node.role import LetterReader, Role, RoleCondition
 from quorate.node.roles.requester.ageing import delivered, job_ageing
+from quorate.node.roles.requester.asks import Asks
 from quorate.node.roles.requester.challenges import EvidenceDesk
 from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
@@ -97,6 +98,7 @@ class Requester(Role):
         self.is_of_tenant: Callable[[bytes], bool] = lambda job: False
         self._proving: set[tuple[JobId, NodeId]] = set()
         self._parcels = Parcels(node.ports.blobs)
+        self.asks = Asks(node, self._match_again)  # before the jobs, so that it is restored before them
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self.challenges = EvidenceDesk(node, self.jobs.live)
         self._lending = Lending(self.jobs.live, node.calendar, node.now())
@@ -168,6 +170,7 @@ class Requester(Role):
             Pulse: self._pulse,
             MemberEvidence: self._evidence,
             LogPart: self._log_part,
+            **self.asks.letters(),
             **dict.fromkeys(FROM_MEMBERS, self._heard),
         }
 
@@ -255,8 +258,16 @@ class Requester(Role):
             filled = await self.contracts.filled(state, wish)
             self.node.put(lambda turn: self.node.transactions.post(self, job_id, filled, turn))
 
+    def _match_again(self, job_id: JobId, turn: Turn) -> None:
+        if job_id in self.jobs.live and self.jobs.live[job_id].stage == "matching":
+            self._match(job_id, turn)
+
     def _match(self, job_id: JobId, turn: Turn) -> None:
         state = self.jobs.live[job_id]
+        if state.value.core.buy:
+            market = self.trade.market_for(state, self.jobs.live.values(), self.node.ports.clock.now_ms())
+            self.jobs.step(job_id, self.asks.match(*market, turn), turn)
+            return
         call = state.value.core.call
         panel = self.contracts.panel_prices(call.contract) if call else ()
         if call and panel is None:
@@ -300,6 +311,7 @@ class Requester(Role):
     def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
         if answer.status not in ("ok", "already_settled", "already_open"):
             self.contracts.note_prices(answer)
+            self.asks.refused(JobId(key), answer, turn)
             self.offers.ask_soon()
             self.jobs.step(key, TransactionRefused(noun(transaction), answer.status, answer.detail), turn)
 

@@ -133,6 +133,13 @@ class Trade:
             return Matched(found.agreement, None if state.value.core.call else found.roster, removed)
         return Unmatched(found.error, found.detail, removed)
 
+    def market_for(
+        self, state: JobState, jobs: Iterable[JobState], now_ms: Millis
+    ) -> tuple[MatchRequest, tuple[Listing, ...], Scores]:
+        """What a job needs to know that asks for offers of its own."""
+        request = self._request(state.value, state.job_id, state.audit_seed, now_ms)
+        return request, self._live(now_ms), self._weights(jobs, now_ms)
+
     def quote(
         self, request: QuoteRequest, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...] = ()
     ) -> Quote:

@@ -1,0 +1,73 @@
+"""What a provider answers to an `Ask`: an offer, or a refusal. A refusal names no price, so it is no counter-offer."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from typing import NamedTuple
+
+import msgspec
+
+from quorate.market.pricing import in_tiers, price_at_most
+from quorate.market.repricing import PriceRule, bid_level, prices_at
+from quorate.model.ask import Ask
+from quorate.model.buying import FIRM
+from quorate.model.offer import Offer, Prices
+from quorate.model.units import CLOCK_SKEW_MS_MAX, HOUR_MS
+
+JOBS_PER_SLOT = 8
+"""How many jobs of a batch a provider bids for, for each of its slots."""
+
+
+class Seller(NamedTuple):
+    """A provider at one moment: its standing offer, the prices of its configuration, and how busy it is."""
+
+    offer: Offer
+    listed: Prices
+    tariff: PriceRule
+    busy_per_mille: int
+
+
+def unanswerable(ask: Ask, standing: Offer, now_ms: int) -> str:
+    """Why this provider makes no offer at any price, or an empty text."""
+    wanted = ask.wanted
+    if ask.closes_ms + CLOCK_SKEW_MS_MAX < now_ms or ask.holds_until_ms <= now_ms:
+        return "the ask is over"
+    if ask.holds_until_ms > max(now_ms, ask.hold.until_ms) + 2 * HOUR_MS:
+        return "an offer holds for two hours at most"
+    if ask.hold.kind != (ask.way if ask.way in ("stoppable", "reserved") else FIRM.kind):
+        return f"buy {ask.way} has no hold {ask.hold.kind}"
+    offered = {*standing.capabilities, *(tier.name for tier in standing.tiers)}
+    if lacking := [word for word in (*wanted.capabilities, *wanted.privacy) if word not in offered]:
+        return f"it does not offer {lacking[0][:64]}"
+    return "it has too little memory" if wanted.memory_bytes > standing.memory_bytes_max else ""
+
+
+def negotiated(ask: Ask, seller: Seller) -> Offer | str:
+    """The highest price between floor and standing price that the buyer accepts."""
+    return _at_most(ask, seller, seller.tariff.level)
+
+
+def bid(ask: Ask, seller: Seller) -> Offer | str:
+    return _at_most(ask, seller, bid_level(seller.tariff, seller.busy_per_mille))
+
+
+def _at_most(ask: Ask, seller: Seller, level: int) -> Offer | str:
+    offer = seller.offer
+    if any(f"function:{one.name}" in ask.wanted.capabilities for one in offer.functions):
+        return offer  # a function has one price, and the buyer's node compares it
+
+    def cost(level: int) -> int:
+        return price_at_most(in_tiers(prices_at(seller.listed, level), offer, ask.wanted.privacy), ask.wanted.fuel)
+
+    levels = range(seller.tariff.floor, level + 1)
+    within = bisect_right(levels, int(ask.price_micro), key=cost) if ask.price_micro else len(levels)
+    if not within:
+        return f"it does not sell a run for {ask.price_micro:,} micro-credits"
+    return msgspec.structs.replace(offer, prices=prices_at(seller.listed, levels[within - 1]))
+
+
+def answer_to(ask: Ask, key: bytes, terms: Offer, now_ms: int) -> Offer:
+    """`terms` as the offer for `ask`, whose digest is `key`."""
+    slots = min(ask.jobs, JOBS_PER_SLOT * terms.slots)
+    dates = {"issued_ms": now_ms, "expires_ms": ask.holds_until_ms}
+    return msgspec.structs.replace(terms, answers=key, hold=ask.hold, slots=slots, **dates)

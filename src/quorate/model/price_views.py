@@ -1,0 +1,27 @@
+"""What an operator says about the price of a provider, and what it answers. Prices are for 10^6 of fuel."""
+
+from __future__ import annotations
+
+import msgspec
+
+from quorate.model.units import Small
+
+
+class PriceOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """None leaves a setting as it is."""
+
+    floor_micro: int | None = None
+    standing_micro: int | None = None
+    auto: bool | None = None
+
+
+class PriceView(msgspec.Struct, frozen=True):
+    """A run also costs `base_micro`. With `auto`, the price next moves at `moves_ms`. `busy_per_mille` is the share of
+    the slots in use since it last moved; without `auto`, at this moment."""
+
+    standing_micro: int
+    floor_micro: int
+    base_micro: int
+    auto: bool
+    busy_per_mille: Small
+    moves_ms: int

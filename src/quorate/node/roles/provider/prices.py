@@ -1,0 +1,113 @@
+"""Keeps a provider's tariff (`market/repricing.py`), measures how busy it is, and has each new price offered.
+
+An offer is binding until it expires. So a new price never changes what an earlier offer has promised.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import msgspec
+
+from quorate.errors import InvalidField, TooFast
+from quorate.market.answering import Seller
+from quorate.market.repricing import FINE, PRICE_MAX, PriceRule, first_tariff, followed, prices_at
+from quorate.model.offer import Offer, Prices
+from quorate.model.price_views import PriceOrder, PriceView
+from quorate.model.units import HOUR_MS, Millis
+from quorate.node.rows import pack, unpack
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn, in_turn
+
+ROW = ("own_offer", b"tariff")
+SAMPLE_MS = 10_000
+CHANGES_MAX, CHANGES_MS = 8, 2 * HOUR_MS
+"""Each change is a new offer, and the ledger takes only 16 at a time."""
+
+
+class _Saved(msgspec.Struct, frozen=True):
+    tariff: PriceRule
+    changed_ms: tuple[int, ...] = ()
+
+
+class OwnPrices:
+    """`busy` is the share of the slots in use now, in thousandths. `offer` makes a standing offer with new prices."""
+
+    def __init__(self, node: Shell, busy: Callable[[], int], offer: Callable[[Prices, Turn], None]) -> None:
+        self._node = node
+        self._busy = busy
+        self._offer = offer
+        self._samples = self._busy_sum = 0
+        self._next_sample = node.alarm("price", self._sample)
+
+    def open(self, measured: Offer) -> Offer:
+        """The first offer of this start. `measured` has the prices of the configuration."""
+        self._listed, row = measured.prices, self._node.ports.store.load(*ROW)
+        self._saved = unpack(row, _Saved) if row else _Saved(first_tariff(measured.prices))
+        self._plan()
+        return msgspec.structs.replace(measured, prices=self._standing)
+
+    @property
+    def _standing(self) -> Prices:
+        return prices_at(self._listed, self._saved.tariff.level)
+
+    def seller(self, offer: Offer) -> Seller:
+        return Seller(offer, self._listed, self._saved.tariff, self._busy())
+
+    def view(self) -> PriceView:
+        tariff, prices = self._saved.tariff, self._standing
+        moves_ms = tariff.due_ms if tariff.auto else 0
+        floor = tariff.floor // FINE
+        return PriceView(prices.per_mega_fuel_micro, floor, prices.base_micro, tariff.auto, self._mean(), moves_ms)
+
+    async def change(self, order: PriceOrder) -> PriceView:
+        """Returns when the change is saved. Raises InvalidField or TooFast."""
+        await in_turn(self._node.put, lambda turn: self._change(order, turn))
+        return self.view()
+
+    def _change(self, order: PriceOrder, turn: Turn) -> None:
+        now, old = self._node.ports.clock.now_ms(), self._saved.tariff
+        new = _ordered(old, order, now)
+        recent = tuple(time_ms for time_ms in self._saved.changed_ms if time_ms > now - CHANGES_MS)
+        if new.level != old.level and len(recent) >= CHANGES_MAX:
+            fix = f"try again in {(recent[0] + CHANGES_MS - now) // 60_000 + 1} minutes"
+            limit = f"{CHANGES_MAX} changes in two hours"
+            raise TooFast("each standing price is a binding offer", field="standing", limit=limit, fix=fix)
+        self._keep(_Saved(new, (*recent, now) if new.level != old.level else recent), turn)
+        self._plan()
+
+    def _keep(self, saved: _Saved, turn: Turn) -> None:
+        before = self._standing
+        if saved.tariff.moved_ms != self._saved.tariff.moved_ms:
+            self._samples = self._busy_sum = 0
+        self._saved = saved
+        turn.save(*ROW, pack(saved))
+        if self._standing != before:
+            self._offer(self._standing, turn)
+
+    def _plan(self) -> None:
+        self._next_sample.set(Millis(self._node.now() + SAMPLE_MS) if self._saved.tariff.auto else None)
+
+    def _mean(self) -> int:
+        return self._busy_sum // self._samples if self._samples else self._busy()
+
+    def _sample(self, key: bytes, turn: Turn) -> None:
+        self._samples, self._busy_sum = self._samples + 1, self._busy_sum + self._busy()
+        tariff = followed(self._saved.tariff, self._mean(), self._node.ports.clock.now_ms())
+        if tariff != self._saved.tariff:
+            self._keep(msgspec.structs.replace(self._saved, tariff=tariff), turn)
+        self._plan()
+
+
+def _ordered(old: PriceRule, order: PriceOrder, now_ms: int) -> PriceRule:
+    for field, amount in (("floor", order.floor_micro), ("standing", order.standing_micro)):
+        if amount is not None and not 1 <= amount <= PRICE_MAX:
+            limit = f"1 to {PRICE_MAX:,} micro-credits for a million of fuel"
+            raise InvalidField(str(amount), field=field, limit=limit, fix="choose a price in between")
+    floor = old.floor if order.floor_micro is None else order.floor_micro * FINE
+    level = max(old.level, floor) if order.standing_micro is None else order.standing_micro * FINE
+    if level < floor:
+        limit = f"at least the floor of {floor // FINE:,}"
+        raise InvalidField(str(order.standing_micro), field="standing", limit=limit, fix="lower the floor too")
+    auto = old.auto if order.auto is None else order.auto
+    return PriceRule(level, floor, auto, old.moved_ms if old.auto and auto else now_ms)

@@ -1,0 +1,221 @@
+"""Carries out the machine in `market/asking.py` for the jobs that do not buy at the standing prices.
+
+Such a job stays in its stage `matching` until its ask is answered. The node asks those providers whose standing offers
+fit the job. Only the auction of a public job is shown to anybody else.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+import msgspec
+
+from quorate.crypto.digests import digest, value_digest
+from quorate.crypto.wrapping import check_seal_public
+from quorate.jobs.explain import removal_note
+from quorate.jobs.requester.state import Matched, Note, Unmatched
+from quorate.mail.postbox import Letter
+from quorate.market import asking
+from quorate.market.asking import AskEvent, AskState, Bidder, Invited, Seated, Spoken, Struck, wanted_of
+from quorate.market.awarding import at_any_price, award
+from quorate.market.book import Listing
+from quorate.market.matching import OPENING_MARGIN_MS, Match, MatchRequest, NoMatch, Removal, Scores, match
+from quorate.market.pricing import job_price_at_most, prices_for
+from quorate.model.ask import Ask, AskReply, Bid
+from quorate.model.buying import Buy
+from quorate.model.codec import Value, decode
+from quorate.model.effects import Send
+from quorate.model.job import JobCore
+from quorate.model.offer import Offer
+from quorate.model.transaction import Answer
+from quorate.model.units import JobId, MicroCredits, Millis
+from quorate.node.host import Ageing, MachineKind, Machines, Needs
+from quorate.node.role import LetterReader
+from quorate.node.rows import pack
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+from quorate.verify.methods import method_of
+
+HOLDS_MS, BATCH_HOLDS_MS = 120_000, 600_000
+"""How long offers hold after the closing. The last jobs of a batch may be submitted later than the first."""
+ANSWER_ROWS = "answer"
+"""Offers that answer an ask are kept apart from the standing ones, which the node reads at each start."""
+KEPT_DAYS = 30
+
+ASKING: MachineKind[AskState, AskEvent, Send] = MachineKind(
+    noun="asking",
+    form=AskState,
+    step=asking.step,
+    deadline=asking.deadline,
+    must_save=asking.must_save,
+    is_over=lambda state: state.stage == "done",
+    tick=lambda: "tick",
+    restarted="restarted",
+    ageing=Ageing(days=1, needs=lambda state: Needs(statements=[one.offer for one in state.bidders if one.offer])),
+    abandoned="abandoned",
+)
+
+
+class Asks:
+    """`wake` has a job matched again."""
+
+    def __init__(self, node: Shell, wake: Callable[[JobId, Turn], None]) -> None:
+        self._node = node
+        self._wake = wake
+        self._of_job: dict[JobId, bytes] = {}
+        self.machines = Machines(node, ASKING, self._carry_out, self._changed)
+
+    def letters(self) -> Mapping[type[Value], LetterReader]:
+        return {Bid: self._bid, AskReply: self._reply}
+
+    def published(self) -> list[Ask]:
+        """The open auctions that anybody may know of."""
+        return [one.ask for one in self.machines.live.values() if one.is_public and one.stage == "asking"]
+
+    def match(
+        self, request: MatchRequest, listings: tuple[Listing, ...], scores: Scores, turn: Turn
+    ) -> Matched | Unmatched:
+        """The event for a job with `buy`. `listings` are the standing offers."""
+        core, now = request.job.core, request.now_ms
+        assert core.buy is not None
+        key = self._of_job.get(request.job_id) or self._seat(request.job_id, core, turn)
+        state = self.machines.live[key] if key else None
+        if state is not None and state.stage == "answered":
+            return self._awarded(award(request, state, scores), state, now, turn)
+        notes: tuple[Note, ...] = ()
+        if state is None or (state.is_public and state.stage == "asking"):
+            fit = match(at_any_price(request), listings, scores)
+            notes = _notes(fit.removed, now)
+            if isinstance(fit, Match):
+                key = key or self._begin(request, core.buy, _dearest(request, fit, listings), turn)
+                self.machines.step(key, Invited(_bidders(fit, scores)), turn)
+            elif state is None:
+                return Unmatched(fit.error, fit.detail, notes)
+        return Unmatched("", f"asking providers for offers (buy {core.buy.way})", notes)
+
+    def refused(self, job: JobId, answer: Answer, turn: Turn) -> None:
+        """A provider may have withdrawn since it has answered. The next best then takes its place."""
+        key = self._of_job.get(job)
+        for one in self.machines.live[key].bidders if key and answer.status == "offer_not_standing" else ():
+            if key and one.provider.hex()[:16] == answer.detail:
+                self.machines.step(key, Struck(one.provider, "has no standing offer on the ledger any more"), turn)
+
+    def _seat(self, job: JobId, core: JobCore, turn: Turn) -> bytes:
+        """Gives the job a free seat in an auction for a batch of such jobs, if there is one."""
+        if core.buy is None or core.buy.jobs == 1:
+            return b""
+        shape, soon = _shape(core), self._node.now() + OPENING_MARGIN_MS + core.timeouts.match_ms - core.buy.answer_ms
+        for key, state in self.machines.live.items():
+            has_room = len(state.jobs) < state.ask.jobs and (state.stage != "answered" or soon < state.due_ms)
+            if state.shape == shape and has_room:
+                self.machines.step(key, Seated(job), turn)
+                return key
+        return b""
+
+    def _begin(self, request: MatchRequest, buy: Buy, dearest_micro: int, turn: Turn) -> bytes:
+        node, core = self._node, request.job.core
+        closes_ms = request.now_ms + buy.answer_ms
+        holds_ms = asking.OPENING_MS + (HOLDS_MS if buy.jobs == 1 else BATCH_HOLDS_MS)
+        ask = Ask(
+            network=node.network,
+            node=node.node_id,
+            requester=core.requester,
+            way=buy.way,
+            hold=buy.hold,
+            wanted=wanted_of(core),
+            jobs=buy.jobs,
+            places=method_of(core.proof).places,
+            price_micro=buy.price_micro,
+            closes_ms=Millis(closes_ms),
+            holds_until_ms=Millis(max(closes_ms + holds_ms, buy.until_ms)),
+            nonce=node.ports.entropy.draw(32),
+        )
+        if ask.is_sealed:  # so that an auction never costs more than the standing prices could
+            limit = min(dearest_micro, buy.price_micro or dearest_micro)
+            ask = msgspec.structs.replace(ask, price_micro=MicroCredits(limit))
+        state = AskState(
+            ask=ask,
+            shape=_shape(core),
+            is_public=ask.is_sealed and not request.job.private,
+            secret=node.ports.entropy.draw(32),
+            jobs=(request.job_id,),
+            due_ms=Millis(node.now() + buy.answer_ms),
+            sent_ms=node.now(),
+        )
+        key = value_digest(ask)
+        self.machines.begin(key, state, (), turn)
+        return key
+
+    def _awarded(self, found: Match | NoMatch, state: AskState, now: Millis, turn: Turn) -> Matched | Unmatched:
+        notes = _notes(found.removed, now)
+        if isinstance(found, NoMatch):
+            return Unmatched(found.error, found.detail, notes, is_final=True)
+        of_provider = {one.provider: one.offer for one in state.bidders if one.offer}
+        offers = [of_provider[entry.provider] for entry in found.roster.entries]
+        for entry, signed in zip(found.roster.entries, offers, strict=True):
+            turn.save(ANSWER_ROWS, entry.offer, pack(signed))
+            self._node.calendar.use([(ANSWER_ROWS, entry.offer), *self._node.kept.things((signed,))], KEPT_DAYS)
+        ask, asked = state.ask, len(state.bidders)
+        seat = f", one of {ask.jobs} jobs" if ask.jobs > 1 else ""
+        told = (
+            f"buy {ask.way} {value_digest(ask).hex()[:8]}{seat}: {len(of_provider)} of {asked} providers made an offer"
+        )
+        return Matched(found.agreement, found.roster, (*notes, Note(now, told)), ask, tuple(offers))
+
+    def _bid(self, letter: Letter, turn: Turn) -> None:
+        bid = decode(letter.body, Bid)
+        if bid.ask in self.machines.live and (bid.provider, bid.network) == (letter.sender, self._node.network):
+            self.machines.step(bid.ask, Spoken(letter.sender, bid), turn)
+
+    def _reply(self, letter: Letter, turn: Turn) -> None:
+        reply = decode(letter.body, AskReply)
+        if reply.ask not in self.machines.live:
+            return
+        if reply.offer is not None:
+            self._node.postbox.verify(reply.offer)
+            check_seal_public(decode(reply.offer.body, Offer).seal_key)
+        self.machines.step(reply.ask, Spoken(letter.sender, reply), turn)
+        state = self.machines.live.get(reply.ask)
+        if reply.offer and state and any(one.offer is reply.offer for one in state.bidders):
+            self._node.kept.keep((reply.offer,))
+
+    def _carry_out(self, key: bytes, effects: tuple[Send, ...], turn: Turn) -> None:
+        for effect in effects:
+            turn.send(effect.to, effect.value, after_save=True)
+
+    def _changed(self, key: bytes, state: AskState, turn: Turn) -> None:
+        for job in state.jobs:
+            if state.stage == "done":
+                turn.drop(self._of_job, job)
+            else:
+                turn.put(self._of_job, job, key)
+        if state.stage == "answered":
+            self._node.put(lambda later: self._wake_all(state.jobs, later))
+
+    def _wake_all(self, jobs: tuple[JobId, ...], turn: Turn) -> None:
+        for job in jobs:
+            self._wake(job, turn)
+
+
+def _notes(removed: tuple[Removal, ...], now: Millis) -> tuple[Note, ...]:
+    return tuple(removal_note(one, now) for one in removed)
+
+
+def _bidders(fit: Match, scores: Scores) -> tuple[Bidder, ...]:
+    """Those with the greatest weight come first, in case there are too many."""
+    entries = sorted(fit.roster.entries, key=lambda entry: -entry.weight)
+    return tuple(
+        Bidder(one.provider, one.operator, one.neighbourhood, scores.reputation[one.provider]) for one in entries
+    )
+
+
+def _dearest(request: MatchRequest, fit: Match, listings: tuple[Listing, ...]) -> int:
+    named = {entry.offer for entry in fit.roster.entries}
+    each = (prices_for(request.job.core, one.offer) for one in listings if one.digest in named)
+    return max(job_price_at_most(prices, request.job) for prices in each)
+
+
+def _shape(core: JobCore) -> bytes:
+    """Equal for jobs that the same offers fit, at the same cost. Their programs and inputs may differ."""
+    terms = (core.requester, core.buy, core.proof, core.limits, core.resources, core.regions, core.demands)
+    return digest("ask-shape", msgspec.msgpack.encode((*terms, core.privacy_level, core.program.kind, wanted_of(core))))
