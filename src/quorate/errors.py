@@ -396,6 +396,26 @@ class StakeLocked(UserError):
     """The stake is lent, or it backs an offer."""
 
 
+class NotDisputable(UserError):
+    """No jury can judge the job: it is private, not exact, or was paid through a channel."""
+
+
+class DisputeTooLate(UserError):
+    pass
+
+
+class NeverSettled(UserError):
+    """The ledger has paid for no result of this job."""
+
+
+class JuryTooSmall(UserError):
+    pass
+
+
+class AlreadyRefuted(UserError):
+    pass
+
+
 class TicketSpent(UserError):
     """The ticket was redeemed before."""
 

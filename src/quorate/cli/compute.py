@@ -119,6 +119,8 @@ def _print_view(view: JobView, client: Client, seen: Live | None) -> None:
         render.say(f"clock: {view.clock}")
     if view.agreed > 1:
         render.say(f"vote: {view.vote_line}")
+    if view.jury_line:
+        render.say(f"jury: {view.jury_line}")
     if view.settled and view.price_max_micro:
         render.say(f"paid: {render.money(view.paid_micro)}")
     elif view.price_max_micro:
@@ -182,6 +184,7 @@ def _listed(view: JobView, name: str) -> tuple[object, ...]:
     name += f" ({view.privacy})" if is_joint(view) else ""
     name += " (SIMULATED enclave)" if is_simulated(view) else ""
     age = render.age(time.time_ns() // 1_000_000 - view.submitted_ms)
+    name += " (REFUTED)" if view.refuted_by else ""
     says_why = view.has_result or view.state == "cancelled" or not view.detail
     state = view.line if says_why else f"{view.line} ({view.detail})"
     return (render.short(view.job), name, age, state, render.elapsed(view.elapsed_ms), view.paid_micro)

@@ -14,7 +14,7 @@ from quorate.client.anonymous import aconnect_anonymously, client_of_job
 from quorate.client.client import COLLUDERS_PER_MILLE, Client, Home, aconnect
 from quorate.client.datasets import AddedData, DataProgress, DataView
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import Fitted
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
 from quorate.client.drafting.files import Named
 from quorate.client.grants import BlockingGranting
 from quorate.client.keyring import USER
@@ -39,6 +39,7 @@ from quorate.model.leaving import DepartureView, ServiceView
 from quorate.model.money import AccountView
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
+from quorate.model.scores import ScoreFeed
 from quorate.model.transaction import ContractHead
 from quorate.model.views import DeploymentQuote, Explanation, JobList, JobView, LedgerView, NetworkView, NodeView, Quote
 from quorate.model.watch_views import BackupView, Counts, JobChange, Period, ProviderList, Timeline
@@ -255,6 +256,20 @@ class Quorate:
 
     def deploy(self, program: bytes, state: bytes = EMPTY_STATE, proof: Proof | None = None) -> str:
         return self._run(self._client.deploy(program, state, proof))
+
+    def dispute(self, job: str, budget_micro: int = BUDGET_DEFAULT_MICRO) -> str:
+        return self._run(self._client.dispute(job, budget_micro))
+
+    def scores(self) -> dict[str, int]:
+        return self._run(self._client.scores())
+
+    def score_feed(self, start: int = 0) -> ScoreFeed:
+        return self._run(self._client.score_feed(start))
+
+    def recomputed_scores(
+        self, start: int = 0, before: dict[str, int] | None = None
+    ) -> tuple[dict[str, int], ScoreFeed]:
+        return self._run(self._client.recomputed_scores(start, before))
 
     def account(self, name: str = "") -> AccountView:
         return self._run(self._client.account(name))

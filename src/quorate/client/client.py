@@ -26,6 +26,7 @@ from quorate.client.answers import head_of, require_job, status_of
 from quorate.client.courier import Courier
 from quorate.client.datasets import AddedData, DataProgress, DataSets, DataView
 from quorate.client.deploying import call_before_deployment, deployment_of, usual_proof
+from quorate.client.disputes import Disputing
 from quorate.client.draft import Draft
 from quorate.client.drafting.calls import check_born_with
 from quorate.client.drafting.defaults import TRUST, Fitted, best_offered, least_demanding, within_caps, within_offers
@@ -121,7 +122,7 @@ async def _node_behind(courier: Courier, genesis: Genesis) -> NodeId:
     return NodeId(digest_named(overview.node, "node"))
 
 
-class Client(MemberVerbs, Watching):
+class Client(Disputing, MemberVerbs, Watching):
     """One user at one node. Name a job by its id in hexadecimal, or by the beginning of it."""
 
     def __init__(

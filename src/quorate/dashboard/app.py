@@ -50,6 +50,7 @@ PAGES: Mapping[str, PageMaker] = {
 BUTTONS: Mapping[str, PageMaker] = {
     "/jobs/cancel": jobs.cancel,
     "/jobs/{job}/key": job.give_key,
+    "/jobs/{job}/dispute": job.dispute,
     "/submit/quote": submit.quote,
     "/submit": submit.send,
     "/verify": verify.check_file,

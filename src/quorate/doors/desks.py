@@ -2,7 +2,18 @@
 
 from __future__ import annotations
 
-from quorate.doors.verbs.table import ACCESS, EVERY_NODE, GRANTS, ISSUER, LEAVING, PURSE, REGISTRY, TENANTS, Desks
+from quorate.doors.verbs.table import (
+    ACCESS,
+    EVERY_NODE,
+    GRANTS,
+    ISSUER,
+    LEAVING,
+    PURSE,
+    REGISTRY,
+    SCORES,
+    TENANTS,
+    Desks,
+)
 from quorate.node.access.desk import TenantDesk
 from quorate.node.access.gate import Gatekeeper
 from quorate.node.access.grants import GrantBook
@@ -12,6 +23,7 @@ from quorate.node.leaving import LeavingDesk
 from quorate.node.purse import Purse
 from quorate.node.roles.requester.desk import JobDesk
 from quorate.node.roles.requester.role import Requester
+from quorate.node.score_reader import ScoreReader
 from quorate.node.shell import Shell
 
 
@@ -33,6 +45,7 @@ def desks_of(node: Shell) -> Desks:
         ACCESS: gate,
         REGISTRY: registry,
         PURSE: purse,
+        SCORES: ScoreReader(node, purse),
         LEAVING: LeavingDesk(node, purse),
         **desks,
     }

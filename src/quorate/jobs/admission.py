@@ -68,7 +68,9 @@ def _available(job: Job, genesis: Genesis, now_ms: Millis) -> None:
         raise _not_here(f"priority {core.priority}", "priority", "leave it out: all jobs are treated alike")
     if core.dispute_disclosure != "none":
         raise _not_here(
-            "a jury", "dispute_disclosure", "dispute_disclosure none; a wrong private result is not slashed"
+            "a jury for a private job",
+            "dispute_disclosure",
+            "dispute_disclosure none; a wrong private result is not slashed",
         )
 
 

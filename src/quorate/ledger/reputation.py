@@ -12,15 +12,23 @@ Dissent and attempts without a quorum change nothing, because they prove no faul
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from quorate.ledger.state import NO_UPTIME, State, replace, with_account, withdrawn
+from quorate.model.codec import noun
+from quorate.model.ledger_events import Absent, Slashed
 from quorate.model.members import UNINVITED
 from quorate.model.network import SCORE_AT_START
-from quorate.model.settlement import ReputationEvent
+from quorate.model.settlement import ReputationEvent, Settlement
 from quorate.model.units import NodeId
 
 SCORE_MAX = 10_000
 AGREED_SHARE = 64
 ABSENT_SHARE = 16
+SCORING: Mapping[str, type[Settlement | Slashed | Absent]] = {
+    noun(kind): kind for kind in (Settlement, Slashed, Absent)
+}
+"""The events that change scores, by their nouns."""
 
 
 def moved(score: int, kind: str, gate: int) -> int:

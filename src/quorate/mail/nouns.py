@@ -23,6 +23,7 @@ from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, Window
 from quorate.model.live import AskLog, LogPart, Pulse
 from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
+from quorate.model.scores import AskScores, ScoreNews
 from quorate.model.settlement import Settlement
 from quorate.model.ticket import AskTickets, TicketNews
 from quorate.model.transaction import Answer, AskContract, AskOffer, AskStanding, ContractHead, Standing
@@ -50,6 +51,8 @@ _PLAIN: tuple[type[Value], ...] = (
     Answer,
     AskAccount,
     AskChannel,
+    AskScores,
+    ScoreNews,
     AskCase,
     AskExhibits,
     CaseNews,
@@ -94,6 +97,7 @@ _ANSWERS: tuple[type[Value], ...] = (
     ChannelNews,
     ContractHead,
     Obligations,
+    ScoreNews,
     Standing,
     TicketNews,
 )

@@ -38,7 +38,8 @@ def without_wishes(core: JobCore) -> JobCore:
 
 
 def copy_fault(copy: Job, first: Job) -> str:
-    """The first field in which the job of a jury is no true copy of `first`, or an empty text."""
+    """The first field in which the job of a jury is no true copy of `first`, or an empty text. The copy may have more
+    time, because a run that is too slow is no vote."""
     core = copy.core
     if wish := demand_on_members(core.regions, core.resources, core.demands):
         return wish
@@ -46,6 +47,9 @@ def copy_fault(copy: Job, first: Job) -> str:
         return "buy" if core.buy else "allow"
     if msgspec.structs.replace(copy, core=first.core) != first:
         return "input"
+    if core.limits.run_ms < first.core.limits.run_ms:
+        return "run_ms"
+    core = msgspec.structs.replace(core, limits=msgspec.structs.replace(core.limits, run_ms=first.core.limits.run_ms))
     copied = (name for name in core.__struct_fields__ if name not in OWN_FIELDS)
     return next((name for name in copied if getattr(core, name) != getattr(first.core, name)), "")
 

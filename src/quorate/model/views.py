@@ -34,7 +34,9 @@ class JobView(msgspec.Struct, frozen=True):
     members agreed, in a word of `quorate.model.trap`. The four fields from `fuel_max` on are the limits of
     one run of the program. `agreed` members stand behind the result, and `setbacks` says of each other member of that
     round what went wrong. `privacy` names the tier. `private` means that each member reads the sealed input, so a job
-    on shares is not private: there, any two operators together could read it."""
+    on shares is not private: there, any two operators together could read it. The job of a jury names the job that it
+    `disputes`, and whether that one `is_upheld`. A job whose result was wrong names the jury that it was `refuted_by`.
+    Both name the `refuted` members, and how many `jurors` there were."""
 
     job: str
     state: str
@@ -71,6 +73,25 @@ class JobView(msgspec.Struct, frozen=True):
     name: str = ""
     requester: str = ""
     split: SplitTerms | None = None
+    is_call: bool = False
+    disputes: str = ""
+    refuted_by: str = ""
+    refuted: tuple[str, ...] = ()
+    jurors: Small = 0
+    is_upheld: bool = False
+
+    @property
+    def jury_line(self) -> str:
+        """What a jury has found about this job, or what this jury has found. Empty if there is nothing to say."""
+        jury, who = f"a jury of {self.jurors}", ", ".join(member[:8] for member in self.refuted)
+        if self.refuted_by:
+            return f"{jury} refuted this result; {who} lost the bond; the jury's result: {self.refuted_by[:12]}"
+        if not self.disputes or not self.settled or not self.has_result:
+            return self.disputes and f"{jury} has no verdict on job {self.disputes[:12]}"
+        if self.refuted:
+            return f"{jury} refuted job {self.disputes[:12]}; {who} lost the bond"
+        found = "upheld" if self.is_upheld else "took no bond, but contradicts"
+        return f"{jury} {found} job {self.disputes[:12]}"
 
     @property
     def ended(self) -> bool:

@@ -26,8 +26,13 @@ NOT_OURS = ("conflict", "unpayable")
 def check_panel(exam: Exam, panel: PanelMembers) -> str:
     """Checks that the ledger's beacon puts the members of the call in their places. It cannot check that nobody stood
     before them: that is the ledger's word."""
-    terms, call = exam.agreement, exam.job.core.call
-    require(call is not None and terms.roster == call.contract, "the agreement is not about the called contract")
+    terms, call, dispute = exam.agreement, exam.job.core.call, exam.job.core.disputes
+    if dispute:
+        require(terms.roster == dispute.agreement, "the agreement is not about the disputed job")
+        require(len(dispute.members) < terms.proof.threshold, "the jury does not outnumber the disputed members")
+        require(exam.operators.keys().isdisjoint(dispute.members), "a member judges itself")
+    else:
+        require(call is not None and terms.roster == call.contract, "the agreement is not about the called contract")
     require((terms.rounds, terms.reserves) == (1, 0), "a call has one round and no reserve")
     members = {entry.provider for entry in panel.roster.entries}
     require(
@@ -53,7 +58,7 @@ class CallEffect(NamedTuple):
 
 def effect_of(exam: Exam, settlement: Settlement) -> CallEffect:
     """The effect of the call, checked as far as the receipt allows. Raises Fault."""
-    call, settled = exam.job.core.call, settlement.call
+    call, settled = exam.job.core.effective_call, settlement.call
     if call is None:
         require(settled is None, "the settlement is of a call, and the job is none")
         return CallEffect(None, (), 0)
@@ -96,7 +101,7 @@ def _outcome(exam: Exam) -> CallOutcome | None:
 def check_outcome(exam: Exam) -> None:
     """Checks that the members agreed on the outcome in the receipt."""
     vote, outcome = exam.receipt.verdict.vote, exam.receipt.outcome
-    if exam.job.core.call is None:
+    if exam.job.core.effective_call is None:
         require(not outcome, "an outcome of a call, and the job is none")
     elif outcome:
         require(vote is not None and public_result_tag(outcome) == vote.tag, "the outcome is not the one agreed on")

@@ -20,6 +20,7 @@ from quorate.model.settlement import Payment, Settlement
 from quorate.model.units import NodeId
 from quorate.receipt.call import CallEffect, check_outcome, effect_of
 from quorate.receipt.exam import Exam, require, short
+from quorate.receipt.jury import without_refutation
 from quorate.receipt.terms import checkpoint_of
 from quorate.verify.verdicts import vote_of
 
@@ -40,7 +41,7 @@ def check_settlement(exam: Exam, pinned: Checkpoint | None) -> str:
     within = settlement.height <= checkpoint.height and settlement.time_ms <= checkpoint.time_ms
     require(within, "the settlement is dated after its checkpoint")
     effect = effect_of(exam, settlement)
-    how = _how(exam, settlement, effect)
+    how = _how(exam, without_refutation(exam, settlement), effect)
     called = f"; the call is {effect.settled.result}" if effect.settled else ""
     paid = f"{settlement.cause}: {settlement.paid_micro} micro-credits paid"
     return f"{paid}, {how}, as of checkpoint {checkpoint.height}{called}"
@@ -120,7 +121,7 @@ def _check_bounds(exam: Exam, settlement: Settlement) -> None:
     pay nobody twice, and never exceed an offer."""
     terms = exam.agreement
     out = sum(item.amount_micro for item in settlement.payments if item.reason not in ("slash", "transfer"))
-    whole = spend_at_most(terms) + (exam.job.core.call.deposit_micro if exam.job.core.call else 0)
+    whole = spend_at_most(terms) + (call.deposit_micro if (call := exam.job.core.effective_call) else 0)
     require(out in (whole, whole + terms.bond_micro), "the settlement does not empty the escrow")
     for item in settlement.payments:
         _check_payment(exam, item)

@@ -179,7 +179,7 @@ def check_escrow(exam: Exam, pinned: Checkpoint | None) -> str:
     checkpoint, opened, terms = checkpoint_of(exam, exam.receipt.escrow, pinned), exam.opened, exam.agreement
     named = (opened.network, opened.agreement, opened.job)
     require(named == (exam.network, exam.agreement_id, exam.job_id), "the escrow is of another agreement")
-    deposit = exam.job.core.call.deposit_micro if exam.job.core.call else 0
+    deposit = call.deposit_micro if (call := exam.job.core.effective_call) else 0
     require(
         opened.escrow_micro == escrow_micro(terms) + deposit, "the escrow holds another sum than the agreement asks for"
     )

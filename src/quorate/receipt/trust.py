@@ -19,6 +19,7 @@ from quorate.model.resources import PLAIN
 from quorate.model.split import split_lines
 from quorate.model.validators import ValidatorSet
 from quorate.privacy.tiers import tier_of
+from quorate.receipt import jury
 from quorate.receipt.enclaves import root_lines
 from quorate.receipt.exam import Exam, short
 from quorate.receipt.session import session_lines
@@ -94,6 +95,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         method_of(exam.agreement.proof).trusted(receipt.verdict),
         *root_lines(exam),
         words.dispute,
+        jury.LEDGER_SAYS if core.disputes else "",
         OPERATORS,
         WEIGHTS,
         _engine(exam),

@@ -37,6 +37,7 @@ from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.enclaves import advisories
 from quorate.receipt.exam import Exam, StepFailed, require
+from quorate.receipt.jury import finding
 from quorate.receipt.rounds import check_ballots, check_delivery, check_members, check_verdict
 from quorate.receipt.session import session_lines
 from quorate.receipt.settlement import PENDING, check_settlement
@@ -161,7 +162,7 @@ def _simulated_first(simulated: tuple[str, ...]) -> str:
 
 def _consistent(exam: Exam, pins: Pins, steps: tuple[StepResult, ...], now_ms: Millis | None) -> ReceiptCheck:
     simulated, settlement = exam.receipt.simulated, exam.settlement
-    result = _as_ruled(exam, steps[10].sentence)
+    result = _as_ruled(exam, steps[10].sentence) + finding(exam)
     if pins.network is None or settlement is None:
         outcome: Finding = "unauthenticated"
         line = f"consistent, unauthenticated: {UNPINNED if pins.network is None else PENDING}; it says: {result}"

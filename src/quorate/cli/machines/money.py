@@ -13,6 +13,7 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.machines.scores import show_scores
 from quorate.cli.options import whole_number
 
 if TYPE_CHECKING:
@@ -65,6 +66,22 @@ def send(amount: Amount, /, *, to: str, of: Owner = "", output: OutputOptions = 
     return _done(of, output, lambda client: client.send(amount, to), lambda _: f"sent {render.money(amount)} to {to}")
 
 
+@account.command(
+    help_epilogue=epilogue("quorate account scores --recompute", errors.BadCommitment, errors.ResultGone, *WORLD)
+)
+def scores(*, recompute: bool = False, of: Owner = "", output: OutputOptions = PLAIN) -> int:
+    """Show the score of every operator.
+
+    Parameters
+    ----------
+    recompute
+        Work them out from the ledger's events, and compare.
+    """
+    from quorate.client.client import aconnect
+
+    return show_scores(lambda: aconnect(user=_folder(of)), output, recompute=recompute)
+
+
 @stake.command(help_epilogue=epilogue("quorate stake add 100000", errors.TooFewCredits, *WORLD))
 def add(amount: Amount, /, *, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     """Move free credits to your stake, which answers for your jobs."""
@@ -111,7 +128,22 @@ def _done(
         role = f"{view.role} of {view.operator}" if view.operator else view.role
         render.say_field("name", f"{view.name}, {'former ' * view.removed}{role}")
     _say_money(view)
+    if not headline:
+        _say_record(view)
     return 0
+
+
+def _say_record(view: AccountView) -> None:
+    if view.operator:
+        render.say_field("score", f"{view.reputation:,} of 10,000 ({view.operator})")
+    if promised := view.uptime.promised_per_mille:
+        missed = f"missed {view.uptime.missed_hours:,} of {view.uptime.hours:,} hours"
+        render.say_field("uptime", f"promised {promised / 10:g} %; {missed}")
+    if view.machines:
+        render.say_field("earned", ", ".join(f"{one.earned_micro:,} by {one.name}" for one in view.machines))
+    for moved in view.movements:
+        job = f"job {moved.job[:8]}" if moved.job else ""
+        render.say(f"{moved.amount_micro:<+9,} {job:<14} {moved.line}")
 
 
 def _folder(of: str) -> str:

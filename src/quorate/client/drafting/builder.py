@@ -348,9 +348,11 @@ class Builder:
         return self
 
     def disclose_to_jury(self) -> Builder:
-        """Always refused: there is no jury yet that could look at the input in a dispute. So nobody loses money for a
+        """Always refused: a jury judges only public jobs, and gets no key of a private one. So nobody loses money for a
         wrong private result."""
-        raise PolicyRefused("a jury is not built here", field="dispute_disclosure", fix="leave it out")
+        raise PolicyRefused(
+            "a jury for a private job is not built here", field="dispute_disclosure", fix="leave it out"
+        )
 
     def build(self) -> Draft:
         """The draft. Raises a UserError that names what is missing, contradictory or out of range."""

@@ -7,7 +7,7 @@ import contextlib
 
 from quorate.client.wording.units import short
 from quorate.dashboard import job_words, opening
-from quorate.dashboard.page import Asking, Download, Headline, Page, done
+from quorate.dashboard.page import Asking, Download, Headline, Page, done, sentence
 from quorate.errors import InvalidField, MissingKey, WorldError
 from quorate.model.owners import OWNERS_MEDIA
 from quorate.model.split import split_lines
@@ -51,6 +51,10 @@ def _doubt(job: JobView, found: opening.OpenedJob) -> Headline | None:
     """What this device has found out counts more than the word of the node."""
     if found.report and found.report.outcome == "invalid":
         return Headline("bad", "The receipt of this job does not hold", found.report.line)
+    if job.refuted_by:
+        return Headline("bad", "A jury has refuted this result", sentence(job.jury_line))
+    if job.disputes and job.settled:
+        return Headline("good" if job.has_result else "warn", "This job is a jury", sentence(job.jury_line))
     if job.state != "completed":
         return None
     if found.is_wrong:
@@ -83,6 +87,11 @@ async def save_log(asking: Asking) -> Download:
 async def save_receipt(asking: Asking) -> Download:
     job = asking.text("job")
     return Download(f"receipt-{short(job)}.json", to_json(await asking.client.receipt(job)))
+
+
+async def dispute(asking: Asking) -> Page:
+    jury = await asking.client.dispute(asking.text("job"))
+    return done(f"A jury judges the result, as job {short(jury)}")
 
 
 async def give_key(asking: Asking) -> Page:

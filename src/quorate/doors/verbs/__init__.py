@@ -8,7 +8,7 @@ Routes, the API document and the client's requests are made from that.
 package, so it imports the node for annotations only. Each subject has a file, which must be imported here.
 """
 
-from quorate.doors.verbs import access, grants, owning, tickets
+from quorate.doors.verbs import access, disputes, grants, owning, tickets
 from quorate.doors.verbs.admission import (
     invitation_named,
     invitations,
@@ -107,6 +107,7 @@ __all__ = [
     "counts",
     "deploy",
     "digest_named",
+    "disputes",
     "drain",
     "draws",
     "events",

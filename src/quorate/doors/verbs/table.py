@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 EVERY_NODE = "node"
 """The role of a verb that every process answers. Its desk is the node itself."""
+SCORES = "scores"
 PURSE = "purse"
 """The role of the verbs for money. Every process has their desk too."""
 LEAVING = "leaving"

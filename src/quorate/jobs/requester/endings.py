@@ -138,7 +138,7 @@ def reject(state: JobState, now: Millis) -> JobStep:
     """Rejects a job when its rounds or members are used up. Every vote is attached (R7)."""
     if state.terms.is_joint:
         return _session_failed(state, now)
-    reason = NO_PANEL if state.value.core.call else NO_QUORUM + _commonest_refusal(state)
+    reason = NO_PANEL if state.value.core.effective_call else NO_QUORUM + _commonest_refusal(state)
     state = replace(state, ending="rejected", error="JobRejected", detail=reason, verdict=_verdict(state))
     return _conclude(note(state, now, f"rejected: {reason}"), now)
 
@@ -244,7 +244,7 @@ def _complete(state: JobState, arrived: Sequence[Arrival], now: Millis) -> JobSt
     # A member keeps one acknowledgement. If each has its own, they can show the ledger enough of them together.
     acks = tuple(Send(member, receipts[own.get(member, state.acknowledged[0])]) for member in ended.agreed)
     # Only the ledger decides whether a call takes effect, so a call is complete only after its settlement.
-    state, posts = _settle(state, now) if state.value.core.call else _conclude(state, now)
+    state, posts = _settle(state, now) if state.value.core.effective_call else _conclude(state, now)
     return state, (*acks, *posts)
 
 

@@ -298,6 +298,9 @@ REFUSALS = {
     "state_conflict": "StateConflict",
     "unknown_contract": "UnknownContract",
     "panel_too_small": "CohortTooLarge",
+    "jury_too_small": "JuryTooSmall",
+    "already_refuted": "AlreadyRefuted",
+    "too_late": "DisputeTooLate",
 }
 ANSWER_REFUSALS = frozenset({"offer_expired", "offer_changed", "offer_used"})
 RETRY_STATUSES = frozenset({"offer_not_standing", "offer_expired", "agreement_expired", "price_below_offer"})

@@ -234,7 +234,7 @@ def _close_without_the_late(state: JobState, heard: Mapping[NodeId, Millis], now
 def roll(state: JobState) -> tuple[Effect, ...]:
     """Asks the ledger for a roll call, because this node cannot replace a member of a call. If the member does not
     answer the ledger either, another one takes its place in later calls."""
-    if state.value.core.call is None:
+    if not state.value.core.is_drawn_by_ledger:
         return ()
     return (Post(CallRoll(network=state.terms.network, agreement=state.agreement_id)),)
 
@@ -356,7 +356,7 @@ def _silence_borne(state: JobState, last_ms: Millis) -> int:
     call is reported soon, because the next call on the contract needs it too."""
     if reserves.spare(state) or reserves.next_cohort(state)[0]:
         return SILENCE_MS
-    return max(SILENCE_MS if state.value.core.call else RETURN_MS, last_ms - state.stage_ms)
+    return max(SILENCE_MS if state.value.core.is_drawn_by_ledger else RETURN_MS, last_ms - state.stage_ms)
 
 
 def _silence_of(slot: Slot) -> str:

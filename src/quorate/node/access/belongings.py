@@ -110,6 +110,8 @@ class Belongings:
 
     def price_micro(self, job: Job) -> int:
         """The most that the job can cost at the present offers. Its budget, if no offer fits."""
+        if job.core.disputes:
+            return job.core.budget_micro
         panel = self._requester.contracts.panel_prices(job.core.call.contract) if job.core.call else None
         terms = self._requester.trade.terms_for(
             job, self._requester.jobs.live.values(), self._clock.now_ms(), panel or ()

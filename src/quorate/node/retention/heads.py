@@ -38,7 +38,7 @@ def hold_head_after(calendar: Calendar, job: Job, settlement: Settlement) -> Non
 def hold_until_newer_head(calendar: Calendar, job: Job, holder: bytes) -> None:
     """For a call whose settlement this node has missed. Either the state before it or the one that `holder` keeps may
     be the head. Both stay until this node learns of a newer head than the call ran on."""
-    if call := job.core.call:
+    if call := job.core.effective_call:
         hold_head(calendar, call.contract, call.version, job.core.program.digest, call.state)
         _release_outdated(calendar, call.contract, {holder: call.version + 1})
 

@@ -115,6 +115,6 @@ OPEN = Tier(
             "provider sees input and output: the job is public, and anyone who is given its input or result may read it"
         ),
         asked="{asked} of {drawn} drawn members were asked to run it.",
-        dispute="A wrong result that enough executors agree on is not slashed, because there is no jury.",
+        dispute="A wrong result costs a bond only if a jury refutes it within a day. This receipt does not show that.",
     ),
 )

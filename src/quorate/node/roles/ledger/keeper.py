@@ -41,6 +41,7 @@ from quorate.mail.postbox import Letter
 from quorate.model.agreement import EscrowOpened
 from quorate.model.channel import ChannelDrawn, ChannelOpened, OpenChannel
 from quorate.model.codec import Value, decode
+from quorate.model.dispute import Refuted
 from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import AskObligations
 from quorate.model.ledger_events import Registered, WindowsOpened
@@ -66,6 +67,7 @@ from quorate.model.transaction import (
 from quorate.model.units import Millis, NodeId
 from quorate.node.role import LetterReader, Role
 from quorate.node.roles.ledger.checking import HistoryCheck
+from quorate.node.roles.ledger.consequences import Consequences
 from quorate.node.roles.ledger.herald import Herald
 from quorate.node.roles.ledger.pace import HistoryPace
 from quorate.node.roles.ledger.pruning import Pruner
@@ -118,6 +120,7 @@ class LedgerKeeper(Role, ABC):
         self._pruner = Pruner(self.records, pace, lambda: self.state.height)
         self._checkpoint: Signed | None = None
         self._herald = Herald(node, lambda: self.state, self._prove)
+        self._consequences = Consequences(node, self.records, lambda: self.state, self._prove)
         self._close_overdue = node.alarm("overdue", self._overdue)
         self._call_roll = node.alarm("roll", self._call_again)
         self._next_look = node.alarm("history", self._look_back)
@@ -295,6 +298,9 @@ class LedgerKeeper(Role, ABC):
         self.snapshots.work += replay_work(block, stored)
         for kind, key, row in rows(produced.final, block.height, self.journal.full_tiles()):
             turn.save(kind, key, row)
+        for reply in (*produced.drawn, *produced.replies):
+            for logged in reply.events if reply.fresh else ():
+                self._consequences.keep(logged, block.height, turn)
         turn.put(self._unsaved, block.height, produced.final)
         turn.after.append(lambda: self._put_away(block))
 
@@ -350,6 +356,8 @@ class LedgerKeeper(Role, ABC):
         if kind is None:
             return set()
         value: Value = decode(event, kind)
+        if isinstance(value, Refuted):
+            return {self.state.cases[value.job].node}
         if isinstance(value, Registered):
             self.node.postbox.directory.hold(NodeId(value.account), self.state.accounts[value.account].bundle)
         if isinstance(value, ChannelOpened | ChannelDrawn):

@@ -19,7 +19,7 @@ from quorate.ledger.blocks import Block
 from quorate.model.codec import decode
 from quorate.model.units import MIB
 from quorate.node.roles.ledger.pace import HistoryPace
-from quorate.node.roles.ledger.records import BLOCK, LedgerRecords, height_key, log_refused
+from quorate.node.roles.ledger.records import BLOCK, SCORE_EVENT, LedgerRecords, height_key, log_refused
 from quorate.node.rows import own_row
 from quorate.ports import Row
 
@@ -64,7 +64,7 @@ class Pruner:
             await records.mark([row for old in older for row in records.removal(old)], base=height)
 
     async def _remove_blocks(self) -> None:
-        while rows := self._oldest_blocks():
+        while rows := self._oldest_blocks() or self._oldest_score_events():
             async with self._pace.portion():
                 await self._records.mark(rows)
 
@@ -76,6 +76,11 @@ class Pruner:
             rows.append(Row(BLOCK, key, None))
             size += len(block)
         return rows
+
+    def _oldest_score_events(self) -> list[Row]:
+        """Each row begins with the height of its block."""
+        rows, kept = self._records.store.scan(SCORE_EVENT, limit=PORTION_ROWS), height_key(self._records.marks.base + 1)
+        return [Row(SCORE_EVENT, key, None) for key, row in rows if row < kept]
 
     async def _remove_rows(self, before_ms: int) -> bool:
         """Reads all rows, once in a period. An index by time would cost each job more. Returns whether it finished."""

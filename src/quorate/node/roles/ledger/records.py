@@ -25,6 +25,7 @@ from quorate.ports import Row, Store
 log = logging.getLogger("quorate.node")
 
 BLOCK, HEAD, PART = "block", "snapshot", "snapshot_part"
+SCORE_EVENT = "score_event"
 MARKS = ("ledger_marks", b"marks")
 PART_BYTES = MIB
 
@@ -59,6 +60,7 @@ class LedgerRecords:
         self.archive = Archive(store.load)
         self.marks = _read_marks(store.load(*MARKS))
         self._genesis = genesis
+        self._first_event = 0, 0
 
     async def mark(self, rows: Sequence[Row] = (), **changes: int) -> None:
         """Changes the marks at once, and saves them together with `rows`."""
@@ -71,6 +73,14 @@ class LedgerRecords:
         if row is None:
             raise broken(f"block {height} is missing")
         return row
+
+    def first_event(self) -> int:
+        """The place in the log from which this store has every event that changes a score."""
+        if not self.marks.base:
+            return 0
+        if self._first_event[0] != self.marks.base:
+            self._first_event = self.marks.base, self.ledger_of(self.head(self.marks.base))[0].events
+        return self._first_event[1]
 
     def heights(self, after: int = 0) -> Iterator[int]:
         """The heights of the snapshots, from the oldest."""

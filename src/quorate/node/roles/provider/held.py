@@ -33,6 +33,9 @@ class HeldBlobs:
             if len(self._held) > HELD_MAX:
                 self._held.popitem(last=False)
 
+    def in_memory(self, digest: Digest) -> bytes | None:
+        return self._held.get(digest)
+
     async def get(self, digest: Digest) -> bytes | None:
         held = self._held.get(digest)
         if held is not None:

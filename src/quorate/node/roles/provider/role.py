@@ -348,7 +348,7 @@ class Provider(Role):
             self.node.transactions.post(
                 self, key, Post(msgspec.structs.replace(transaction, sealed_opening=sealed)), turn
             )
-        elif isinstance(transaction, Settle) and self.leases.live[key].job.core.call:
+        elif isinstance(transaction, Settle) and self.leases.live[key].job.core.effective_call:
             turn.after.append(lambda: self._post_call(key, effect))
         else:
             self.node.transactions.post(self, key, effect, turn)
@@ -429,7 +429,9 @@ class Provider(Role):
             turn.blobs.extend(blob for blob in blobs if blob)
             self.leases.step(key, event, turn)
             after = self.leases.live.get(key)
-            if after is not None and after.body is not None and after.job.core.call:
+            if after is not None and after.body is not None and after.job.core.effective_call:
+                # A jury needs the arguments even if the caller hides them. They may have come only into memory.
+                turn.blobs.extend(filter(None, [self.held.in_memory(after.job.input_digest)]))
                 # The lease does not name the new state, which may be the head long before this node hears of it.
                 self.node.calendar.hold(key, map(blob_digest, blobs))
 
@@ -458,7 +460,7 @@ class Provider(Role):
                 if settlement.accepted:
                     self.pulses.paid(state)
                 self.leases.step(settlement.agreement, lease.Settled(settlement, proven), turn)
-                if state.job.core.call:
+                if state.job.core.effective_call:
                     hold_head_after(self.node.calendar, state.job, settlement)
                     self.node.calendar.hold(settlement.agreement, ())
         elif kind is WindowsOpened:

@@ -49,7 +49,7 @@ def _receipt_needs(trade: Trade, state: JobState) -> Needs:
     for offer in offers:
         with contextlib.suppress(NoNetwork):  # the ledger names the offers of a call, and one may not have come yet
             statements.append(trade.signed_offer(offer))
-    outcomes = [arrival.result_digest for arrival in state.arrivals] if state.value.core.call else []
+    outcomes = [arrival.result_digest for arrival in state.arrivals] if state.value.core.effective_call else []
     plans = [state.value.core.program.digest] if state.value.parts else []
     return Needs(outcomes + plans, statements, [(ANSWER_ROWS if state.ask else "offer", offer) for offer in offers])
 

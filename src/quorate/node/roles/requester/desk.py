@@ -58,6 +58,7 @@ class JobDesk:
         self._unsaved_jobs: dict[JobId, bool] = {}
         self.data = DataDesk(self._node.data)
         self.watch = WatchDesk(requester)
+        self.juries = requester.juries
         self.genesis = self._node.genesis
         self.node_id = self._node.node_id
 
@@ -255,7 +256,7 @@ class JobDesk:
         return await self._requester.history.page(accounts, wanted, after, limit, partial(self.view, notes=False))
 
     def view(self, state: JobState, *, notes: bool = True) -> JobView:
-        return views.view_of(state, self._node.ports.clock.now_ms(), notes=notes)
+        return self.juries.shown(views.view_of(state, self._node.ports.clock.now_ms(), notes=notes))
 
     async def views(self, states: Iterable[JobState]) -> tuple[JobView, ...]:
         return tuple(await self._node.pacing.each(self.view(state, notes=False) for state in states))
@@ -288,7 +289,7 @@ class JobDesk:
     async def receipt(self, job: JobId) -> Receipt:
         state = self.state(job)
         core = state.value.core
-        shown = await (self._requester.contracts.agreed_output(state) if core.call else self._plan(core))
+        shown = await (self._requester.contracts.agreed_output(state) if core.effective_call else self._plan(core))
         return views.receipt(state, self._node, self._requester.trade, shown)
 
     async def _plan(self, core: JobCore) -> bytes:

@@ -33,6 +33,7 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
+from quorate.model.dispute import Refuted
 from quorate.model.effects import Effect, Fetch, FindOffers, Keep, Post, Send
 from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Proven, Signed
@@ -52,6 +53,7 @@ from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
 from quorate.node.roles.requester.experience import OwnExperience
 from quorate.node.roles.requester.history import JobHistory, listing
+from quorate.node.roles.requester.juries import Juries
 from quorate.node.roles.requester.lending import Lending
 from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.offers import Offers
@@ -103,6 +105,7 @@ class Requester(Role):
         self.challenges = EvidenceDesk(node, self.jobs.live)
         self._lending = Lending(self.jobs.live, node.calendar, node.now())
         self.history = JobHistory(self.jobs, node.ports.store)
+        self.juries = Juries(node, self.history.get)
         self.by_agreement: dict[bytes, JobId] = {}
         self._agreements: dict[bytes, Signed] = {}
         node.telemetry.read["quorate_jobs_open"] = lambda: by_stage(Stage, self.jobs.live.values())
@@ -125,10 +128,11 @@ class Requester(Role):
 
     def restore(self, turn: Turn) -> None:
         self.offers.restore()
+        self.juries.restore()
         self.experience.restore()
 
     def lends(self, peer: NodeId, digest: Digest) -> bool:
-        return self._lending.allows(peer, digest)
+        return self._lending.allows(peer, digest) or self.juries.lends(peer, digest)
 
     def met(self, peer: NodeId, turn: Turn) -> None:
         # A validator that has not noticed a restart of this node does not greet it.
@@ -167,6 +171,7 @@ class Requester(Role):
             Offer: self.offers.heard,
             Standing: self.offers.standing,
             ContractHead: self.contracts.answered_head,
+            **self.juries.letters(),
             Pulse: self._pulse,
             MemberEvidence: self._evidence,
             LogPart: self._log_part,
@@ -216,7 +221,7 @@ class Requester(Role):
             self.experience.job_ended(state, turn)
             if state.agreement:
                 turn.drop(self.by_agreement, state.agreement_id)
-            if state.value.core.call:
+            if state.value.core.effective_call:
                 turn.after.append(partial(self.contracts.keep_state, state))
         elif state.agreement:
             turn.put(self.by_agreement, state.agreement_id, state.job_id)
@@ -234,7 +239,7 @@ class Requester(Role):
         for effect in effects:
             if isinstance(effect, Send):
                 turn.send(effect.to, effect.value, after_save=effect.after_save)
-            elif isinstance(effect, Post) and self.jobs.live[key].value.core.call:
+            elif isinstance(effect, Post) and self.jobs.live[key].value.core.effective_call:
                 turn.after.append(partial(self._post_call, job_id, effect))
             elif isinstance(effect, Post):
                 self.node.transactions.post(self, key, effect, turn)
@@ -267,6 +272,10 @@ class Requester(Role):
         if state.value.core.buy:
             market = self.trade.market_for(state, self.jobs.live.values(), self.node.ports.clock.now_ms())
             self.jobs.step(job_id, self.asks.match(*market, turn), turn)
+            return
+        if state.value.core.disputes:
+            if found := self.juries.match(state, turn):
+                self.jobs.step(job_id, found, turn)
             return
         call = state.value.core.call
         panel = self.contracts.panel_prices(call.contract) if call else ()
@@ -319,6 +328,8 @@ class Requester(Role):
         kind = EVENTS.of(event)
         if kind is EscrowOpened:
             self._escrow_opened(decode(event, EscrowOpened), proven, turn)
+        elif kind is Refuted:
+            self.juries.refuted(event, turn)
         elif kind is Settlement:
             settlement = decode(event, Settlement)
             job_id = self.by_agreement.get(settlement.agreement)

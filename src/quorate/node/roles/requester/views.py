@@ -158,6 +158,7 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
     terms = state.terms if state.agreement else None
     ended = bool(state.ended_ms)
     error, detail = state.fault
+    scored = state.settled.reputation if job.core.disputes and state.settled else ()
     return JobView(
         job=state.job_id.hex(),
         state=state.state,
@@ -194,6 +195,11 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
         name=state.name,
         requester=state.job.signer.hex(),
         split=job.core.split,
+        is_call=job.core.call is not None,
+        disputes=job.core.disputes.job.hex() if job.core.disputes else "",
+        refuted=tuple(one.account.hex() for one in scored if one.kind == "refuted"),
+        jurors=job.core.proof.replicas if job.core.disputes else 0,
+        is_upheld=bool(job.core.disputes and state.accepted and not job.core.disputes.is_refuted_by(state.accepted)),
     )
 
 

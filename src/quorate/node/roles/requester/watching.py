@@ -106,7 +106,7 @@ class WatchDesk:
             method_of(state.terms.proof) if state.agreement else None,
         )
         return Timeline(
-            job=view_of(state, now_ms),
+            job=self._requester.juries.shown(view_of(state, now_ms)),
             now_ms=now_ms,
             deadline_ms=now_ms + left_ms if left_ms else 0,
             trace=trace_id(state.job_id).hex(),

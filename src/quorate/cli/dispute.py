@@ -1,0 +1,75 @@
+"""`quorate dispute`: has a public result judged by a jury."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.options import whole_number
+from quorate.cli.watching import ending
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+
+app = App(
+    name="dispute",
+    help_epilogue=epilogue(
+        "quorate dispute 3fa41b2c",
+        errors.NotDisputable,
+        errors.DisputeTooLate,
+        errors.NeverSettled,
+        errors.AlreadyRefuted,
+        errors.JuryTooSmall,
+        errors.UnaffordableJob,
+        errors.JobRejected,
+        *WORLD,
+        done="the jury has upheld or refuted the result",
+    ),
+)
+
+
+@app.default
+def dispute(
+    job: str,
+    /,
+    *,
+    budget: Annotated[int | None, Parameter(converter=whole_number)] = None,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Have a public result judged by a jury that the ledger picks.
+
+    You have a day after the settlement. You pay the jury. If it finds another result, those who had agreed on the first
+    one lose their bonds, and you get your money back from them.
+
+    Parameters
+    ----------
+    job
+        Your job, or the beginning of its id; or the whole id of anybody's job.
+    budget
+        The most that the jury may cost, in micro-credits.
+    """
+
+    async def work(client: Client) -> int:
+        jury = await (client.dispute(job) if budget is None else client.dispute(job, budget))
+        foreground.follow(jury)
+        view = await client.wait_settled(jury)
+        if not view.has_result and (error := ending(view)):
+            raise error
+        if output.json:
+            render.say_json(view)
+            return 0
+        render.say(view.jury_line)
+        back = "; the bonds pay it back" if view.refuted else ""
+        render.say_field("paid", f"{render.money(view.paid_micro)} to the jury{back}")
+        render.say_field("result", f"quorate result {render.short(jury)}")
+        render.say_field("receipt", f"quorate receipt {render.short(jury)}")
+        if view.refuted and view.is_call:
+            render.say_field("contract", "it keeps its state, and gets a new panel")
+        return 0
+
+    return foreground.with_client(work)

@@ -1,0 +1,235 @@
+"""Disputes at a requester's node: it asks the ledger about a case, brings program and input, makes the agreement of a
+jury, and remembers which of its own jobs were refuted.
+
+The jury itself is an ordinary job. Its machine is `jobs/requester/lifecycle.py`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Callable, Mapping
+
+import msgspec
+
+from quorate import errors
+from quorate.crypto.checkpoints import trust_of
+from quorate.crypto.digests import EMPTY_BLOB, body_digest, digest
+from quorate.execute.kinds import blobs_of
+from quorate.jobs.requester.state import JobState, Matched, Unmatched
+from quorate.ledger.jury import INEXACT, LONG, PRIVATE, beyond_juries
+from quorate.ledger.state import RETAIN_MS
+from quorate.ledger.status import Status
+from quorate.mail.postbox import Letter
+from quorate.market.matching import term_ms
+from quorate.market.pricing import spend_at_most
+from quorate.model.agreement import Agreement
+from quorate.model.codec import Value, decode
+from quorate.model.dispute import JOB_BYTES_MAX, AskCase, AskExhibits, Case, CaseNews, Refuted
+from quorate.model.job import Job
+from quorate.model.units import Digest, JobId, Millis, NodeId
+from quorate.model.views import JobView
+from quorate.node.retention.calendar import YEAR_DAYS
+from quorate.node.role import LetterReader
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+
+ASK_AGAIN_S, ANSWER_S = 1.0, 10.0
+HOLDER_ABSENCE_S = 3.0
+EXHIBIT_PAUSES_S = (0.2, 2.0)
+"""How long a holder has to hear that its blobs will be asked for. The second try is for a slow or lost letter."""
+REMEMBERED_MAX = 256
+REFUTATION = "refutation"
+BEYOND = {
+    PRIVATE: ("it is private, and a jury would have to read its input", "public jobs", "use a quorum for private jobs"),
+    INEXACT: ("honest machines may get other results for its kind of program", "WebAssembly, Python, contracts", ""),
+    LONG: ("its arguments are too long for the ledger to keep", f"a job of {JOB_BYTES_MAX:,} bytes", "send files"),
+}
+CHANNEL = "it was paid through a channel, so the ledger never saw its result and holds no bond for it"
+
+
+class Juries:
+    """`known` finds a job of this node, also one that has ended."""
+
+    def __init__(self, node: Shell, known: Callable[[JobId], JobState | None]) -> None:
+        self._node = node
+        self._known = known
+        self._news: OrderedDict[JobId, CaseNews] = OrderedDict()
+        self._asking: dict[asyncio.Future[CaseNews], JobId] = {}
+        self._exhibits: OrderedDict[JobId, frozenset[Digest]] = OrderedDict()
+        self._refuted: dict[bytes, Refuted] = {}
+
+    def restore(self) -> None:
+        self._refuted = {key: decode(row, Refuted) for key, row in self._node.ports.store.scan(REFUTATION)}
+
+    def letters(self) -> Mapping[type[Value], LetterReader]:
+        return {CaseNews: self._told, AskExhibits: self._asked_exhibits}
+
+    # The accuser's side
+
+    async def case(self, job: JobId) -> CaseNews:
+        """The case of a job. Its program and input are in the local store when this returns. Raises why no jury can
+        judge it, and NoNetwork if the ledger does not answer."""
+        self._require_own_fit(job)
+        news = await self._ask(job)
+        if news.case is None:
+            raise refusal(news.status, news.detail)
+        await self._bring(job, news.case)
+        return news
+
+    def _require_own_fit(self, job: JobId) -> None:
+        """The ledger forgets jobs, and has never seen some. Of its own jobs, this node can say more."""
+        state = self._known(job)
+        if state is None:
+            return
+        if beyond := beyond_juries(state.value.core, state.job.body):
+            raise refusal(Status.NOT_DISPUTABLE, beyond)
+        if state.agreement and state.terms.channel:
+            raise errors.NotDisputable(CHANNEL, field="job", limit="jobs with an escrow", fix="stop using that channel")
+        if job in self._refuted:
+            raise refusal(Status.ALREADY_REFUTED, "")
+        if state.settled and state.settled.time_ms + RETAIN_MS < self._node.ports.clock.now_ms():
+            raise refusal(Status.TOO_LATE, "")
+        if state.stage == "done" and not state.settled:
+            raise refusal(Status.NEVER_SETTLED, "no escrow")
+
+    async def _ask(self, job: JobId) -> CaseNews:
+        waiting: asyncio.Future[CaseNews] = asyncio.get_running_loop().create_future()
+        self._asking[waiting] = job
+        try:
+            for _ in range(int(ANSWER_S / ASK_AGAIN_S)):
+                self._node.put(lambda turn: self._send_question(job, turn))
+                await asyncio.wait([waiting], timeout=ASK_AGAIN_S)
+                if waiting.done():
+                    return waiting.result()
+            raise errors.NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
+        finally:
+            del self._asking[waiting]
+
+    def _send_question(self, job: JobId, turn: Turn) -> None:
+        turn.send(self._node.ports.chain.address, AskCase(self._node.network, job), after_save=False)
+
+    def _told(self, letter: Letter, turn: Turn) -> None:
+        if not self._node.ports.chain.speaks(letter.sender):
+            return
+        news = decode(letter.body, CaseNews)
+        self._news[news.job] = news
+        if len(self._news) > REMEMBERED_MAX:
+            self._news.popitem(last=False)
+        for waiting, job in self._asking.items():
+            if job == news.job and not waiting.done():
+                waiting.set_result(news)
+
+    async def _bring(self, job: JobId, case: Case) -> None:
+        node = self._node
+        if body_digest("job", case.job) != job:
+            raise errors.BadCommitment("the ledger has shown another job", field="job")
+        wanted = {blob: name for name, blob in blobs_of(decode(case.job, Job))}
+        holders = tuple(holder for holder in case.holders if holder != node.node_id)
+        await node.ports.blobs.put(b"")
+        missing = tuple([blob for blob in wanted if blob != EMPTY_BLOB and not await node.ports.blobs.has(blob)])
+        for pause_s in EXHIBIT_PAUSES_S if missing else ():
+            node.put(lambda turn: turn.send(case.holders[0], AskExhibits(node.network, job), after_save=False))
+            await asyncio.sleep(pause_s)
+            missing = await node.fetcher.bring(missing, holders, node.peers(), absence_s=HOLDER_ABSENCE_S)
+            if not missing:
+                return
+        if missing:
+            said, fix = "no node that answers has its bytes", "try again when the job's node or its members are back"
+            raise errors.UnknownBlob(said, field=wanted[missing[0]], fix=fix)
+
+    def match(self, state: JobState, turn: Turn) -> Matched | Unmatched | None:
+        """The agreement of a jury. None while the ledger has to be asked: the job soon wants a match again. Each answer
+        serves once, because prices change."""
+        core = state.value.core
+        assert core.disputes is not None
+        news = self._news.pop(core.disputes.job, None)
+        if news is None:
+            self._send_question(core.disputes.job, turn)
+            return None
+        if news.case is None:
+            fault = refusal(news.status, news.detail)
+            return Unmatched(type(fault).__name__, fault.message, ())
+        terms = self._terms(state, news.case)
+        if (most := spend_at_most(terms)) > core.budget_micro:
+            detail = f"the jury may cost up to {most:,} micro-credits, its budget is {core.budget_micro:,}"
+            return Unmatched("UnaffordableJob", detail, ())
+        return Matched(terms, None, ())
+
+    def _terms(self, state: JobState, case: Case) -> Agreement:
+        node, core = self._node, state.value.core
+        term = core.timeouts.match_ms + term_ms(core.timeouts, 1, node.genesis.windows)
+        return Agreement(
+            network=node.network,
+            job=state.job_id,
+            requester=core.requester,
+            node=node.node_id,
+            roster=case.dispute.agreement,
+            proof=case.proof,
+            rounds=1,
+            reserves=0,
+            results=1,
+            by_neighbourhood=False,
+            attested=False,
+            timeouts=core.timeouts,
+            price_max_micro=case.price_max_micro,
+            attempt_max_micro=case.attempt_max_micro,
+            bond_micro=node.genesis.bond_micro,
+            engine=case.engine,
+            ledger_trust=trust_of(node.genesis),
+            audit_commitment=digest("audit-seed", state.audit_seed),
+            settle_by_ms=Millis(node.ports.clock.now_ms() + term),
+            channel=b"",
+        )
+
+    # The side of the disputed job
+
+    def _asked_exhibits(self, letter: Letter, turn: Turn) -> None:
+        """Anybody may read a public job. Its node lends the blobs only while the job can be disputed."""
+        job = decode(letter.body, AskExhibits).job
+        state = self._known(job)
+        if state is None or state.settled is None or beyond_juries(state.value.core, state.job.body):
+            return
+        if self._node.ports.clock.now_ms() <= state.settled.time_ms + RETAIN_MS:
+            self._exhibits[job] = frozenset(blob for _, blob in blobs_of(state.value))
+            if len(self._exhibits) > REMEMBERED_MAX:
+                self._exhibits.popitem(last=False)
+
+    def lends(self, peer: NodeId, blob: Digest) -> bool:
+        return any(blob in blobs for blobs in self._exhibits.values())
+
+    def refuted(self, event: bytes, turn: Turn) -> None:
+        """Takes the ledger's word that a job was refuted."""
+        said = decode(event, Refuted)
+        if said.job not in self._refuted and self._known(said.job):
+            turn.save(REFUTATION, said.job, event)
+            turn.put(self._refuted, said.job, said)
+            self._node.calendar.use([(REFUTATION, said.job)], YEAR_DAYS)
+
+    def shown(self, view: JobView) -> JobView:
+        """The view of a job, with the jury that has refuted it."""
+        said = self._refuted.get(bytes.fromhex(view.job)) if self._refuted else None
+        if said is None:
+            return view
+        members = tuple(member.hex() for member in said.members)
+        return msgspec.structs.replace(view, refuted_by=said.jury.hex(), refuted=members, jurors=said.jurors)
+
+
+def refusal(status: str, detail: str) -> errors.QuorateError:
+    """The error for a job that the ledger lets no jury judge."""
+    if status == Status.NOT_DISPUTABLE and detail in BEYOND:
+        why, limit, fix = BEYOND[detail]
+        return errors.NotDisputable(why, field="job", limit=limit, fix=fix or "check its result yourself")
+    if status == Status.TOO_LATE:
+        limit = "24 hours after its settlement"
+        return errors.DisputeTooLate("it was settled too long ago", field="job", limit=limit, fix="run it again")
+    if status == Status.ALREADY_REFUTED:
+        return errors.AlreadyRefuted("a jury has refuted it already", field="job", limit="once", fix="run it again")
+    if status == Status.JURY_TOO_SMALL:
+        return errors.JuryTooSmall(detail, field="jury", fix="try again within the day, when more operators offer")
+    why, fix = {
+        "open": ("it is not settled yet", "wait for its end"),
+        "no result": ("it was settled without a result", "run it again"),
+        "no escrow": ("it never had an escrow", "only a job that was bought through the ledger can be disputed"),
+    }.get(detail, ("the ledger knows no such job", "give the whole id of a job that had an escrow in the last day"))
+    return errors.NeverSettled(why, field="job", fix=fix)

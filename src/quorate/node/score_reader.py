@@ -1,0 +1,70 @@
+"""Reads the ledger's feed of scores. Every node can. It believes an event only under a signed checkpoint."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from quorate.errors import NoNetwork
+from quorate.ledger.reputation import SCORING, scorer
+from quorate.mail.postbox import Letter, Outgoing
+from quorate.model.codec import decode, noun_in
+from quorate.model.evidence import Proven
+from quorate.model.scores import PAGE_EVENTS, AskScores, ScoreChange, ScoreFeed, ScoreNews
+from quorate.model.settlement import Settlement
+from quorate.model.units import DIGEST_BYTES
+from quorate.node.purse import Purse
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+
+TRIES = 3
+HELD_MAX = 16 * PAGE_EVENTS
+
+
+class ScoreReader:
+    """Belongs to one node. It asks through the node's `purse`."""
+
+    def __init__(self, node: Shell, purse: Purse) -> None:
+        self._node = node
+        self._purse = purse
+        self._pages: dict[bytes, dict[int, bytes]] = {}
+        """For each open question, the events that have come meanwhile, by their places."""
+        node.read(Proven, self._proven)
+        node.read(ScoreNews, self._told)
+
+    async def page(self, start: int) -> ScoreFeed:
+        """Raises NoNetwork if the ledger does not answer, or does not prove what it says."""
+        node = self._node
+        ask = AskScores(node.network, start, node.ports.entropy.draw(DIGEST_BYTES))
+        events = self._pages[ask.nonce] = {}
+        try:
+            for _ in range(TRIES):
+                news = await self._purse.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, ScoreNews)
+                if news is None:
+                    break
+                if events.keys() >= set(news.places):
+                    changes = tuple(one for place in news.places for one in self._changes(place, events[place]))
+                    scores = {one.operator: one.score for one in news.scores} if news.is_last else None
+                    return ScoreFeed(changes, news.next, news.is_whole, scores)
+        finally:
+            del self._pages[ask.nonce]
+        raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
+
+    def _changes(self, place: int, data: bytes) -> Iterator[ScoreChange]:
+        event = decode(data, SCORING[noun_in(data)])
+        job = event.job.hex() if isinstance(event, Settlement) else ""
+        for one in event.reputation:
+            member = self._node.members.get(one.account)
+            name = scorer(one.account, member.operator if member else "")
+            yield ScoreChange(place, name, one.account.hex(), one.kind, job)
+
+    def _proven(self, letter: Letter, turn: Turn) -> None:
+        proven = self._node.transactions.proven(letter) if self._pages else None
+        if proven is not None and noun_in(proven.event) in SCORING:
+            for events in self._pages.values():
+                events[proven.index] = proven.event
+                if len(events) > HELD_MAX:
+                    del events[next(iter(events))]
+
+    def _told(self, letter: Letter, turn: Turn) -> None:
+        news = decode(letter.body, ScoreNews)
+        self._purse.heard(letter.sender, news.nonce, news)

@@ -1,0 +1,57 @@
+"""Checks what the settlement of a jury does to the members of the job that it disputed.
+
+The receipt has only the jury's job. That this is a true copy, and who had agreed on the first result, is the ledger's
+word: it has checked both before it opened the escrow.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from quorate.market.juries import repayments
+from quorate.model.settlement import ReputationEvent, Settlement
+from quorate.receipt.exam import Exam, require, short
+
+LEDGER_SAYS = (
+    "Only the ledger says that this job is a true copy of the disputed one, who had agreed on that one and on what, "
+    "and that no juror's operator had a part in it."
+)
+
+
+def without_refutation(exam: Exam, settlement: Settlement) -> Settlement:
+    """Checks the lost bonds and scores. Returns the rest, which is the settlement of an ordinary job."""
+    dispute, vote = exam.job.core.disputes, exam.receipt.verdict.vote
+    scores = tuple(event for event in settlement.reputation if event.kind == "refuted")
+    if not scores:
+        return settlement
+    require(dispute is not None, "the settlement refutes members, and the job is no jury")
+    assert dispute is not None
+    differs = settlement.accepted and (vote is None or dispute.is_refuted_by(vote))
+    require(differs, "the settlement refutes a result that the jury did not contradict")
+    accused = tuple(ReputationEvent(member, "refuted") for member in dispute.members)
+    require(scores == accused, "the settlement refutes others than those who had agreed")
+    taken = tuple(paid for paid in settlement.payments if paid.reason == "slash" and paid.source in dispute.members)
+    lost = {member: sum(paid.amount_micro for paid in taken if paid.source == member) for member in dispute.members}
+    require(max(lost.values()) <= exam.agreement.bond_micro, "a member loses more than its bond")
+    due = repayments(dispute, exam.agreement.requester, settlement.paid_micro, lost)
+    require(taken == due, "the bonds do not pay first the jury and then the harmed")
+    return msgspec.structs.replace(
+        settlement,
+        payments=tuple(paid for paid in settlement.payments if paid not in taken),
+        reputation=tuple(event for event in settlement.reputation if event not in scores),
+    )
+
+
+def finding(exam: Exam) -> str:
+    """What the jury has found, as the end of a sentence. Empty for other jobs."""
+    dispute, settlement, vote = exam.job.core.disputes, exam.settlement, exam.receipt.verdict.vote
+    if dispute is None:
+        return ""
+    jury = f"; this jury of {exam.agreement.proof.replicas}"
+    if settlement and any(event.kind == "refuted" for event in settlement.reputation):
+        return f"{jury} refuted {', '.join(map(short, dispute.members))} in job {short(dispute.job)}"
+    if vote is None:
+        return f"{jury} found no verdict on job {short(dispute.job)}"
+    if dispute.is_refuted_by(vote):
+        return f"{jury} contradicts job {short(dispute.job)}, and the ledger has taken no bond for it"
+    return f"{jury} upheld job {short(dispute.job)}"
