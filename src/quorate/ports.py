@@ -35,6 +35,9 @@ Messages that others have to believe too are signed as well."""
 FrameHandler = Callable[[NodeId, bytes], None]
 """Gets each frame of the second channel at once, with its sender. It must neither wait nor raise."""
 
+ReplyHandler = Callable[[NodeId, bytes], None]
+"""Gets each answer to a question at once, with the node that it names. It must neither wait nor raise."""
+
 BlobSource = Callable[[NodeId, Digest, int, int], Awaitable[bytes | None]]
 """Answers a peer's request for bytes [offset, offset + size) of a blob; None when the blob is not here for it."""
 
@@ -50,6 +53,10 @@ class Transport(Protocol):
     The frames of one sender keep their order. They are lost if the peer is out of reach, if nobody hears frames there,
     or if this transport is closed.
 
+    `answer` sets what this node replies to each topic (`model/finding.py`), in place of the last call, before or after
+    the start. `ask` reaches every other member that answers a topic of `pattern`, and returns when all have replied or
+    after `wait_ms`. A reply may be lost or repeated. Behind hubs a member can reply in another's name.
+
     `set_members` names the nodes that may take part, before or after the start. From then on nobody else is heard,
     served or written to, and a node that is not among them has no peers. `reload_credentials` takes up a renewed
     certificate, and raises if it is unusable. Neither waits, and the other peers stay in `peers` meanwhile.
@@ -64,6 +71,10 @@ class Transport(Protocol):
     def send_frame(self, peer: NodeId, frame: bytes) -> None: ...
 
     async def fetch(self, peer: NodeId, digest: Digest, offset: int, size: int, timeout_ms: Millis) -> bytes | None: ...
+
+    def answer(self, replies: dict[str, bytes]) -> None: ...
+
+    async def ask(self, pattern: str, hear: ReplyHandler, wait_ms: Millis) -> None: ...
 
     def peers(self) -> frozenset[NodeId]: ...
 

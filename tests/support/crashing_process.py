@@ -37,7 +37,7 @@ CALLS: dict[type, tuple[str, ...]] = {
     ZenohTransport: ("send", "fetch"),
     WorkerPool: ("run", "cancel"),
 }
-CHATTER = {"hello", "ask_standing", "standing", "offer"}
+CHATTER = {"hello", "ask_standing", "standing", "ask_offer", "offer"}
 """What nodes say without any job."""
 
 

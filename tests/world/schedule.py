@@ -90,6 +90,10 @@ class Network:
         self._hash = blake3()
         self._now = Millis(0)
         self.counts = Counts()
+        self.version = 0
+        """Grows whenever who reaches whom may have changed."""
+        self.far_ms: dict[NodeId, int] = {}
+        """What each message from or to these nodes takes longer."""
 
     def change(self, faults: Faults) -> None:
         """Changes the faults for all messages that are sent from now on."""
@@ -114,6 +118,7 @@ class Network:
             self._route(now_ms, source, target, message, bits)
 
     def _route(self, now_ms: Millis, source: NodeId, target: NodeId, message: bytes, bits: int) -> None:
+        now_ms = Millis(now_ms + self.far_ms.get(source, 0) + self.far_ms.get(target, 0))
         at = self._arrival(now_ms, bits)
         if (bits >> 16 & 0xFFFF) * 1000 >> 16 < self._faults.reorder_per_mille:
             self.counts.reordered += 1
@@ -186,10 +191,17 @@ class Network:
         """Whether the link works now and both nodes are up."""
         return source not in self._crashed and target not in self._crashed and (source, target) not in self._cuts
 
+    def reached_both_ways(self, node: NodeId, others: Iterable[NodeId]) -> frozenset[NodeId]:
+        up = frozenset(others).difference(self._crashed, (node,)) if node not in self._crashed else frozenset()
+        if cuts := self._cuts:
+            return frozenset(other for other in up if (node, other) not in cuts and (other, node) not in cuts)
+        return up
+
     def trace(self) -> Digest:
         """The hash of everything that happened so far, in order."""
         return Digest(self._hash.digest())
 
     def _note(self, kind: int, at_ms: Millis, source: NodeId, target: NodeId, message: bytes) -> None:
+        self.version += kind == _TOPOLOGY
         head = _HEAD.pack(kind, at_ms, len(source), len(target), len(message))
         self._hash.update(head + source + target + message)

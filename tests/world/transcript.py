@@ -24,7 +24,7 @@ from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer
 from quorate.model.units import NodeId
 
-LEFT_OUT = frozenset({"hello", "offer", "standing", "ask_standing", "brief"})
+LEFT_OUT = frozenset({"hello", "ask_offer", "offer", "standing", "ask_standing", "brief"})
 KINDS = VALUES | {"answer": Answer, "proven": Proven}
 
 

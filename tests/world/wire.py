@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from random import Random
 
 from tests.world.schedule import Network
@@ -39,6 +39,7 @@ class Wire:
         self._dice = dice
         self._ends: dict[NodeId, WireEnd] = {}
         self._due = float("inf")
+        self._reachable: dict[NodeId, tuple[int, frozenset[NodeId]]] = {}
 
     def end(self, node: NodeId) -> WireEnd:
         """A fresh end for a node that starts."""
@@ -64,10 +65,21 @@ class Wire:
     def has(self, node: NodeId, end: WireEnd) -> bool:
         return self._ends.get(node) is end
 
-    def reachable(self, node: NodeId) -> Iterator[NodeId]:
-        reaches = self.network.reaches
-        admitted = (other for other, end in self._ends.items() if end.admits(node) and self._ends[node].admits(other))
-        return (other for other in admitted if other != node and reaches(node, other) and reaches(other, node))
+    def reachable(self, node: NodeId) -> frozenset[NodeId]:
+        version, found = self._reachable.get(node, (-1, frozenset()))
+        if version != self.network.version:
+            own = self._ends[node].members
+            willing = [other for other, end in self._ends.items() if end.members is None or node in end.members]
+            admitted = willing if own is None else own.intersection(willing) if node in own else ()
+            found = self.network.reached_both_ways(node, admitted)
+            self._reachable[node] = self.network.version, found
+        return found
+
+    def answering(self, node: NodeId, pattern: str) -> list[NodeId]:
+        """Whom the mesh would pass a question of `node` to."""
+        subject, reached = pattern.partition("/")[0], self.reachable(node)
+        ends = (end for other, end in self._ends.items() if other in reached)
+        return [end.node for end in ends if (subject == "*" or subject in end.topics) and end.replies_to(pattern)]
 
     def send(self, source: NodeId, target: NodeId, envelope: bytes) -> None:
         if envelope[:1] == MESSAGE:

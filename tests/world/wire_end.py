@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import struct
 from typing import TYPE_CHECKING
 
 from quorate.adapters.transport.handler_queue import HandlerQueue
 from quorate.adapters.transport.limits import check_message, check_node, check_range
 from quorate.errors import QuorateError, WorldError
+from quorate.model.finding import check_pattern, check_replies
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.ports import BlobSource, FrameHandler, Handler
+from quorate.ports import BlobSource, FrameHandler, Handler, ReplyHandler
 
 if TYPE_CHECKING:
     from tests.world.wire import Wire
 
-MESSAGE, _REQUEST, _FOUND, _ABSENT, _FAILED = (bytes([kind]) for kind in range(5))
+MESSAGE, _REQUEST, _FOUND, _ABSENT, _FAILED, _QUESTION, _REPLY = (bytes([kind]) for kind in range(7))
 _RANGE = struct.Struct(">Q32sQI")
 _NONCE = struct.Struct(">Q")
 
@@ -26,34 +28,37 @@ class WireEnd:
     def __init__(self, wire: Wire, node: NodeId) -> None:
         check_node(node, "node")
         self._wire = wire
-        self._node = node
+        self.node = node
         self._inbox: HandlerQueue | None = None
         self._blobs: BlobSource | None = None
         self._replies: dict[int, _Reply] = {}
         self._nonces = 0
         self.frames: FrameHandler = lambda sender, frame: None
-        self._members: frozenset[NodeId] | None = None
+        self.members: frozenset[NodeId] | None = None
+        self.topics: dict[str, dict[str, bytes]] = {}
+        """By their subjects."""
+        self._hearing: dict[bytes, ReplyHandler] = {}
         self._serving: set[asyncio.Task[None]] = set()
 
     async def start(self, handler: Handler, blobs: BlobSource) -> None:
         if self._inbox is not None:
             raise WorldError("the transport is already started", fix="start it once")
-        self._wire.join(self._node, self)
+        self._wire.join(self.node, self)
         self._inbox, self._blobs = HandlerQueue(handler), blobs
 
     async def send(self, peer: NodeId, message: bytes) -> None:
         self._require_open()
         check_message(peer, message)
         if self.admits(peer):
-            self._wire.send(self._node, peer, MESSAGE + message)
+            self._wire.send(self.node, peer, MESSAGE + message)
 
     def hear_frames(self, handler: FrameHandler) -> None:
         self.frames = handler
 
     def send_frame(self, peer: NodeId, frame: bytes) -> None:
         check_message(peer, frame)
-        if self._wire.has(self._node, self):
-            self._wire.send_frame(self._node, peer, frame)
+        if self._wire.has(self.node, self):
+            self._wire.send_frame(self.node, peer, frame)
 
     async def fetch(self, peer: NodeId, digest: Digest, offset: int, size: int, timeout_ms: Millis) -> bytes | None:
         self._require_open()
@@ -64,7 +69,7 @@ class WireEnd:
         nonce = self._nonces
         reply: _Reply = asyncio.get_running_loop().create_future()
         self._replies[nonce] = reply
-        self._wire.send(self._node, peer, _REQUEST + _RANGE.pack(nonce, digest, offset, size))
+        self._wire.send(self.node, peer, _REQUEST + _RANGE.pack(nonce, digest, offset, size))
         self._wire.arm(timeout_ms, reply)
         try:
             kind, data = await reply
@@ -76,21 +81,61 @@ class WireEnd:
             raise WorldError("the peer could not read the blob", field="peer", fix="ask another peer")
         return data if kind == _FOUND else None
 
+    def answer(self, replies: dict[str, bytes]) -> None:
+        check_replies(replies)
+        self.topics = {}
+        for topic, data in replies.items():
+            self.topics.setdefault(topic.partition("/")[0], {})[topic] = data
+
+    def replies_to(self, pattern: str) -> list[bytes]:
+        words = pattern.split("/")
+        groups = self.topics.values() if words[0] == "*" else [self.topics.get(words[0], {})]
+        return [
+            data
+            for group in groups
+            for topic, data in group.items()
+            if all(word in ("*", own) for word, own in zip(words, topic.split("/"), strict=False))
+        ]
+
+    async def ask(self, pattern: str, hear: ReplyHandler, wait_ms: Millis) -> None:
+        self._require_open()
+        check_pattern(pattern)
+        self._nonces += 1
+        nonce, asked, ended = _NONCE.pack(self._nonces), self._wire.answering(self.node, pattern), asyncio.Event()
+        silent = set(asked)
+
+        def replied(node: NodeId, data: bytes) -> None:
+            hear(node, data)
+            silent.discard(node)
+            if not silent:
+                ended.set()
+
+        self._hearing[nonce] = replied
+        for node in asked:
+            self._wire.send(self.node, node, _QUESTION + nonce + pattern.encode())
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(wait_ms / 1000):
+                    await (ended.wait() if asked else asyncio.sleep(0))
+        finally:
+            del self._hearing[nonce]
+
     def peers(self) -> frozenset[NodeId]:
-        return frozenset(self._wire.reachable(self._node)) if self._wire.has(self._node, self) else frozenset()
+        return self._wire.reachable(self.node) if self._wire.has(self.node, self) else frozenset()
 
     def set_members(self, members: frozenset[NodeId]) -> None:
-        self._members = members
+        self.members = members
+        self._wire.network.version += 1
 
     def reload_credentials(self) -> None:
         """The wire knows its ends without certificates."""
 
     def admits(self, peer: NodeId) -> bool:
         """An end that was never told of members admits everybody."""
-        return self._members is None or (peer in self._members and self._node in self._members)
+        return self.members is None or (peer in self.members and self.node in self.members)
 
     async def close(self) -> None:
-        if not self._wire.has(self._node, self):
+        if not self._wire.has(self.node, self):
             return
         for reply in self._replies.values():
             if not reply.done():
@@ -99,7 +144,7 @@ class WireEnd:
             task.cancel()
         assert self._inbox is not None
         await self._inbox.close()
-        await self._wire.leave(self._node)
+        await self._wire.leave(self.node)
 
     def receive(self, sender: NodeId, envelope: bytes) -> None:
         """One message off the network."""
@@ -109,6 +154,11 @@ class WireEnd:
         if kind == MESSAGE:
             assert self._inbox is not None
             self._inbox.post(sender, body)
+        elif kind == _QUESTION:
+            for data in self.replies_to(body[_NONCE.size :].decode(errors="replace")):
+                self._wire.send(self.node, sender, _REPLY + body[: _NONCE.size] + data)
+        elif kind == _REPLY and (hear := self._hearing.get(body[: _NONCE.size])):
+            hear(sender, body[_NONCE.size :])
         elif kind == _REQUEST and len(body) == _RANGE.size:
             task = asyncio.get_running_loop().create_task(self._serve(sender, body), name="simulated-blob")
             self._serving.add(task)
@@ -127,8 +177,8 @@ class WireEnd:
             kind, data = _FAILED, b""
         else:
             kind = _ABSENT if data is None else _FOUND
-        self._wire.send(self._node, sender, kind + _NONCE.pack(nonce) + (data or b""))
+        self._wire.send(self.node, sender, kind + _NONCE.pack(nonce) + (data or b""))
 
     def _require_open(self) -> None:
-        if not self._wire.has(self._node, self):
+        if not self._wire.has(self.node, self):
             raise WorldError("the transport is closed", fix="start it first")

@@ -2,8 +2,8 @@
 
 Each offer must pass the rules here and in `market.fitting`. The first rule that it fails removes it, and
 `explain` prints this rule. Then the remaining offers are reduced together: to those that are not much more expensive
-than most (`market.majority`), to one engine version, to the largest size of a roster, and to the budget, by removing
-the most expensive ones. The others are the roster, sorted by provider, each with its weight in the draw. Roster and
+than most (`market.majority`), to one engine version, to the nearest ones (`market.finding`), and to the budget, by
+removing the most expensive ones. The others are the roster, sorted by provider, each with its weight in the draw. Roster and
 budget decide how many rounds and reserves there are (R7).
 
 For a contract call, the ledger chooses the members. The terms cover the prices that the ledger reports for the
@@ -14,6 +14,7 @@ fit.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from itertools import islice
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -24,6 +25,7 @@ from quorate.crypto.digests import digest, remembered_digest
 from quorate.execute.kinds import agreed_engine, kind_of
 from quorate.market.book import Listing
 from quorate.market.experience import GATE, STRANGER, left_out
+from quorate.market.finding import Seats, distance
 from quorate.market.fitting import misfit, unwanted
 from quorate.market.majority import DEAR_FACTOR, common_engine, dear_above, no_common_engine
 from quorate.market.pricing import job_price_at_most, meter_of, price_at_most, priced, term_ms_least
@@ -34,7 +36,7 @@ from quorate.model.job import Job
 from quorate.model.network import Genesis, Windows
 from quorate.model.offer import Prices
 from quorate.model.reach import NO_PROVIDERS, UNREACHABLE, out_of_reach
-from quorate.model.units import ROSTER_MAX, ROUNDS_MAX, Digest, JobId, MicroCredits, Millis, NodeId
+from quorate.model.units import ROUNDS_MAX, Digest, JobId, MicroCredits, Millis, NodeId
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
@@ -43,6 +45,7 @@ OPENING_MARGIN_MS = 10_000
 SETTLING_MARGIN_MS = 60_000
 """Extra time between the last clock and `settle_by_ms`, for clocks that differ and for posting the settlement."""
 SCORE_MAX = 10_000
+FAR_SHOWN_MAX = 8
 TOO_DEAR = f"more than {DEAR_FACTOR} times the median price"
 
 
@@ -71,6 +74,7 @@ class Scores(NamedTuple):
     suites: Mapping[NodeId, Suite] = MappingProxyType({})
     absence: Callable[[NodeId], str] = lambda provider: ""
     unheard: Sequence[NodeId] = ()
+    answer_ms: Mapping[NodeId, int] = MappingProxyType({})
     experience: Callable[[str, str], int] = lambda operator, kind: STRANGER
 
 
@@ -105,20 +109,15 @@ class NoMatch(NamedTuple):
 
 def match(request: MatchRequest, listings: Sequence[Listing], standing: Scores) -> Match | NoMatch:
     """The terms on which this job can run now, or why it cannot."""
-    fitting: list[Listing] = []
-    removed = [Removal(one, UNREACHABLE, why) for one in standing.unheard if (why := standing.absence(one))]
-    for listing in sorted(listings, key=_provider):
-        removal = _removal(request, listing, standing)
-        if removal:
-            removed.append(removal)
-        else:
-            fitting.append(listing._replace(offer=priced(request.job.core, listing.offer)))
+    passed, removed, _ = _sifted(request, listings, standing)
+    removed[:0] = (Removal(one, UNREACHABLE, why) for one in standing.unheard if (why := standing.absence(one)))
+    fitting = [listing._replace(offer=priced(request.job.core, listing.offer)) for listing in passed]
     if request.job.core.call:
-        return _match_call(request, fitting, removed, standing)
+        return _match_call(request, sorted(fitting, key=_provider), removed, standing)
     if absent := _absent_operator(request, listings):
         return NoMatch("CohortTooLarge", absent, tuple(removed))
     alike = _alike(request, fitting)
-    removed += alike.removed
+    removed += sorted(alike.removed)
     if alike.divided:
         return NoMatch("CohortTooLarge", alike.divided, tuple(removed))
     fitting, avoided = _by_experience(request, alike.listings, standing)
@@ -135,6 +134,35 @@ def match(request: MatchRequest, listings: Sequence[Listing], standing: Scores) 
         return NoMatch("UnaffordableJob", found.detail, tuple(removed), found.needed_micro)
     roster = Roster(network=request.network, entries=tuple(_entry(item, standing) for item in found.roster))
     return Match(_agreement(request, found.roster, roster, found.terms), roster, tuple(removed))
+
+
+def seats_free(request: MatchRequest, listings: Sequence[Listing], standing: Scores) -> int:
+    """How many more fitting offers the roster would take."""
+    seats = _sifted(request, listings, standing)[2]
+    return seats.count - seats.taken
+
+
+def _sifted(
+    request: MatchRequest, listings: Sequence[Listing], standing: Scores
+) -> tuple[list[Listing], list[Removal], Seats]:
+    """The offers that fit, nearest first, until they fill a roster. Among equally near ones the weight decides. Then
+    the ids count from this node's own, so that no id is the first for everybody."""
+
+    def rank(listing: Listing) -> tuple[int, int, bool, NodeId]:
+        one = listing.offer.provider
+        heavy = weight(standing.reputation.get(one, 0), standing.load_per_mille.get(one, 0))
+        return distance(standing.answer_ms.get(one)), -heavy, one < request.node, one
+
+    seats, fitting, removed = Seats(request.job.core), list[Listing](), list[Removal]()
+    ranked = iter(sorted(listings, key=rank))
+    while not seats.are_full and (listing := next(ranked, None)):
+        if removal := _removal(request, listing, standing):
+            removed.append(removal)
+        else:
+            seats.take(listing)
+            fitting.append(listing)
+    removed += (Removal(_provider(far), "roster", seats.take(far)) for far in islice(ranked, FAR_SHOWN_MAX))
+    return fitting, sorted(removed), seats
 
 
 def _match_call(
@@ -325,13 +353,11 @@ def _by_experience(request: MatchRequest, pool: list[Listing], scores: Scores) -
     return kept, [Removal(_provider(it), "experience", why.format(it.operator, seen[it.operator], GATE)) for it in gone]
 
 
-def _largest_roster(listings: Sequence[Listing], standing: Scores) -> tuple[list[Listing], list[Removal]]:
-    ranked = sorted(listings, key=lambda item: (-_weight(item, standing), _provider(item)))
-    others = [
-        Removal(_provider(item), "roster", f"is not among the {ROSTER_MAX} providers with the greatest weight")
-        for item in ranked[ROSTER_MAX:]
-    ]
-    return sorted(ranked[:ROSTER_MAX], key=_provider), others
+def _seated(request: MatchRequest, nearest_first: Sequence[Listing]) -> tuple[list[Listing], list[Removal]]:
+    seats = Seats(request.job.core)
+    refusals = [(item, seats.take(item)) for item in nearest_first]
+    others = [Removal(_provider(item), "roster", why) for item, why in refusals if why]
+    return sorted((item for item, why in refusals if not why), key=_provider), others
 
 
 def _without_dear(request: MatchRequest, listings: list[Listing]) -> tuple[list[Listing], list[Removal]]:

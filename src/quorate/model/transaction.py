@@ -15,6 +15,7 @@ from quorate.model.contract import Deployment
 from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.offer import Prices
+from quorate.model.finding import KNOWN_MAX
 from quorate.model.units import COHORT_MAX, ROUNDS_MAX, Bytes32, Count, Hash, Members, Micro, Ms, Node, Word
 
 POSTED_RESULT_BYTES_MAX = 256 << 10
@@ -279,13 +280,14 @@ class ContractHead(Value, frozen=True, tag="contract_head"):
 
 
 class AskStanding(Value, frozen=True, tag="ask_standing"):
-    """A node asks for all valid offers and the reputation of their providers."""
+    """A node asks for the valid offers and the reputation of the `providers` that it names."""
 
     network: Hash
+    providers: Annotated[tuple[Node, ...], msgspec.Meta(max_length=KNOWN_MAX)]
 
 
 class AskOffer(Value, frozen=True, tag="ask_offer"):
-    """A node asks a provider for an offer that is valid on the ledger but never reached the node."""
+    """A node asks a provider for an offer of which it has only the digest."""
 
     network: Hash
     offer: Hash

@@ -34,8 +34,10 @@ class Presence:
         """Returns the peers that have appeared since the last look."""
         peers = self._connected()
         self._first_ms, self._looked_ms = self._first_ms or now, now
-        self._missed_ms |= dict.fromkeys(self._peers - peers, now)
-        fresh, self._peers = peers - self._peers, peers
+        fresh = frozenset[NodeId]()
+        if peers is not self._peers:
+            self._missed_ms |= dict.fromkeys(self._peers - peers, now)
+            fresh, self._peers = peers - self._peers, peers
         fresh |= {peer for peer, came_ms in self._goodbyes.items() if peer in peers and now > came_ms + GOODBYE_MS}
         for peer in fresh:
             self._goodbyes.pop(peer, None)

@@ -56,6 +56,8 @@ class ServedNode(Protocol):
 
     def peers(self) -> frozenset[NodeId]: ...
 
+    def to_tell(self, peers: frozenset[NodeId]) -> list[NodeId]: ...
+
     def hello(self) -> Hello: ...
 
     def put(self, work: Work) -> None: ...
@@ -104,7 +106,7 @@ class Service:
 
     def _tell_peers(self, turn: Turn) -> None:
         hello = self._node.hello()
-        for peer in sorted(self._node.peers()):
+        for peer in self._node.to_tell(self._node.peers()):
             turn.send(peer, hello, after_save=True)
 
     def _tell_roles(self, turn: Turn) -> None:

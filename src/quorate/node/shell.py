@@ -32,7 +32,9 @@ from quorate.model.members import MemberNews
 from quorate.model.network import Genesis
 from quorate.model.transaction import Answer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis, NodeId
+from quorate.node.board import Board
 from quorate.node.complaints import Complaints, ends_node
+from quorate.node.contacts import Contacts
 from quorate.node.data_shelf import DataShelf
 from quorate.node.disk import Disk
 from quorate.node.fetching import Fetcher, Shelf
@@ -111,6 +113,8 @@ class Shell:
         self.lineage = Lineage(genesis)
         self.members = Membership(genesis, ports.store, self.postbox, self.lineage)
         self._members_told = self.members.ids
+        self.contacts = Contacts(self.node_id, ports.transport, self.members, self.lineage, genesis.joining.authority)
+        self.board = Board(self.node_id, ports.transport, self.members, self.now)
         self.complaints = Complaints(self.now)
         self._ticks: dict[str, Callable[[bytes, Turn], None]] = {}
         self.service = Service(self, ports.store, self.ports.chain, ports.entropy)
@@ -238,7 +242,8 @@ class Shell:
             task.cancel()
         await asyncio.gather(*self._background, return_exceptions=True)
         goodbye = Goodbye(now_ms=self.ports.clock.now_ms())
-        await self._outbox.deliver(self.postbox.seal([Outgoing(peer, goodbye) for peer in sorted(self.peers())], {}))
+        letters = [Outgoing(peer, goodbye) for peer in self.to_tell(self.peers())]
+        await self._outbox.deliver(self.postbox.seal(letters, {}))
         for role in self.roles:
             await role.close()
         self.pacing.close()
@@ -401,13 +406,14 @@ class Shell:
 
     def peers(self) -> frozenset[NodeId]:
         """The nodes that can be reached now. A node with several roles is a peer of its own."""
-        itself = {self.node_id} if len(self.roles) > 1 else frozenset[NodeId]()
-        return self.ports.transport.peers() & self.members.ids | itself
+        return self.contacts.peers(itself=len(self.roles) > 1)
+
+    def to_tell(self, peers: frozenset[NodeId]) -> list[NodeId]:
+        return self.contacts.to_tell(peers, self.heard)
 
     def _watch_peers(self) -> None:
         if fresh := self.presence.look(self.now()):
-            # Sort the peers, as everywhere when a node sends to a set, so that simulations can be repeated.
-            self.put(lambda turn: self._greet(sorted(fresh), turn))
+            self.put(lambda turn: self._greet(self.to_tell(fresh), turn))
 
     def _greet(self, peers: Iterable[NodeId], turn: Turn) -> None:
         hello = self.hello()

@@ -25,7 +25,7 @@ from quorate.ports import Row
 def signed_by(town: Town, stranger: Identity) -> tuple[Signed, Stamp]:
     stamps = StampBook(lambda key: None)
     postbox = Postbox(stranger, town.network, Directory([stranger.bundle]), stamps, SystemEntropy().draw)
-    (signed,) = postbox.sign([AskStanding(network=town.network)])
+    (signed,) = postbox.sign([AskStanding(network=town.network, providers=())])
     return signed, stamps.get(signed.stamp)
 
 

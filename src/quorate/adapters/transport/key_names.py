@@ -2,6 +2,7 @@
 
 q/NETWORK/NODE/in/BOX/SENDER    frames for a node; BOX is its side and a channel
 q/NETWORK/NODE/up/WORD          a liveliness token: it stands as long as the session of the node can be reached
+q/NETWORK/find/TOPIC/NODE       what a node answers; a topic has four words
 
 A node with links to two hubs has a session for each, its sides 0 and 1. Every other node has only side 0.
 """
@@ -51,6 +52,10 @@ class KeyNames:
 
     def up(self, node: NodeId, word: str) -> str:
         return f"{self.prefix}/{node.hex()}/up/{word}"
+
+    def find(self, topic: str = "*/*/*/*", node: NodeId | None = None) -> str:
+        """Without a node, the pattern for all nodes."""
+        return f"{self.prefix}/find/{topic}/{node.hex() if node is not None else '*'}"
 
     def all_up(self) -> str:
         return f"{self.prefix}/*/up/*"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import logging
 import secrets
@@ -18,6 +19,7 @@ from quorate.adapters.transport.mesh_settings import MeshSettings
 from quorate.adapters.transport.zenoh_session import Session, open_zenoh
 from quorate.errors import QuorateError
 from quorate.model.units import NodeId
+from quorate.ports import ReplyHandler
 
 _LOG = logging.getLogger(__name__)
 _CLOSE_PATIENCE_S, _PAUSE_PATIENCE_S = 2.0, 0.5
@@ -42,6 +44,7 @@ class Routes(ABC):
         self.refused = self.opened = 0
         self._run = secrets.token_hex(8)
         self._sessions: dict[int, Session] = {}
+        self._replies: Mapping[str, bytes] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self._book = AddressBook(settings)
         self._addresses = {node: address for node, address in self._book.load().items() if self.admits(node)}
@@ -78,6 +81,26 @@ class Routes(ABC):
                 self.attendance.forget(node)
                 self._addresses.pop(node, None)
 
+    def answer(self, replies: Mapping[str, bytes]) -> None:
+        self._replies = replies
+        for session in self._sessions.values():
+            session.answer(replies)
+
+    async def ask(self, pattern: str, hear: ReplyHandler, wait_s: float) -> None:
+        """Asks through each link to a hub, so that no hub can hide a member."""
+        is_open = True
+
+        def replied(node: NodeId, data: bytes) -> None:
+            if is_open and self.admits(node):
+                hear(node, data)
+
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(wait_s):
+                    await asyncio.gather(*(one.ask(pattern, replied, wait_s) for one in self._sessions.values()))
+        finally:
+            is_open = False
+
     async def keep_addresses(self) -> None:
         while True:
             await asyncio.sleep(_SAVE_S)
@@ -111,7 +134,7 @@ class Routes(ABC):
         opened = await open_zenoh(options, self.settings.listen)
         self.opened += 1
         self._sessions[side] = Session(opened, KeyNames.of(self.settings.network), self.settings.node, self)
-        self._sessions[side].declare(side, f"{self._run}_{self.opened}_{detail}")
+        self._sessions[side].declare(side, f"{self._run}_{self.opened}_{detail}", self._replies)
 
     async def _pause(self, side: int) -> None:
         session = self._sessions.pop(side)

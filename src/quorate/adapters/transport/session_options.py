@@ -20,7 +20,8 @@ _PUT_US_MAX = "transport/link/tx/queue/congestion_control/block/wait_before_clos
 """Zenoh closes a link that does not take a whole frame in this time. A range takes seconds on a link with losses."""
 _OWNED = ["declare_subscriber", "liveliness_token"]
 _WATCHED = ["liveliness_query", "declare_liveliness_subscriber"]
-_UNUSED = ["delete", "query", "reply", "declare_queryable"]
+_ANSWERED = ["declare_queryable", "reply"]
+_OTHER = ["delete", "query"]
 
 
 def peer_options(settings: MeshSettings, learned: Iterable[str] = ()) -> dict[str, str]:
@@ -110,20 +111,24 @@ def _options(settings: MeshSettings, own: Mapping[str, object]) -> dict[str, str
 
 
 def peer_rules(keys: KeyNames, node: NodeId, members: frozenset[NodeId]) -> dict[str, object]:
-    """A member may declare only its own inboxes and tokens, and put only under its own name. Frames for a member leave
-    only towards its certificate. Everything else is denied. So the certificate proves the sender of each frame."""
+    """A member may declare only its own inboxes and tokens, and put and reply only under its own name. Frames for a
+    member leave only towards its certificate. Everything else is denied. So the certificate proves each sender."""
     prefix, me = keys.prefix, node.hex()
     rules = [
         _rule("of-me", ["egress"], _OWNED, f"{prefix}/{me}/**"),
         _rule("watch", ["ingress", "egress"], _WATCHED, keys.all_up()),
+        _rule("ask", ["ingress", "egress"], ["query"], keys.find()),
+        _rule("by-me", ["egress"], _ANSWERED, keys.find(node=node)),
     ]
     others = sorted(member.hex() for member in members if member != node)
     for other in others:
         rules.append(_rule(f"of-{other}", ["ingress"], _OWNED, f"{prefix}/{other}/**"))
         rules.append(_rule(f"from-{other}", ["ingress"], ["put"], f"{prefix}/{me}/in/*/{other}"))
         rules.append(_rule(f"to-{other}", ["egress"], ["put"], f"{prefix}/{other}/in/*/{me}"))
+        rules.append(_rule(f"by-{other}", ["ingress"], _ANSWERED, keys.find(node=NodeId(bytes.fromhex(other)))))
+    common = ["of-me", "watch", "ask", "by-me"]
     policies = [
-        {"subjects": [other], "rules": ["of-me", "watch", f"of-{other}", f"from-{other}", f"to-{other}"]}
+        {"subjects": [other], "rules": [*common, f"of-{other}", f"from-{other}", f"to-{other}", f"by-{other}"]}
         for other in others
     ]
     return {
@@ -138,7 +143,7 @@ def peer_rules(keys: KeyNames, node: NodeId, members: frozenset[NodeId]) -> dict
 def _hub_rules(banned: list[str]) -> dict[str, object]:
     if not banned:
         return {"enabled": False}
-    everything = _rule("all", ["ingress", "egress"], ["put", *_OWNED, *_WATCHED, *_UNUSED], "**")
+    everything = _rule("all", ["ingress", "egress"], ["put", *_OWNED, *_WATCHED, *_ANSWERED, *_OTHER], "**")
     return {
         "enabled": True,
         "default_permission": "allow",

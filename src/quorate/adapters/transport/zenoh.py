@@ -26,8 +26,9 @@ from quorate.adapters.transport.ranges import Ranges
 from quorate.adapters.transport.routes import Above, Routes
 from quorate.adapters.transport.stream import KEPT_BYTES_MAX, NAME_BYTES, Stream
 from quorate.errors import WorldError
+from quorate.model.finding import check_pattern, check_replies
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.ports import BlobSource, FrameHandler, Handler
+from quorate.ports import BlobSource, FrameHandler, Handler, ReplyHandler
 
 Observer = Callable[[bytes], None]
 """Gets every message that is sent, for tests. A letter has `LETTER` before it."""
@@ -47,6 +48,7 @@ class ZenohTransport:
         self._post: _Post | None = None
         self._started = False
         self._frames: FrameHandler = lambda sender, frame: None
+        self._replies: dict[str, bytes] = {}
 
     async def start(self, handler: Handler, blobs: BlobSource) -> None:
         if self._started:
@@ -54,6 +56,7 @@ class ZenohTransport:
         check_settings(self._settings, _now_ms())
         self._started, self._post = True, _Post(self._settings, HandlerQueue(handler), blobs, self._observer)
         self._post.frames = self._frames
+        self._post.routes.answer(self._replies)
         try:
             await self._post.start()
         except BaseException:
@@ -84,6 +87,17 @@ class ZenohTransport:
                 return await post.fetch(peer, digest, offset, size)
         except TimeoutError:
             raise WorldError(f"the peer did not answer within {timeout_ms} ms", field="peer", fix="try again") from None
+
+    def answer(self, replies: dict[str, bytes]) -> None:
+        check_replies(replies)
+        self._replies = dict(replies)
+        if self._post is not None:
+            self._post.routes.answer(self._replies)
+
+    async def ask(self, pattern: str, hear: ReplyHandler, wait_ms: Millis) -> None:
+        post = self._open_post()
+        check_pattern(pattern)
+        await post.routes.ask(pattern, hear, wait_ms / 1000)
 
     def peers(self) -> frozenset[NodeId]:
         return self._post.routes.attendance.present() if self._post else frozenset()

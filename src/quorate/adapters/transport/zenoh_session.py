@@ -15,6 +15,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
+from functools import partial
 from typing import Any, Protocol, TypeVar
 
 import zenoh
@@ -22,9 +23,11 @@ import zenoh
 from quorate.adapters.transport.bridge import Bridge
 from quorate.adapters.transport.key_names import Channel, KeyNames, node_named
 from quorate.adapters.transport.lane import Lane
-from quorate.adapters.transport.limits import INBOX_BYTES_MAX
+from quorate.adapters.transport.limits import INBOX_BYTES_MAX, MEMBERS_MAX
 from quorate.errors import PortTaken, WorldError
+from quorate.model.finding import REPLY_BYTES_MAX
 from quorate.model.units import NodeId
+from quorate.ports import ReplyHandler
 
 _READ_AHEAD_FRAMES = 64
 _SENDER_THREADS = 4
@@ -64,9 +67,15 @@ class Session:
         self._declared: list[Any] = []
         self._read_bytes, self._received_bytes = [0 for _ in Channel], [0 for _ in Channel]
         self._closing = False
+        self._replies: Mapping[str, bytes] = {}
+        self._queryables: dict[str, Any] = {}
+        self._finding = ThreadPoolExecutor(1, "zenoh-find")
+        """Declares and asks, because both may block."""
 
-    def declare(self, side: int, word: str) -> None:
+    def declare(self, side: int, word: str, replies: Mapping[str, bytes]) -> None:
         """Opens the inboxes of `side`. The token `word` comes last, so that they work when others see it."""
+        self._replies = replies
+        self._declare_topics()
         for channel in Channel:
             frames = self._session.declare_subscriber(
                 self._keys.inbox(self._node, side, channel),
@@ -86,6 +95,57 @@ class Session:
 
     def _say(self, word: str) -> None:
         self._declared.append(self._session.liveliness().declare_token(self._keys.up(self._node, word)))
+
+    def answer(self, replies: Mapping[str, bytes]) -> None:
+        self._replies = replies
+        if not self._closing:
+            self._finding.submit(self._declare_topics)
+
+    def _declare_topics(self) -> None:
+        """On one thread at a time."""
+        replies = self._replies
+        with contextlib.suppress(zenoh.ZError):  # the session is closed
+            for topic in self._queryables.keys() - replies.keys():
+                self._queryables.pop(topic).undeclare()
+            for topic in replies.keys() - self._queryables.keys():
+                asked: Any = zenoh.handlers.Callback(partial(self._on_query, topic), indirect=False)
+                self._queryables[topic] = self._session.declare_queryable(
+                    self._keys.find(topic, self._node), asked, allowed_origin=zenoh.Locality.REMOTE
+                )
+
+    def _on_query(self, topic: str, query: zenoh.Query) -> None:
+        """On a thread of Zenoh. The event loop has no work with a question, however many come."""
+        with query, contextlib.suppress(zenoh.ZError):
+            if (data := self._replies.get(topic)) is not None:
+                query.reply(self._keys.find(topic, self._node), data)
+
+    async def ask(self, pattern: str, hear: ReplyHandler, wait_s: float) -> None:
+        """Returns when all have replied. If the session ends first, it may never return."""
+        ended, room = asyncio.Event(), iter(range(2 * MEMBERS_MAX))
+
+        def replied(reply: zenoh.Reply) -> None:
+            if (sample := reply.ok) is None or next(room, None) is None or len(sample.payload) > REPLY_BYTES_MAX:
+                return
+            if (node := node_named(str(sample.key_expr).rpartition("/")[2])) is not None:
+                self._bridge.post(hear, node, sample.payload.to_bytes())
+
+        def get() -> None:
+            with contextlib.suppress(zenoh.ZError):
+                self._session.get(
+                    self._keys.find(pattern),
+                    zenoh.handlers.Callback(replied, partial(self._bridge.post, ended.set), indirect=False),
+                    target=zenoh.QueryTarget.ALL,
+                    consolidation=zenoh.ConsolidationMode.NONE,
+                    congestion_control=zenoh.CongestionControl.DROP,
+                    timeout=wait_s,
+                )
+
+        if not self._closing:
+            asking = self._finding.submit(get)
+            try:
+                await ended.wait()
+            finally:
+                asking.cancel()
 
     async def links(self) -> dict[NodeId, str]:
         """The nodes at the other ends of the connections, by their certificates, with their addresses."""
@@ -156,9 +216,10 @@ class Session:
         _close(self._session)
         for reader in self._readers:
             reader.join()
-        for pool in self._senders:
+        for pool in (*self._senders, self._finding):
             pool.shutdown(cancel_futures=True)
         self._declared.clear()
+        self._queryables.clear()
 
 
 async def open_zenoh(options: Mapping[str, str], listen: str) -> zenoh.Session:

@@ -52,7 +52,7 @@ class LogPlace(JobName, frozen=True):
 @verb("POST", "/v1/quote", Scope.JOBS_READ, weight=5)
 async def quote(desk: JobDesk, caller: Caller, ask: QuoteRequest) -> Quote:
     """The price, who sees what, and the odds, before anything is spent."""
-    return desk.quote(ask)
+    return await desk.quote(ask)
 
 
 @verb("POST", "/v1/jobs", Scope.JOBS_SUBMIT, status=202, weight=10)

@@ -223,8 +223,7 @@ class LedgerKeeper(Role, ABC):
         self._posted(read_transaction(letter.evidence), letter.sender, turn)
 
     def _asked_standing(self, letter: Letter, turn: Turn) -> None:
-        decode(letter.body, AskStanding)
-        turn.send(letter.sender, self._standing(), after_save=False)
+        turn.send(letter.sender, self._standing(decode(letter.body, AskStanding).providers), after_save=False)
 
     def _asked_obligations(self, letter: Letter, turn: Turn) -> None:
         ask = decode(letter.body, AskObligations)
@@ -250,12 +249,12 @@ class LedgerKeeper(Role, ABC):
     def _close(self, due: Sequence[Value], turn: Turn) -> None:
         """Signs transactions that close overdue agreements, and puts them on their way."""
 
-    def _standing(self) -> Standing:
+    def _standing(self, providers: Sequence[NodeId]) -> Standing:
         now = self.node.ports.clock.now_ms()
         entries = [
             StandingEntry(provider, account.operator, account.neighbourhood, offer, account.score)
-            for provider, account in sorted(self.state.accounts.items())
-            if not is_absent(account, now)
+            for provider in sorted(set(providers))
+            if (account := self.state.accounts.get(provider)) and not is_absent(account, now)
             for offer in account.offers
             if self.state.offers[offer].expires_ms > now
         ]

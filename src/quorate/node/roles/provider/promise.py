@@ -1,4 +1,4 @@
-"""The offer of a provider: it is posted to the ledger, shown to every node, renewed in time, and withdrawn if this
+"""The offer of a provider: it is posted to the ledger, shown to those who ask, renewed in time, and withdrawn if this
 machine can no longer keep it, or the node stops serving.
 
 A provider works only under offers that its present store has made. An agreement with another offer belongs to a past
@@ -7,12 +7,11 @@ that the store does not know. The provider may have committed in it, and a secon
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 import msgspec
 
 from quorate.crypto.digests import value_digest
 from quorate.mail.postbox import Letter
+from quorate.market.finding import subjects_of
 from quorate.model.agreement import Roster
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
@@ -30,6 +29,8 @@ UNSTAKED_PAUSE_MS = 120_000
 """How often a provider without a stake offers again. It does so at once if the stake came through its own door."""
 WITHDRAWN_PAUSE_MS = 1_000
 """How long to wait if the ledger refuses an offer because a later one was withdrawn. It accepts a new one then."""
+ASKERS_MAX = 64
+"""So many of those who asked last get a new offer at once. The others hear of it from the ledger."""
 MADE_MAX = 256
 """How many of its offers a provider remembers. It makes a few in the longest term of an agreement."""
 
@@ -56,6 +57,9 @@ class Promise:
         self.offer = still_true(decode(self._saved, Offer), measured) if self._saved else measured
         self.status = ""
         """The ledger's last answer to the offer. Empty before the first one, and after a withdrawal."""
+        self._askers: dict[NodeId, None] = {}
+        if node.service.takes_work:  # before the mesh opens, so that whoever sees this node can also find it
+            self.publish()
         self.renewal = node.alarm("offer", lambda key, turn: self.renew(turn))
 
     def begin(self, turn: Turn) -> None:
@@ -86,6 +90,7 @@ class Promise:
 
     def withdraw(self, issued_ms: Millis, turn: Turn) -> None:
         self.status = ""
+        self.publish()
         self._ask(WithdrawOffer(network=self._node.network, issued_ms=issued_ms), turn)
 
     def _post(self, turn: Turn) -> None:
@@ -95,6 +100,7 @@ class Promise:
         turn.save("own_offer", b"made", b"".join(self._made))
         signed = self._node.postbox.sign([self.offer])[0]
         self._ask(PostOffer(network=self._node.network, offer=signed), turn)
+        self.publish()
         half_ms = (self.offer.expires_ms - self.offer.issued_ms) // 2
         self.renewal.set(Millis(self._node.now() + max(half_ms - self._age_ms(), 1_000)))
 
@@ -112,7 +118,8 @@ class Promise:
         issued, expires = self.offer.issued_ms + age_ms, self.offer.expires_ms + age_ms
         self.offer = msgspec.structs.replace(self.offer, issued_ms=Millis(issued), expires_ms=Millis(expires))
         self._post(turn)
-        self.show(sorted(self._node.peers()), turn)
+        for asker in self._askers:
+            turn.send(asker, self.offer, after_save=False)
 
     def offer_runtimes(self, runtimes: tuple[str, ...], turn: Turn) -> None:
         """Makes a new offer. The old one stays valid unless it names a runtime that is gone."""
@@ -131,14 +138,16 @@ class Promise:
         else:
             self.renew(turn)
 
-    def show(self, peers: Iterable[NodeId], turn: Turn) -> None:
-        for peer in () if self._is_off else peers:
-            turn.send(peer, self.offer, after_save=False)
+    def publish(self) -> None:
+        """Answers questions on the mesh with the digest of the offer."""
+        subjects = () if self._is_off else subjects_of(self.offer)
+        self._node.board.show("offer", subjects, value_digest(self.offer), self.offer.region)
 
     def asked(self, letter: Letter, turn: Turn) -> None:
         """Shows the offer to a node that lacks it."""
-        if decode(letter.body, AskOffer).offer == value_digest(self.offer):
-            self.show([letter.sender], turn)
+        if decode(letter.body, AskOffer).offer == value_digest(self.offer) and not self._is_off:
+            turn.send(letter.sender, self.offer, after_save=False)
+            self._askers = dict.fromkeys([*self._askers, letter.sender][-ASKERS_MAX:])
 
     # The ledger
 

@@ -203,8 +203,8 @@ class Provider(Role):
                 )
                 self._post(due.agreement, Post(reveal), turn)
 
-    def met(self, peer: NodeId, turn: Turn) -> None:
-        self.promise.show([peer], turn)
+    def members_changed(self, turn: Turn) -> None:
+        self.promise.publish()  # a newcomer learns its neighbourhood with its admission
 
     def lends(self, peer: NodeId, digest: Digest) -> bool:
         """A refusal would keep nothing secret: any member can name the digest in a job, and have it printed here."""

@@ -304,8 +304,9 @@ class JobDesk:
     def outputs(self, job: JobId) -> tuple[Digest, ...]:
         return outputs_of(self.state(job))
 
-    def quote(self, request: QuoteRequest) -> Quote:
+    async def quote(self, request: QuoteRequest) -> Quote:
         self._require_welcome(request.core)
+        await self._requester.finder.find(request.core)
         call = request.core.call
         panel = self._requester.contracts.panel_prices(call.contract) if call else None
         now_ms = self._node.ports.clock.now_ms()

@@ -1,12 +1,16 @@
 """Brings offers into the market of one requester's node.
 
-A provider sends its offer when it meets the node. The node saves the offer and adds it to its book as soon as the
-ledger lists it as valid. It forgets an offer that is not listed within a minute. If the ledger lists an offer that
-never arrived here, the node asks the provider for it.
+A provider answers a question on the mesh with the digest of its offer (`finder.py`). The node then follows that
+provider: it asks for the offer by letter, and names the provider when it asks the ledger which offers are valid. It
+saves a valid offer and adds it to its book. It forgets an offer that is not listed within a minute. In a small network
+it also follows the members that have not answered, so that it can say who is missing.
+
+While the ledger is silent, its last word holds, and a member without a valid offer is taken at its own word.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from quorate.crypto.digests import body_digest
@@ -15,10 +19,12 @@ from quorate.mail.postbox import Letter
 from quorate.mail.shares import Shares
 from quorate.model.codec import decode
 from quorate.model.evidence import Signed
+from quorate.model.finding import KNOWN_MAX
 from quorate.model.offer import Offer
 from quorate.model.signature import Stamp
 from quorate.model.transaction import AskOffer
-from quorate.model.units import Digest, Millis, NodeId
+from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
+from quorate.node.board import Reply
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.rows import pack, unpack
 from quorate.node.shell import Shell
@@ -34,6 +40,11 @@ JUST_MS = 5_000
 ASK_PROVIDER_MS = 1_000
 """How long to wait before asking a provider for the same offer again. The time doubles with each try."""
 ASK_PROVIDER_MS_MAX = 600_000
+IDLE_MS = 30_000
+"""A node in a crowd that has had no job for so long asks the ledger only once in this time."""
+SILENT_MS = 3_000
+PRESUMED_LASTS_MS = 600_000
+"""An offer that the ledger has not confirmed must last so long. Otherwise a member could fill the disk with them."""
 
 
 class Unposted(NamedTuple):
@@ -61,6 +72,10 @@ class Offers:
         self._again = shell.alarm("standing", self._ask)
         self._unposted: Shares[NodeId, Digest, Unposted] = Shares(WAITING_MAX)
         self._asked: dict[Digest, Asked] = {}
+        self._followed: dict[NodeId, Digest | None] = {}
+        """With the digest that each has last answered. Those who were found last are at the end."""
+        self._unanswered_ms: Millis | None = None
+        self._used_ms = shell.now()
 
     def __len__(self) -> int:
         """How many offers the ledger has not listed yet."""
@@ -71,12 +86,76 @@ class Offers:
         self._again.set(self._shell.now())
 
     def _ask(self, key: bytes, turn: Turn) -> None:
-        turn.send(self._shell.ports.chain.address, self._trade.question(), after_save=False)
-        self._again.set(Millis(self._shell.now() + self._pause_ms()))
+        shell = self._shell
+        if not shell.contacts.is_crowd:
+            members = (one for one in shell.members.all() if one.operator and not one.removed_ms)
+            self._follow((one.account, None) for one in members if one.account not in self._followed)
+        turn.send(shell.ports.chain.address, self._trade.question(self._followed), after_save=False)
+        self._unanswered_ms = self._unanswered_ms or shell.now()
+        self._again.set(Millis(shell.now() + self._pause_ms()))
+        if self.is_ledger_silent:
+            self._presume(turn)
+
+    @property
+    def is_ledger_silent(self) -> bool:
+        return self._unanswered_ms is not None and self._shell.now() >= self._unanswered_ms + SILENT_MS
 
     def restore(self) -> None:
         for _, row in self._shell.ports.store.scan("offer"):
-            self._trade.restore_offer(unpack(row, Signed))
+            self._trade.restore_offer(signed := unpack(row, Signed))
+            self._follow([(signed.signer, None)])
+        self.ask_soon()
+
+    # Whom the node follows
+
+    def follows(self, provider: NodeId) -> bool:
+        return provider in self._followed
+
+    def follow(self, providers: Iterable[NodeId]) -> None:
+        """For providers that a job or the ledger names."""
+        if fresh := [(provider, None) for provider in providers if provider not in self._followed]:
+            self._follow(fresh)
+            self.ask_soon()
+
+    def _follow(self, found: Iterable[tuple[NodeId, Digest | None]]) -> None:
+        for provider, key in found:
+            self._followed.pop(provider, None)
+            self._followed[provider] = key
+        for provider in list(self._followed)[:-KNOWN_MAX]:
+            del self._followed[provider]
+            self._trade.answer_ms.pop(provider, None)
+
+    def found(self, replies: Sequence[Reply]) -> None:
+        """Takes answers from the mesh, and asks for the offers that are new."""
+        replies = [reply for reply in replies if len(reply.data) == DIGEST_BYTES]
+        for reply in replies:
+            self._trade.timed(reply.node, reply.answer_ms)
+        self._follow((reply.node, Digest(reply.data)) for reply in replies)
+        if new := [(reply.node, Digest(reply.data)) for reply in replies if not self._trade.stands(Digest(reply.data))]:
+            self._shell.put(lambda turn: self._fetch(new, turn))
+
+    def _fetch(self, new: Sequence[tuple[NodeId, Digest]], turn: Turn) -> None:
+        for provider, key in new:
+            if not self._trade.knows(key) and self._unposted.get(key) is None:
+                self._ask_provider(provider, key, turn)
+        if any(self._trade.knows(key) for _, key in new):
+            self._ask(b"", turn)
+
+    def is_settled(self, reply: Reply) -> bool:
+        """Whether the offer of this answer can be matched."""
+        return self._trade.is_usable(Digest(reply.data))
+
+    def used(self) -> None:
+        """A job needs the offers."""
+        was_idle, self._used_ms = self._is_idle, self._shell.now()
+        if was_idle:
+            self.ask_soon()
+
+    @property
+    def _is_idle(self) -> bool:
+        return self._shell.contacts.is_crowd and self._shell.now() > self._used_ms + IDLE_MS
+
+    # Offers
 
     def kept(self, offer: Digest) -> Signed | None:
         """A saved offer. It was valid once, but may have expired long ago."""
@@ -94,35 +173,54 @@ class Offers:
                 self.ask_soon()
             stamp = self._shell.stamps.get(letter.evidence.stamp)
             self._unposted.put(letter.sender, key, Unposted(letter.evidence, offer, stamp, self._shell.now()))
+        if self._trade.stands(key):
+            self._save(key, turn)
 
     def standing(self, letter: Letter, turn: Turn) -> None:
         """Handles the ledger's list of valid offers."""
-        self._trade.standing(letter.sender, letter.body)
+        if self._trade.standing(letter.sender, letter.body):
+            self._unanswered_ms = None
         now = self._shell.now()
         for key, waiting in list(self._unposted.items()):
             if self._trade.stands(key):
-                self._shell.stamps.add(waiting.stamp)
-                self._shell.kept.keep((waiting.signed,))
-                turn.save("offer", key, pack(waiting.signed))
-                self._shell.calendar.use((("offer", key), *self._shell.kept.things((waiting.signed,))), OFFER_DAYS)
-                self._trade.learn(waiting.signed, waiting.offer)
-                self._unposted.pop(key)
+                self._save(key, turn)
             elif now > waiting.came_ms + STANDS_WITHIN_MS:
                 self._unposted.pop(key)
-        self._ask_for_unknown(now, turn)
-
-    def _ask_for_unknown(self, now: Millis, turn: Turn) -> None:
         unknown = dict(self._trade.unknown())
-        self._asked = {key: asked for key, asked in self._asked.items() if key in unknown}
+        self._asked = {key: asked for key, asked in self._asked.items() if key in unknown or asked.again_ms > now}
         for key, provider in unknown.items():
-            asked = self._asked.get(key, Asked(now, ASK_PROVIDER_MS))
-            if asked.again_ms <= now:
-                turn.send(provider, AskOffer(network=self._shell.network, offer=key), after_save=False)
-                pause_ms = min(2 * asked.pause_ms, ASK_PROVIDER_MS_MAX)
-                self._asked[key] = Asked(now + asked.pause_ms, pause_ms)
+            if key not in self._asked or self._asked[key].again_ms <= now:
+                self._ask_provider(provider, key, turn)
+
+    def _save(self, key: Digest, turn: Turn) -> None:
+        if (waiting := self._unposted.get(key)) is None:
+            return
+        self._shell.stamps.add(waiting.stamp)
+        self._shell.kept.keep((waiting.signed,))
+        turn.save("offer", key, pack(waiting.signed))
+        self._shell.calendar.use((("offer", key), *self._shell.kept.things((waiting.signed,))), OFFER_DAYS)
+        self._trade.learn(waiting.signed, waiting.offer)
+        self._unposted.pop(key)
+
+    def _ask_provider(self, provider: NodeId, key: Digest, turn: Turn) -> None:
+        turn.send(provider, AskOffer(network=self._shell.network, offer=key), after_save=False)
+        if key in self._asked or len(self._asked) < 4 * KNOWN_MAX:
+            pause_ms = self._asked[key].pause_ms if key in self._asked else ASK_PROVIDER_MS
+            self._asked[key] = Asked(self._shell.now() + pause_ms, min(2 * pause_ms, ASK_PROVIDER_MS_MAX))
+
+    def _presume(self, turn: Turn) -> None:
+        now_ms = self._shell.ports.clock.now_ms()
+        for provider, key in self._followed.items():
+            member = self._shell.members.get(provider)
+            if key is None or member is None or not member.operator or self._trade.has_offer(provider, now_ms):
+                continue
+            if (waiting := self._unposted.get(key)) and waiting.offer.expires_ms > now_ms + PRESUMED_LASTS_MS:
+                self._save(key, turn)
+            self._trade.presume(key, member.operator, member.neighbourhood)
 
     def _pause_ms(self) -> int:
         """How soon to ask the ledger for the valid offers again."""
         just = self._shell.now() - JUST_MS
-        fresh = any(waiting.came_ms > just for _, waiting in self._unposted.items())
-        return ASK_SOON_MS if fresh else self._trade.ask_again_ms
+        if any(waiting.came_ms > just for _, waiting in self._unposted.items()):
+            return ASK_SOON_MS
+        return IDLE_MS if self._is_idle and self._trade.standing_offers() else self._trade.ask_again_ms

@@ -35,7 +35,7 @@ from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
 from quorate.model.effects import Effect, Fetch, FindOffers, Keep, Post, Send
 from quorate.model.enclave import MemberEvidence
-from quorate.model.evidence import Proven, Signed
+from quorate.model.evidence import Hello, Proven, Signed
 from quorate.model.leaving import Obligations
 from quorate.model.live import LogPart, Pulse
 from quorate.model.offer import Offer
@@ -50,6 +50,7 @@ from quorate.node.roles.requester.challenges import EvidenceDesk
 from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
 from quorate.node.roles.requester.experience import OwnExperience
+from quorate.node.roles.requester.finder import Finder
 from quorate.node.roles.requester.history import JobHistory, listing
 from quorate.node.roles.requester.lending import Lending
 from quorate.node.roles.requester.live import LiveJobs
@@ -72,7 +73,7 @@ class Requester(Role):
     name = "requester"
     gives_way = True
 
-    def __init__(self, node: Shell, device_class: str = "Gateway", home: Path | None = None) -> None:
+    def __init__(self, node: Shell, device_class: str = "Gateway", home: Path | None = None, region: str = "") -> None:
         self.node = node
         self.device_class = device_class
         self.home = home
@@ -90,6 +91,7 @@ class Requester(Role):
         self.experience = OwnExperience(node)
         self.trade.experience = self.experience.score
         self.offers = Offers(node, self.trade)
+        self.finder = Finder(node, self.trade, self.offers, region)
         self.contracts = ContractDesk(node)
         self.waiting = Waiting()
         self.chronicle = Chronicle(node)
@@ -123,6 +125,10 @@ class Requester(Role):
 
     def restore(self, turn: Turn) -> None:
         self.offers.restore()
+        self.finder.look_soon()
+
+    def members_changed(self, turn: Turn) -> None:
+        self.offers.ask_soon()
         self.experience.restore()
 
     def lends(self, peer: NodeId, digest: Digest) -> bool:
@@ -132,6 +138,7 @@ class Requester(Role):
         # A validator that has not noticed a restart of this node does not greet it.
         if peer == self.node.ports.chain.address or peer in self.node.lineage.newest.accounts:
             self.offers.ask_soon()
+        self.finder.look_soon()
         for job_id in list(self.jobs.live):
             self.node.attempt(job_id, partial(self.jobs.step, job_id, Returned(peer)), turn)
 
@@ -162,6 +169,7 @@ class Requester(Role):
 
     def letters(self) -> Mapping[type[Value], LetterReader]:
         return {
+            Hello: self.finder.greeted,
             Offer: self.offers.heard,
             Standing: self.offers.standing,
             ContractHead: self.contracts.answered_head,
@@ -257,6 +265,8 @@ class Requester(Role):
 
     def _match(self, job_id: JobId, turn: Turn) -> None:
         state = self.jobs.live[job_id]
+        if self.finder.is_looking(state.value.core):
+            return
         call = state.value.core.call
         panel = self.contracts.panel_prices(call.contract) if call else ()
         if call and panel is None:
@@ -323,4 +333,5 @@ class Requester(Role):
         # After a restart, the agreement is signed again. Its body is the same, so it stays the same agreement.
         signed = turn.drop(self._agreements, job_id) or self.node.postbox.sign([state.terms])[0]
         self.node.kept.keep((*proven.checkpoints, signed))
+        self.offers.follow(entry.provider for entry in (event.panel.roster.entries if event.panel else ()))
         self.jobs.step(job_id, Opened(event, proven, signed), turn)

@@ -1,10 +1,10 @@
-"""What a requester's node knows about the market: its book of offers, the ledger's list of valid offers, and the load
-of providers."""
+"""What a requester's node knows about the market: the offers that it has found, the ledger's word on them, and the load
+and answer time of their providers."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 
 from quorate.crypto.digests import digest
@@ -15,12 +15,14 @@ from quorate.jobs.quote import quoted
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
 from quorate.market.book import Book, Listing
 from quorate.market.experience import STRANGER
-from quorate.market.matching import Match, MatchRequest, Scores, match
+from quorate.market.finding import subjects_of
+from quorate.market.matching import Match, MatchRequest, Scores, match, seats_free
 from quorate.model.agreement import Agreement
 from quorate.model.codec import decode
 from quorate.model.evidence import Signed
+from quorate.model.finding import WANTED
 from quorate.model.identity import POST_QUANTUM, KeyBundle, Suite
-from quorate.model.job import Job
+from quorate.model.job import Job, JobCore
 from quorate.model.network import Genesis, check_caps
 from quorate.model.offer import Offer, Prices
 from quorate.model.submission import QuoteRequest
@@ -57,6 +59,9 @@ class Trade:
         self._reputation: dict[NodeId, int] = {}
         self._standing: dict[Digest, tuple[str, str]] = {}
         self._promised_by: dict[Digest, NodeId] = {}
+        self._presumed: dict[Digest, tuple[str, str]] = {}
+        self.answer_ms: dict[NodeId, int] = {}
+        """How long each provider takes to answer a question on the mesh."""
         self._weighed = Scores({}, {})
         self._weighed_ms = Millis(0)
         self.height = 0
@@ -78,6 +83,24 @@ class Trade:
     def stands(self, offer: Digest) -> bool:
         return offer in self._standing
 
+    def is_usable(self, offer: Digest) -> bool:
+        return self.knows(offer) and (offer in self._standing or offer in self._presumed)
+
+    def has_offer(self, provider: NodeId, now_ms: Millis) -> bool:
+        listing = self._book.get(provider)
+        return listing is not None and listing.offer.expires_ms > now_ms and self.is_usable(listing.digest)
+
+    def presume(self, offer: Digest, operator: str, neighbourhood: str) -> None:
+        """Takes an offer in the book for valid until the ledger answers again. An unknown score is the least."""
+        if listing := self._book.named(offer):
+            self._presumed[offer] = operator, neighbourhood
+            self._reputation = {listing.offer.provider: self._genesis.reputation_gate} | self._reputation
+
+    def timed(self, provider: NodeId, answer_ms: int) -> None:
+        """A slow answer may be this node's own fault, so the time rises slowly and falls at once."""
+        before = self.answer_ms.get(provider, answer_ms)
+        self.answer_ms[provider] = min(answer_ms, (3 * before + answer_ms + 3) // 4)
+
     def unknown(self) -> Iterator[tuple[Digest, NodeId]]:
         """Offers that are valid on the ledger but never arrived here, with their providers."""
         return ((offer, provider) for offer, provider in self._promised_by.items() if not self.knows(offer))
@@ -96,19 +119,20 @@ class Trade:
         """How soon to ask the ledger for the valid offers again: sooner while there is none."""
         return ASK_EVERY_MS if self.standing_offers() else ASK_SOON_MS
 
-    def question(self) -> AskStanding:
-        return AskStanding(network=self._network)
+    def question(self, providers: Iterable[NodeId]) -> AskStanding:
+        return AskStanding(network=self._network, providers=tuple(providers))
 
-    def standing(self, sender: NodeId, body: bytes) -> None:
-        """Handles the ledger's list of valid offers. Ignores it if somebody else sent it."""
+    def standing(self, sender: NodeId, body: bytes) -> bool:
+        """Handles the ledger's list of valid offers. Ignores it, and returns False, if somebody else sent it."""
         if not self._is_ledger(sender):
-            return
+            return False
         answer = decode(body, Standing)
         if answer.network == self._network and answer.height >= self.height:
-            self.height, self.has_heard = answer.height, True
+            self.height, self.has_heard, self._presumed = answer.height, True, {}
             self._standing = {entry.offer: (entry.operator, entry.neighbourhood) for entry in answer.entries}
             self._promised_by = {entry.offer: entry.provider for entry in answer.entries}
             self._reputation = {entry.provider: entry.reputation for entry in answer.entries}
+        return True
 
     def about(self, provider: NodeId) -> tuple[Offer | None, int | None]:
         """The newest offer of a provider, and its reputation if the ledger lists an offer of it."""
@@ -118,6 +142,20 @@ class Trade:
     def standing_offers(self) -> int:
         """How many offers are known here and valid on the ledger."""
         return sum(1 for _ in self._book.live(Millis(0), self._standing))
+
+    def offering(self, now_ms: Millis, subject: str, regions: tuple[str, ...] = ()) -> list[Listing]:
+        """The offers of reachable providers that answer `subject`."""
+        live = (one for one in self._live(now_ms) if not self.absence(one.offer.provider))
+        there = (one for one in live if not regions or one.offer.region in regions)
+        return [one for one in there if subject in subjects_of(one.offer)]
+
+    def lacking(self, subject: str, regions: tuple[str, ...] = ()) -> int:
+        return max(0, WANTED - len(self.offering(Millis(0), subject, regions)))
+
+    def seats_free(self, core: JobCore, now_ms: Millis) -> int:
+        """How many more fitting offers the roster of such a job would take."""
+        asked = self._request(_as_if(core), JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)
+        return seats_free(asked, self._live(now_ms), self._scores({}, ()))
 
     def match(
         self, state: JobState, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...] = ()
@@ -138,7 +176,7 @@ class Trade:
     ) -> Quote:
         """The quote for a job: price, odds and who sees what, if it were matched now. Raises AboveCap if the job
         exceeds a cap of the network."""
-        job = _as_if(request)
+        job = _as_if(request.core)
         check_caps(job, self._genesis)
         require_honoured(job.core)
         asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
@@ -169,18 +207,22 @@ class Trade:
         )
 
     def _live(self, now_ms: Millis) -> tuple[Listing, ...]:
-        listed = self._book.live(now_ms, self._standing)
+        listed = self._book.live(now_ms, self._standing | self._presumed if self._presumed else self._standing)
         return tuple(one for one in listed if not self.is_withdrawing(one.offer.provider))
 
     def _weights(self, jobs: Iterable[JobState], now_ms: Millis) -> Scores:
         """The scores of providers. The load is updated only a few times a second, so that jobs that arrive together
         share one roster."""
-        if now_ms >= self._weighed_ms + WEIGH_EVERY_MS or not self._weighed.reputation:
+        is_new = self._weighed.reputation.keys() != self._reputation.keys()
+        if now_ms >= self._weighed_ms + WEIGH_EVERY_MS or is_new:
             unheard = sorted(self._reputation.keys() - {one.offer.provider for one in self._live(now_ms)})
-            scores = Scores(self._reputation, self._loads(jobs), self._suites(), self.absence, unheard)
+            scores = self._scores(self._loads(jobs), unheard)
             self._weighed = scores._replace(experience=self.experience)
             self._weighed_ms = now_ms
         return self._weighed
+
+    def _scores(self, loads: Mapping[NodeId, int], unheard: Sequence[NodeId]) -> Scores:
+        return Scores(self._reputation, loads, self._suites(), self.absence, unheard, answer_ms=self.answer_ms)
 
     def _suites(self) -> dict[NodeId, Suite]:
         """The signature suites of providers. Nobody asks for them on a network that accepts only post-quantum ones."""
@@ -201,11 +243,11 @@ class Trade:
         return loads
 
 
-def _as_if(request: QuoteRequest) -> Job:
+def _as_if(core: JobCore) -> Job:
     """A job with this core and without an input. That is enough for a quote."""
-    filled = bytes(32) if request.core.result_key else b""
+    filled = bytes(32) if core.result_key else b""
     return Job(
-        core=request.core,
+        core=core,
         input_digest=Digest(bytes(32)),
         input_bytes=0,
         parts=(),

@@ -1,0 +1,130 @@
+"""How a node finds offers: what it asks for, whom it asks first, and which offers make a roster (docs/adr/0110).
+
+The rings are the node's neighbourhood, its region, and everywhere. A slice is a sixteenth of a ring, by the first digit
+of the providers' ids. Providers state their regions and nobody checks them, so only the time of an answer says who is
+near.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from functools import lru_cache
+from typing import NamedTuple
+
+from quorate.crypto.digests import digest
+from quorate.market.book import Listing
+from quorate.model.finding import EVERY, WANTED
+from quorate.model.job import JobCore
+from quorate.model.offer import Offer
+from quorate.model.units import NodeId
+from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import method_of
+
+ANY = "any"
+"""The subject that every provider answers."""
+SLICES = 16
+MACHINES_MAX = 4
+"""Of one operator in a roster."""
+NEIGHBOURS_MAX = 16
+"""Of one neighbourhood in a roster whose members must be of different ones."""
+NEAR_MS = 16
+"""Answers that take less time count as equally near. Beyond it, each doubling is one step further away."""
+_UNMEASURED = 64
+
+
+def tier_subject(name: str) -> str:
+    return f"privacy:{name}"
+
+
+def function_subject(name: str) -> str:
+    return f"function:{name}"
+
+
+def subjects_of(offer: Offer) -> tuple[str, ...]:
+    """What the provider of this offer answers."""
+    return (ANY, *offer.capabilities, *(tier_subject(tier.name) for tier in offer.tiers))
+
+
+class Wanted(NamedTuple):
+    """A question. Without `regions`, every region will do."""
+
+    subject: str
+    regions: tuple[str, ...] = ()
+
+
+def wanted_by(core: JobCore) -> Wanted:
+    """Hubs and providers see a question, so a private job shows nothing but its kind of program."""
+    kind = core.program.capabilities[0]
+    if core.result_key or core.privacy:
+        return Wanted(kind)
+    return Wanted(kind, core.regions)
+
+
+@lru_cache(maxsize=1024)
+def _word(text: str) -> str:
+    return text if text == EVERY else digest("topic", text.encode())[:8].hex()
+
+
+def topic(subject: str, neighbourhood: str, region: str, node: NodeId) -> str:
+    return f"{_word(subject)}/{_word(neighbourhood)}/{_word(region)}/{node.hex()[0]}"
+
+
+class Ring(NamedTuple):
+    neighbourhood: str = EVERY
+    region: str = EVERY
+
+    def pattern(self, subject: str, part: str = EVERY) -> str:
+        return f"{_word(subject)}/{_word(self.neighbourhood)}/{_word(self.region)}/{part}"
+
+
+def rings(wanted: Wanted, neighbourhood: str, region: str) -> tuple[Ring, ...]:
+    """From near to far, for a node of this neighbourhood and region. It may have neither."""
+    if wanted.regions:
+        return tuple(Ring(region=one) for one in sorted(wanted.regions, key=lambda one: one != region))
+    near = [Ring(neighbourhood=neighbourhood)] if neighbourhood else []
+    return (*near, *([Ring(region=region)] if region else []), Ring())
+
+
+def patterns(subject: str, among: Sequence[Ring], first: int, answers: Callable[[], int]) -> Iterator[str]:
+    """The questions of one search. The asker stops when it has enough. `answers` counts those to the last question, and
+    `first` is a random slice. If a slice shows that few answer in a ring, the whole ring is asked at once."""
+    for ring in among:
+        for step in range(SLICES):
+            yield ring.pattern(subject, f"{(first + step) % SLICES:x}")
+            if step == 0 and answers() * SLICES <= 2 * WANTED:
+                yield ring.pattern(subject)
+                break
+
+
+def distance(answer_ms: int | None) -> int:
+    """0 for the nearest. Whoever has not answered is further away than all who have."""
+    return _UNMEASURED if answer_ms is None else (answer_ms // NEAR_MS).bit_length()
+
+
+class Seats:
+    """The places in the roster of one job. Offer the nearest first."""
+
+    def __init__(self, core: JobCore) -> None:
+        self.count = max(WANTED, MACHINES_MAX * method_of(core.proof).places)
+        self.taken = 0
+        self._is_joint = tier_of(core).is_joint
+        self._operators: Counter[str] = Counter()
+        self._neighbourhoods: Counter[str] = Counter()
+
+    @property
+    def are_full(self) -> bool:
+        return self.taken >= self.count
+
+    def take(self, listing: Listing) -> str:
+        """Seats the offer, or says why not. The text continues "the provider ..."."""
+        if self.are_full:
+            return f"is not among the {self.count} nearest providers that fit"
+        if self._operators[listing.operator] >= MACHINES_MAX:
+            return f"belongs to {listing.operator}, who already has {MACHINES_MAX} machines in the roster"
+        if self._is_joint and self._neighbourhoods[listing.neighbourhood] >= NEIGHBOURS_MAX:
+            return f"is in {listing.neighbourhood}, which already has {NEIGHBOURS_MAX} machines in the roster"
+        self.taken += 1
+        self._operators[listing.operator] += 1
+        self._neighbourhoods[listing.neighbourhood] += 1
+        return ""

@@ -1,0 +1,35 @@
+"""What nodes ask each other on the mesh, and how much of it (docs/adr/0110).
+
+A topic has four words: subject, neighbourhood, region and slice. A pattern may have `*` in place of any word.
+"""
+
+from __future__ import annotations
+
+import re
+
+from quorate.errors import InvalidField, TooLarge
+
+WANTED = 64
+"""A node looks until it has so many fitting offers. A network with more members is a crowd: nobody knows everybody."""
+KNOWN_MAX = 1_024
+"""Of how many providers a node follows the offers."""
+TOPICS_MAX = 256
+REPLY_BYTES_MAX = 16 << 10
+EVERY = "*"
+_TOPIC = re.compile(r"[0-9a-f]{1,16}(/[0-9a-f]{1,16}){3}")
+
+
+def check_pattern(pattern: str) -> None:
+    if not _TOPIC.fullmatch("/".join("0" if word == EVERY else word for word in pattern.split("/"))):
+        raise InvalidField(f"{pattern[:80]!r}", field="pattern", limit="four words, each hexadecimal or *")
+
+
+def check_replies(replies: dict[str, bytes]) -> None:
+    if len(replies) > TOPICS_MAX:
+        raise TooLarge(f"{len(replies)} topics", field="replies", limit=f"{TOPICS_MAX} topics", fix="answer fewer")
+    for topic, data in replies.items():
+        if not _TOPIC.fullmatch(topic):
+            raise InvalidField(f"{topic[:80]!r}", field="topic", limit="four hexadecimal words")
+        if len(data) > REPLY_BYTES_MAX:
+            limit = f"{REPLY_BYTES_MAX} bytes"
+            raise TooLarge(f"{len(data)} bytes in one reply", field="replies", limit=limit, fix="reply with a digest")
