@@ -347,3 +347,41 @@ async def test_closing_leaves_no_threads_and_no_tasks(stage: Stage) -> None:
     await other.close()
     await asyncio.gather(*(hub.close() for hub in stage.open))
     await until(lambda: set(threading.enumerate()) <= threads and asyncio.all_tasks() <= tasks)
+
+
+async def test_a_question_reaches_those_who_answer_its_pattern(stage: Stage) -> None:
+    early = stage.mesh.make(1)
+    early.answer({"a1/b/c/0": b"one", "a2/b/c/0": b"other subject"})
+    await started(early)
+    stage.open.append(early)
+    (asker, _), (late, _) = await stage.enter(0), await stage.enter(2)
+    asker.answer({"a1/b/c/0": b"its own"})
+    late.answer({"a1/b/d/f": b"two"})
+
+    async def answers(pattern: str, expected: set[tuple[NodeId, bytes]]) -> None:
+        """The mesh takes a moment to learn who answers what."""
+        heard: set[tuple[NodeId, bytes]] | None = None
+        async with asyncio.timeout(PATIENCE / 1000):
+            while heard != expected:
+                heard = found = set()
+                await asker.ask(pattern, lambda *reply, found=found: found.add(reply), PATIENCE)  # type: ignore[misc]
+                await asyncio.sleep(0.01)
+
+    await answers("a1/*/*/*", {(node(1), b"one"), (node(2), b"two")})
+    await answers("a1/*/d/*", {(node(2), b"two")})
+    await answers("a1/*/*/0", {(node(1), b"one")})
+    await answers("a3/*/*/*", set())
+    early.answer({"a1/b/c/0": b"new"})
+    await answers("a2/*/*/*", set())
+    asker.set_members(frozenset(map(node, (0, 1, *HUBS))))  # without hubs, this opens its session again
+    await answers("a1/*/*/*", {(node(1), b"new")})
+
+
+async def test_a_bad_pattern_or_reply_is_refused(stage: Stage) -> None:
+    one, _ = await stage.enter(0)
+    with pytest.raises(InvalidField, match="pattern"):
+        await one.ask("**", lambda node, data: None, PATIENCE)
+    with pytest.raises(InvalidField, match="topic"):
+        one.answer({"a/*/c/0": b""})
+    with pytest.raises(TooLarge, match="16384 bytes"):
+        one.answer({"a/b/c/0": bytes(16_385)})

@@ -12,12 +12,12 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
-from quorate.crypto.digests import digest
+from quorate.crypto.digests import digest, value_digest
 from quorate.market.book import Listing
 from quorate.model.finding import EVERY, WANTED
 from quorate.model.job import JobCore
 from quorate.model.offer import Offer
-from quorate.model.units import NodeId
+from quorate.model.units import DIGEST_BYTES, Digest, NodeId
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
@@ -42,23 +42,49 @@ def function_subject(name: str) -> str:
 
 
 def subjects_of(offer: Offer) -> tuple[str, ...]:
-    """What the provider of this offer answers."""
-    return (ANY, *offer.capabilities, *(tier_subject(tier.name) for tier in offer.tiers))
+    """What the provider of this offer answers: its kinds of program, capabilities, functions and privacy tiers."""
+    kinds = (word.partition(":")[0] for word in offer.capabilities)
+    return tuple(dict.fromkeys((ANY, *kinds, *offer.capabilities, *(tier_subject(tier.name) for tier in offer.tiers))))
 
 
 class Wanted(NamedTuple):
-    """A question. Without `regions`, every region will do."""
+    """A question shows `subject` and `regions`; without regions, every one will do. `needs` are more subjects. They
+    stay with the asker, who looks for them on the cards."""
 
     subject: str
     regions: tuple[str, ...] = ()
+    needs: tuple[str, ...] = ()
+
+    def is_met_by(self, offer: Offer) -> bool:
+        is_there = not self.regions or offer.region in self.regions
+        return is_there and {self.subject, *self.needs}.issubset(subjects_of(offer))
 
 
 def wanted_by(core: JobCore) -> Wanted:
     """Hubs and providers see a question, so a private job shows nothing but its kind of program."""
-    kind = core.program.capabilities[0]
+    needs = (*core.program.capabilities, *map(tier_subject, core.privacy))
     if core.result_key or core.privacy:
-        return Wanted(kind)
-    return Wanted(kind, core.regions)
+        return Wanted(core.program.kind, (), needs)
+    return Wanted(needs[0], core.regions, needs)
+
+
+def card_of(offer: Offer) -> bytes:
+    """The answer to a question: the digest of the offer, and a mark for each of its subjects."""
+    return value_digest(offer) + b"".join(map(_mark, subjects_of(offer)))
+
+
+def offer_on(card: bytes) -> Digest:
+    return Digest(card[:DIGEST_BYTES])
+
+
+def is_promising(card: bytes, wanted: Wanted) -> bool:
+    """A card proves nothing. It only saves fetching an offer that cannot fit."""
+    return all(_mark(subject) in card[DIGEST_BYTES:] for subject in (ANY, *wanted.needs))
+
+
+@lru_cache(maxsize=1024)
+def _mark(subject: str) -> bytes:
+    return digest("topic", subject.encode())[:4]
 
 
 @lru_cache(maxsize=1024)

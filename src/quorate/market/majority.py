@@ -13,6 +13,7 @@ from statistics import median_high
 
 DEAR_FACTOR = 10
 """Who asks for more than this many times the median price gets no work."""
+TOO_DEAR = f"more than {DEAR_FACTOR} times the median price"
 SHOWN_MAX = 3
 """Of how many engines a message says who runs them."""
 

@@ -3,8 +3,8 @@
 Each offer must pass the rules here and in `market.fitting`. The first rule that it fails removes it, and
 `explain` prints this rule. Then the remaining offers are reduced together: to those that are not much more expensive
 than most (`market.majority`), to one engine version, to the nearest ones (`market.finding`), and to the budget, by
-removing the most expensive ones. The others are the roster, sorted by provider, each with its weight in the draw. Roster and
-budget decide how many rounds and reserves there are (R7).
+removing the most expensive ones. The others are the roster, sorted by provider, each with its weight in the draw.
+Roster and budget decide how many rounds and reserves there are (R7).
 
 For a contract call, the ledger chooses the members. The terms cover the prices that the ledger reports for the
 contract's panel, so the budget removes none. Before there is a panel, the terms are an estimate from the offers that
@@ -22,20 +22,21 @@ import msgspec
 
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import digest, remembered_digest
-from quorate.execute.kinds import agreed_engine, kind_of
+from quorate.execute.kinds import agreed_engine
 from quorate.market.book import Listing
 from quorate.market.experience import GATE, STRANGER, left_out
 from quorate.market.finding import Seats, distance
 from quorate.market.fitting import misfit, unwanted
-from quorate.market.majority import DEAR_FACTOR, common_engine, dear_above, no_common_engine
+from quorate.market.majority import TOO_DEAR, common_engine, dear_above, no_common_engine
 from quorate.market.pricing import job_price_at_most, meter_of, price_at_most, priced, term_ms_least
+from quorate.market.shortage import absent_operator, too_few
 from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.demands import Timeouts
 from quorate.model.identity import POST_QUANTUM, Suite
 from quorate.model.job import Job
 from quorate.model.network import Genesis, Windows
 from quorate.model.offer import Prices
-from quorate.model.reach import NO_PROVIDERS, UNREACHABLE, out_of_reach
+from quorate.model.reach import NO_PROVIDERS, UNREACHABLE
 from quorate.model.units import ROUNDS_MAX, Digest, JobId, MicroCredits, Millis, NodeId
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
@@ -46,7 +47,6 @@ SETTLING_MARGIN_MS = 60_000
 """Extra time between the last clock and `settle_by_ms`, for clocks that differ and for posting the settlement."""
 SCORE_MAX = 10_000
 FAR_SHOWN_MAX = 8
-TOO_DEAR = f"more than {DEAR_FACTOR} times the median price"
 
 
 class MatchRequest(NamedTuple):
@@ -114,19 +114,18 @@ def match(request: MatchRequest, listings: Sequence[Listing], standing: Scores) 
     fitting = [listing._replace(offer=priced(request.job.core, listing.offer)) for listing in passed]
     if request.job.core.call:
         return _match_call(request, sorted(fitting, key=_provider), removed, standing)
-    if absent := _absent_operator(request, listings):
+    if absent := absent_operator(request.job.core, listings):
         return NoMatch("CohortTooLarge", absent, tuple(removed))
     alike = _alike(request, fitting)
     removed += sorted(alike.removed)
     if alike.divided:
         return NoMatch("CohortTooLarge", alike.divided, tuple(removed))
     fitting, avoided = _by_experience(request, alike.listings, standing)
-    fitting, others = _largest_roster(fitting, standing)
+    fitting, others = _seated(request, fitting)
     removed += avoided + others
     if _independent(request, fitting) < method_of(request.job.core.proof).places:
-        dear = sum(removal.rule == "price" for removal in removed)
-        detail = _too_few(request, fitting, listings) + (f", and {dear} for {TOO_DEAR}" if dear else "")
-        detail += out_of_reach(sum(removal.rule == UNREACHABLE for removal in removed))
+        rules = [removal.rule for removal in removed]
+        detail = too_few(request.job.core, _independent(request, fitting), listings, rules)
         return NoMatch("CohortTooLarge", detail if listings or removed else NO_PROVIDERS, tuple(removed))
     found = _within_budget(request, fitting)
     removed += found.removed
@@ -159,8 +158,11 @@ def _sifted(
         if removal := _removal(request, listing, standing):
             removed.append(removal)
         else:
-            seats.take(listing)
             fitting.append(listing)
+            if (
+                standing.experience(listing.operator, request.job.core.program.kind) >= GATE
+            ):  # else it may yet go
+                seats.take(listing)
     removed += (Removal(_provider(far), "roster", seats.take(far)) for far in islice(ranked, FAR_SHOWN_MAX))
     return fitting, sorted(removed), seats
 
@@ -204,15 +206,6 @@ def _independent(request: MatchRequest, listings: Sequence[Listing]) -> int:
     """How many places these offers can fill."""
     is_joint = tier_of(request.job.core).is_joint
     return len({listing.neighbourhood for listing in listings}) if is_joint else operators(listings)
-
-
-def _absent_operator(request: MatchRequest, listings: Sequence[Listing]) -> str:
-    """A name that nobody has is probably mistyped, so the job does not go on with the others."""
-    there = {listing.operator for listing in listings}
-    absent = [name for name in request.job.core.demands.operators if name not in there]
-    return (
-        f"operator {absent[0]} offers nothing here; fix: choose among {', '.join(sorted(there)[:8])}" if absent else ""
-    )
 
 
 def term_ms(timeouts: Timeouts, runs: int, windows: Windows) -> Millis:
@@ -387,38 +380,6 @@ def _without_dear(request: MatchRequest, listings: list[Listing]) -> tuple[list[
 def _weight(listing: Listing, standing: Scores) -> int:
     provider = listing.offer.provider
     return weight(standing.reputation[provider], standing.load_per_mille.get(provider, 0))
-
-
-def _too_few(request: MatchRequest, fitting: Sequence[Listing], listings: Sequence[Listing]) -> str:
-    wanted, regions = request.job.core.regions, sorted({listing.offer.region for listing in listings})
-    if wanted and regions and not set(wanted) & set(regions):
-        return f"no provider is in region {' or '.join(wanted)}; there are: {', '.join(regions)}"
-    program, offered = request.job.core.program, {word for one in listings for word in one.offer.capabilities}
-    if (
-        offered
-        and program.capabilities[0] not in offered
-        and (advice := kind_of(program).how_to_offer(program, offered))
-    ):
-        return advice
-    if offered and (family := tier_of(request.job.core).enclave) and family not in offered:
-        return f"no provider offers {family}; fix: start providers with --{family}"
-    code, codes = (
-        request.job.core.demands.enclave_code,
-        {o.offer.enclave.measurement for o in listings if o.offer.enclave},
-    )
-    if code and codes and code not in codes:
-        return (
-            f"no enclave runs the code {code.hex()[:8]} that you have; fix: install the providers' version of Quorate"
-        )
-    proof, width = request.job.core.proof, method_of(request.job.core.proof).places
-    what = f"{width} replicas need {width}" if width == proof.replicas else f"proof {proof.method} needs {width}"
-    demands, found = request.job.core.demands, _independent(request, fitting)
-    among = " among the named operators" if demands.operators else ""
-    among += f" without {', '.join(demands.shunned)} (shunned; --operators takes them back)" if demands.shunned else ""
-    if tier_of(request.job.core).is_joint:
-        fix = "name or invite others; quorate network members lists them"
-        return f"the job needs operators of {width} neighbourhoods, {found} offer this{among}; fix: {fix}"
-    return f"{what} independent operators, {found} offer this{among}"
 
 
 class _WorstCase(NamedTuple):

@@ -13,9 +13,9 @@ from quorate.model.claim import Opening
 from quorate.model.codec import Part, Value
 from quorate.model.contract import Deployment
 from quorate.model.evidence import Signed
+from quorate.model.finding import KNOWN_MAX
 from quorate.model.identity import KeyBundle
 from quorate.model.offer import Prices
-from quorate.model.finding import KNOWN_MAX
 from quorate.model.units import COHORT_MAX, ROUNDS_MAX, Bytes32, Count, Hash, Members, Micro, Ms, Node, Word
 
 POSTED_RESULT_BYTES_MAX = 256 << 10

@@ -245,7 +245,7 @@ def _read_pem(path: Path) -> bytes:
 ROLES: Mapping[str, Callable[[NodeConfig, Shell], Role]] = {
     "authority": _authority,
     "provider": _provider,
-    "requester": lambda config, node: Requester(node, config.device_class, Path(config.home)),
+    "requester": lambda config, node: Requester(node, config.device_class, Path(config.home), config.region),
     "sequencer": lambda config, node: Sequencer(node, USUAL_PACE.keeping(config.keep_days)),
     "validator": _validator,
 }

@@ -32,11 +32,12 @@ from quorate.market.matching import (
 from quorate.market.pricing import escrow_micro, spend_at_most, term_ms_least
 from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
+from quorate.model.finding import WANTED
 from quorate.model.identity import Suite
 from quorate.model.job import Job
 from quorate.model.offer import prices_of
 from quorate.model.resources import asked
-from quorate.model.units import ROSTER_MAX, ROUNDS_MAX, Digest, JobId, Millis, NodeId
+from quorate.model.units import ROUNDS_MAX, Digest, JobId, Millis, NodeId
 from quorate.verify.methods import method_of
 
 WORLD = World(providers=0)
@@ -354,16 +355,16 @@ def test_too_few_independent_operators_is_a_typed_refusal(proof: Proof, needed: 
 def test_a_region_without_a_provider_is_named_with_those_that_have_one() -> None:
     answer = refused(request(regions=("Mars",)), [listing(1), listing(2, region="west")])
     assert answer.error == "CohortTooLarge"
-    assert answer.detail == "no provider is in region Mars; there are: north, west"
+    assert answer.detail == "no provider is in region Mars; there are: north, west (rule region removed 2)"
 
 
 def test_the_heaviest_fit_into_a_roster() -> None:
-    count = ROSTER_MAX + 3
+    count = WANTED + 3
     listings = [listing(at) for at in range(count)]
     known = Scores({node(at): 300 + at for at in range(count)}, {})
     asked = request(budget_micro=10**9)
     answer = found(asked, listings, known)
-    assert len(answer.roster.entries) == ROSTER_MAX
+    assert len(answer.roster.entries) == WANTED
     assert {item.provider for item in answer.removed} == {node(0), node(1), node(2)}
     assert {item.rule for item in answer.removed} == {"roster"}
 

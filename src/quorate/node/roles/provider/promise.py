@@ -11,7 +11,7 @@ import msgspec
 
 from quorate.crypto.digests import value_digest
 from quorate.mail.postbox import Letter
-from quorate.market.finding import subjects_of
+from quorate.market.finding import card_of, subjects_of
 from quorate.model.agreement import Roster
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
@@ -139,9 +139,9 @@ class Promise:
             self.renew(turn)
 
     def publish(self) -> None:
-        """Answers questions on the mesh with the digest of the offer."""
+        """Answers questions on the mesh with the card of the offer."""
         subjects = () if self._is_off else subjects_of(self.offer)
-        self._node.board.show("offer", subjects, value_digest(self.offer), self.offer.region)
+        self._node.board.show("offer", subjects, card_of(self.offer), self.offer.region)
 
     def asked(self, letter: Letter, turn: Turn) -> None:
         """Shows the offer to a node that lacks it."""

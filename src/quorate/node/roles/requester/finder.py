@@ -60,11 +60,14 @@ class Finder:
         self._running: set[Wanted] = set()
         self._next_look = shell.alarm("finder", self._look)
         self._calls, self._call_ms = 0, 0
+        self._is_due = False
 
     def look_soon(self) -> None:
         """A provider may have come."""
         self._call_ms = 0
-        self._next_look.set(self._shell.now())
+        if not self._is_due:
+            self._is_due = True
+            self._shell.put(partial(self._look, b""))
 
     def greeted(self, letter: Letter, turn: Turn) -> None:
         """A provider that has just learned of this node did not answer its last question."""
@@ -72,10 +75,12 @@ class Finder:
             self.look_soon()
 
     def _look(self, key: bytes, turn: Turn) -> None:
-        now = self._shell.now()
+        now, self._is_due = self._shell.now(), False
         self._next_look.set(Millis(now + LOOK_MS))
         if self._shell.contacts.is_crowd:
-            self._begin(Wanted(ANY), partial(self._trade.lacking, ANY))
+            self._begin(Wanted(ANY), partial(self._trade.lacking, Wanted(ANY)))
+            if not self._trade.standing_offers():
+                self._next_look.set(Millis(now + AGAIN_MS_MIN))
         elif self._calls >= RUNNING_MAX:
             self._next_look.set(Millis(now + AGAIN_MS_MIN))
         elif now >= self._call_ms or self._offers.is_ledger_silent:
@@ -103,7 +108,7 @@ class Finder:
         """Looks for those who answer `wanted`, and waits."""
         if not self._shell.contacts.is_crowd:
             return
-        search = self._begin(wanted, partial(self._trade.lacking, *wanted))
+        search = self._begin(wanted, partial(self._trade.lacking, wanted))
         if wanted in self._running:
             await search.ended.wait()
 
@@ -161,7 +166,7 @@ class Finder:
         questions, taken, need = self._questions(wanted, search, lambda: len(last)), 0, lacking() or WANTED
         while need and taken < TAKEN_MAX:
             while len(waiting) < 2 * need and (pattern := next(questions, "")):
-                last = await self._shell.board.ask(pattern)
+                last = [one for one in await self._shell.board.ask(pattern) if finding.is_promising(one.data, wanted)]
                 fresh = [reply for reply in last if reply.node not in answered]
                 answered.update(reply.node for reply in fresh)
                 self._offers.found([reply for reply in fresh if self._offers.follows(reply.node)])

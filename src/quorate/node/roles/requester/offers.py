@@ -1,6 +1,6 @@
 """Brings offers into the market of one requester's node.
 
-A provider answers a question on the mesh with the digest of its offer (`finder.py`). The node then follows that
+A provider answers a question on the mesh with a card that names its offer (`finder.py`). The node then follows that
 provider: it asks for the offer by letter, and names the provider when it asks the ledger which offers are valid. It
 saves a valid offer and adds it to its book. It forgets an offer that is not listed within a minute. In a small network
 it also follows the members that have not answered, so that it can say who is missing.
@@ -17,13 +17,14 @@ from quorate.crypto.digests import body_digest
 from quorate.crypto.wrapping import check_seal_public
 from quorate.mail.postbox import Letter
 from quorate.mail.shares import Shares
+from quorate.market.finding import ANY, Wanted, is_promising, offer_on
 from quorate.model.codec import decode
 from quorate.model.evidence import Signed
 from quorate.model.finding import KNOWN_MAX
 from quorate.model.offer import Offer
 from quorate.model.signature import Stamp
 from quorate.model.transaction import AskOffer
-from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
+from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.board import Reply
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.rows import pack, unpack
@@ -76,6 +77,7 @@ class Offers:
         """With the digest that each has last answered. Those who were found last are at the end."""
         self._unanswered_ms: Millis | None = None
         self._used_ms = shell.now()
+        self._is_due = False
 
     def __len__(self) -> int:
         """How many offers the ledger has not listed yet."""
@@ -83,10 +85,12 @@ class Offers:
 
     def ask_soon(self) -> None:
         """Asks the ledger for the valid offers in the next turn."""
-        self._again.set(self._shell.now())
+        if not self._is_due:
+            self._is_due = True
+            self._shell.put(lambda turn: self._ask(b"", turn))
 
     def _ask(self, key: bytes, turn: Turn) -> None:
-        shell = self._shell
+        shell, self._is_due = self._shell, False
         if not shell.contacts.is_crowd:
             members = (one for one in shell.members.all() if one.operator and not one.removed_ms)
             self._follow((one.account, None) for one in members if one.account not in self._followed)
@@ -127,23 +131,23 @@ class Offers:
 
     def found(self, replies: Sequence[Reply]) -> None:
         """Takes answers from the mesh, and asks for the offers that are new."""
-        replies = [reply for reply in replies if len(reply.data) == DIGEST_BYTES]
+        cards = [(one.node, offer_on(one.data)) for one in replies if is_promising(one.data, Wanted(ANY))]
+        self._follow(cards)
         for reply in replies:
-            self._trade.timed(reply.node, reply.answer_ms)
-        self._follow((reply.node, Digest(reply.data)) for reply in replies)
-        if new := [(reply.node, Digest(reply.data)) for reply in replies if not self._trade.stands(Digest(reply.data))]:
+            if self.follows(reply.node):
+                self._trade.timed(reply.node, reply.answer_ms)
+        if new := [(provider, key) for provider, key in cards if not self._trade.is_usable(key)]:
             self._shell.put(lambda turn: self._fetch(new, turn))
 
     def _fetch(self, new: Sequence[tuple[NodeId, Digest]], turn: Turn) -> None:
         for provider, key in new:
             if not self._trade.knows(key) and self._unposted.get(key) is None:
                 self._ask_provider(provider, key, turn)
-        if any(self._trade.knows(key) for _, key in new):
-            self._ask(b"", turn)
+        self.ask_soon()
 
     def is_settled(self, reply: Reply) -> bool:
         """Whether the offer of this answer can be matched."""
-        return self._trade.is_usable(Digest(reply.data))
+        return self._trade.is_usable(offer_on(reply.data))
 
     def used(self) -> None:
         """A job needs the offers."""

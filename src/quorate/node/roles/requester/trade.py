@@ -15,7 +15,7 @@ from quorate.jobs.quote import quoted
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
 from quorate.market.book import Book, Listing
 from quorate.market.experience import STRANGER
-from quorate.market.finding import subjects_of
+from quorate.market.finding import Wanted
 from quorate.market.matching import Match, MatchRequest, Scores, match, seats_free
 from quorate.model.agreement import Agreement
 from quorate.model.codec import decode
@@ -143,14 +143,13 @@ class Trade:
         """How many offers are known here and valid on the ledger."""
         return sum(1 for _ in self._book.live(Millis(0), self._standing))
 
-    def offering(self, now_ms: Millis, subject: str, regions: tuple[str, ...] = ()) -> list[Listing]:
-        """The offers of reachable providers that answer `subject`."""
+    def offering(self, wanted: Wanted, now_ms: Millis) -> list[Listing]:
+        """The offers of reachable providers that have what is wanted."""
         live = (one for one in self._live(now_ms) if not self.absence(one.offer.provider))
-        there = (one for one in live if not regions or one.offer.region in regions)
-        return [one for one in there if subject in subjects_of(one.offer)]
+        return [one for one in live if wanted.is_met_by(one.offer)]
 
-    def lacking(self, subject: str, regions: tuple[str, ...] = ()) -> int:
-        return max(0, WANTED - len(self.offering(Millis(0), subject, regions)))
+    def lacking(self, wanted: Wanted) -> int:
+        return max(0, WANTED - len(self.offering(wanted, Millis(0))))
 
     def seats_free(self, core: JobCore, now_ms: Millis) -> int:
         """How many more fitting offers the roster of such a job would take."""

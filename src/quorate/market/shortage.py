@@ -1,0 +1,65 @@
+"""Says why too few providers can run a job, which rule removed how many, and what to do."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from quorate.execute.kinds import kind_of
+from quorate.market.book import Listing
+from quorate.market.majority import TOO_DEAR
+from quorate.model.job import JobCore
+from quorate.model.reach import UNREACHABLE, out_of_reach
+from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import method_of
+
+
+def too_few(core: JobCore, found: int, listings: Sequence[Listing], rules: Sequence[str]) -> str:
+    """The offers that fit can fill `found` places. `rules` has the rule that removed each of the others."""
+    counts = Counter(rules)
+    lack, has_fix, fix = _lack(core, found, listings).partition("; fix: ")
+    dear = counts.pop("price", 0)
+    lack += (f", and {dear} for {TOO_DEAR}" if dear else "") + out_of_reach(counts.pop(UNREACHABLE, 0))
+    each = ", ".join(f"rule {rule} removed {count}" for rule, count in counts.most_common())
+    return lack + (f" ({each})" if each else "") + has_fix + fix
+
+
+def absent_operator(core: JobCore, listings: Sequence[Listing]) -> str:
+    """A name that nobody has is probably mistyped, so the job does not go on with the others."""
+    there = {listing.operator for listing in listings}
+    absent = [name for name in core.demands.operators if name not in there]
+    return (
+        f"operator {absent[0]} offers nothing here; fix: choose among {', '.join(sorted(there)[:8])}" if absent else ""
+    )
+
+
+def _lack(core: JobCore, found: int, listings: Sequence[Listing]) -> str:
+    wanted, regions = core.regions, sorted({listing.offer.region for listing in listings})
+    if wanted and regions and not set(wanted) & set(regions):
+        return f"no provider is in region {' or '.join(wanted)}; there are: {', '.join(regions)}"
+    program, offered = core.program, {word for one in listings for word in one.offer.capabilities}
+    if (
+        offered
+        and program.capabilities[0] not in offered
+        and (advice := kind_of(program).how_to_offer(program, offered))
+    ):
+        return advice
+    if offered and (family := tier_of(core).enclave) and family not in offered:
+        return f"no provider offers {family}; fix: start providers with --{family}"
+    code, codes = (
+        core.demands.enclave_code,
+        {o.offer.enclave.measurement for o in listings if o.offer.enclave},
+    )
+    if code and codes and code not in codes:
+        return (
+            f"no enclave runs the code {code.hex()[:8]} that you have; fix: install the providers' version of Quorate"
+        )
+    proof, width = core.proof, method_of(core.proof).places
+    what = f"{width} replicas need {width}" if width == proof.replicas else f"proof {proof.method} needs {width}"
+    demands = core.demands
+    among = " among the named operators" if demands.operators else ""
+    among += f" without {', '.join(demands.shunned)} (shunned; --operators takes them back)" if demands.shunned else ""
+    if tier_of(core).is_joint:
+        fix = "name or invite others; quorate network members lists them"
+        return f"the job needs operators of {width} neighbourhoods, {found} offer this{among}; fix: {fix}"
+    return f"{what} independent operators, {found} offer this{among}"
