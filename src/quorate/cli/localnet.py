@@ -38,7 +38,6 @@ app = App(
 )
 
 PROVIDERS_MAX = 64
-REPUTATION_MAX = 10_000
 
 
 @Parameter(name="*")
@@ -56,12 +55,19 @@ class KeptOptions(DoorOptions):
     machine. Needs bubblewrap."""
     sim_enclave: Annotated[bool | None, Parameter(negative="--no-sim-enclave")] = None
     """Let the providers offer a SIMULATED enclave; later starts remember it. A new local network has it, others not."""
+    uptime: float | None = None
+    """Promise to be there in so many percent of all hours, such as 99; later starts remember it. Further missed hours
+    cost score and stake (default: 0, no promise)."""
 
     def switches(self) -> Switches:
-        from quorate.node.site.configs import Switches
+        from quorate.node.site.configs import Switches, promised_per_mille
 
         return Switches(
-            keep_days=self.keep, containers=self.containers, door=self.tcp_door(), sim_enclave=self.sim_enclave
+            uptime_per_mille=None if self.uptime is None else promised_per_mille(self.uptime),
+            keep_days=self.keep,
+            containers=self.containers,
+            door=self.tcp_door(),
+            sim_enclave=self.sim_enclave,
         )
 
 
@@ -103,7 +109,8 @@ def up(
     threshold
         For a new network: the share of the providers of a job that must agree, if the job does not say (default: 7/10).
     reputation_gate
-        For a new network: the lowest reputation, from 0 to 10,000, with which a provider may be drawn (default: 200).
+        For a new network: the lowest score with which a provider may be drawn, from 0 to the 500 at which everybody
+        starts (default: 200).
     draw_blocks
         For a new network: the block of the ledger that draws the providers of a job. 0 is the block that takes the
         money, 1 the next one, so that nobody who makes blocks can choose a draw (default: 0).
@@ -178,14 +185,14 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
 
 def rules_of(threshold: str | None, reputation_gate: int | None, draw_blocks: int | None) -> Founding:
     """The rules of a new network: those given, and the defaults for the others."""
-    from quorate.model.network import DRAW_BLOCKS_MAX
+    from quorate.model.network import DRAW_BLOCKS_MAX, SCORE_AT_START
     from quorate.node.site.founding import Founding
 
     given: dict[str, Any] = {}
     if threshold is not None:
         given["threshold"] = _fraction(threshold)
     if reputation_gate is not None:
-        given["reputation_gate"] = up_to(REPUTATION_MAX, reputation_gate, "reputation_gate")
+        given["reputation_gate"] = up_to(SCORE_AT_START, reputation_gate, "reputation_gate")
     if draw_blocks is not None:
         given["draw_blocks"] = up_to(DRAW_BLOCKS_MAX, draw_blocks, "draw_blocks")
     return Founding(**given)

@@ -40,11 +40,7 @@ class Disputing:
         DisputeTooLate, NeverSettled, AlreadyRefuted, JuryTooSmall and UnaffordableJob; nothing is charged then."""
         verbs.require_job_id(named := job.strip().lower())
         case = (await self._courier.ask(verbs.disputes.case, verbs.JobName(named))).case
-        if (
-            case is None
-            or body_digest("job", case.job) != case.dispute.job
-            or not case.dispute.job.hex().startswith(named)
-        ):
+        if case is None or not body_digest("job", case.job).hex().startswith(named):
             raise BadCommitment("the node has shown another job", field="job")
         most = case.proof.replicas * (case.price_max_micro + case.attempt_max_micro)
         if most > budget_micro:
@@ -56,7 +52,7 @@ class Disputing:
         body = encode(copy)
         jury = JobId(body_digest("job", body))
         (signed,), stamp = self._notary.sign_jobs([(jury, body)])
-        order = Order(job=signed, key="", name=f"jury of {case.dispute.job.hex()[:8]}", kept=b"")
+        order = Order(job=signed, key="", name=f"jury of {case.dispute.job.hex()[:8]}", kept=b"", wrap=b"")
         bundles = (self._notary.identity.bundle,)
         await self._courier.ask(
             verbs.submit, Submission(orders=(order,), stamps=(stamp,), bundles=bundles, blobs=(), wait_ms=0)

@@ -44,7 +44,7 @@ class RuleOptions:
     threshold: str | None = None
     """The share of the providers of a job that must agree, if the job does not say (default: 7/10)."""
     reputation_gate: int | None = None
-    """The lowest reputation, from 0 to 10,000, with which a provider may be drawn (default: 200)."""
+    """The lowest score with which a provider may be drawn, from 0 to the 500 of a newcomer (default: 200)."""
     draw_blocks: int | None = None
     """The block that draws the providers of a job: 0 is the one that takes the money, 1 the next one."""
     hubs: bool = False

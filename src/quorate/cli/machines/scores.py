@@ -29,7 +29,8 @@ def show_scores(connect: Callable[[], Awaitable[Client]], output: OutputOptions 
         render.say_json({"scores": scores, "recomputed": recompute})
         return 0
     if scores:
-        render.say_table(("operator", "score"), sorted(scores.items(), key=lambda one: (-one[1], one[0])))
+        ranked = sorted(scores, key=lambda name: (-scores[name], name))
+        render.say_table(("operator", "score"), [(name, scores[name]) for name in ranked])
     checked = "; recomputed from the ledger's events" if recompute else ""
     render.say(f"all {'other ' * bool(scores)}operators have 500 of 10,000{checked}")
     return 0

@@ -25,14 +25,15 @@ from quorate.model.buying import FIRM
 from quorate.model.offer import SIM_ENCLAVE, Offer, prices_of, tiers_of
 from quorate.model.program import TIER_LIMITS
 from quorate.model.trap import RunStatus
-from quorate.model.units import DAY_MS, Digest, Fuel, Millis, NodeId
+from quorate.model.units import HOUR_MS, Digest, Fuel, Millis, NodeId
 from quorate.node.config import NodeConfig
 from quorate.node.roles.provider.memory import memory_for_a_guest, power_of_two_in
 from quorate.privacy.tiers import tier_prices
 
 log = logging.getLogger("quorate.node")
 
-OFFER_VALID_MS = 7 * DAY_MS
+OFFER_VALID_MS = 2 * HOUR_MS
+"""An offer is posted anew after half of this. So it is price, sign of life and proof of uptime in one."""
 FUEL_OFFERED = 10**15
 """Enough for about a day. The time limit of a job ends a long run, not the provider's fuel limit."""
 
@@ -121,7 +122,7 @@ async def measured_offer(
 
 
 def storage_offered(folder: Path) -> int:
-    """The free bytes on the file system of `folder`, rounded down to a power of two. An offer is valid for days, and
+    """The free bytes on the file system of `folder`, rounded down to a power of two. An offer is valid for hours, and
     must not change with every blob."""
     found = os.statvfs(folder)
     return power_of_two_in(found.f_bavail * found.f_frsize)

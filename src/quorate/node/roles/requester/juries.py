@@ -122,7 +122,7 @@ class Juries:
 
     async def _bring(self, job: JobId, case: Case) -> None:
         node = self._node
-        if body_digest("job", case.job) != job:
+        if JobId(body_digest("job", case.job)) != job:
             raise errors.BadCommitment("the ledger has shown another job", field="job")
         wanted = {blob: name for name, blob in blobs_of(decode(case.job, Job))}
         holders = tuple(holder for holder in case.holders if holder != node.node_id)
