@@ -142,7 +142,7 @@ ROWS = {
     **dict.fromkeys(("listing", "changes", "counts", "providers", "held_data"), plain("jobs:read")),
     **dict.fromkeys(("status", "events", "explain", "timeline"), of_job("jobs:read")),
     **dict.fromkeys(("live", "result", "receipt", "job_secrets"), of_job("results:read")),
-    "case": of_job("jobs:submit")._replace(own="NotDisputable", owner="NotDisputable", by_token="NotDisputable"),
+    "case": of_job("jobs:submit")._replace(own="NotDisputable", owner="NotDisputable"),
     "score_feed": plain("signed-in"),
     "cancel": of_job("jobs:cancel"),
     "get_blob": Row("results:read", lambda scene: {"digest": scene.blob}, "UnknownBlob"),

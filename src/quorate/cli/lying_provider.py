@@ -32,7 +32,7 @@ def start_liar(home: Path, name: str) -> None:
         limit = "a provider of a local network that is up"
         raise InvalidField(name, field="provider", limit=limit, fix="quorate localnet status lists them")
     with control.alone(home), control.uninterrupted():
-        control.stop_supervisor(home)
+        control.end_supervisor(home)
         stop([known[name]])
         liar, _ = spawn(home, known[name], ("-m", __name__))
         record(home, [liar if one.name == name else one for one in recorded(home)])

@@ -121,6 +121,7 @@ def check_roster(exam: Exam) -> str:
     if panel:
         require(roster == panel.roster, "the members are not those that the ledger named")
     else:
+        require(exam.job.core.disputes is None, "the ledger has not drawn this jury")
         require(value_digest(roster) == terms.roster, "the roster is not the one of the agreement")
     require(roster.network == exam.network, "the roster is of another network")
     providers = [entry.provider for entry in roster.entries]

@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 from tests.support.ledger_calls import Calls
+from tests.support.ledger_juries import CAPABLE, accusation, case_of, decided, jury_of, settled
 from tests.support.ledger_members import admission, removal, take
 from tests.support.ledger_tickets import Booth
 from tests.support.ledger_world import BOND, LIMITS, START_MS, Claim, Deal, World, seeded
@@ -21,8 +22,9 @@ from quorate.errors import BadSignature
 from quorate.ledger.accounts import OFFER_TERM_MS_MAX, OFFERS_MAX
 from quorate.ledger.apply import apply
 from quorate.ledger.blocks import next_context
+from quorate.ledger.jury import PRIVATE
 from quorate.ledger.quotas import REGISTRATIONS, used
-from quorate.ledger.state import genesis_state, with_account
+from quorate.ledger.state import genesis_state, with_account, with_escrow, withdrawn
 from quorate.ledger.status import NOT_YET, PRECEDENCE, Status
 from quorate.model.agreement import LedgerTrust
 from quorate.model.assignment import Assignment
@@ -870,6 +872,50 @@ def _one_newcomer_too_many() -> tuple[World, Identity, Value]:
         world.stranger,
         msgspec.structs.replace(admission(world, world.stranger), name="", operator="", neighbourhood=""),
     )
+
+
+def _disputed() -> tuple[World, Deal, Value]:
+    world = World(providers=4)
+    for who in world.providers:
+        world.stand(who, capabilities=CAPABLE)
+    first = settled(world)
+    return world, first, accusation(world, case_of(first))
+
+
+@case(Status.NEVER_SETTLED)
+def _dispute_of_no_job() -> tuple[World, Identity, Value]:
+    world, first, _ = _disputed()
+    unknown = msgspec.structs.replace(case_of(first).dispute, job=NONCE)
+    return world, world.node, accusation(world, case_of(first), disputes=unknown)
+
+
+@case(Status.NOT_DISPUTABLE)
+def _dispute_of_a_private_job() -> tuple[World, Identity, Value]:
+    world, first, order = _disputed()
+    world.state = with_escrow(
+        world.state, msgspec.structs.replace(world.state.escrows[first.id], beyond_juries=PRIVATE)
+    )
+    return world, world.node, order
+
+
+@case(Status.ALREADY_REFUTED)
+def _second_refutation() -> tuple[World, Identity, Value]:
+    world, first, order = _disputed()
+    decided(jury_of(first), "right")
+    return world, world.node, order
+
+
+@case(Status.JURY_TOO_SMALL)
+def _a_juror_has_left() -> tuple[World, Identity, Value]:
+    world, first, order = _disputed()
+    world.state = withdrawn(world.state, first.members[1], world.now)
+    return world, world.node, order
+
+
+@case(Status.DISPUTE_MISMATCH)
+def _dispute_with_other_arguments() -> tuple[World, Identity, Value]:
+    world, first, _ = _disputed()
+    return world, world.node, accusation(world, case_of(first), arguments=("other",))
 
 
 @case(Status.NO_SEAT)

@@ -1,0 +1,163 @@
+"""Disputes, scores and uptime with production nodes and the real client."""
+
+from __future__ import annotations
+
+import asyncio
+
+import msgspec
+import pytest
+from tests.world.genesis import BOND_MICRO, STAKE_MICRO
+from tests.world.guests import PROGRAM
+from tests.world.test_contract_calls import KEEPER
+from tests.world.world import LIMITS, World, play
+
+from quorate import Job, errors
+from quorate.model.codec import decode
+from quorate.model.settlement import Settlement
+from quorate.receipt.exam import Exam, StepFailed
+from quorate.receipt.jury import without_refutation
+from quorate.receipt.verify import check
+
+HOUR_S = 3_600
+
+
+async def bought_from(world: World, number: int, given: bytes = b"abc") -> str:
+    """A public job that only this provider runs."""
+    job = Job.builder().wasm(PROGRAM).limits(LIMITS).proof("trust").operators(f"operator-{number}").public_input(given)
+    made = await world.submit(job.build())
+    await world.result(made)
+    return made
+
+
+async def hours(count: int) -> None:
+    """In each hour every node that is up gets to post its offer."""
+    for _ in range(count):
+        asyncio.get_running_loop().leap(HOUR_S)  # type: ignore[attr-defined]
+        await asyncio.sleep(2)
+
+
+@pytest.mark.parametrize("validators", [0, 4])
+def test_a_third_party_has_a_liar_refuted_by_the_three_others(validators: int) -> None:
+    async def story(world: World) -> None:
+        (victim, accuser), liar = world.customers, world.computers["p00"].node_id
+        job = await bought_from(world, 0)
+        had = [(await one.account()).balance_micro for one in (victim, accuser)]
+        jury = await accuser.wait_settled(await accuser.dispute(job))
+        assert (jury.refuted, jury.jurors, jury.disputes) == ((liar.hex(),), 3, job)
+        assert await world.result(jury.job, 1) == b"cba"
+        has = [(await one.account()).balance_micro for one in (victim, accuser)]
+        assert has == [had[0] + BOND_MICRO - jury.paid_micro, had[1]]
+        assert (await victim.status(job)).refuted_by == jury.job
+        report = check(await accuser.receipt(jury.job), network=world.town.network)
+        assert report.outcome == "valid"
+        assert f"refuted {liar.hex()[:16]} in job {job[:16]}" in report.line
+        account = await victim.account("p00")
+        assert (account.stake_micro, account.reputation) == (STAKE_MICRO - BOND_MICRO, 0)
+        assert [(one.job, one.line) for one in account.movements] == [
+            (job, "a jury of 3 refuted your result"),
+            (job, f"paid by {victim.parties.requester.hex()[:8]}"),
+        ]
+        assert [(one.name, one.earned_micro) for one in account.machines] == [("p00", 103)]
+        with pytest.raises(errors.AlreadyRefuted):
+            await accuser.dispute(job)
+        recomputed, page = await accuser.recomputed_scores()
+        assert recomputed == page.scores == {"operator-0": 0, **{f"operator-{number}": 649 for number in (1, 2, 3)}}
+
+    play(story, providers=4, nodes=2, validators=validators, members={"wrong_byte": 1})
+
+
+def test_a_node_that_was_away_hears_that_its_job_was_refuted_and_a_forged_settlement_is_noticed() -> None:
+    async def story(world: World) -> None:
+        victim, accuser = world.customers
+        job = await bought_from(world, 0)
+        jury = await accuser.dispute(job)
+        await world.computers["node0"].kill()
+        await accuser.wait_settled(jury)
+        for _ in range(2):
+            await world.computers["node0"].start()
+            await asyncio.sleep(2)
+            assert (await victim.status(job)).refuted_by == jury
+            await world.computers["node0"].kill()
+        await world.computers["node0"].start()
+        receipt = await accuser.receipt(jury)
+        assert receipt.settlement
+        true, replace = decode(receipt.settlement.event, Settlement), msgspec.structs.replace
+        (*paid, last), (*scored, refuted) = true.payments, true.reputation
+        for forged in (
+            replace(true, payments=(*paid, replace(last, account=scored[0].account))),
+            replace(true, payments=(*paid, replace(last, amount_micro=BOND_MICRO))),
+            replace(true, reputation=(*scored, replace(refuted, account=scored[0].account))),
+            replace(true, accepted=False),
+        ):
+            with pytest.raises(StepFailed):
+                without_refutation(Exam(receipt), forged)
+
+    play(story, providers=4, nodes=2, members={"wrong_byte": 1})
+
+
+def test_a_jury_upholds_an_honest_call_whose_caller_is_gone_and_does_not_apply_it_again() -> None:
+    async def story(world: World) -> None:
+        caller, accuser = world.customers
+        contract = await caller.deploy(KEEPER)
+        call = Job.builder().call(await caller.contract(contract), "keep", deposit_micro=100).build()
+        job = await caller.submit(call)
+        assert (await caller.wait(job)).ok
+        await world.computers["node0"].kill()
+        had = (await accuser.account()).balance_micro
+        jury = await accuser.wait_settled(await accuser.dispute(job))
+        assert (jury.is_upheld, jury.refuted, jury.jurors) == (True, (), 9)
+        assert (await accuser.account()).balance_micro == had - jury.paid_micro
+        assert "upheld" in check(await accuser.receipt(jury.job), network=world.town.network).line
+        await world.computers["node0"].start()
+        head = (await caller.contract(contract)).head
+        assert head
+        assert (head.version, head.balance_micro) == (1, 100)
+
+    play(story, providers=13, nodes=2)
+
+
+def test_each_bad_dispute_has_its_error_and_costs_nothing() -> None:
+    async def story(world: World) -> None:
+        own, other = world.customers
+        private, wide = [await world.submit(world.draft(b"abc", private=hidden)) for hidden in (True, False)]
+        old = await bought_from(world, 1)
+        await own.wait_all([private, wide])
+        had = [(await one.account()).balance_micro for one in world.customers]
+        for client in (own, other):
+            with pytest.raises(errors.NotDisputable, match="private"):
+                await client.dispute(private)
+            with pytest.raises(errors.JuryTooSmall, match=r"a jury of 7 needs .* 1 offer this"):
+                await client.dispute(wide)
+            with pytest.raises(errors.NeverSettled):
+                await client.dispute("ab" * 32)
+            with pytest.raises(errors.UnaffordableJob, match="give a budget of"):
+                await client.dispute(old, 10)
+        asyncio.get_running_loop().leap(24 * HOUR_S + 1)  # type: ignore[attr-defined]
+        await asyncio.sleep(2)
+        for client in (own, other):
+            with pytest.raises(errors.DisputeTooLate):
+                await client.dispute(old)
+        assert [(await one.account()).balance_micro for one in world.customers] == had
+
+    play(story, providers=4, nodes=2, longest_s=30 * HOUR_S)
+
+
+def test_a_stopped_provider_falls_below_its_promise_and_a_third_node_follows_the_feed() -> None:
+    async def story(world: World) -> None:
+        client, third = world.customers
+        await client.wait_all(await client.submit_many([world.draft(b"%d" % n, "trust") for n in range(70)]))
+        scores, page = await third.recomputed_scores()
+        await world.computers["p00"].kill()
+        await hours(5)
+        await world.computers["p00"].start()
+        await asyncio.sleep(2)
+        account = await client.account("p00")
+        assert (account.uptime.hours, account.uptime.missed_hours) == (5, 3)
+        assert account.stake_micro == STAKE_MICRO - 3 * BOND_MICRO // 24
+        assert (await client.account("p01")).stake_micro == STAKE_MICRO
+        later, page = await third.recomputed_scores(page.next, scores)
+        assert later == page.scores == await client.scores()
+        assert later["operator-0"] == account.reputation < scores["operator-0"]
+        assert await world.result(await bought_from(world, 1)) == b"cba", "the first offers have long expired"
+
+    play(story, providers=3, nodes=2, uptime_per_mille=1000, longest_s=30 * HOUR_S)
