@@ -310,6 +310,10 @@ class WideBottleneck(UserError):
     pass
 
 
+class CannotRunHere(UserError):
+    pass
+
+
 class ConsumerTooSmall(UserError):
     pass
 

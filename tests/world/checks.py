@@ -170,6 +170,9 @@ class Jobs:
         must(verdict is not None and verdict.accepted, "a completed job has an accepted verdict")
         assert verdict is not None
         assert verdict.vote is not None
+        if not state.agreement:
+            must(state.value.core.proof.method == "own", "only a job for its own node ends without an agreement")
+            return
         proof, last = state.terms.proof, verdict.rounds[-1]
         twice = proof.method == "rerun" and (verdict.reexecuted or last.round > 1)
         width = 2 if twice else proof.replicas

@@ -142,6 +142,8 @@ ROWS = {
     **dict.fromkeys(("listing", "changes", "counts", "providers", "held_data"), plain("jobs:read")),
     **dict.fromkeys(("status", "events", "explain", "timeline"), of_job("jobs:read")),
     **dict.fromkeys(("live", "result", "receipt", "job_secrets"), of_job("results:read")),
+    "own_machine": plain("jobs:read"),
+    "spot_checked": of_job("jobs:submit")._replace(own="InvalidField", owner="InvalidField"),
     "cancel": of_job("jobs:cancel"),
     "get_blob": Row("results:read", lambda scene: {"digest": scene.blob}, "UnknownBlob"),
     "has_blob": Row("results:read", lambda scene: {"digest": scene.blob}, "no"),

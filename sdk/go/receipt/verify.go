@@ -11,6 +11,7 @@ import (
 	"quorate/fault"
 	"quorate/internal/crypto"
 	"quorate/internal/must"
+	"quorate/internal/terms"
 	"quorate/values"
 )
 
@@ -72,6 +73,9 @@ func invalid(step int, held []string, err error) Report {
 
 // Verify checks a receipt with nothing but the pins.
 func Verify(receipt *values.Receipt, pins Pins) Report {
+	if receipt.Verdict.Rule == terms.OwnRule {
+		return Report{Outcome: Unauthenticated, Step: -1, Line: terms.OwnRun}
+	}
 	e, report := &exam{Receipt: receipt, pins: pins}, Report{Outcome: Valid, Step: -1}
 	for number, step := range steps {
 		if err := must.Try(func() { step.check(e) }); err != nil {

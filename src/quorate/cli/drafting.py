@@ -67,6 +67,8 @@ def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> 
     if budget := budget_of(options.budget):
         builder.budget(budget)
     give_way_to_buy(builder, options)
+    if options.away or options.anonymous or options.one_in:
+        builder.away()
     if options.no_ray:
         builder.no_ray()
     if options.allow:

@@ -66,6 +66,10 @@ def print_short_quote(found: Quote) -> None:
     if found.error:
         _print_left_out(found)
         return
+    if found.is_here:
+        render.say_field("price", "free: it runs here, unless you say --away or ask for a proof")
+        render.say_field("who sees", " ".join(found.who_sees))
+        return
     for name, text in _price_rows(found):
         if name in ("price", "elements", "cohort", "bytes", "rounds"):
             render.say_field(name, text)
@@ -75,11 +79,15 @@ def print_short_quote(found: Quote) -> None:
     elif risk := found.risk:
         render.say_field("odds", f"if {_colluding(risk)}:")
         render.say_field("", "; ".join(f"{outcome}: {chance}" for outcome, chance in _outcomes(risk)))
+    _print_checks(found)
     render.note("--details shows the escrow, the providers, each tier with its price, and what you still trust")
 
 
 def print_quote(found: Quote) -> None:
     """Prints what a job would cost, who could read what, how it could go wrong, and every privacy and proof method."""
+    if found.is_here:
+        print_short_quote(found)
+        return
     if not found.error:
         for name, text in _price_rows(found):
             render.say_field(name, text)
@@ -90,6 +98,7 @@ def print_quote(found: Quote) -> None:
         render.say_wrapped(found.session.sentence)
     if found.risk and not found.session:  # these odds are those of a vote, and on shares one operator can stop the run
         _print_risk(found.risk)
+    _print_checks(found)
     render.title("The privacy dial, with the price of this job in micro-credits")
     print_tiers("price", {row.name: _price_in(row) for row in found.privacy})
     for reason in dict.fromkeys(row.why_not for row in found.privacy if row.why_not):
@@ -103,6 +112,11 @@ def print_quote(found: Quote) -> None:
     render.title("Good to know")
     for sentence in found.sentences:
         render.say_wrapped(sentence)
+
+
+def _print_checks(found: Quote) -> None:
+    for place, line in enumerate(found.checks):
+        render.say_field("" if place else "checks", line)
 
 
 def print_tiers(title: str, cells: Mapping[str, str]) -> None:

@@ -22,6 +22,7 @@ from quorate.client.wording.ends import RunTerms, limit_reached, program_error
 from quorate.doors.problems import exit_code
 from quorate.model.media import is_of_media
 from quorate.privacy.tiers import tier_called
+from quorate.verify.methods import method_named
 
 if TYPE_CHECKING:
     from quorate.cli.live_log import LiveLog
@@ -80,7 +81,9 @@ async def hand_out(
     log = await client.logs(view.job) if view.program_failed else b""
     error = bad_end(view, client.genesis.caps.limits, parts, log)
     facts: dict[str, Any] = {}
-    check_line = ""
+    check_line = found.check_line
+    if isinstance(found, ModelResult) or method_named(view.proof).is_checked_by_owner:
+        facts |= {"checked": found.is_checked, "doubted": found.is_doubted}
     if found.simulated:
         facts["simulated"] = found.simulated
         if not (ran or output.json):
@@ -88,7 +91,6 @@ async def hand_out(
     if isinstance(found, ModelResult):
         parts, shown = shown_model(parts[0], found.labels, where)
         facts |= shown
-        facts["checked"], check_line = found.is_checked, found.check_line
     if isinstance(found, SplitResult):
         facts |= {"split": found.terms, "epsilon_left_milli": found.left_milli}
     plaintext = stdout_of(parts)

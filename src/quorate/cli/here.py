@@ -1,13 +1,13 @@
-"""`quorate run --here` runs the program on this machine, and hands out its result as `run` does."""
+"""`quorate run --here`. If the user's node runs jobs, it gets this one like any other. If not, or if there is no
+network, the command stands in for it: the same jail and the same output, but no job is kept."""
 
 from __future__ import annotations
 
+import dataclasses
 import time
-from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from quorate.cli import foreground, render, summary
-from quorate.cli.drafting import draft_of
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.files_out import write_whole
 from quorate.cli.handing_out import Destination, bad_end, ends_as_data, files_of, saved_as_data, shown_model, stdout_of
@@ -15,13 +15,18 @@ from quorate.cli.options import FOR_BUYING, JobOptions
 from quorate.client.here import arun_here
 from quorate.client.result_files import save_files
 from quorate.doors.problems import exit_code
-from quorate.errors import ContradictoryOptions
+from quorate.errors import ContradictoryOptions, UserError, WorldError
 from quorate.model.network import LIMITS_MAX
+from quorate.node.config import home_folder, load_config
+from quorate.verify.methods import OWN
+
+if TYPE_CHECKING:
+    from quorate.client.draft import Draft
 
 FOR_NETWORKS = (
     *("public", "replication", "proof", "threshold", "one_in", "allow", "budget", "region", "operators"),
     *("cpu_cores", "storage_mib", "bandwidth_kib", "gpu_units", "match_seconds", "transfer_seconds", "verify_seconds"),
-    *("no_ray", "name", "anonymous", "metadata"),
+    *("no_ray", "away", "name", "anonymous", "metadata"),
     *FOR_BUYING,
 )
 
@@ -42,9 +47,29 @@ def refuse_network_options(options: JobOptions, key: str, *others: str) -> None:
         raise ContradictoryOptions("given with --here, which asks no providers", field=field, fix="give one of them")
 
 
-def run_here(words: Sequence[str], options: JobOptions, key: str, where: Destination, output: OutputOptions) -> int:
+def forced_here(options: JobOptions, key: str) -> JobOptions:
     refuse_network_options(options, key, "privacy")
-    draft, began = draft_of(options, words), time.monotonic()
+    return dataclasses.replace(options, proof=OWN.method)
+
+
+def is_for_node(draft: Draft) -> bool:
+    """Whether the node on this machine is up and can run the draft."""
+
+    async def ask() -> bool:
+        from quorate.client.client import aconnect
+
+        async with await aconnect() as client:
+            return client.placer.may_ask and bool(await client.quote(draft))
+
+    try:
+        config = load_config(home_folder() / "node" / "config.json")
+        return (config.runs_jobs or "provider" in config.roles) and foreground.run(ask)
+    except (UserError, WorldError):
+        return False
+
+
+def stand_in(draft: Draft, where: Destination, output: OutputOptions) -> int:
+    began = time.monotonic()
     parts, logs, fuel = foreground.run(lambda: arun_here(draft))
     elapsed_ms, log, limits = int(1000 * (time.monotonic() - began)), b"".join(logs), draft.limits
     terms = _Terms(limits.memory_bytes, limits.fuel, limits.run_ms, limits.output_bytes, draft.output_media)
@@ -56,7 +81,7 @@ def run_here(words: Sequence[str], options: JobOptions, key: str, where: Destina
     if where.stdout is not None:
         write_whole(where.stdout, stdout_of(parts), secret=True)
     if output.json:
-        spent = {"elapsed_ms": elapsed_ms, "fuel": fuel, "log": text, "files": saved_as_data(saved)}
+        spent = {"elapsed_ms": elapsed_ms, "paid_micro": 0, "fuel": fuel, "log": text, "files": saved_as_data(saved)}
         render.say_json({"state": "failed" if error else "completed", **ends_as_data(parts, None), **facts, **spent})
         return 0 if error is None else exit_code(error)
     if text:
@@ -67,6 +92,5 @@ def run_here(words: Sequence[str], options: JobOptions, key: str, where: Destina
         if saved:
             render.note_field("saved", "; ".join(summary.files_parts(saved)))
         raise error
-    spent_here = f"in {render.duration(elapsed_ms)} on this machine" + (f"; {fuel:,} fuel" if fuel else "")
-    render.note_field("done", "; ".join((spent_here, *summary.files_parts(saved))))
+    render.note_field("done", "; ".join((summary.done_here(elapsed_ms), *summary.files_parts(saved))))
     return 0

@@ -17,6 +17,7 @@ from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.doors.problems import exit_code
 from quorate.errors import InvalidField, NoNetwork
+from quorate.model.offer import DeviceClass
 from quorate.node.home import DOOR
 
 if TYPE_CHECKING:
@@ -56,12 +57,21 @@ class KeptOptions(DoorOptions):
     machine. Needs bubblewrap."""
     sim_enclave: Annotated[bool | None, Parameter(negative="--no-sim-enclave")] = None
     """Let the providers offer a SIMULATED enclave; later starts remember it. A new local network has it, others not."""
+    runs_jobs: Annotated[bool | None, Parameter(negative="--no-runs-jobs")] = None
+    """Let your node run your jobs itself, free, unless you ask for a proof; later starts remember it."""
+    device_class: DeviceClass | None = None
+    """The class of your node (default: Gateway); later starts remember it. A Minimal node buys every job."""
 
     def switches(self) -> Switches:
         from quorate.node.site.configs import Switches
 
         return Switches(
-            keep_days=self.keep, containers=self.containers, door=self.tcp_door(), sim_enclave=self.sim_enclave
+            keep_days=self.keep,
+            containers=self.containers,
+            door=self.tcp_door(),
+            sim_enclave=self.sim_enclave,
+            runs_jobs=self.runs_jobs,
+            device_class=self.device_class,
         )
 
 

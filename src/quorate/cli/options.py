@@ -16,7 +16,7 @@ from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.errors import InvalidField
 from quorate.model.buying import Way
 from quorate.model.demands import ProofMethod
-from quorate.verify.methods import DEFAULT_FOR_ONE, DEFAULT_FOR_SEVERAL, METHODS
+from quorate.verify.methods import DEFAULT_FOR_ONE, DEFAULT_FOR_SEVERAL, DEFAULT_IF_RESULTS_DIFFER, METHODS
 
 WHAT = Group("What runs", sort_key=1)
 CHECKED = Group("Privacy and proof", sort_key=2)
@@ -31,7 +31,8 @@ OLDER = Group("Older spellings", sort_key=7)
 
 PROOF_HELP = (
     f"How the result is checked: {', '.join(f'{name} ({method.summary})' for name, method in METHODS.items())}. "
-    f"The default is {DEFAULT_FOR_SEVERAL}, or {DEFAULT_FOR_ONE} with --replication 1."
+    f"If you name none, your node runs the job if it can. Otherwise the default is {DEFAULT_FOR_SEVERAL}, "
+    f"{DEFAULT_FOR_ONE} with --replication 1, or {DEFAULT_IF_RESULTS_DIFFER} for a model."
 )
 OPERATORS_HELP = "Only these operators may get the job, such as acme,north,uni. quorate network members lists them."
 FOR_SHARES = ("secret", "places", "range", "categories", "decimal")
@@ -133,8 +134,10 @@ class JobOptions(TableOptions):
     threshold: Annotated[int | None, Parameter(group=CHECKED)] = None
     """How many of the providers must agree (only with quorum; default: the network's share, usually 7 in 10, rounded
     up)."""
+    away: Annotated[bool, Parameter(group=CHECKED)] = False
+    """Buy the job, even if your own node could run it."""
     one_in: Annotated[int | None, Parameter(group=CHECKED)] = None
-    """Run one job in N again: with rerun on another provider (default 10), for a model on this machine (default 20)."""
+    """Run one job in N again: with rerun on another provider (default 10), with spot on your side (default 20)."""
     allow: Annotated[tuple[str, ...], Parameter(group=CHECKED)] = ()
     """Accept a simulated part by its name (sim-...); own-sequencer: a ledger that your own side orders; or
     readable-activations: a split that gives the input away. Repeat it for each name. By default none is accepted."""

@@ -31,6 +31,7 @@ SETTLING_S = 2.0
 
 PROGRAM_HELP = "A .py, .wasm, .wat, .go, .rs or .onnx file, then its arguments. Those that begin with - go behind --."
 HERE_HELP = "Run it on this machine, in the same runtime and jail. That needs no network and costs nothing."
+SUBMIT_HERE_HELP = "Let your own node run it, free. The node must have been started with --runs-jobs."
 KEY_HELP = "Your own name for this submission: the same key again is the same job, never a second one."
 ProgramWords = Annotated[str, Parameter(name="PROGRAM", group=WHAT, help=PROGRAM_HELP)]
 Key = Annotated[str, Parameter(group=CLOCKS, help=KEY_HELP)]
@@ -42,6 +43,7 @@ REFUSALS = (
     *PAID,
     errors.ReadableActivations,
     errors.BudgetSpent,
+    errors.CannotRunHere,
     errors.NoCrowd,
     errors.NoTicket,
     errors.TicketSpent,
@@ -77,7 +79,7 @@ def run(
     key: Key = "",
     output: OutputOptions = PLAIN,
 ) -> int:
-    """Run a program on other machines, print its output, and save the files that it made."""
+    """Run a program here or on other machines, print its output, and save the files that it made."""
     from quorate.cli.drafting import tier_asked
     from quorate.cli.handing_out import destination, hand_out, require_no_files
 
@@ -92,10 +94,12 @@ def run(
         )
     where = destination(out, older=options.wasm is not None)
     if here:
-        from quorate.cli.here import run_here
+        from quorate.cli.here import forced_here, is_for_node, stand_in
 
-        return run_here(words, options, key, where, output)
+        options = forced_here(options, key)
     draft = _draft(options, words, key, output)
+    if here and not is_for_node(draft):
+        return stand_in(draft, where, output)
 
     async def work(client: Client) -> int:
         job, _ = await submitted(client, draft, key, output)
@@ -140,10 +144,20 @@ async def finished(client: Client, job: str, output: OutputOptions, shown: Telle
     return view
 
 
-def submit(*words: ProgramWords, options: JobOptions = NO_OPTIONS, key: Key = "", output: OutputOptions = PLAIN) -> int:
+def submit(
+    *words: ProgramWords,
+    options: JobOptions = NO_OPTIONS,
+    here: Annotated[bool, Parameter(group=WHAT, help=SUBMIT_HERE_HELP)] = False,
+    key: Key = "",
+    output: OutputOptions = PLAIN,
+) -> int:
     """Start a job like `run`, but do not wait for it. Its id is the last word printed."""
     from quorate.cli.drafting import tier_asked
 
+    if here:
+        from quorate.cli.here import forced_here
+
+        options = forced_here(options, "")
     if tier_asked(options).is_joint:
         from quorate.cli.shares import verbs
 

@@ -17,7 +17,7 @@ from quorate.client.drafting.defaults import QUORUM
 from quorate.client.split.wording import cut_line
 from quorate.model.codec import decode
 from quorate.model.workspace import PACKAGES, RUN_INPUT, RunInput
-from quorate.verify.methods import METHODS, method_of
+from quorate.verify.methods import method_named, method_of
 
 if TYPE_CHECKING:
     from quorate.client.draft import Draft
@@ -42,6 +42,8 @@ class FewNotes:
 
 def announce(draft: Draft, quote: Quote) -> None:
     """Says what is sent, who can read it, and what it may cost."""
+    if draft.is_here:
+        return
     if draft.tier.words.warning:
         render.note(draft.tier.words.warning)
     render.note_field("sealed" if draft.private else "public", sent_line(draft))
@@ -104,11 +106,20 @@ def _some(names: Sequence[str]) -> str:
 
 def end_line(view: JobView, saved: Sequence[SavedFile], check_line: str = "") -> str:
     """Time, vote, price and files of a job that has a result."""
-    is_attested = any(name == view.proof and method.needs_enclave for name, method in METHODS.items())
-    alone = check_line or ("SIMULATED attestation" if is_attested else "unchecked")
+    method = method_named(view.proof)
+    if not method.is_bought:
+        return "; ".join((done_here(view.elapsed_ms), *files_parts(saved)))
+    alone = check_line or ("SIMULATED attestation" if method.needs_enclave else "unchecked")
     vote = view.vote_line if view.agreed > 1 else f"1 provider, {alone}"
     paid = render.money(view.paid_micro) if view.settled else "not paid yet"
+    if method.is_checked_by_owner:
+        spent = f"in {render.duration(view.elapsed_ms)}, at {view.operator}, {paid}"
+        return "; ".join(filter(None, (spent, check_line, *files_parts(saved))))
     return "; ".join((f"in {render.duration(view.elapsed_ms)}", vote, paid, *files_parts(saved)))
+
+
+def done_here(elapsed_ms: float) -> str:
+    return f"in {render.duration(elapsed_ms)}, here, free"
 
 
 def files_parts(saved: Sequence[SavedFile]) -> list[str]:

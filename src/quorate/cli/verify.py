@@ -41,7 +41,7 @@ app = App(
         done="valid",
         others=(
             f"{problems.VALID_SIMULATED} valid, with simulated parts\n"
-            f"{problems.UNAUTHENTICATED} consistent, but nothing pins the network\n"
+            f"{problems.UNAUTHENTICATED} consistent, but nothing pins the network; or the job ran on its own node\n"
             f"{problems.INVALID} invalid; of a report, the first line names the error"
         ),
     ),
@@ -134,6 +134,8 @@ def _read(path: Path) -> bytes:
 def print_report(report: ReceiptCheck, source: str) -> None:
     """Prints the outcome first, then the steps and the trust list."""
     render.console().print(report.line, style=f"bold {COLOURS[report.outcome]}", soft_wrap=True)
+    if not report.steps:
+        return
     for sentence in report.session:
         render.say_wrapped(sentence)
     if report.network:

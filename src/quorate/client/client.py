@@ -43,6 +43,7 @@ from quorate.client.results import Result, read_array, read_array_log, read_log,
 from quorate.client.sealing import Parties
 from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted, attempted
 from quorate.client.sessions.reading import OwnSessions
+from quorate.client.spot import SpotChecks
 from quorate.client.submitting import ProposerTools, Submitter
 from quorate.client.tickets.trading import Tickets
 from quorate.client.watching import Watching
@@ -101,14 +102,16 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
     notary = Notary(keyring.identity(), genesis, secrets.token_bytes)
     courier = courier_for(folder, user)
     try:
-        node = await _node_behind(courier, genesis)
+        node, runs_jobs = await _node_behind(courier, genesis)
     except BaseException:
         await courier.close()
         raise
-    return Client(Parties(notary.network, notary.identity.node_id, node), notary, keyring, courier, folder)
+    client = Client(Parties(notary.network, notary.identity.node_id, node), notary, keyring, courier, folder)
+    client.placer.may_ask = runs_jobs and not courier.signs_in
+    return client
 
 
-async def _node_behind(courier: Courier, genesis: Genesis) -> NodeId:
+async def _node_behind(courier: Courier, genesis: Genesis) -> tuple[NodeId, bool]:
     overview: NetworkView | NodeView
     try:
         overview = await courier.ask(verbs.network, None)
@@ -118,7 +121,7 @@ async def _node_behind(courier: Courier, genesis: Genesis) -> NodeId:
         raise PolicyRefused(
             "the node serves another network", field="network", fix="restart the network under this QUORATE_HOME"
         )
-    return NodeId(digest_named(overview.node, "node"))
+    return NodeId(digest_named(overview.node, "node")), isinstance(overview, NetworkView) and overview.runs_jobs
 
 
 class Client(MemberVerbs, Watching):
@@ -136,6 +139,8 @@ class Client(MemberVerbs, Watching):
         self._data = DataSets(notary.identity, keyring, courier, secrets.token_bytes)
         self._submitter = Submitter(parties, notary, keyring, courier, self._draw)
         self._submitter.home = home or self._submitter.home
+        self.placer = self._submitter.placer
+        self._spot = SpotChecks(self, notary.identity, courier, self.placer, self._submitter.keys)
         self.access = Access(courier, parties.requester, self.send)
         self.grants = Granting(parties, notary.identity, courier, self._submitter.keys, self._draw)
         self.proposer = ProposerTools(notary, keyring, courier, self._submitter, self._draw)
@@ -281,6 +286,9 @@ class Client(MemberVerbs, Watching):
         return await self._result(await self.status(job), ())
 
     async def _result(self, view: JobView, ready: Sequence[Ready]) -> Result:
+        return await self._spot.checked(view, await self._opened(view, ready))
+
+    async def _opened(self, view: JobView, ready: Sequence[Ready]) -> Result:
         """Opens and checks the result. Fetches it from the node unless it is in `ready`."""
         if ready:
             found = decode(ready[0].result, Outcome)
@@ -443,11 +451,13 @@ class Client(MemberVerbs, Watching):
     async def quote(self, draft: Draft, colluders_per_mille: int = COLLUDERS_PER_MILLE) -> Quote:
         """The price, who can read what, and the odds of a wrong result if that share of the operators colludes. The
         input is not sent."""
+        (draft,) = await self.placer.placed([draft])
         return await self._submitter.quote(draft, colluders_per_mille)
 
     async def fit(self, draft: Draft) -> Fitted:
         """Fits what the draft leaves open to this network: see `client/drafting/defaults.py`. Raises CohortTooLarge."""
-        if draft.left_open or draft.choices:
+        (draft,) = await self.placer.placed([draft])
+        if not draft.is_here and (draft.left_open or draft.choices):
             draft = within_caps(await self._submitter.within_quota(draft), self.genesis.caps.limits)
             quotes = [(each, await self.quote(least_demanding(each))) for each in draft.variants]
             best, offers = best_offered([(each, quote.offers) for each, quote in quotes])

@@ -26,6 +26,7 @@ from quorate.model.split import SplitTerms
 from quorate.model.units import AMOUNT_MAX, Digest, Fuel, MicroCredits, Millis
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_named
+from quorate.verify.methods import method_of
 
 PROTECTIONS = ("commitment", "encryption", "ownership_proof")
 
@@ -118,6 +119,12 @@ class Draft:
     model: ModelTerms | None = field(default=None, repr=False)
     data: tuple[DataUse, ...] = ()
     choices: tuple[tuple[Program, bytes], ...] = field(default=(), repr=False)
+    usual_proof: Proof | None = None
+    """The proof that the builder chose, if the user asked for none. While `proof` is this one, the job may run here."""
+    is_placed: bool = False
+    """Whether `client/placing.py` has decided between here and away."""
+    started_ms: Millis | None = None
+    """Where the guest's clock begins, if not at the sealing."""
 
     def __post_init__(self) -> None:
         self.require_protections()
@@ -131,6 +138,10 @@ class Draft:
     @property
     def tier(self) -> Tier:
         return tier_named("private" if self.private else "public", self.privacy)
+
+    @property
+    def is_here(self) -> bool:
+        return not method_of(self.proof).is_bought
 
     @property
     def variants(self) -> list[Draft]:
@@ -170,6 +181,8 @@ class Draft:
             for name in self.__dataclass_fields__
             if name not in ("module", "dependencies", "input", "protections", "name", "listed_name", *self.left_open)
         }
+        if rest.pop("is_placed") and self.usual_proof and "proof" in rest:
+            rest["proof"] = self.usual_proof
         rest["program"] = self.variants[0].program
         limits = msgspec.structs.asdict(self.limits)
         rest["limits"] = {name: amount for name, amount in limits.items() if name not in self.left_open}

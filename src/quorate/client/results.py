@@ -26,6 +26,7 @@ from quorate.errors import (
     QuorateError,
     UnknownBlob,
     WrongKey,
+    WrongResult,
 )
 from quorate.model.call import CallOutcome
 from quorate.model.codec import decode
@@ -46,6 +47,12 @@ class Result:
 
     operators: tuple[str, ...] = ()
     wrong: tuple[str, ...] = ()
+    is_checked = False
+    """Whether a second run has confirmed it (proof spot). `check_line` says it in words."""
+    is_doubted = False
+    """Whether its provider has been found wrong since its last right answer."""
+    check_line = ""
+    checks_itself = False
 
     def __init__(self, outcome: Outcome, opened: Output | ArrayOutcome | QuorateError) -> None:
         self.outcome = outcome
@@ -58,6 +65,11 @@ class Result:
     def paid_micro(self) -> int:
         """What the members were paid, in micro-credits."""
         return self.outcome.paid_micro
+
+    @property
+    def is_wrong(self) -> bool:
+        """Whether a second run has refuted it. To read it then raises WrongResult."""
+        return isinstance(self._opened, WrongResult)
 
     @property
     def simulated(self) -> tuple[str, ...]:

@@ -73,7 +73,7 @@ def _core(draft: Draft, parties: Parties, now_ms: Millis, keys: CoreKeys, nonce:
         budget_micro=draft.budget_micro,
         buy=draft.buy,
         timeouts=draft.timeouts,
-        started_ms=now_ms,
+        started_ms=draft.started_ms or now_ms,
         expires_ms=Millis(now_ms + draft.expires_in_ms),
         regions=draft.regions,
         priority=NO_PRIORITY,

@@ -24,7 +24,9 @@ from quorate.client.draws import Drawn, Notary
 from quorate.client.job_keys import KeyFinder
 from quorate.client.keyring import KeptModel, KeptPlaces, KeptPlan, Keyring, owner_folder
 from quorate.client.models.split_files import OwnSplits
+from quorate.client.placing import Placer
 from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
+from quorate.client.spot import is_drawn
 from quorate.crypto.digests import KEY_BYTES
 from quorate.doors import verbs
 from quorate.doors.problems import error_named
@@ -67,6 +69,7 @@ class Submitter:
         self.home = owner_folder(keyring.folder).parent
         """Where the rules for enclaves are."""
         self.keys = KeyFinder(notary.identity, keyring, courier)
+        self.placer = Placer(parties, courier, notary.genesis.caps.limits)
         self.splits = OwnSplits(keyring.folder)
         self._there: set[Digest] = set()
         self._there_since_ns = time.time_ns()
@@ -83,11 +86,12 @@ class Submitter:
             job = (await self._known(draft, key)) if key else None
             draws = None
             if job is None:
-                accepted = await self._send_batch([draft], key, wait_ms=DRAW_WAIT_MS if draft.tier.wraps_keys else 0)
+                (draft,) = await self.placer.placed([draft])
+                accepted = await self._send_batch([draft], key, wait_ms=DRAW_WAIT_MS if _is_drawn_for(draft) else 0)
                 job, draws = JobId(accepted.jobs[0]), accepted.draws
         if draws and draws.draws:
             await self._wrap(draws, {job})
-        elif draft.tier.wraps_keys:
+        elif _is_drawn_for(draft):
             views = await self.wrap_when_drawn([job])
             if views and views[0].ended and not views[0].has_result:
                 raise error_named(views[0].error or "JobFailed", views[0].detail)
@@ -132,12 +136,12 @@ class Submitter:
         waiting: asyncio.Queue[list[JobId] | None] = asyncio.Queue()
         wrapping = asyncio.create_task(self._wrap_from(waiting))
         try:
-            for batch in _batches(drafts):
+            for batch in _batches(await self.placer.placed(drafts)):
                 if wrapping.done():
                     break
                 sent = [JobId(job) for job in (await self._send_batch(batch, "")).jobs]
                 jobs.extend(sent)
-                waiting.put_nowait([job for job, draft in zip(sent, batch, strict=True) if draft.tier.wraps_keys])
+                waiting.put_nowait([job for job, draft in zip(sent, batch, strict=True) if _is_drawn_for(draft)])
             waiting.put_nowait(None)
             await wrapping
         finally:
@@ -209,11 +213,12 @@ class Submitter:
             self._keyring.remember(key, sealed[0].job_id, drafts[0].fingerprint)
         try:
             inline = await self._send_blobs(drafts, sealed)
+            wraps = [await self.placer.wrap(draft, made) for draft, made in zip(drafts, sealed, strict=True)]
             signed, stamp = self._notary.sign_jobs([(job.job_id, job.body) for job in sealed])
             submission = Submission(
                 orders=tuple(
-                    Order(job=job, key=key, name=draft.listed_name, kept=made.kept, wrap=b"")
-                    for job, draft, made in zip(signed, drafts, sealed, strict=True)
+                    Order(job=job, key=key, name=draft.listed_name, kept=made.kept, wrap=wrap)
+                    for job, draft, made, wrap in zip(signed, drafts, sealed, wraps, strict=True)
                 ),
                 stamps=(stamp,),
                 bundles=(self._notary.identity.bundle,),
@@ -228,7 +233,7 @@ class Submitter:
             raise QuorateError("the node answered with other job ids", fix="use one version on both sides")
         self.keys.remember((job.job_id, job.keys) for job in sealed)
         self._there.update(digest for draft in drafts for digest in draft.modules)
-        self._finish(job.job_id for job in sealed if job.keys is None)
+        self._finish(job.job_id for job, draft in zip(sealed, drafts, strict=True) if not _is_drawn_for(draft))
         return accepted
 
     def _seal_all(self, drafts: Sequence[Draft]) -> list[SealedJob]:
@@ -238,21 +243,23 @@ class Submitter:
         for each, draft in zip(sealed, drafts, strict=True):
             if draft.split:
                 self.splits.begin(each.job_id, draft.split)
-        fresh = {each.job_id: (each.job, each.keys) for each in sealed if each.keys is not None}
+        bought = (each for each, draft in zip(sealed, drafts, strict=True) if not draft.is_here)
+        fresh = {each.job_id: (each.job, each.keys) for each in bought if each.keys is not None}
         if names := {each.job_id: draft.name for each, draft in zip(sealed, drafts, strict=True) if draft.name}:
             self._keyring.save_names(names)
         for each, draft in zip(sealed, drafts, strict=True):
             if each.job.parts:
                 self._keyring.save_plan(each.job_id, KeptPlan(plan_in(each.job.core, draft.module), draft.finish))
             if draft.model is not None:
-                self._keyring.save_model(each.job_id, self._kept_model(draft, draft.model))
+                self._keyring.save_model(each.job_id, self._kept_model(each.job_id, draft, draft.model))
         self._fresh |= fresh
         return sealed
 
-    def _kept_model(self, draft: Draft, terms: ModelTerms) -> KeptModel:
+    def _kept_model(self, job: JobId, draft: Draft, terms: ModelTerms) -> KeptModel:
         """Draws whether this client will run the job again. Nothing that is sent depends on the draw."""
-        is_drawn = terms.one_in > 0 and int.from_bytes(self._draw(8)) % terms.one_in == 0
-        return KeptModel(terms, draft.program.digest, draft.limits, draft.input if is_drawn else b"")
+        terms = msgspec.structs.replace(terms, one_in=0) if draft.is_here else terms
+        is_kept = is_drawn(self._notary.identity, job, terms.one_in)
+        return KeptModel(terms, draft.program.digest, draft.limits, draft.input if is_kept else b"")
 
     def _clean_up(self, sealed: Sequence[SealedJob], key: str, fault: QuorateError) -> None:
         """Deletes the files of jobs that the node has refused. Keeps them if the node may have taken the jobs."""
@@ -414,6 +421,11 @@ class ProposerTools(NamedTuple):
     courier: Courier
     submitter: Submitter
     draw: Callable[[int], bytes]
+
+
+def _is_drawn_for(draft: Draft) -> bool:
+    """Whether the job waits for wrapped keys after its draw."""
+    return draft.tier.wraps_keys and not draft.is_here
 
 
 def _batches(drafts: Sequence[Draft]) -> Iterator[Sequence[Draft]]:

@@ -15,10 +15,17 @@ from quorate.model.owners import OWNERS_MEDIA
 from quorate.model.views import JobView
 from quorate.model.watch_views import StepView, Timeline
 from quorate.privacy.tiers import tier_called
+from quorate.verify.methods import method_named
 
 KEY_LATE_MS = 5_000
 """The client that sent a job hands out its key at once. After this time, it has probably gone."""
 WENT_WRONG = {"failed": "The job failed", "timed_out": "The job ran out of time", "rejected": "The job was refused"}
+SPOT_MARKS = {
+    "": "One provider ran it, and nobody checked it",
+    "right": "One provider ran it, and a second run has confirmed it",
+    "wrong": "A second run has refuted it",
+    "doubted": "It is in doubt: its provider has since given a wrong answer",
+}
 LIMITS = {"out_of_fuel": "Ran out of fuel", "memory_limit": "Ran out of memory", "output_limit": "Wrote too much"}
 
 
@@ -33,6 +40,8 @@ def waits_for_key(job: JobView) -> bool:
 def tone(job: JobView) -> Tone:
     if not job.ended:
         return "warn" if waits_for_key(job) else "busy"
+    if job.check in ("wrong", "doubted"):
+        return "warn"
     return "bad" if job.state in WENT_WRONG else "good" if job.state == "completed" else "plain"
 
 
@@ -57,7 +66,8 @@ def _open(job: JobView) -> tuple[str, str]:
 def _ended(job: JobView, caps: JobLimits) -> tuple[str, str]:
     cost = f"cost {money(job.paid_micro)}" if job.settled else "is not paid yet"
     if job.state == "completed":
-        vote = job.vote_line if job.agreed > 1 else "One provider ran it, and nobody checked it"
+        alone = SPOT_MARKS[job.check] if method_named(job.proof).is_bought else "Your own node ran it"
+        vote = job.vote_line if job.agreed > 1 else alone
         return "The result is ready", f"{vote}. It took {duration(job.elapsed_ms)} and {cost}."
     if job.state == "cancelled":
         return "The job was cancelled", f"It {cost}."
@@ -105,6 +115,8 @@ def sights(timeline: Timeline, *, own: bool) -> list[Sight]:
     asked = len({place.node for place in timeline.places if place.round})
     providers = f"The {asked} providers asked to run it" if asked > 1 else "A provider asked to run it"
     rows = [Sight("You" if own else "Who sent it", "own", "own")]
+    if not method_named(timeline.job.proof).is_bought:
+        return [*rows, Sight("Your node", "read", "read"), Sight("Others on the network", "sealed", "sealed")]
     if timeline.job.input_media == OWNERS_MEDIA:
         rows = [Sight("You, the proposer" if own else "The proposer", "own", "part", "own")]
         rows.append(Sight("Each other owner", "read", "part", "sealed"))

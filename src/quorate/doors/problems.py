@@ -125,6 +125,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.ReadableActivations: ErrorCodes(210, 422),
     errors.WideBottleneck: ErrorCodes(211, 422),
     errors.ConsumerTooSmall: ErrorCodes(212, 422),
+    errors.CannotRunHere: ErrorCodes(154, 422),
     errors.MissingTail: ErrorCodes(213, 404),
     errors.BadScript: ErrorCodes(95, 422),
     errors.MissingPackage: ErrorCodes(96, 422),

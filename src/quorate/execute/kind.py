@@ -17,7 +17,7 @@ from quorate.errors import ContradictoryOptions, MalformedBytes
 from quorate.execute.engine import Batch, BlockSource, Execution, Limits, Module, Task
 from quorate.model.codec import decode
 from quorate.model.job import JobCore
-from quorate.model.output import ArrayInput
+from quorate.model.output import ArrayInput, ElementOutcome
 from quorate.model.program import Program
 from quorate.model.resources import Resources
 from quorate.model.units import MIB, Digest
@@ -91,6 +91,8 @@ class ProgramKind(ABC):
     """What a requester has to know before paying. Quote and receipt say it."""
     differs = ""
     """Why a program is not `is_repeatable`. It continues "a container ..."."""
+    runs_in_client = True
+    """Whether its jail is good enough that a client may run a job again unasked, for a spot check."""
     instead_of_votes = ""
     """The fix for a job that asks for votes on such a program."""
 
@@ -109,6 +111,15 @@ class ProgramKind(ABC):
     def is_repeatable(self, program: Program) -> bool:
         """Whether honest members get the same result, so that they can vote."""
         return True
+
+    def compared(self, program: Program) -> str:
+        """What a spot check compares. It is empty if honest runs may differ in everything."""
+        return "exit code, output and files, byte for byte" if self.is_repeatable(program) else ""
+
+    def difference(self, program: Program, given: ElementOutcome, known: ElementOutcome) -> str:
+        """How a provider's run differs from a known one in what is `compared`, or an empty text."""
+        parts = (name for name in known.__struct_fields__ if getattr(given, name) != getattr(known, name))
+        return next((f"the two runs differ in their {name.replace('_', ' ')}" for name in parts), "")
 
     def trusted(self, program: Program) -> tuple[str, ...]:
         """What the reader of a receipt has to trust because of this kind."""

@@ -118,6 +118,10 @@ def require_honoured(core: JobCore) -> None:
         raise ContradictoryOptions("it needs an enclave, and the job has none", field=field, fix="--privacy enclave")
     operators_named(core.demands.operators)
     kind.require_options(core)
+    if method_of(core.proof).is_checked_by_owner and (core.privacy or not kind.compared(core.program)):
+        why = f"has privacy {','.join(core.privacy)}" if core.privacy else f"is a {kind.word} that {kind.differs}"
+        fix = "choose another proof" if core.privacy else kind.instead_of_votes
+        raise ContradictoryOptions(f"{core.proof.method} runs a job again, but this one {why}", field="proof", fix=fix)
     if method_of(core.proof).places > 1 and not kind.is_repeatable(core.program):
         raise ContradictoryOptions(
             f"{core.proof.method} compares providers, but a {kind.word} {kind.differs}, so honest ones may disagree",

@@ -35,6 +35,8 @@ from quorate.verify.odds import panel_odds
 
 PROGRAM_SEEN = "Program and arguments are not sealed: the requester's node and everyone who is asked may read them."
 PLAN_SEEN = "The plan is not sealed: the requester's node and everyone who is asked may read its public numbers."
+SEEN_HERE = "Your own node runs the job and reads it. Nothing is sent to others."
+CHECK_COSTS = "a check is free if your machine can run the job; if not, it costs one or two more jobs"
 SCRIPT_IS_INPUT = "Script, arguments and files are part of the input. A compiled program or an image is never sealed."
 
 
@@ -61,6 +63,7 @@ def quoted(
         "privacy": tier_lines(core, proof, listed, meter),
         "proof": proof_dial(core, proof),
         "sentences": tuple(line for line in _sentences(core) if line),
+        "checks": _checks(core),
         "removed": tuple(removal.line for removal in found.removed),
     }
     if isinstance(found, NoMatch):
@@ -89,6 +92,18 @@ def quoted(
         risk=_risk(terms.proof, operators(found.roster), colluders_per_mille, terms.rounds, bool(core.call)),
         **common,
     )
+
+
+def quoted_here(core: JobCore) -> Quote:
+    """The quote for a job that the requester's own node runs."""
+    common = {"budget_micro": core.budget_micro, "replicas": 1, "elements": core.elements, "needed": 1}
+    lists = {"who_sees": (SEEN_HERE,), "privacy": (), "proof": proof_dial(core, core.proof), "sentences": ()}
+    return _unmatched(NoMatch("", "", ()), {**common, **lists, "removed": (), "is_here": True})
+
+
+def _checks(core: JobCore) -> tuple[str, ...]:
+    method, compared = method_of(core.proof), kind_of(core.program).compared(core.program)
+    return (method.meaning, f"compared: {compared}", CHECK_COSTS) if method.is_checked_by_owner else ()
 
 
 def _unmatched(found: NoMatch, common: Mapping[str, Any]) -> Quote:

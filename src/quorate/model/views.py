@@ -6,6 +6,7 @@ Unlike a value, a view is never hashed or signed. It holds no key.
 from __future__ import annotations
 
 from collections import Counter
+from typing import Literal
 
 import msgspec
 
@@ -14,6 +15,8 @@ from quorate.model.outcome import ENDINGS
 from quorate.model.split import SplitTerms
 from quorate.model.units import Small
 
+SpotMark = Literal["", "right", "wrong", "doubted"]
+"""`doubted`: nobody has checked the result, and its operator has given a wrong one since its last right one."""
 VERIFYING = "verifying"
 NO_STAKE = "a stake: have credits sent to the id that quorate account shows, then quorate stake add AMOUNT"
 """What a provider waits for that has joined for a puzzle, or has lost its stake."""
@@ -34,7 +37,8 @@ class JobView(msgspec.Struct, frozen=True):
     members agreed, in a word of `quorate.model.trap`. The four fields from `fuel_max` on are the limits of
     one run of the program. `agreed` members stand behind the result, and `setbacks` says of each other member of that
     round what went wrong. `privacy` names the tier. `private` means that each member reads the sealed input, so a job
-    on shares is not private: there, any two operators together could read it."""
+    on shares is not private: there, any two operators together could read it. `operator` is named if one provider
+    has made the result. `check` is what spot checks have found."""
 
     job: str
     state: str
@@ -71,6 +75,8 @@ class JobView(msgspec.Struct, frozen=True):
     name: str = ""
     requester: str = ""
     split: SplitTerms | None = None
+    operator: str = ""
+    check: SpotMark = ""
 
     @property
     def ended(self) -> bool:
@@ -263,7 +269,7 @@ class TierLine(msgspec.Struct, frozen=True):
 
 class Quote(msgspec.Struct, frozen=True, kw_only=True):
     """`error` is empty if the job could be matched now. Otherwise amounts and odds are missing, and `needed_micro` may
-    say which budget would be enough."""
+    say which budget would be enough. `is_here`: the user's own node runs the job. `checks` describes spot checks."""
 
     error: str
     detail: str
@@ -288,6 +294,8 @@ class Quote(msgspec.Struct, frozen=True, kw_only=True):
     sentences: tuple[str, ...]
     removed: tuple[str, ...]
     session: SessionQuote | None = None
+    is_here: bool = False
+    checks: tuple[str, ...] = ()
 
 
 class DeploymentQuote(msgspec.Struct, frozen=True):
@@ -371,3 +379,4 @@ class NetworkView(msgspec.Struct, frozen=True):
     ledger_height: int
     lacks: str
     clocks_off_ms: dict[str, int]
+    runs_jobs: bool = False

@@ -86,6 +86,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     keep_days: Count = 0
     containers: bool = False
     """Whether a provider runs containers. Only its kernel stands between them and the machine."""
+    runs_jobs: bool = False
+    """Whether a requester's node runs the jobs of its owner itself. One with the provider's role always does."""
     sim_enclave: bool = False
     """Whether a provider offers a SIMULATED enclave, which protects nothing from its operator."""
     engine_listen: str = ""

@@ -45,7 +45,7 @@ from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.consensus import Voter
 from quorate.model.endpoints import parse_endpoint
 from quorate.model.network import Genesis
-from quorate.model.offer import RAY_WEAKENS, SIM_ENCLAVE, Offer, enclave_classes
+from quorate.model.offer import RAY_WEAKENS, SIM_ENCLAVE, Offer, enclave_classes, tiers_of
 from quorate.node.addresses import host_towards
 from quorate.node.admission.renewal import Papers
 from quorate.node.config import BUCKET_KEY, NodeConfig, load_genesis
@@ -58,6 +58,7 @@ from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer import Sequencer
 from quorate.node.shell import Ports, Shell
+from quorate.node.site.member_keys import worker_keys_in
 from quorate.ports import Store
 from quorate.privacy.tiers import tier_prices
 
@@ -112,7 +113,15 @@ def _ports(config: NodeConfig, genesis: Genesis, identity: Identity) -> Ports:
     return Ports(SystemClock(), SystemEntropy(), transport, chain, store, blobs, chunks, lacking, copies)
 
 
-def _provider(config: NodeConfig, node: Shell) -> Provider:
+def _requester(config: NodeConfig, node: Shell) -> Requester:
+    role = Requester(node, config.device_class, Path(config.home))
+    if config.runs_jobs and "provider" not in config.roles and tiers_of(config.device_class):
+        worker_keys_in(config.folder)
+        role.here.duty = _duty(msgspec.structs.replace(config, sim_enclave=False), node)
+    return role
+
+
+def _duty(config: NodeConfig, node: Shell) -> Duty:
     seal_key = SealKey.from_bytes(read_secret(config.folder / "seal.key"))
     artefacts = ArtefactStore(Path(config.home) / "artefacts", read_secret(Path(config.home) / "artefact.key"))
     # The jail of a worker is sized by the present share, so the self-test must not offer more.
@@ -123,7 +132,7 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
         slots=config.slots, contract_engine=config.contract_engine, memory_bytes_max=max(share, FULL.memory_bytes)
     )
     if config.ray:
-        return _provider_on_ray(config, node, seal_key, settings._replace(memory_bytes_max=share))
+        return _duty_on_ray(config, node, seal_key, settings._replace(memory_bytes_max=share))
     runtimes = RuntimeShelf()
     pool = WorkerPool(settings, artefacts, runtimes.files)
     enclave = _enclave(config, node, settings, runtimes) if config.sim_enclave else None
@@ -140,7 +149,7 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
             offer, capabilities=shown, tiers=tier_prices((*shown, RUNS_PLANS, SIM_ENCLAVE), config.tier_per_mille)
         )
 
-    return Provider(node, Duty(engine, seal_key, measure, runtimes, JailedParties(settings), enclave))
+    return Duty(engine, seal_key, measure, runtimes, JailedParties(settings), enclave)
 
 
 def _enclave(config: NodeConfig, node: Shell, settings: PoolSettings, runtimes: RuntimeShelf) -> Launcher | None:
@@ -155,7 +164,7 @@ def _enclave(config: NodeConfig, node: Shell, settings: PoolSettings, runtimes: 
     return launcher_of(setup, node.ports.clock.now_ms)
 
 
-def _provider_on_ray(config: NodeConfig, node: Shell, seal_key: SealKey, settings: PoolSettings) -> Provider:
+def _duty_on_ray(config: NodeConfig, node: Shell, seal_key: SealKey, settings: PoolSettings) -> Duty:
     from quorate.execute.cluster.engine import RayEngine, require_cluster
 
     require_cluster(*parse_endpoint(config.ray, "ray"))
@@ -170,7 +179,7 @@ def _provider_on_ray(config: NodeConfig, node: Shell, seal_key: SealKey, setting
         # An actor has one CPU, whatever this machine has.
         return msgspec.structs.replace(offer, capabilities=offer.capabilities + engine.capabilities, cpu_cores=1)
 
-    return Provider(node, Duty(engine, seal_key, measure, None))
+    return Duty(engine, seal_key, measure, None)
 
 
 def _authority(config: NodeConfig, node: Shell) -> AuthorityRole:
@@ -244,8 +253,8 @@ def _read_pem(path: Path) -> bytes:
 
 ROLES: Mapping[str, Callable[[NodeConfig, Shell], Role]] = {
     "authority": _authority,
-    "provider": _provider,
-    "requester": lambda config, node: Requester(node, config.device_class, Path(config.home)),
+    "provider": lambda config, node: Provider(node, _duty(config, node)),
+    "requester": _requester,
     "sequencer": lambda config, node: Sequencer(node, USUAL_PACE.keeping(config.keep_days)),
     "validator": _validator,
 }

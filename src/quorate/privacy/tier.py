@@ -147,6 +147,10 @@ class OwnerSide(Protocol):
     def wrap(self, job: Job, keys: JobKeys, agreement: Digest, offer: Offer, number: int) -> bytes:
         """What the member in place `number` of a verified draw needs to open the input (protocol message 4)."""
 
+    def input_in(self, job: Job, keys: JobKeys | None, blob: bytes) -> bytes:
+        """The plain input, for a second run. Only jobs without a word of `privacy` need it."""
+        raise InvalidField("its input cannot be read back", field="job")
+
     def opener(self, outcome: Outcome, keys: JobKeys | None) -> OpenCopy:
         """Raises WrongKey if `keys` are not those of the job (protocol message 10)."""
 

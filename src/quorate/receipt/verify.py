@@ -18,6 +18,7 @@
 
 The first step that fails ends the check, and the receipt is `invalid`. Without a network id from the reader, or before
 the settlement, a receipt is at best `unauthenticated`: it is consistent, but nothing outside of it confirms its ledger.
+The receipt of a job that ran on the requester's own node is `unauthenticated` too. No step is tried on it.
 Registrations and revocations are those at the checkpoint that the report names.
 """
 
@@ -51,6 +52,7 @@ from quorate.receipt.terms import (
     check_signatures,
 )
 from quorate.receipt.trust import simulated_list, trust_list
+from quorate.verify.methods import OWN, method_of
 
 Finding = Literal["valid", "valid_simulated", "unauthenticated", "invalid"]
 FORMAT = "quorate receipt 1"
@@ -130,6 +132,8 @@ def check(
 ) -> ReceiptCheck:
     """The report on `receipt`. A bad receipt gives a report too, not an exception. Pass a `checkpoint` that you trust
     to detect a ledger with two histories. With `now_ms`, the report notes a receipt from the future."""
+    if receipt.verdict.rule == (own := method_of(OWN)).rule:
+        return ReceiptCheck(outcome="unauthenticated", step=-1, line=own.trusted(receipt.verdict), steps=(), network="")
     exam, pins, steps = Exam(receipt), Pins(network, checkpoint), []
     for number, (name, step) in enumerate(STEPS):
         holds, sentence = _held(step, exam, pins)

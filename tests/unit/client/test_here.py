@@ -58,7 +58,7 @@ def test_a_script_runs_with_its_module_and_its_package_and_sees_nothing_else(mon
     Path("job.py").write_text(needing("far") + text)
     done = here("job.py")
     assert (done.returncode, done.stdout, Path("made").read_text()) == (0, "42 False\n", "it")
-    assert "on this machine" in done.stderr
+    assert ", here, free" in done.stderr
 
 
 def test_a_program_that_fails_and_an_option_for_providers() -> None:

@@ -17,6 +17,9 @@ const RoundsMax = 3
 // OwnRun is all that the receipt of a job with proof "own" says.
 const OwnRun = "ran on the requester's own node: proves nothing to others"
 
+// OwnRule marks such a receipt.
+const OwnRule = "own: 1 run on the requester's own node"
+
 // Method mirrors src/quorate/verify/methods.
 type Method values.Proof
 

@@ -4,6 +4,7 @@ import { OtherVersion } from "../generated/errors.js";
 import type { Checkpoint, Receipt } from "../generated/values.js";
 import { WORDS } from "../generated/words.js";
 import { type Bytes, hex, idOf } from "../model/bytes.js";
+import { OWN_RULE, OWN_RUN } from "../rules/dials.js";
 import { Exam } from "./exam.js";
 import { readReceipt, requireSpoken } from "./file.js";
 import * as rounds from "./rounds.js";
@@ -70,6 +71,10 @@ export function verify(given: Receipt | string | Bytes, { network, checkpoint }:
   try {
     const receipt = typeof given === "string" || given instanceof Uint8Array ? readReceipt(given) : given;
     if (typeof receipt?.genesis?.version === "bigint") requireSpoken(receipt.genesis.version);
+    if (receipt?.verdict?.rule === OWN_RULE) {
+      const nothing = { job: "", accepted: false, settled: false, simulated: [], trust: [] };
+      return { outcome: "unauthenticated", step: -1, line: OWN_RUN, steps, ...nothing };
+    }
     const exam = new Exam(receipt, pinned, checkpoint);
     for (const [name, step] of STEPS) steps.push({ number: steps.length, name, holds: true, sentence: step(exam) });
     return consistent(exam, steps);

@@ -20,6 +20,7 @@ export interface Method {
   trusted(verdict: Verdict): string;
 }
 
+export const OWN_RULE = "own: 1 run on the requester's own node";
 export const OWN_RUN = "ran on the requester's own node: proves nothing to others";
 
 const METHODS: Record<Proof["method"], (proof: Proof) => Method> = {

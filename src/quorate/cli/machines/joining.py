@@ -16,6 +16,7 @@ from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.cli.machines.founding import no_main_network
 from quorate.cli.machines.running import INVITATION_VARIABLE, say_node
+from quorate.model.offer import DeviceClass
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -66,6 +67,10 @@ class JoinOptions(DoorOptions):
     """Run guests on the Ray cluster at HOST:PORT. Whoever can use it can read jobs and take this node's keys."""
     sim_enclave: bool = False
     """Offer a SIMULATED enclave. It protects nothing from you; only jobs that allow it by name use it."""
+    runs_jobs: bool = False
+    """With --role requester: run your jobs on this machine, free, unless you ask for a proof."""
+    device_class: DeviceClass = "Gateway"
+    """The class of this machine. A Minimal node buys every job."""
 
 
 USUAL = JoinOptions()
@@ -100,7 +105,10 @@ def join(
     wishes = joining.Wishes(options.role, options.name, "" if options.listen == "none" else options.listen, options.hub)
     wishes = wishes._replace(
         extras=replace(
-            extras.extras_of(options.bucket, options.ray, options.tcp_door()), sim_enclave=options.sim_enclave
+            extras.extras_of(options.bucket, options.ray, options.tcp_door()),
+            sim_enclave=options.sim_enclave,
+            runs_jobs=options.runs_jobs,
+            device_class=options.device_class,
         )
     )
     welcome = become_member(home, invited, wishes)

@@ -32,7 +32,7 @@ from quorate.errors import (
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.linking import import_name
 from quorate.model import job as model
-from quorate.model.demands import Demands, ProofMethod, Timeouts, allowed_parts, operators_named
+from quorate.model.demands import Demands, Proof, ProofMethod, Timeouts, allowed_parts, operators_named
 from quorate.model.job import JobLimits, demand_on_members
 from quorate.model.media import is_of_media, require_media
 from quorate.model.program import DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
@@ -42,7 +42,7 @@ from quorate.model.transaction import ContractHead
 from quorate.model.units import MIB, Digest, MicroCredits, Millis
 from quorate.model.workspace import RUN_INPUT, Workspace
 from quorate.privacy.tiers import tier_named
-from quorate.verify.methods import chosen, method_of, require_options
+from quorate.verify.methods import DEFAULT_IF_RESULTS_DIFFER, METHODS, OWN, chosen, method_of, require_options
 
 if TYPE_CHECKING:
     from quorate.client.drafting.models import ModelStart
@@ -97,6 +97,7 @@ class Builder:
         self._tier: Literal["none", "light", "full"] = "none"
         self._method: ProofMethod | None = None
         self._replicas: int | None = None
+        self._place = ""
         self._threshold = 0
         self._one_in: int | None = None
         self._timeouts: dict[str, int] = {}
@@ -133,6 +134,7 @@ class Builder:
         from quorate.client.drafting.models import model_start
 
         memory_bytes = self._limits.memory_bytes if self._limits else 0
+        self._place = self._place or ("away" if one_in else "")  # the user has asked for a check
         return self.started_model(model_start(model, given, one_in=one_in, memory_bytes=memory_bytes), public=public)
 
     def started_model(self, start: ModelStart, *, public: bool) -> Builder:
@@ -253,10 +255,25 @@ class Builder:
         return self
 
     def proof(self, method: ProofMethod, *, threshold: int = 0, one_in: int | None = None) -> Builder:
-        """How the result is checked: `trust` (not at all), `rerun` (one job in `one_in` runs again elsewhere) or
-        `quorum` (`threshold` of the providers must agree; 0 means the network's share)."""
+        """How the result is checked: `trust` (not at all), `rerun` (one job in `one_in` runs again elsewhere), `spot`
+        (this client checks one in `one_in`) or `quorum` (`threshold` of the providers must agree;
+        0 means the network's share)."""
         require_options(method, {"threshold": bool(threshold), "one_in": one_in is not None})
         self._method, self._threshold, self._one_in = method, threshold, one_in
+        return self
+
+    def here(self) -> Builder:
+        """Your own node runs the job, free and without a proof. If it cannot, `submit` raises CannotRunHere."""
+        return self._placed("here")
+
+    def away(self) -> Builder:
+        """The job is bought, even if your own node could run it."""
+        return self._placed("away")
+
+    def _placed(self, place: str) -> Builder:
+        if self._place not in ("", place):
+            raise ContradictoryOptions("given with here", field="away", fix="give one of them")
+        self._place = place
         return self
 
     def replication(self, replicas: int) -> Builder:
@@ -377,11 +394,7 @@ class Builder:
         timeouts, left_open = self._clocks(limits, given.elements), self._left_open()
         if self._asked is not None:
             rest.setdefault("budget_micro", self._asked.budget_micro(limits.fuel * given.elements))
-        proof = (
-            QUORUM
-            if "proof" in left_open
-            else chosen(self._named_method(), self._replicas, self._threshold, self._one_in)
-        )
+        proof = QUORUM if "proof" in left_open else self._proof(program, rest)
         return Draft(
             program=program,
             module=self._module,
@@ -394,6 +407,7 @@ class Builder:
             resources=resources,
             proof=proof,
             left_open=left_open,
+            usual_proof=proof if self._is_open() else None,
             name=self._workspace.name if self._workspace else "",
             timeouts=timeouts,
             **{**_defaults(timeouts), **rest},
@@ -404,12 +418,37 @@ class Builder:
         differs = self._program is not None and not kind_of(self._program).is_repeatable(self._program)
         return self._method or (TRUST.method if differs and self._replicas in (None, 1) else None)
 
+    def _proof(self, program: Program, rest: dict[str, Any]) -> Proof:
+        """The one provider is checked by `spot` if results can be compared. A model's check has one number for both."""
+        name, terms = self._named_method(), rest.get("model")
+        if self._place == "here":
+            return OWN
+        is_comparable = (
+            kind_of(program).compared(program) and not rest.get("privacy") and not (terms and not terms.one_in)
+        )
+        name = DEFAULT_IF_RESULTS_DIFFER if name and not self._method and is_comparable else name
+        if not (terms and name and METHODS[name].is_checked_by_owner):
+            return chosen(name, self._replicas, self._threshold, self._one_in)
+        rest["model"] = msgspec.structs.replace(terms, one_in=self._one_in or terms.one_in)
+        return chosen(name, self._replicas, self._threshold, rest["model"].one_in)
+
+    def _is_open(self) -> bool:
+        """Whether the user has left it open where the job runs."""
+        asked = self._method or self._replicas or self._rest.get("privacy")
+        if self._place == "here" and (self._replicas or self._method not in (None, OWN.method)):
+            fix = "give one of them: a job that runs here has no proof"
+            raise ContradictoryOptions("given with here", field="proof" if self._method else "replication", fix=fix)
+        if self._place == "away" and self._method == OWN.method:
+            raise ContradictoryOptions(f"given with proof {OWN.method}", field="away", fix="give one of them")
+        return not (asked or self._place)
+
     def _left_open(self) -> frozenset[str]:
         if self._asked is None:
             return frozenset()
         limits = set(AskedLimits.__struct_fields__) - set(self._asked.named)
         by_hand = self._limits is not None or self._tier != "none"
         usual = self._named_method() in (None, QUORUM.method) and self._replicas is None and not self._threshold
+        usual = usual and self._place != "here"
         return frozenset((*(() if by_hand else limits), *(("proof",) if usual else ())))
 
     def _wasm_program(self, module: bytes, given: Given, arguments: tuple[str, ...]) -> Program:
@@ -458,7 +497,8 @@ class Builder:
         others."""
         proof = parts.proof
         rule = f"{method_of(proof).least} of {proof.replicas} must agree"
-        for name, given in (("replication", self._replicas), ("proof", self._method)):
+        here = self._place if self._place == "here" else None
+        for name, given in (("replication", self._replicas), ("proof", self._method), ("here", here)):
             if given is not None:
                 raise ContradictoryOptions(
                     "given to a call of a contract", field=name, limit=f"{rule}, as its owner chose", fix="leave it out"

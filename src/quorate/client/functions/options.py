@@ -23,7 +23,7 @@ _Positive = Annotated[int, msgspec.Meta(gt=0)]
 
 class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
     """Limits hold for each call. `out` is the folder for the files that calls write. `home` is the folder of the
-    network, by default QUORATE_HOME. `here` runs the calls on this machine."""
+    network, by default QUORATE_HOME. `here` runs the calls on this machine, and `away` never does."""
 
     files: list[str] = []
     dirs: list[str] = []
@@ -46,6 +46,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
     price: _Positive | None = None
     home: str | None = None
     here: bool = False
+    away: bool = False
 
     def changed(self, options: Mapping[str, object]) -> FunctionOptions:
         """Raises InvalidField for an option that does not exist or has another type."""
@@ -84,6 +85,10 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
                 fix = "a function takes privacy enclave, without public and here; shares need @qs.program"
                 raise ContradictoryOptions(self.privacy, field="privacy", fix=fix)
             builder.privacy(*tier.privacy)
+        if self.away and self.here:
+            raise ContradictoryOptions("given with here", field="away", fix="give one of them")
+        if self.away:
+            builder.away()
         if self.proof is not None:
             builder.proof(self.proof)
         if self.replication is not None:

@@ -1,7 +1,7 @@
 """The result of a job with a model: its arrays, and the client's own check of them.
 
 Providers cannot vote on floating-point numbers. But the client has the model, so it runs some jobs again itself. It
-draws which ones when it submits them, and tells nobody.
+draws which ones as for every spot check (`client/spot.py`), and keeps their inputs when it submits them.
 """
 
 from __future__ import annotations
@@ -34,10 +34,11 @@ class ModelResult(Result):
     """`labels` name the classes of the model. `is_checked` says that this machine got the same numbers, and
     `check_line` says in words whether it did."""
 
+    checks_itself = True
+
     def __init__(self, outcome: Outcome, opened: Output | QuorateError, kept: KeptModel | None) -> None:
         super().__init__(outcome, opened)
         self.labels = kept.terms.labels if kept else ()
-        self.is_checked = False
         one_in = kept.terms.one_in if kept else 0
         self.check_line = "not checked" + (f" (this machine runs 1 job in {one_in} again)" if one_in > 1 else "")
 

@@ -16,6 +16,7 @@ from quorate.model.claim import INLINE_BYTES_MAX
 from quorate.model.codec import encode
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.outcome import Outcome, Receipt
+from quorate.model.own_machine import OwnMachine
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobSecrets, QuoteRequest, Submission, Wraps
 from quorate.model.units import DIGEST_BYTES, MIB, Digest, JobId
 from quorate.model.views import (
@@ -44,6 +45,10 @@ class JobName(Parameters, frozen=True):
     ]
 
 
+class SpotFinding(JobName, frozen=True):
+    right: Annotated[bool, Meta(description="Whether the result was the known answer.")] = True
+
+
 class LogPlace(JobName, frozen=True):
     stdout: Annotated[int, Meta(ge=0, description="How many bytes of standard output the caller has read.")] = 0
     stderr: Annotated[int, Meta(ge=0, description="How many bytes of standard error the caller has read.")] = 0
@@ -53,6 +58,12 @@ class LogPlace(JobName, frozen=True):
 async def quote(desk: JobDesk, caller: Caller, ask: QuoteRequest) -> Quote:
     """The price, who sees what, and the odds, before anything is spent."""
     return desk.quote(ask)
+
+
+@verb("GET", "/v1/here", Scope.JOBS_READ)
+async def own_machine(desk: JobDesk, caller: Caller, ask: None) -> OwnMachine:
+    """What this node can run itself, and how busy it is. A job with proof `own` runs there; any other is bought."""
+    return desk.own_machine(caller)
 
 
 @verb("POST", "/v1/jobs", Scope.JOBS_SUBMIT, status=202, weight=10)
@@ -141,6 +152,12 @@ async def job_secrets(desk: JobDesk, caller: Caller, ask: JobName) -> JobSecrets
 async def receipt(desk: JobDesk, caller: Caller, ask: JobName) -> Receipt:
     """The receipt, which verifies offline."""
     return await desk.receipt(find_job(desk, caller, ask).job_id)
+
+
+@verb("POST", "/v1/jobs/{job}/checked", Scope.JOBS_SUBMIT, status=204)
+async def spot_checked(desk: JobDesk, caller: Caller, ask: SpotFinding) -> None:
+    """Tells what a spot check has found. A wrong result puts the operator's unchecked ones in doubt."""
+    await desk.spot_checked(find_job(desk, caller, ask), ask.right, caller)
 
 
 # What belongs to a caller

@@ -232,6 +232,7 @@ def _opened(visit: Visit, answer: ContractHead) -> ContractHead:
 @guards(QuoteRequest)
 async def _quote(visit: Visit, ask: QuoteRequest) -> Any:
     """A contract that is not the caller's is quoted like one that is not deployed yet."""
+    _jobs(visit).require_bought(ask.core, visit.caller)
     if (call := ask.core.call) and not reaches(visit, "contract", call.contract):
         ask = replace(ask, core=replace(ask.core, call=replace(call, contract=bytes(DIGEST_BYTES))))
     return await visit.run(ask)

@@ -26,6 +26,7 @@ class ContainerKind(ProgramKind):
     suffix = ".tar"
     profiles = (COMMAND, REPEATABLE)
     any_engine = True
+    runs_in_client = False
     other_engines = "Members may have run different kernels."
     caveats = (KERNEL, TIME)
     differs = "sees the real clock and real random numbers"

@@ -52,6 +52,9 @@ class ModelKind(ProgramKind):
     def is_repeatable(self, program: Program) -> bool:
         return False
 
+    def compared(self, program: Program) -> str:
+        return "all numbers of the output; floats may be off by a thousandth of the largest (float16: a fiftieth)"
+
     def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
         return "no provider runs models; fix: pip install 'quorate[models]' at the providers, and restart them"
 

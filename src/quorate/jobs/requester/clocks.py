@@ -106,6 +106,8 @@ def running_clock(state: JobState) -> str:
         return "match"
     if state.stage == "wraps":
         return "transfer"
+    if state.stage == "here":
+        return "run"
     if state.stage == "round":
         return "transfer" if any(not slot.started_ms for slot in state.current.live) else "run"
     return "verify" if state.stage in ("opening", "delivering") else "none"

@@ -12,7 +12,8 @@
 
 Rules of this file: no await, no socket, no clock, no randomness, no signing. Time is `now`, and messages to send are
 effects. Repeated and late messages change nothing. An event without a row for the present stage is ignored, since peers
-may send anything at any time. `rounds.py` has the rounds, `endings.py` the ends of a job.
+may send anything at any time. `rounds.py` has the rounds, `endings.py` the ends of a job, and
+`here.py` the jobs that the node runs itself.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
-from quorate.jobs.requester import attesting, endings, goodbyes, rounds
+from quorate.jobs.requester import attesting, endings, goodbyes, here, rounds
 from quorate.jobs.requester.clocks import phase_deadline
 from quorate.jobs.requester.state import (
     CancelAsked,
@@ -30,6 +31,7 @@ from quorate.jobs.requester.state import (
     JobStep,
     Matched,
     Opened,
+    RanHere,
     Returned,
     Stage,
     Stored,
@@ -86,7 +88,7 @@ def _places(state: JobState) -> list[tuple[int, ...]]:
 
 def deadline(state: JobState) -> Millis | None:
     """When the next `Tick` is due, if no other event comes first."""
-    if state.stage == "done":
+    if state.stage in ("here", "done"):
         return None
     if state.stage == "matching":
         return Millis(min(state.stage_ms + MATCH_RETRY_MS, phase_deadline(state)))
@@ -201,6 +203,8 @@ def _restart(state: JobState, event: JobEvent, now: Millis) -> JobStep:
 
 def _abandon(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     """A job that only waits for the ledger has made all its decisions, so it goes on as after a restart."""
+    if state.stage == "here":
+        return here.restart(state, event, now)
     if state.stage in ("matching", "escrow") and not state.ended_ms:
         state, _ = endings.give_up(state, now, "failed", "JobFailed", endings.ABANDONED)
     if state.stage == "done":
@@ -334,6 +338,9 @@ TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {
     ("stopping", Returned): _returned,
     ("stopping", Restarted): _restart,
     ("stopping", Settled): _settled,
+    ("here", RanHere): here.ran,
+    ("here", CancelAsked): here.cancel,
+    ("here", Restarted): here.restart,
     ("settling", Settled): _settled,
     ("settling", Restarted): _restart,
     ("settling", Tick): _settle_again,

@@ -15,7 +15,7 @@ from quorate.jobs.bodies import agreement_of, job_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.channel import Voucher
-from quorate.model.claim import Opening, RoundAbort, RoundClose, Vote
+from quorate.model.claim import ClaimBody, Opening, RoundAbort, RoundClose, Vote
 from quorate.model.codec import decode
 from quorate.model.effects import Effect
 from quorate.model.enclave import MemberEvidence
@@ -28,7 +28,7 @@ from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
 from quorate.privacy.tiers import tier_of
 
-Stage = Literal["matching", "escrow", "wraps", "round", "opening", "delivering", "stopping", "settling", "done"]
+Stage = Literal["matching", "escrow", "wraps", "round", "opening", "delivering", "stopping", "settling", "here", "done"]
 StateWord = Literal["pending", "assigned", "running", "completed", "failed", "timed_out", "cancelled", "rejected"]
 """Where a job stands, for its owner."""
 NOTES_MAX = 64
@@ -203,6 +203,12 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
         entries = self.roster.entries if self.roster else ()
         return next((entry.operator for entry in entries if entry.provider == member), "")
 
+    @property
+    def only_operator(self) -> str:
+        """The operator of the one provider that has made the result, or an empty text."""
+        agreed = self.current.tally.agreed if self.accepted and self.rounds and self.current.tally else ()
+        return self.operator_of(agreed[0]) if len(agreed) == 1 else ""
+
     def cohort_salt(self, number: int) -> Digest:
         return cohort_salt(self.secret, number)
 
@@ -272,6 +278,13 @@ class Stored(msgspec.Struct, frozen=True):
     digests: tuple[Digest, ...]
 
 
+class RanHere(msgspec.Struct, frozen=True):
+    """The node's own run has ended. Without a `body`, it was stopped, or `refusal` says why it could not begin."""
+
+    body: ClaimBody | None = None
+    refusal: str = ""
+
+
 class CancelAsked(msgspec.Struct, frozen=True):
     pass
 
@@ -299,6 +312,7 @@ JobEvent: TypeAlias = (
     | Wrapped
     | Received
     | Stored
+    | RanHere
     | CancelAsked
     | Tick
     | Returned

@@ -14,11 +14,12 @@ from quorate.errors import (
     InvalidField,
     NetworkRunning,
 )
+from quorate.model.offer import DeviceClass
 from quorate.node.addresses import LOOPBACK, host_towards, kept_or_free, require_free
 from quorate.node.config import NodeConfig, TcpDoor, load_config
 from quorate.node.home import is_local, start_command, stop_command
 from quorate.node.roles.provider.memory import slots_for_each
-from quorate.node.site.extras import check_door
+from quorate.node.site.extras import check_door, require_owner
 
 KEEP_DAYS_MAX = 36_500
 LEDGER_FOLDERS = ("sequencer", "validator")
@@ -33,11 +34,14 @@ class Switches(NamedTuple):
     keep_days: int | None = None
     containers: bool | None = None
     door: TcpDoor | None = None
-    """Only for the process `node`."""
     sim_enclave: bool | None = None
+    runs_jobs: bool | None = None
+    device_class: DeviceClass | None = None
 
 
 AS_BEFORE = Switches()
+OF_THE_NODE = ("door", "runs_jobs", "device_class")
+"""These switches are only for the process `node`."""
 
 
 def checked_switches(home: Path, asked: Switches, *, was_up: bool) -> Switches:
@@ -51,9 +55,10 @@ def checked_switches(home: Path, asked: Switches, *, was_up: bool) -> Switches:
             raise NetworkRunning(f"the network under {home} is up {state} {what}", field=word, fix=fix)
     if asked.door and not was_up:
         check_door(asked.door)
-    elif asked.door and asked.door != load_config(home / "node" / "config.json").door:
-        fix = f"{stop_command(home)}, then the same command again"
-        raise NetworkRunning(f"the network under {home} is up without this setting", field="door", fix=fix)
+    for field in OF_THE_NODE if was_up else ():
+        if getattr(asked, field) not in (None, getattr(load_config(home / "node" / "config.json"), field)):
+            fix, word = f"{stop_command(home)}, then the same command again", field.replace("_", "-")
+            raise NetworkRunning(f"the network under {home} is up without this setting", field=word, fix=fix)
     return asked._replace(keep_days=_keep_days(home, asked.keep_days, was_up=was_up))
 
 
@@ -85,15 +90,16 @@ def configure(home: Path, switches: Switches) -> list[NodeConfig]:
     """Prepares a start. Roles, prices and other settings stay as the operator left them. Raises PortTaken for a port
     that the operator has named."""
     changed = {name: value for name, value in switches._asdict().items() if value is not None}
-    door = changed.pop("door", None)
+    own = {name: changed.pop(name) for name in OF_THE_NODE if name in changed}
     if is_local(str(home)):
         placed = _on_loopback(home)
     else:
         placed = [_placed(home / name / "config.json") for name in process_names(home)]
     configs = [replace(config, home=str(home), **changed) for config in placed]
-    configs = [replace(config, door=door) if door and config.name == "node" else config for config in configs]
+    configs = [replace(config, **own) if config.name == "node" else config for config in configs]
     for config in configs:
         check_door(config.door)
+        require_owner(config.runs_jobs, config.roles)
     for config in configs:
         save_config(config)
     return configs

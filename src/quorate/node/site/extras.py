@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 from quorate.adapters.keys import write_secret
 from quorate.errors import ContradictoryOptions, InvalidField, WorldError
 from quorate.model.endpoints import parse_endpoint
+from quorate.model.offer import DeviceClass
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.node.config import BUCKET_KEY, BUCKET_REGION, NodeConfig, TcpDoor
 
@@ -26,10 +28,13 @@ class Extras:
     credentials: bytes = field(default=b"", repr=False)
     door: TcpDoor | None = None
     sim_enclave: bool = False
+    runs_jobs: bool = False
+    device_class: DeviceClass = "Gateway"
 
     def check(self, role: str) -> None:
         """Tries each, before anything is made or an invitation is spent."""
         check_door(self.door)
+        require_owner(self.runs_jobs, (role,))
         if self.sim_enclave and (self.ray or role != "provider"):
             raise ContradictoryOptions("only a provider without Ray has one", field="sim-enclave", fix="leave it out")
         if self.ray:
@@ -48,13 +53,18 @@ class Extras:
         if self.bucket:
             (config.folder / BUCKET_KEY).unlink(missing_ok=True)  # of a join that was interrupted
             write_secret(config.folder / BUCKET_KEY, self.credentials)
-        config = replace(config, sim_enclave=self.sim_enclave)
+        config = replace(config, sim_enclave=self.sim_enclave, runs_jobs=self.runs_jobs, device_class=self.device_class)
         return replace(
             config, ray=self.ray, bucket=self.bucket, bucket_region=self.region, door=self.door or config.door
         )
 
 
 NO_EXTRAS = Extras()
+
+
+def require_owner(runs_jobs: bool, roles: Sequence[str]) -> None:
+    if runs_jobs and "requester" not in roles:
+        raise ContradictoryOptions("only a requester's node has jobs of its own", field="runs-jobs", fix="leave it out")
 
 
 def check_door(door: TcpDoor | None) -> None:

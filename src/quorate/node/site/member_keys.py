@@ -23,9 +23,13 @@ def newcomer_in(folder: Path, role: MemberRole) -> Newcomer:
     identity, tls_key = identity_in(folder), tls_key_in(folder)
     user = user_in(folder.with_name("client")) if role == "requester" else None
     if role == "provider":
-        _key(folder / "seal.key", lambda: SealKey.generate(os.urandom).to_bytes())
-        _key(folder.with_name("artefact.key"), lambda: os.urandom(32))
+        worker_keys_in(folder)
     return Newcomer(folder.name, role, identity, tls_key, user)
+
+
+def worker_keys_in(folder: Path) -> None:
+    _key(folder / "seal.key", lambda: SealKey.generate(os.urandom).to_bytes())
+    _key(folder.with_name("artefact.key"), lambda: os.urandom(32))
 
 
 def user_in(folder: Path) -> Identity:

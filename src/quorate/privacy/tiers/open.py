@@ -56,6 +56,9 @@ class OpenOwner(OwnerSide):
     def wrap(self, job: Job, keys: JobKeys, agreement: Digest, offer: Offer, number: int) -> bytes:
         return b""
 
+    def input_in(self, job: Job, keys: JobKeys | None, blob: bytes) -> bytes:
+        return blob
+
     def opener(self, outcome: Outcome, keys: JobKeys | None) -> OpenCopy:
         return lambda part, member, blob: (blob, public_result_tag(blob) if part == "result" else public_log_tag(blob))
 

@@ -169,6 +169,10 @@ class SealedOwner(OwnerSide):
         except BadSeal:
             return b""
 
+    def input_in(self, job: Job, keys: JobKeys | None, blob: bytes) -> bytes:
+        assert keys is not None
+        return open_input(blob, keys.secret, remembered_digest(job.core), Digest(job.key_commitment))
+
     def opener(self, outcome: Outcome, keys: JobKeys | None) -> OpenCopy:
         if keys is None or keys.job_id != outcome.job:
             raise WrongKey("it belongs to another job", field="key", fix="use the key it was submitted with")

@@ -26,6 +26,7 @@ PLANNED = {"stark": "a succinct proof of the run"}
 DEFAULT_FOR_ONE: ProofMethod = "rerun"
 DEFAULT_FOR_SEVERAL: ProofMethod = "quorum"
 DEFAULT_IF_RESULTS_DIFFER: ProofMethod = "spot"
+OWN = Proof(method="own", replicas=1, threshold=0, one_in=1)
 
 
 @lru_cache(maxsize=256)
@@ -36,6 +37,11 @@ def method_of(proof: Proof) -> Method:
         what = f"{proof.replicas} with proof {proof.method}"
         raise InvalidField(what, field="replicas", limit=str(method.replicas), fix=_choose("replication"))
     return method(proof)
+
+
+def method_named(name: str) -> type[Method]:
+    """For a view, which has only the name. A name that this program does not know promises nothing."""
+    return next((method for known, method in METHODS.items() if known == name), Method)
 
 
 def chosen(

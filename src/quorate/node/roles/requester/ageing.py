@@ -31,7 +31,7 @@ def delivered(state: JobState) -> tuple[Digest, ...]:
 
 def outputs_of(state: JobState) -> tuple[Digest, ...]:
     """The results and logs that members have handed over."""
-    slots = state.current.slots if state.rounds and state.terms.is_joint else ()
+    slots = state.current.slots if state.rounds and state.agreement and state.terms.is_joint else ()
     logs = (slot.opening.body.log_digest for slot in slots if slot.opening)
     return (*delivered(state), *logs)
 

@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from functools import partial
 
+from msgspec.structs import replace
+
 from quorate.access.caller import Caller
 from quorate.cohort.selection import wrapped_members
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
@@ -14,14 +16,17 @@ from quorate.execute.kinds import blobs_of
 from quorate.jobs.admission import admit, require_consumer
 from quorate.jobs.bodies import job_of
 from quorate.jobs.explain import explain
-from quorate.jobs.requester import lifecycle
+from quorate.jobs.quote import quoted_here
+from quorate.jobs.requester import here, lifecycle
 from quorate.jobs.requester.attesting import require_evidence
 from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped
+from quorate.market.placing import require_here
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.job import Job, JobCore
 from quorate.model.listing import JobFilter, checked_name
 from quorate.model.live import StreamName
 from quorate.model.outcome import Outcome, Receipt
+from quorate.model.own_machine import OwnMachine
 from quorate.model.submission import Accepted, Await, DeployOrder, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
 from quorate.model.transaction import AskContract, ContractHead
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId
@@ -74,8 +79,11 @@ class JobDesk:
     async def submit(self, submission: Submission) -> Accepted:
         """Checks, saves and starts all jobs or none. The same client key with the same body returns the first job
         (R14)."""
-        self._require_true_clock()
-        self.require_room()
+        if submission.orders and all(_is_here(job_of(order.job.body).core) for order in submission.orders):
+            self._node.disk.require_room()  # such jobs need no ledger
+        else:
+            self._require_true_clock()
+            self.require_room()
         for bundle in submission.bundles:
             self._node.postbox.directory.add(bundle)
         jobs = await self._all_admitted(submission)
@@ -134,6 +142,8 @@ class JobDesk:
     def _require_welcome(self, core: JobCore) -> None:
         """What this node's operator has configured holds for all of its users."""
         require_consumer(core, self._requester.device_class)
+        if _is_here(core):
+            require_here(core, self._requester.here.machine(is_for_owner=True))
         if self._requester.home and (family := tier_of(core).enclave):
             require_family(family, self._requester.home)
 
@@ -147,10 +157,16 @@ class JobDesk:
 
     def require_named(self, job: Job, caller: Caller, has: Callable[[Digest], bool]) -> None:
         """Refuses the data sets and blobs that a tenant lacks, like those that the node lacks."""
+        self.require_bought(job.core, caller)
         self.data.require_whole(job.core.data, caller)
         for field, digest in blobs_of(job):
             if not has(digest):
                 raise _not_sent(field)
+
+    def require_bought(self, core: JobCore, caller: Caller) -> None:
+        """Refuses to run the job of a tenant here."""
+        if _is_here(core):
+            require_here(core, self.own_machine(caller))
 
     def _begin_all(self, orders: Sequence[Order], turn: Turn) -> Generator[None, None, list[JobId]]:
         self._node.service.require_serving()  # it may have been drained while the orders were checked
@@ -180,6 +196,8 @@ class JobDesk:
             self._save_key(_client_key(order), job_id, turn)
         secret = self._node.ports.entropy.draw(32)
         begun = lifecycle.begin(order.job, job_id, secret, self._node.now(), order.kept, order.name)
+        if _is_here(begun[0].value.core):
+            begun = here.begin(begun[0], order.wrap, self._node.now())
         self._jobs.begin(job_id, *begun, turn)
         turn.put(self._unsaved_jobs, job_id, True)
         turn.after.append(lambda: self._unsaved_jobs.__delitem__(job_id))
@@ -255,12 +273,21 @@ class JobDesk:
         return await self._requester.history.page(accounts, wanted, after, limit, partial(self.view, notes=False))
 
     def view(self, state: JobState, *, notes: bool = True) -> JobView:
-        return views.view_of(state, self._node.ports.clock.now_ms(), notes=notes)
+        view = views.view_of(state, self._node.ports.clock.now_ms(), notes=notes)
+        return views.marked(view, self._requester.marks.of(state))
+
+    def own_machine(self, caller: Caller) -> OwnMachine:
+        return self._requester.here.machine(is_for_owner=caller.identities is None)
+
+    async def spot_checked(self, state: JobState, is_right: bool, caller: Caller) -> None:
+        await in_turn(self._node.put, partial(self._requester.marks.note, state, is_right, caller.identities is None))
 
     async def views(self, states: Iterable[JobState]) -> tuple[JobView, ...]:
         return tuple(await self._node.pacing.each(self.view(state, notes=False) for state in states))
 
     def live(self, state: JobState, after: Mapping[StreamName, int]) -> LiveView:
+        if state.stage == "here":
+            return self._requester.here.live(state, after)
         return self._requester.live.view(state, after, self._node.heard, self._node.now())
 
     def explain(self, state: JobState) -> Explanation:
@@ -288,6 +315,8 @@ class JobDesk:
     async def receipt(self, job: JobId) -> Receipt:
         state = self.state(job)
         core = state.value.core
+        if _is_here(core):
+            return views.receipt_here(state, self._node)
         shown = await (self._requester.contracts.agreed_output(state) if core.call else self._plan(core))
         return views.receipt(state, self._node, self._requester.trade, shown)
 
@@ -306,13 +335,16 @@ class JobDesk:
 
     def quote(self, request: QuoteRequest) -> Quote:
         self._require_welcome(request.core)
+        if _is_here(request.core):
+            return quoted_here(request.core)
         call = request.core.call
         panel = self._requester.contracts.panel_prices(call.contract) if call else None
         now_ms = self._node.ports.clock.now_ms()
         return self._requester.trade.quote(request, self._jobs.live.values(), now_ms, panel or ())
 
     def overview(self) -> NetworkView:
-        return views.overview(self._node, self._requester.trade, len(self._jobs.live))
+        found = views.overview(self._node, self._requester.trade, len(self._jobs.live))
+        return replace(found, runs_jobs=self._requester.here.has_workers)
 
     # Contracts
 
@@ -323,6 +355,10 @@ class JobDesk:
     async def deploy(self, order: DeployOrder) -> ContractHead:
         """See `ContractDesk.deploy`."""
         return await self._requester.contracts.deploy(order)
+
+
+def _is_here(core: JobCore) -> bool:
+    return not method_of(core.proof).is_bought
 
 
 def _not_sent(field: str) -> InvalidField:

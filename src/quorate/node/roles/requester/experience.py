@@ -48,9 +48,10 @@ class OwnExperience:
             self.learn(operator, state.value.core.program.kind, lesson, turn)
 
     def job_ended(self, state: JobState, turn: Turn) -> None:
-        """Only a job with a result teaches something. Without one, the job or this node may be at fault."""
+        """Only a job with a result teaches something. Without one, the job or this node may be at fault. A user
+        who names operators could have one outvoted on purpose."""
         last = state.current.tally if state.accepted and state.rounds else None
-        if last is None:
+        if last is None or state.value.core.demands.operators:
             return
         for past in state.rounds:
             for slot in past.slots:

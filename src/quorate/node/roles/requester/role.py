@@ -33,12 +33,12 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
-from quorate.model.effects import Effect, Fetch, FindOffers, Keep, Post, Send
+from quorate.model.effects import Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop
 from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import Obligations
 from quorate.model.live import LogPart, Pulse
-from quorate.model.offer import Offer
+from quorate.model.offer import DeviceClass, Offer
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer, AskContract, Cancel, ContractHead, Standing
 from quorate.model.units import Digest, JobId, NodeId
@@ -50,11 +50,13 @@ from quorate.node.roles.requester.challenges import EvidenceDesk
 from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
 from quorate.node.roles.requester.experience import OwnExperience
+from quorate.node.roles.requester.here import OwnWorkers
 from quorate.node.roles.requester.history import JobHistory, listing
 from quorate.node.roles.requester.lending import Lending
 from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.offers import Offers
 from quorate.node.roles.requester.parcels import Parcels
+from quorate.node.roles.requester.spot import SpotMarks
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.waiting import Waiting
 from quorate.node.shell import Shell
@@ -72,7 +74,7 @@ class Requester(Role):
     name = "requester"
     gives_way = True
 
-    def __init__(self, node: Shell, device_class: str = "Gateway", home: Path | None = None) -> None:
+    def __init__(self, node: Shell, device_class: DeviceClass = "Gateway", home: Path | None = None) -> None:
         self.node = node
         self.device_class = device_class
         self.home = home
@@ -98,6 +100,8 @@ class Requester(Role):
         self._proving: set[tuple[JobId, NodeId]] = set()
         self._parcels = Parcels(node.ports.blobs)
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
+        self.here = OwnWorkers(node, self.jobs, device_class)
+        self.marks = SpotMarks(node, self.experience)
         self.challenges = EvidenceDesk(node, self.jobs.live)
         self._lending = Lending(self.jobs.live, node.calendar, node.now())
         self.history = JobHistory(self.jobs, node.ports.store)
@@ -120,6 +124,12 @@ class Requester(Role):
             listings=listing,
             abandoned=Abandoned(),
         )
+
+    async def open(self) -> None:
+        await self.here.open()
+
+    async def close(self) -> None:
+        await self.here.close()
 
     def restore(self, turn: Turn) -> None:
         self.offers.restore()
@@ -237,6 +247,8 @@ class Requester(Role):
                 self.node.transactions.post(self, key, effect, turn)
             elif isinstance(effect, FindOffers):
                 self._match(job_id, turn)
+            elif isinstance(effect, Run | Stop):
+                self.here.carry_out(key, effect)
             elif isinstance(effect, Keep):
                 turn.blobs.append(effect.data)
                 kept.add(blob_digest(effect.data))

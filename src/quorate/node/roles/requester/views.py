@@ -5,26 +5,31 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
+from typing import Any
+
+from msgspec.structs import replace
 
 from quorate import errors
 from quorate.crypto.digests import body_digest
 from quorate.errors import JobError, NotFinished, QuorateError, ResultGone
 from quorate.jobs.explain import setbacks
+from quorate.jobs.requester import here
 from quorate.jobs.requester.clocks import ADVICE, running_clock
 from quorate.jobs.requester.conclude import KeptKeys
 from quorate.jobs.requester.conclude import receipt as concluded
 from quorate.jobs.requester.endings import ABANDONED
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.statements import own_statements
-from quorate.model.agreement import Agreement
-from quorate.model.evidence import Signed
+from quorate.model.agreement import Agreement, Roster
+from quorate.model.evidence import Proven, Signed
 from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
 from quorate.model.submission import Draw, Draws
 from quorate.model.units import Digest, MicroCredits, Millis
-from quorate.model.views import VERIFYING, JobView, NetworkView, NoteView
+from quorate.model.views import VERIFYING, JobView, NetworkView, NoteView, SpotMark
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.shell import Shell
 from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import method_of
 
 NO_DRAWS = Draws(draws=(), handovers=(), rosters=(), offers=(), bundles=(), stamps=())
 
@@ -125,6 +130,33 @@ def receipt(state: JobState, node: Shell, trade: Trade, shown: bytes) -> Receipt
     )
 
 
+def receipt_here(state: JobState, node: Shell) -> Receipt:
+    """The receipt of a job that this node has run. It has no agreement and no escrow, so the job stands in their
+    places. No reader takes it for a proof."""
+    if not state.ended_ms:
+        follow = f"quorate status {state.job_id.hex()[:12]} --watch"
+        raise NotFinished("a receipt exists only after the job has ended", field="job", fix=follow)
+    verdict = state.verdict or here.verdict_of(state, None)
+    nothing: dict[str, Any] = dict.fromkeys(
+        ("simulated", "handovers", "offers", "rounds", "evidence", "deliveries"), ()
+    )
+    return Receipt(
+        trust=(method_of(state.value.core.proof).trusted(verdict),),
+        genesis=node.genesis,
+        job=state.job,
+        program=b"",
+        roster=Roster(network=node.network, entries=()),
+        agreement=state.job,
+        escrow=Proven(event=b"", index=0, path=(), checkpoints=(state.job,)),
+        verdict=verdict,
+        outcome=b"",
+        settlement=None,
+        bundles=(node.postbox.directory[state.job.signer],),
+        stamps=node.postbox.stamps.of((state.job,)),
+        **nothing,
+    )
+
+
 def quoted_by(state: JobState) -> list[Signed]:
     """The signed statements in a state that its receipt shows."""
     found = [signed for signed in (state.job, state.agreement_signed) if signed]
@@ -194,7 +226,15 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
         name=state.name,
         requester=state.job.signer.hex(),
         split=job.core.split,
+        operator=state.only_operator,
     )
+
+
+def marked(view: JobView, mark: SpotMark) -> JobView:
+    """The view with what spot checks have found. Lists show a bad mark beside the state."""
+    if not mark:
+        return view
+    return replace(view, check=mark, doing=view.doing if mark == "right" else f"{view.doing}, {mark.upper()}")
 
 
 def outcome_of(state: JobState) -> str:
@@ -213,7 +253,7 @@ def doing(state: JobState) -> str:
         return "waiting for the input key" if state.wraps_keys and not state.wraps else "assigning"
     if state.stage == "round":
         return "executing" if any(slot.started_ms or slot.commit for slot in state.current.live) else "distributing"
-    words = {"escrow": "opening escrow", "opening": VERIFYING, "done": state.state}
+    words = {"escrow": "opening escrow", "opening": VERIFYING, "here": "running here", "done": state.state}
     return words.get(state.stage, state.stage)
 
 
