@@ -114,7 +114,7 @@ def _ports(config: NodeConfig, genesis: Genesis, identity: Identity) -> Ports:
 
 
 def _requester(config: NodeConfig, node: Shell) -> Requester:
-    role = Requester(node, config.device_class, Path(config.home))
+    role = Requester(node, config.device_class, Path(config.home), config.region)
     if config.runs_jobs and "provider" not in config.roles and tiers_of(config.device_class):
         worker_keys_in(config.folder)
         role.here.duty = _duty(msgspec.structs.replace(config, sim_enclave=False), node)

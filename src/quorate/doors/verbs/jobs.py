@@ -57,7 +57,7 @@ class LogPlace(JobName, frozen=True):
 @verb("POST", "/v1/quote", Scope.JOBS_READ, weight=5)
 async def quote(desk: JobDesk, caller: Caller, ask: QuoteRequest) -> Quote:
     """The price, who sees what, and the odds, before anything is spent."""
-    return desk.quote(ask)
+    return await desk.quote(ask)
 
 
 @verb("GET", "/v1/here", Scope.JOBS_READ)

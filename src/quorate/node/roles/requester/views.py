@@ -5,7 +5,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from typing import Any
 
 from msgspec.structs import replace
 
@@ -137,9 +136,6 @@ def receipt_here(state: JobState, node: Shell) -> Receipt:
         follow = f"quorate status {state.job_id.hex()[:12]} --watch"
         raise NotFinished("a receipt exists only after the job has ended", field="job", fix=follow)
     verdict = state.verdict or here.verdict_of(state, None)
-    nothing: dict[str, Any] = dict.fromkeys(
-        ("simulated", "handovers", "offers", "rounds", "evidence", "deliveries"), ()
-    )
     return Receipt(
         trust=(method_of(state.value.core.proof).trusted(verdict),),
         genesis=node.genesis,
@@ -153,7 +149,13 @@ def receipt_here(state: JobState, node: Shell) -> Receipt:
         settlement=None,
         bundles=(node.postbox.directory[state.job.signer],),
         stamps=node.postbox.stamps.of((state.job,)),
-        **nothing,
+        voucher=None,
+        simulated=(),
+        handovers=(),
+        offers=(),
+        rounds=(),
+        evidence=(),
+        deliveries=(),
     )
 
 
