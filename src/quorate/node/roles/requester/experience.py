@@ -10,6 +10,7 @@ from quorate.model.units import NodeId
 from quorate.node.rows import pack, unpack
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
+from quorate.verify.verdicts import vote_of
 
 ROWS = "experience"
 
@@ -50,14 +51,9 @@ class OwnExperience:
     def job_ended(self, state: JobState, turn: Turn) -> None:
         """Only a job with a result teaches something. Without one, the job or this node may be at fault. A user
         who names operators could have one outvoted on purpose."""
-        last = state.current.tally if state.accepted and state.rounds else None
-        if last is None or state.value.core.demands.operators:
+        if state.accepted is None or state.value.core.demands.operators:
             return
-        for past in state.rounds:
-            for slot in past.slots:
-                if slot.member in last.agreed:
-                    self.learn_of(state, slot.member, "good", turn)
-                elif slot.member in last.dissented:
-                    self.learn_of(state, slot.member, "wrong", turn)
-                elif past is state.current or not slot.opening:
-                    self.learn_of(state, slot.member, "failed", turn)
+        for slot in (slot for past in state.rounds for slot in past.slots):
+            vote = vote_of(slot.opening) if slot.opening else None
+            lesson: Lesson = "failed" if vote is None else "good" if vote == state.accepted else "wrong"
+            self.learn_of(state, slot.member, lesson, turn)

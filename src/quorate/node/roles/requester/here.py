@@ -31,7 +31,6 @@ from quorate.node.roles.provider.data import DataUnavailable, MemberData, wanted
 from quorate.node.roles.provider.role import Duty, Provider
 from quorate.node.roles.provider.runs import named
 from quorate.node.shell import Shell
-from quorate.node.turn import Turn
 from quorate.privacy.tier import Place, Sealed
 from quorate.privacy.tiers import tier_of
 
@@ -115,19 +114,17 @@ class OwnWorkers:
         self._node.put(partial(self._jobs.step, key, RanHere()))
 
     async def _run(self, key: bytes) -> None:
+        event = RanHere(refusal="it has no workers any more")
         try:
-            sealed = await self._outcome(self._jobs.live[key]) if self._is_wanted(key) else None
-            event = RanHere(sealed.body) if sealed else RanHere(refusal="it has no workers any more")
+            if self._is_wanted(key) and (sealed := await self._outcome(self._jobs.live[key])):
+                # First, because a client may see the end of the job before the turn is saved.
+                await self._node.ports.blobs.put_many([blob for blob in (sealed.result, sealed.log) if blob])
+                event = RanHere(sealed.body)
         except Exception as fault:
             if ends_node(fault):
                 raise
-            sealed, event = None, RanHere(refusal=str(fault) if isinstance(fault, DataUnavailable) else named(fault))
-
-        def ran(turn: Turn) -> None:
-            turn.blobs.extend(blob for blob in (sealed[1:] if sealed else ()) if blob)
-            self._jobs.step(key, event, turn)
-
-        self._node.put(ran)
+            event = RanHere(refusal=str(fault) if isinstance(fault, DataUnavailable) else named(fault))
+        self._node.put(partial(self._jobs.step, key, event))
 
     async def _outcome(self, state: JobState) -> Sealed | None:
         job, key, tier = state.value, state.job_id, tier_of(state.value.core).member
