@@ -39,7 +39,8 @@ Form = dict[str, Any]
 
 def words() -> Form:
     sentences = {
-        name.lower(): getattr(trust, name) for name in ("OPERATORS", "WEIGHTS", "TLS", "USAGE", "KEEPER", "RESOURCES")
+        name.lower(): getattr(trust, name)
+        for name in ("OPERATORS", "WEIGHTS", "AUCTION", "TLS", "USAGE", "KEEPER", "RESOURCES")
     }
     others = {"ray_weakens": RAY_WEAKENS, "ledger_says": LEDGER_SAYS, "pending": PENDING, "unpinned": UNPINNED}
     return {

@@ -168,6 +168,12 @@ func (d Draft) Budget(micro int64) Draft {
 	return d.with("budget")
 }
 
+// Auction buys in an auction of up to 15 s: the lowest sealed bids win.
+func (d Draft) Auction() Draft {
+	d.core.Buy = &values.Buy{Way: "auction", AnswerMs: 15_000, Jobs: 1}
+	return d.with("buy")
+}
+
 // Name is shown in lists. The node can read it.
 func (d Draft) Name(name string) Draft {
 	d.name = name

@@ -35,7 +35,7 @@ func (e *exam) checkTrust() {
 	}, e.roots, []string{
 		tier.Dispute,
 		sentence("operators"),
-		sentence("weights"),
+		sentence(cmp.Or(when(core.Buy != nil && core.Buy.Way == "auction", "auction"), "weights")),
 		cmp.Or(when(e.agreed.Engine != "", engine), kind.OtherEngines),
 		e.jail(),
 		e.clusters(),

@@ -13,7 +13,7 @@ from quorate.errors import QuorateError
 from quorate.model.reach import NO_PROVIDERS
 
 if TYPE_CHECKING:
-    from quorate.model.views import Explanation, Member, OfferLine, Quote, Risk, TierLine
+    from quorate.model.views import Explanation, Member, OfferLine, Quote, Risk, TierLine, WayLine
 
 SAID = {
     "nothing": "asked, no word yet",
@@ -66,6 +66,7 @@ def print_short_quote(found: Quote) -> None:
     if found.error:
         _print_left_out(found)
         return
+    _print_ways(found.ways)
     for name, text in _price_rows(found):
         if name in ("price", "elements", "cohort", "bytes", "rounds"):
             render.say_field(name, text)
@@ -80,6 +81,7 @@ def print_short_quote(found: Quote) -> None:
 
 def print_quote(found: Quote) -> None:
     """Prints what a job would cost, who could read what, how it could go wrong, and every privacy and proof method."""
+    _print_ways(found.ways)
     if not found.error:
         for name, text in _price_rows(found):
             render.say_field(name, text)
@@ -103,6 +105,22 @@ def print_quote(found: Quote) -> None:
     render.title("Good to know")
     for sentence in found.sentences:
         render.say_wrapped(sentence)
+
+
+def _print_ways(ways: tuple[WayLine, ...]) -> None:
+    rows = [
+        (
+            row.way,
+            f"{'~' * row.is_estimate}{row.least_micro:,}"
+            + f" to {row.most_micro:,}" * (row.most_micro > row.least_micro),
+            f"within {render.duration(row.starts_in_ms)}" if row.starts_in_ms else "now",
+            row.note,
+        )
+        for row in ways
+    ]
+    if rows:
+        render.say_table(("way", "price", "starts", "note"), rows)
+        render.say("")
 
 
 def print_tiers(title: str, cells: Mapping[str, str]) -> None:
@@ -186,7 +204,8 @@ def _outcomes(risk: Risk) -> list[tuple[str, str]]:
 def _print_risk(risk: Risk) -> None:
     render.title(f"If {_colluding(risk)}")
     render.say_table(("outcome", "odds"), _outcomes(risk))
-    render.say("These odds assume that every operator is equally likely to be drawn, and that colluders vote together.")
+    chance = "colluders win the auction" if risk.by_price else "every operator is equally likely to be drawn"
+    render.say(f"These odds assume that {chance}, and that colluders vote together.")
 
 
 def _print_offers(offers: tuple[OfferLine, ...]) -> None:

@@ -56,13 +56,14 @@ def run(work: Callable[[], Awaitable[T]]) -> T:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
-def ask(verb: Verb[Q, T], question: Q, wait_ms: int = 0) -> T:
-    """Asks the node under QUORATE_HOME one verb. This needs no key of a user, which a provider's machine lacks."""
-    from quorate.client.address import courier_for
+def ask(verb: Verb[Q, T], question: Q, wait_ms: int = 0, process: str = "") -> T:
+    """Asks the node under QUORATE_HOME one verb. This needs no key of a user, which a provider's machine lacks.
+    `process` names another process of a local network."""
+    from quorate.client.address import courier_for, courier_of_process
     from quorate.node.config import home_folder
 
     async def inside() -> T:
-        courier = courier_for(home_folder())
+        courier = courier_of_process(home_folder(), process) if process else courier_for(home_folder())
         try:
             return await courier.ask(verb, question, wait_ms)
         finally:

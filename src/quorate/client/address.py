@@ -27,6 +27,13 @@ def address_in(folder: Path) -> DoorAddress | None:
         raise InvalidField(f"{path}: {fault}", field="door", fix="correct the file") from None
 
 
+def courier_of_process(home: Path, name: str) -> Courier:
+    there = sorted(path.parent.name for path in home.glob("*/config.json"))
+    if name not in there:
+        raise InvalidField(f"no process {name[:40]!r} here", field="of", limit=", ".join(there), fix="name one of them")
+    return Courier(home / name / Path(DOOR).name)
+
+
 def courier_for(home: Path, user: str = USER) -> Courier:
     keyring = keyring_of(home, user)
     if (address := address_in(keyring.folder)) is None:

@@ -39,6 +39,7 @@ from quorate.model.leaving import DepartureView, ServiceView
 from quorate.model.money import AccountView
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
+from quorate.model.price_views import PriceView
 from quorate.model.transaction import ContractHead
 from quorate.model.views import DeploymentQuote, Explanation, JobList, JobView, LedgerView, NetworkView, NodeView, Quote
 from quorate.model.watch_views import BackupView, Counts, JobChange, Period, ProviderList, Timeline
@@ -228,6 +229,11 @@ class Quorate:
 
     def resume(self) -> ServiceView:
         return self._run(self._client.resume())
+
+    def price(
+        self, *, floor_micro: int | None = None, standing_micro: int | None = None, auto: bool | None = None
+    ) -> PriceView:
+        return self._run(self._client.price(floor_micro=floor_micro, standing_micro=standing_micro, auto=auto))
 
     def leave(self) -> DepartureView:
         return self._run(self._client.leave())

@@ -14,6 +14,7 @@ from quorate.model.admission_views import (
     RemovalView,
 )
 from quorate.model.leaving import DepartureView, ServiceView
+from quorate.model.price_views import PriceOrder, PriceView
 
 
 class MemberVerbs:
@@ -45,6 +46,16 @@ class MemberVerbs:
     async def resume(self) -> ServiceView:
         """Lets a drained node take jobs again."""
         return await self._courier.ask(verbs.resume, None)
+
+    async def price(
+        self, *, floor_micro: int | None = None, standing_micro: int | None = None, auto: bool | None = None
+    ) -> PriceView:
+        """The price of the node's provider for a million of fuel, after the changes that are given. With `auto` it
+        follows the load, and never falls under the floor."""
+        order = PriceOrder(floor_micro, standing_micro, auto)
+        if order == PriceOrder():
+            return await self._courier.ask(verbs.own_price, None)
+        return await self._courier.ask(verbs.set_price, order)
 
     async def leave(self) -> DepartureView:
         """Lets the node leave the network; its process keeps running. Raises JobsUnderWay."""

@@ -35,6 +35,7 @@ from quorate.verify.odds import panel_odds
 
 PROGRAM_SEEN = "Program and arguments are not sealed: the requester's node and everyone who is asked may read them."
 PLAN_SEEN = "The plan is not sealed: the requester's node and everyone who is asked may read its public numbers."
+PRICE_CHOOSES = "In an auction the price chooses: whoever wants to be a provider of your job only has to bid least."
 SCRIPT_IS_INPUT = "Script, arguments and files are part of the input. A compiled program or an image is never sealed."
 
 
@@ -77,7 +78,7 @@ def quoted(
         error="",
         detail="",
         needed_micro=0,
-        least_micro=least,
+        least_micro=min(least, method_of(terms.proof).least * terms.price_max_micro),
         most_micro=min(most, method_of(terms.proof).places * terms.price_max_micro),
         attempts_micro=spend - method_of(terms.proof).places * terms.price_max_micro,
         bond_micro=terms.bond_micro,
@@ -86,7 +87,7 @@ def quoted(
         reserves=terms.reserves,
         engine=terms.engine,
         offers=tuple(_line(core, entry, priced(core, offers[entry.provider]), meter) for entry in found.roster.entries),
-        risk=_risk(terms.proof, operators(found.roster), colluders_per_mille, terms.rounds, bool(core.call)),
+        risk=_risk(core, terms.proof, operators(found.roster), colluders_per_mille, terms.rounds),
         **common,
     )
 
@@ -129,9 +130,9 @@ def _line(core: JobCore, entry: RosterEntry, offer: Offer, meter: Meter) -> Offe
 # ----------------------------------------------------------------------------------------------------------------------
 
 
-def _risk(proof: Proof, pool: int, colluders_per_mille: int, rounds: int, call: bool) -> Risk:
+def _risk(core: JobCore, proof: Proof, pool: int, colluders_per_mille: int, rounds: int) -> Risk:
     colluders = min(pool, -(-pool * colluders_per_mille // 1000))
-    if call:
+    if core.call:
         least = method_of(proof).least
         colluders = max(colluders, least)  # fewer colluders never control a call
         found = panel_odds(pool, colluders, proof.replicas, least)
@@ -140,6 +141,13 @@ def _risk(proof: Proof, pool: int, colluders_per_mille: int, rounds: int, call: 
             f"{found.wrong_ppb} of 10^9 days, and they can hold them up on {found.stall_ppb}."
         )
         return Risk(pool, colluders, colluders_per_mille, found.wrong_ppb, found.stall_ppb, sentence)
+    if core.buy and core.buy.is_auction:
+        found = method_of(proof).odds(max(colluders, method_of(proof).places), colluders, 1)
+        sentence = (
+            f"If {colluders} of the {pool} operators here collude and bid least: a wrong result is accepted in "
+            f"{found.wrong_ppb} of 10^9 jobs, and the first round has no result in {found.stall_ppb}."
+        )
+        return Risk(pool, colluders, colluders_per_mille, found.wrong_ppb, found.stall_ppb, sentence, by_price=True)
     found = method_of(proof).odds(pool, colluders, rounds)
     sentence = (
         f"If {colluders} of the {pool} operators here collude: a wrong result is accepted in {found.wrong_ppb} of 10^9 "
@@ -158,7 +166,8 @@ def _who_sees(core: JobCore) -> tuple[str, ...]:
     program = SCRIPT_IS_INPUT if core.input_media == RUN_INPUT else unsealed
     # The job on shares has no id yet when both are quoted.
     split = [line.replace(f"ran on shares, in job {'0' * 64}", "run on shares") for line in split_lines(core.split)]
-    return tuple(filter(None, (words.who_sees, *split, *words.others_see, program, data_sets(core))))
+    bidders = PRICE_CHOOSES if core.buy and core.buy.is_auction else ""
+    return tuple(filter(None, (words.who_sees, *split, *words.others_see, program, data_sets(core), bidders)))
 
 
 def _sentences(core: JobCore) -> tuple[str, ...]:

@@ -23,6 +23,7 @@ from quorate.model.codec import decode
 from quorate.model.offer import Offer
 from quorate.model.units import AMOUNT_MAX, ROUNDS_MAX, MicroCredits
 from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import method_of
 
 WINNER_WEIGHT, RESERVE_WEIGHT = 1_000_000, 1
 
@@ -31,6 +32,20 @@ def at_any_price(request: MatchRequest) -> MatchRequest:
     """The request without a budget, which says nothing until the providers have named their prices."""
     core = replace(request.job.core, budget_micro=MicroCredits(AMOUNT_MAX))
     return request._replace(job=replace(request.job, core=core))
+
+
+def foreseen(request: MatchRequest, listings: Sequence[Listing], scores: Scores) -> Match | NoMatch:
+    """The terms for a quote. A job that names a price pays no more, whatever the standing offers say."""
+    core = request.job.core
+    most = core.buy.price_micro if core.buy else 0
+    if not most or most * method_of(core.proof).places > core.budget_micro:
+        return match(request, listings, scores)
+    found = match(at_any_price(request), listings, scores)
+    if isinstance(found, NoMatch):
+        return found
+    return found._replace(
+        agreement=replace(found.agreement, price_max_micro=min(most, found.agreement.price_max_micro))
+    )
 
 
 def award(request: MatchRequest, asking: AskState, scores: Scores) -> Match | NoMatch:
@@ -50,6 +65,13 @@ def award(request: MatchRequest, asking: AskState, scores: Scores) -> Match | No
     if not asking.ask.is_sealed:
         return terms_among(request, listings, scores, lost)
     return _auctioned(request, asking, listings, scores, lost)
+
+
+def highest_winning(request: MatchRequest, asking: AskState, found: Match) -> int:
+    """The most that a run costs at a winner of this job."""
+    winners = {entry.provider for entry in found.roster.entries if entry.weight == WINNER_WEIGHT}
+    offers = (decode(one.offer.body, Offer) for one in asking.bidders if one.offer and one.provider in winners)
+    return max(job_price_at_most(prices_for(request.job.core, offer), request.job) for offer in offers)
 
 
 def _among(request: MatchRequest, listings: Sequence[Listing]) -> MatchRequest:

@@ -19,6 +19,9 @@ from quorate.model.effects import Send
 from quorate.model.offer import Offer
 from quorate.model.units import Digest, Millis
 
+LIFE_MS_MIN = 120_000
+"""A buyer may have only so many open answers. With this least life, that also limits how fast it can fill the disk."""
+
 
 class Bidding(msgspec.Struct, frozen=True):
     ask: Ask
@@ -59,4 +62,4 @@ def step(state: Bidding, event: BidEvent, now: Millis) -> BidStep:
 
 
 def deadline(state: Bidding) -> Millis | None:
-    return None if state.stage == "done" else state.offer.expires_ms
+    return None if state.stage == "done" else Millis(max(state.offer.expires_ms, state.offer.issued_ms + LIFE_MS_MIN))

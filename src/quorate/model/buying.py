@@ -7,11 +7,13 @@ from typing import Annotated, Final, Literal
 import msgspec
 
 from quorate.model.codec import Part
-from quorate.model.units import Micro, MicroCredits, Millis, Ms
+from quorate.model.units import Micro, Millis, Ms
 
 Way = Literal["auction", "friend", "negotiate", "reserved", "stoppable"]
 """The ways that need an `Ask`. A job without one buys `NOW`, at the standing prices."""
 NOW: Final = "now"
+ANSWER_MS = 30_000
+"""How long providers have to answer, unless the user says otherwise."""
 BATCH_JOBS_MAX = 256
 MACHINES_MAX = 64
 Jobs = Annotated[int, msgspec.Meta(ge=1, le=BATCH_JOBS_MAX)]
@@ -46,11 +48,12 @@ class Buy(Part, frozen=True):
     machines: MachineCount
 
     @property
+    def is_auction(self) -> bool:
+        return self.way == "auction"
+
+    @property
     def hold(self) -> Hold:
         """What the offers for this job must say."""
         if self.way == "reserved":
             return Hold(kind="reserved", from_ms=self.from_ms, until_ms=self.until_ms, machines=self.machines)
         return STOPPABLE if self.way == "stoppable" else FIRM
-
-
-ANY_PRICE = MicroCredits(0)

@@ -222,6 +222,8 @@ class Risk(msgspec.Struct, frozen=True):
     wrong_ppb: Small
     stall_ppb: Small
     sentence: str
+    by_price: bool = False
+    """In an auction, colluders are taken to bid least, and so to get their places."""
 
 
 class SessionQuote(msgspec.Struct, frozen=True):
@@ -261,6 +263,17 @@ class TierLine(msgspec.Struct, frozen=True):
     extra_work: str
 
 
+class WayLine(msgspec.Struct, frozen=True):
+    """One way to buy a job, by its word for `--buy`. The job starts after `starts_in_ms` at the latest."""
+
+    way: str
+    least_micro: int
+    most_micro: int
+    is_estimate: bool
+    starts_in_ms: int
+    note: str
+
+
 class Quote(msgspec.Struct, frozen=True, kw_only=True):
     """`error` is empty if the job could be matched now. Otherwise amounts and odds are missing, and `needed_micro` may
     say which budget would be enough."""
@@ -288,6 +301,7 @@ class Quote(msgspec.Struct, frozen=True, kw_only=True):
     sentences: tuple[str, ...]
     removed: tuple[str, ...]
     session: SessionQuote | None = None
+    ways: tuple[WayLine, ...] = ()
 
 
 class DeploymentQuote(msgspec.Struct, frozen=True):

@@ -32,6 +32,10 @@ WEIGHTS = (
     "The requester's node chose the offers in the roster and their weights in the draw, from published reputation and "
     "from the load that it saw."
 )
+AUCTION = (
+    "The requester's node held an auction, and this receipt does not show the bids that lost. The price chose the "
+    "members, not chance: whoever bids least gets a place."
+)
 TLS = (
     "Connections between nodes use classical TLS 1.3. Only signed and sealed messages are protected against quantum "
     "computers."
@@ -95,7 +99,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         *root_lines(exam),
         words.dispute,
         OPERATORS,
-        WEIGHTS,
+        AUCTION if core.buy and core.buy.is_auction else WEIGHTS,
         _engine(exam),
         _jail(exam),
         clusters(exam.offers.values()),

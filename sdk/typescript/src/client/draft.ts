@@ -36,6 +36,7 @@ interface Choices {
   demands?: Partial<v.Demands>;
   regions?: string[];
   budget?: bigint;
+  buy?: v.Buy;
   name?: string;
 }
 
@@ -239,6 +240,12 @@ export class Draft {
     return this.#with("budget", whole(micro, "budget"));
   }
 
+  /** Buys in an auction of up to 15 s: the lowest sealed bids win. */
+  auction(): Draft {
+    const none = { from_ms: 0n, until_ms: 0n, machines: 0 };
+    return this.#with("buy", { way: "auction", price_micro: 0n, answer_ms: 15_000n, jobs: 1, ...none });
+  }
+
   /** A name for lists of jobs. The node can read it. */
   name(name: string): Draft {
     return this.#with("name", name);
@@ -262,7 +269,7 @@ export class Draft {
       demands: { ...NO_DEMANDS, ...chosen.demands },
       started_ms: nowMs, expires_ms: nowMs + lifeMs,
       arguments: [], output_media: "", resources: PLAIN, privacy: [], split: null, priority: 0,
-      buy: null, disputes: null, wrap_authority: "client", dispute_disclosure: "none",
+      buy: chosen.buy ?? null, disputes: null, wrap_authority: "client", dispute_disclosure: "none",
     };
     return { core, input, code, name: chosen.name ?? "" };
   }

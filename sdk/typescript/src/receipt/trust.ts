@@ -44,7 +44,7 @@ function trustList(exam: Exam): string[] {
     ...trustedRoots(exam),
     tier.dispute,
     SAID.operators,
-    SAID.weights,
+    core.buy?.way === "auction" ? SAID.auction : SAID.weights,
     engine
       ? `All members say that they ran ${engine}. If this engine has a fault, all of them have it.`
       : kind.other_engines,

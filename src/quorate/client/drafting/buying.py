@@ -5,11 +5,8 @@ from __future__ import annotations
 from typing import TypedDict, cast
 
 from quorate.errors import ContradictoryOptions, InvalidField
-from quorate.model.buying import BATCH_JOBS_MAX, MACHINES_MAX, NOW, Buy, Way
+from quorate.model.buying import ANSWER_MS, BATCH_JOBS_MAX, MACHINES_MAX, NOW, Buy, Way
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, MicroCredits, Millis
-
-ANSWER_MS = 30_000
-"""How long providers have, unless the user says otherwise. The asking ends earlier when all have answered."""
 
 
 class BuyTerms(TypedDict, total=False):

@@ -26,6 +26,7 @@ async def show(asking: Asking) -> Page:
         "may_operate": may_operate,
         "is_owner": caller is None or caller.via == "socket",
         "backups": backups or (),
+        "price": await if_allowed(client.price()) if may_operate and "provider" in node.roles else None,
     }
     if "requester" not in node.roles:
         more = "It takes no jobs from users, so it knows neither jobs nor prices."

@@ -20,6 +20,7 @@ from quorate.client.drafting.run import SUFFIXES, RunRequest, builder_of
 from quorate.client.wording.units import money
 from quorate.dashboard.page import Asking, Elsewhere, Headline, Page
 from quorate.errors import InvalidField, PolicyRefused, QuorateError, UnaffordableJob, UserError
+from quorate.model.buying import NOW
 from quorate.model.demands import ProofMethod
 from quorate.model.units import MIB, MicroCredits
 from quorate.model.views import Quote
@@ -101,6 +102,7 @@ def _draft(asking: Asking, notes: list[str]) -> Draft:
     builder.privacy(*tier_called(asking.text("privacy")).privacy)
     if allowed := asking.text("allow"):
         builder.allow(allowed)
+    builder.buy(asking.text("buy") or NOW)
     if name := asking.text("name"):
         builder.name(name)
     return replace(builder.build(), name=Path(request.program).name)

@@ -61,6 +61,7 @@ from quorate.doors.verbs.operating import (
     restore,
 )
 from quorate.doors.verbs.overview import genesis, ledger_state, network, node_state, problems
+from quorate.doors.verbs.prices import own_price, set_price
 from quorate.doors.verbs.table import EVERY_NODE, OWNER, VERBS, Caller, Scope, Verb, digest_named
 from quorate.doors.verbs.watching import (
     EventPlace,
@@ -135,6 +136,7 @@ __all__ = [
     "network",
     "node_state",
     "open_account",
+    "own_price",
     "owning",
     "problems",
     "providers",
@@ -150,6 +152,7 @@ __all__ = [
     "result",
     "resume",
     "revoke_invitation",
+    "set_price",
     "status",
     "submit",
     "tickets",

@@ -17,7 +17,7 @@ from quorate.jobs.requester.state import Matched, Note, Unmatched
 from quorate.mail.postbox import Letter
 from quorate.market import asking
 from quorate.market.asking import AskEvent, AskState, Bidder, Invited, Seated, Spoken, Struck, wanted_of
-from quorate.market.awarding import at_any_price, award
+from quorate.market.awarding import at_any_price, award, highest_winning
 from quorate.market.book import Listing
 from quorate.market.matching import OPENING_MARGIN_MS, Match, MatchRequest, NoMatch, Removal, Scores, match
 from quorate.market.pricing import job_price_at_most, prices_for
@@ -63,6 +63,8 @@ class Asks:
         self._node = node
         self._wake = wake
         self._of_job: dict[JobId, bytes] = {}
+        self.won_per_mille = 1000
+        """What the dearest winner of the last auction has bid, compared with the dearest standing price."""
         self.machines = Machines(node, ASKING, self._carry_out, self._changed)
 
     def letters(self) -> Mapping[type[Value], LetterReader]:
@@ -81,7 +83,10 @@ class Asks:
         key = self._of_job.get(request.job_id) or self._seat(request.job_id, core, turn)
         state = self.machines.live[key] if key else None
         if state is not None and state.stage == "answered":
-            return self._awarded(award(request, state, scores), state, now, turn)
+            found = award(request, state, scores)
+            if isinstance(found, Match) and state.ask.is_sealed and state.ask.price_micro and not core.buy.price_micro:
+                self.won_per_mille = 1000 * highest_winning(request, state, found) // state.ask.price_micro
+            return self._awarded(found, state, now, turn)
         notes: tuple[Note, ...] = ()
         if state is None or (state.is_public and state.stage == "asking"):
             fit = match(at_any_price(request), listings, scores)

@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from functools import partial
 
+import msgspec
+
 from quorate.access.caller import Caller
 from quorate.cohort.selection import wrapped_members
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
@@ -17,6 +19,7 @@ from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.attesting import require_evidence
 from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped
+from quorate.jobs.ways import way_lines
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.job import Job, JobCore
 from quorate.model.listing import JobFilter, checked_name
@@ -309,7 +312,8 @@ class JobDesk:
         call = request.core.call
         panel = self._requester.contracts.panel_prices(call.contract) if call else None
         now_ms = self._node.ports.clock.now_ms()
-        return self._requester.trade.quote(request, self._jobs.live.values(), now_ms, panel or ())
+        found = self._requester.trade.quote(request, self._jobs.live.values(), now_ms, panel or ())
+        return msgspec.structs.replace(found, ways=way_lines(request.core, found, self._requester.asks.won_per_mille))
 
     def overview(self) -> NetworkView:
         return views.overview(self._node, self._requester.trade, len(self._jobs.live))

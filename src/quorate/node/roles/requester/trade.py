@@ -13,6 +13,7 @@ from quorate.jobs.admission import require_honoured
 from quorate.jobs.explain import removal_note
 from quorate.jobs.quote import quoted
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
+from quorate.market.awarding import foreseen
 from quorate.market.book import Book, Listing
 from quorate.market.experience import STRANGER
 from quorate.market.matching import Match, MatchRequest, Scores, match
@@ -150,7 +151,7 @@ class Trade:
         require_honoured(job.core)
         asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
         listings = self._live(now_ms)
-        found = match(asked, listings, self._weights(jobs, now_ms))
+        found = foreseen(asked, listings, self._weights(jobs, now_ms))
         offers = {listing.offer.provider: listing.offer for listing in listings}
         return quoted(asked, found, offers, request.colluders_per_mille, request.program)
 

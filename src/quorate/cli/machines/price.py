@@ -1,0 +1,60 @@
+"""`quorate node price`: shows and sets what a provider asks."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+
+price_app = App(
+    name="price",
+    help_epilogue=epilogue("quorate node price --floor 2 --auto", errors.PolicyRefused, errors.TooFast, *WORLD),
+)
+
+
+@price_app.default
+def price(
+    *,
+    floor: int | None = None,
+    standing: int | None = None,
+    auto: Annotated[bool | None, Parameter(negative="--fixed")] = None,
+    of: str = "",
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Show or set the price of this provider, in micro-credits for a million of fuel. The prices for a run and for an
+    attempt move in proportion.
+
+    Parameters
+    ----------
+    floor
+        The least that it takes in an auction, in a negotiation, or with --auto.
+    standing
+        The price of its standing offer.
+    auto
+        Once an hour, move the price by at most an eighth: up if more than half of the slots were busy, else down.
+    of
+        A provider of a local network, such as provider-1.
+    """
+    from quorate.doors import verbs
+    from quorate.model.price_views import PriceOrder
+
+    order = PriceOrder(floor, standing, auto)
+    if order == PriceOrder():
+        view = foreground.ask(verbs.own_price, None, process=of)
+    else:
+        foreground.on_interruption("interrupted; quorate node price shows whether the price has changed")
+        view = foreground.ask(verbs.set_price, order, process=of)
+    if output.json:
+        render.say_json(view)
+        return 0
+    render.say_field("price", f"{view.standing_micro:,} for a million of fuel, and {view.base_micro:,} for each run")
+    render.say_field("floor", f"{view.floor_micro:,}")
+    moves = f"follows the load, next at {datetime.fromtimestamp(view.moves_ms / 1000):%H:%M}"
+    render.say_field("rule", f"{moves if view.auto else 'fixed'}; {view.busy_per_mille / 10:g} % busy")
+    return 0
