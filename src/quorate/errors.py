@@ -312,6 +312,10 @@ class WideBottleneck(UserError):
     pass
 
 
+class CannotRunHere(UserError):
+    pass
+
+
 class ConsumerTooSmall(UserError):
     pass
 
