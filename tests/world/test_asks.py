@@ -146,11 +146,11 @@ def test_an_auction_without_enough_bids_ends_at_once_and_costs_nothing() -> None
 
 def test_a_reserve_takes_the_place_of_a_winner_that_is_gone() -> None:
     async def story(world: World) -> None:
-        await with_floors(world, p02=1, p03=2)
+        await with_floors(world, p02=1, p03=2, p01=2)
         at_first(world, "node0", "open_escrow", lambda: asyncio.ensure_future(world.computers["p02"].kill()))
         job = await world.submit(bought(world, "auction", proof="trust"))
-        assert set(await paid(world, job)) == {"p03"}
-        assert "outbid" in (await rules(world, job)).values()
+        assert set(await paid(world, job)) in ({"p01"}, {"p03"})
+        assert await rules(world, job) == {"p00": "outbid"}
 
     play(story, providers=4)
 
