@@ -382,6 +382,14 @@ class TooFewCredits(UserError):
     pass
 
 
+class UnknownChannel(UserError):
+    pass
+
+
+class TooManyChannels(UserError):
+    pass
+
+
 class StakeLocked(UserError):
     """The stake is lent, or it backs an offer."""
 
@@ -556,6 +564,10 @@ class MalformedBytes(PeerError):
 
 class BadSignature(PeerError):
     pass
+
+
+class BadVoucher(PeerError):
+    """The ledger would not honour the voucher."""
 
 
 class BadCommitment(PeerError):

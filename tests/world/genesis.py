@@ -13,7 +13,7 @@ from quorate.crypto.coin import public_key
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity
 from quorate.model.job import JobLimits
-from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Joining, Windows
+from quorate.model.network import CHANNEL_WINDOW_MS, PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Joining, Windows
 from quorate.model.offer import Offer, TierPrice, prices_of
 from quorate.model.units import DAY_MS, MIB, Digest, Fuel, MicroCredits, Millis, NodeId
 from quorate.model.validators import SeatKeys
@@ -38,6 +38,7 @@ def genesis_of(identities: Mapping[str, Identity], operators: Mapping[str, str],
     return made(
         Genesis,
         version=PROTOCOL_VERSION,
+        channel_window_ms=CHANNEL_WINDOW_MS,
         epoch_ms=3_600_000,
         name="world",
         ledger=tuple(identities[name].bundle for name in validators or ["sequencer"]),

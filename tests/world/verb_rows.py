@@ -56,12 +56,13 @@ class Scene:
             await ann.tickets.buy()
             await ann.tickets.refund()
             await ann.add_stake(1)
+            self.channel = (await ann.channels.open("p00", 1)).channel
             await ann.grants.address()
             self.grant = await ann.grants.add(self.job, friend)
         self.asked = {call.args[1].name: call.args[2] for call in heard.call_args_list}
         outcome = await self.ann.door.ask(verbs.result, verbs.JobName(self.job))
         self.blob = outcome.delivered[0].result_digest.hex()
-        self.ids = [self.job, self.blob, self.contract, self.asked["put_chunk"].digest, self.grant.id]
+        self.ids = [self.job, self.blob, self.contract, self.asked["put_chunk"].digest, self.grant.id, self.channel]
         self.invitation = await world.customers[0].invite()
         await join(world, self.invitation.line, newcomer("late"))
         self._line = read_line((await self.owner.invite("third", "viewer")).invitation)
@@ -133,6 +134,9 @@ ROWS = {
     **dict.fromkeys(("network", "node_state", "ledger_state", "members", "who_calls"), plain("signed-in")),
     "account": Row("signed-in", lambda scene: {"account": "p00"}),
     "move": Row("jobs:submit", foreign="NotAllowed"),
+    "open_channel": Row("jobs:submit", foreign="NotAllowed"),
+    "channels": plain("jobs:read"),
+    "close_channel": Row("jobs:submit", lambda scene: {"channel": scene.channel}, "UnknownChannel"),
     "quote": Row("jobs:read"),
     "submit": Row("jobs:submit", foreign="NotAllowed"),
     "draws": Row("jobs:submit", lambda scene: JobIds((scene.id,), 0), "UnknownJob"),

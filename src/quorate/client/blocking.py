@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 from quorate.client.access import BlockingAccess
 from quorate.client.anonymous import aconnect_anonymously, client_of_job
+from quorate.client.channels import BlockingChannels
 from quorate.client.client import COLLUDERS_PER_MILLE, Client, Home, aconnect
 from quorate.client.datasets import AddedData, DataProgress, DataView
 from quorate.client.draft import Draft
@@ -111,6 +112,10 @@ class Quorate:
     @property
     def grants(self) -> BlockingGranting:
         return BlockingGranting(self._client.grants, self._run)
+
+    @property
+    def channels(self) -> BlockingChannels:
+        return BlockingChannels(self._client.channels, self._run)
 
     @property
     def tickets(self) -> BlockingTickets:

@@ -23,6 +23,7 @@ from typing import Self
 from quorate.client.access import Access
 from quorate.client.address import courier_for
 from quorate.client.answers import head_of, require_job, status_of
+from quorate.client.channels import Channels
 from quorate.client.courier import Courier
 from quorate.client.datasets import AddedData, DataProgress, DataSets, DataView
 from quorate.client.deploying import call_before_deployment, deployment_of, usual_proof
@@ -140,6 +141,7 @@ class Client(MemberVerbs, Watching):
         self.grants = Granting(parties, notary.identity, courier, self._submitter.keys, self._draw)
         self.proposer = ProposerTools(notary, keyring, courier, self._submitter, self._draw)
         self.tickets = Tickets(notary, keyring, courier, self._draw)
+        self.channels = Channels(parties, notary, courier, self._draw, lambda: time.time_ns() // 1_000_000)
         self.shares = OwnSessions(parties.network, keyring, courier, self._submitter.keys)
 
     async def __aenter__(self) -> Self:

@@ -12,6 +12,8 @@ this order. If one check fails, the draw is refused and no key is wrapped:
 5. each member's offer is the one in the roster, signed by that member, of the agreed engine, alive when the escrow
    opened, and within the requester's demands.
 
+If a channel pays, nobody is drawn. The only member is then the provider to which the user's own key opened it.
+
 Draws in one answer share rosters, offers, keys and signatures. `DrawEvidence` checks these once for each answer.
 Nothing is carried over to the next answer.
 """
@@ -32,8 +34,10 @@ from quorate.errors import BadCommitment, BadSignature, PolicyRefused
 from quorate.execute.kinds import agreed_engine
 from quorate.mail.postbox import Directory, Postbox
 from quorate.mail.stamps import StampBook
+from quorate.market.dues import check_channel
 from quorate.market.fitting import broken_terms, misfit
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
+from quorate.model.channel import ChannelOpened, Funding
 from quorate.model.codec import decode
 from quorate.model.demands import OWN_SEQUENCER, Demands
 from quorate.model.enclave import MemberEvidence
@@ -131,6 +135,8 @@ class Notary:
                 raise BadCommitment("this is not the roster that the agreement commits to", field="roster")
             if found := broken_terms(job, terms, roster):
                 raise PolicyRefused(found.sentence, field=found.field, fix="check your node: it broke the job's terms")
+            if isinstance(opened, ChannelOpened):
+                check_channel(job, terms, roster, opened)
             members = _members(roster, terms, agreement, opened)
             offers = tuple(self._offer(entry, evidence, (terms, opened, job)) for entry in members)
             return Drawn(agreement, offers, tuple(entry.operator for entry in members), method_of(terms.proof).least)
@@ -148,7 +154,7 @@ class Notary:
             raise BadCommitment("its terms are not those of the job", field="agreement")
         return terms
 
-    def _opened(self, draw: Draw, terms: Agreement, agreement: Digest, demands: Demands) -> EscrowOpened:
+    def _opened(self, draw: Draw, terms: Agreement, agreement: Digest, demands: Demands) -> Funding:
         trust = trust_of(self.genesis)
         if terms.ledger_trust != trust:
             raise BadSignature("the agreement trusts another ledger than its network", field="ledger_trust")
@@ -159,12 +165,14 @@ class Notary:
                 fix=f"use an independent sequencer, or allow {OWN_SEQUENCER} by name",
             )
         self._postbox.check_proven(draw.escrow, self._lineage)
+        if terms.channel:
+            return decode(draw.escrow.event, ChannelOpened)
         opened = decode(draw.escrow.event, EscrowOpened)
         if (opened.network, opened.agreement, opened.job) != (self.network, agreement, terms.job):
             raise BadCommitment("it belongs to another agreement", field="escrow")
         return opened
 
-    def _offer(self, entry: RosterEntry, evidence: DrawEvidence, context: tuple[Agreement, EscrowOpened, Job]) -> Offer:
+    def _offer(self, entry: RosterEntry, evidence: DrawEvidence, context: tuple[Agreement, Funding, Job]) -> Offer:
         offer = evidence.members.get(entry)
         if offer is None:
             offer = evidence.members[entry] = self._promised(entry, evidence.offers)
@@ -202,7 +210,7 @@ class Notary:
             raise PolicyRefused(f"member {name} signs with {bundle.suite}", field="suite", limit="post-quantum suites")
 
 
-def _members(roster: Roster, terms: Agreement, agreement: Digest, opened: EscrowOpened) -> tuple[RosterEntry, ...]:
+def _members(roster: Roster, terms: Agreement, agreement: Digest, opened: Funding) -> tuple[RosterEntry, ...]:
     """The roster entries of the members who get the key. Refuses more rounds or reserves than the roster allows,
     because more members could then read the input."""
     size = method_of(terms.proof).places
@@ -213,7 +221,8 @@ def _members(roster: Roster, terms: Agreement, agreement: Digest, opened: Escrow
         raise BadCommitment(
             f"{terms.rounds} rounds and {terms.reserves} reserves", field="rounds", limit="what the roster allows"
         )
-    order = agreed_order(roster, terms, draw_seed(agreement, opened.beacon))
+    beacon = opened.beacon if isinstance(opened, EscrowOpened) else b""
+    order = agreed_order(roster, terms, draw_seed(agreement, beacon))
     entries = {entry.provider: entry for entry in order}
     return tuple(entries[NodeId(member)] for member in wrapped_members(order, size, terms.rounds, terms.reserves))
 

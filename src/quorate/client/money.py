@@ -7,6 +7,7 @@ from quorate.client.draws import Notary
 from quorate.crypto.digests import value_digest
 from quorate.doors import verbs
 from quorate.errors import InvalidField
+from quorate.model.channel import OpenChannel
 from quorate.model.codec import encode, noun
 from quorate.model.members import is_name
 from quorate.model.money import MoneyOrder, Move
@@ -30,6 +31,6 @@ async def account_named(courier: Courier, text: str) -> NodeId:
     return NodeId(verbs.digest_named(text.lower(), "account"))
 
 
-def order_of(notary: Notary, move: Move) -> MoneyOrder:
+def order_of(notary: Notary, move: Move | OpenChannel) -> MoneyOrder:
     (signed,), stamp = notary.sign(noun(move), [(value_digest(move), encode(move))])
     return MoneyOrder(transaction=signed, stamp=stamp, bundle=notary.identity.bundle)

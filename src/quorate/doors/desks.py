@@ -2,11 +2,23 @@
 
 from __future__ import annotations
 
-from quorate.doors.verbs.table import ACCESS, EVERY_NODE, GRANTS, ISSUER, LEAVING, PURSE, REGISTRY, TENANTS, Desks
+from quorate.doors.verbs.table import (
+    ACCESS,
+    CHANNELS,
+    EVERY_NODE,
+    GRANTS,
+    ISSUER,
+    LEAVING,
+    PURSE,
+    REGISTRY,
+    TENANTS,
+    Desks,
+)
 from quorate.node.access.desk import TenantDesk
 from quorate.node.access.gate import Gatekeeper
 from quorate.node.access.grants import GrantBook
 from quorate.node.access.registry import Registry
+from quorate.node.channel_desk import ChannelDesk
 from quorate.node.issuer import Issuer
 from quorate.node.leaving import LeavingDesk
 from quorate.node.purse import Purse
@@ -27,12 +39,14 @@ def desks_of(node: Shell) -> Desks:
             jobs.data.granted = grants.data_spaces
             desks[TENANTS] = tenants = TenantDesk(role, registry, purse)
             desks[ISSUER] = Issuer(node, purse, registry, tenants.belongings)
+    channels = ChannelDesk(node, purse, [side for role in node.roles for side in role.channels()])
     node.telemetry.read["quorate_door_refusals_total"] = lambda: gate.refusals
     return {
         EVERY_NODE: node,
         ACCESS: gate,
         REGISTRY: registry,
         PURSE: purse,
-        LEAVING: LeavingDesk(node, purse),
+        CHANNELS: channels,
+        LEAVING: LeavingDesk(node, purse, channels),
         **desks,
     }

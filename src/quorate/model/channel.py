@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+from typing import Annotated, Literal, TypeAlias
 
 import msgspec
 
+from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Part, Value
 from quorate.model.evidence import Signed
 from quorate.model.units import DIGEST_BYTES, Bytes32, Count, Hash, Micro, Ms, Node, Small
@@ -62,6 +63,10 @@ class ChannelOpened(Value, frozen=True, tag="channel_opened"):
     amount_micro: Micro
     height: Count
     time_ms: Ms
+
+
+Funding: TypeAlias = EscrowOpened | ChannelOpened
+"""The event that shows that there is money for a job."""
 
 
 class ChannelDrawn(Value, frozen=True, tag="channel_drawn"):

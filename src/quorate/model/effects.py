@@ -58,4 +58,14 @@ class Keep(msgspec.Struct, frozen=True):
     data: bytes
 
 
-Effect: TypeAlias = Send | Post | FindOffers | Fetch | Check | Run | Stop | Keep
+class Cover(msgspec.Struct, frozen=True):
+    """Sign the agreement, and get the proof of the channel that pays for it. The answer is an event."""
+
+
+class Bill(msgspec.Struct, frozen=True):
+    """The channel of the agreement owes so much for it. The payer signs a voucher, and the payee expects one."""
+
+    amount_micro: int
+
+
+Effect: TypeAlias = Send | Post | FindOffers | Fetch | Check | Run | Stop | Keep | Cover | Bill

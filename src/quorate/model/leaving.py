@@ -60,7 +60,8 @@ class ServiceView(msgspec.Struct, frozen=True):
 
 class DepartureView(msgspec.Struct, frozen=True):
     """A node that has left stays a `member` while it or its user has money. `free_micro` can be sent now.
-    `stake_micro` is their own stake; what is on its way back is free at `due_ms`."""
+    `stake_micro` is their own stake, and what their channels still hold. Stake that is on its way back is free at
+    `due_ms`."""
 
     member: bool
     free_micro: int

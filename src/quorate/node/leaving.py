@@ -12,6 +12,7 @@ from quorate.model.leaving import DepartureView, Obligations, ServiceView
 from quorate.model.money import Holdings, MoneyOrder
 from quorate.model.transaction import Remove, TakeStake
 from quorate.model.units import CLOCK_SKEW_MS_MAX, MicroCredits, Millis
+from quorate.node.channel_desk import ChannelDesk
 from quorate.node.purse import Purse
 from quorate.node.shell import Shell
 
@@ -22,10 +23,11 @@ LOOKS_MAX = 60
 class LeavingDesk:
     """Each method may be called again after an error, and then finishes what is left."""
 
-    def __init__(self, node: Shell, purse: Purse) -> None:
+    def __init__(self, node: Shell, purse: Purse, channels: ChannelDesk) -> None:
         self._node = node
         self._service = node.service
         self._purse = purse
+        self._channels = channels
         self._alone = asyncio.Lock()
 
     async def drain(self) -> ServiceView:
@@ -57,11 +59,12 @@ class LeavingDesk:
             self._require_idle(await self._service.obligations())
             self._require_idle(await self._drained())  # it may have been drawn meanwhile
             await self._service.change("left")
+            await self._channels.close_all()
             own, member = await self._stake_taken(), node.members.get(node.node_id)
             accounts = [own, await self._purse.holdings(member.user)] if member and member.user else [own]
             free_micro = sum(one.balance_micro for one in accounts)
             bound_micro = sum(map(_bound_micro, accounts))
-            if member and not free_micro and not bound_micro:
+            if member and not free_micro and not bound_micro and not (await self._service.obligations()).channels:
                 await self._end_membership()
         due_ms = max((part.due_ms for one in accounts for part in one.leaving), default=0)
         return DepartureView(not node.members.is_removed, free_micro, bound_micro, due_ms)
@@ -119,4 +122,5 @@ class LeavingDesk:
 
 
 def _bound_micro(has: Holdings) -> int:
-    return max(0, has.stake_micro + sum(part.amount_micro for part in has.leaving) - has.lent_micro)
+    own_micro = max(0, has.stake_micro + sum(part.amount_micro for part in has.leaving) - has.lent_micro)
+    return own_micro + has.channels_micro

@@ -14,6 +14,7 @@ from quorate.crypto.signing import node_id
 from quorate.ledger.call import read_transaction
 from quorate.ledger.status import Status
 from quorate.mail.postbox import Letter, Outgoing
+from quorate.model.channel import OpenChannel
 from quorate.model.codec import Value, decode
 from quorate.model.members import ID_DIGITS_MIN
 from quorate.model.money import AccountNews, AskAccount, Holdings, MoneyOrder, Move
@@ -72,7 +73,7 @@ class Purse:
         node, tx = self._node, read_transaction(order.transaction)
         if not isinstance(tx.value, Move):
             raise errors.InvalidField(tx.signed.noun, field="transaction", limit="transfer, deposit or take_stake")
-        self._verify(order)
+        self.verify(order)
         before = await self.holdings(tx.signer)  # so that nothing is left in doubt if the ledger is away
         letter = Outgoing(node.ports.chain.address, tx.value, signed=tx.signed)
         answer = await self.ask(letter, tx.signer + tx.id, Answer)
@@ -81,7 +82,7 @@ class Purse:
             fix = f"look at quorate account in {minutes} minutes, before you try again"
             raise errors.NoNetwork("the ledger does not answer; the money may still move", field="ledger", fix=fix)
         if answer.status != Status.OK:
-            raise _refusal(answer, tx.value, before, node.genesis.bond_micro)
+            raise refusal_of_move(answer, tx.value, before, node.genesis.bond_micro)
         lacked_bond = tx.signer == node.node_id and before.stake_micro < node.genesis.bond_micro
         if lacked_bond and isinstance(tx.value, DepositStake):
             for role in node.roles:
@@ -101,12 +102,12 @@ class Purse:
 
     async def post(self, order: MoneyOrder) -> Answer | None:
         """The ledger's answer to any transaction. None if it stays silent."""
-        self._verify(order)
+        self.verify(order)
         tx = read_transaction(order.transaction)
         letter = Outgoing(self._node.ports.chain.address, tx.value, signed=tx.signed)
         return await self.ask(letter, tx.signer + tx.id, Answer)
 
-    def _verify(self, order: MoneyOrder) -> None:
+    def verify(self, order: MoneyOrder) -> None:
         self._node.postbox.directory.add(order.bundle)
         self._node.stamps.bring((order.stamp,), self._node.node_id)
         self._node.postbox.verify(order.transaction)
@@ -154,7 +155,7 @@ def _unknown(name: str) -> errors.UnknownAccount:
     return errors.UnknownAccount(f"no account {name[:64]!a} on this ledger", field="account", fix=fix)
 
 
-def _refusal(answer: Answer, move: Move, has: Holdings, bond_micro: int) -> errors.QuorateError:
+def refusal_of_move(answer: Answer, move: Move | OpenChannel, has: Holdings, bond_micro: int) -> errors.QuorateError:
     """The ledger's refusal, with the amount that it would have taken."""
     earn = "wait for your leaving stake" if has.leaving else f"let somebody send to {has.name or 'your id'}"
     own_micro = max(0, has.stake_micro - has.lent_micro)

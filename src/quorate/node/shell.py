@@ -167,13 +167,14 @@ class Shell:
         self._ticks[name] = tick
         return Alarm(name, self.timers)
 
-    def require_room(self) -> None:
+    def require_room(self, *, ledger: bool = True) -> None:
         """Raises NotAMember, DiskFull, NotServing or LedgerHalted while this node or the ledger takes no new work."""
         self.members.require_own("join again with a new invitation, under another QUORATE_HOME")
         self.service.require_serving()
         self.disk.require_room()
-        self.voices.require_quorum()
-        self.transactions.require_room()
+        if ledger:
+            self.voices.require_quorum()
+            self.transactions.require_room()
 
     def _restore(self, turn: Turn) -> None:
         for role in self.roles:

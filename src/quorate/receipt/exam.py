@@ -17,8 +17,9 @@ from quorate.errors import BadSignature
 from quorate.ledger.ballots import Ballots, JudgedTerms, gathered, terms_of
 from quorate.ledger.settle import Judgement, judged
 from quorate.market.pricing import meter_of, prices_for
-from quorate.model.agreement import Agreement, EscrowOpened
+from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers
 from quorate.model.assignment import Assignment
+from quorate.model.channel import ChannelOpened, Funding, Voucher
 from quorate.model.claim import RoundClose
 from quorate.model.codec import V, decode, noun
 from quorate.model.evidence import Signed
@@ -103,8 +104,22 @@ class Exam:
         return {offer.provider: offer for offer in offers}
 
     @cached_property
-    def opened(self) -> EscrowOpened:
-        return decode(self.receipt.escrow.event, EscrowOpened)
+    def opened(self) -> Funding:
+        event = self.receipt.escrow.event
+        return decode(event, ChannelOpened) if self.agreement.channel else decode(event, EscrowOpened)
+
+    @property
+    def panel(self) -> PanelMembers | None:
+        return self.opened.panel if isinstance(self.opened, EscrowOpened) else None
+
+    @property
+    def beacon(self) -> bytes:
+        """Empty if a channel pays, because its roster has one order only."""
+        return self.opened.beacon if isinstance(self.opened, EscrowOpened) else b""
+
+    @cached_property
+    def voucher(self) -> Voucher | None:
+        return body_of(self.receipt.voucher, Voucher) if self.receipt.voucher else None
 
     @cached_property
     def terms(self) -> JudgedTerms:
@@ -112,7 +127,7 @@ class Exam:
         prices = {provider: prices_for(self.job.core, offer) for provider, offer in self.offers.items()}
         try:
             return terms_of(
-                self.agreement, self.agreement_id, self.receipt.roster, prices, self.opened.beacon, meter_of(self.job)
+                self.agreement, self.agreement_id, self.receipt.roster, prices, self.beacon, meter_of(self.job)
             )
         except KeyError as missing:
             raise StepFailed(f"the offer of drawn member {short(missing.args[0])} is not in the receipt") from None
@@ -188,7 +203,7 @@ def signed_parts(receipt: Receipt) -> tuple[Signed, ...]:
     of_rounds = (signed for record in receipt.rounds for signed in (*statements(record), *record.acks))
     settled = receipt.settlement.checkpoints if receipt.settlement else ()
     once = (receipt.job, receipt.agreement, *receipt.escrow.checkpoints, *receipt.deliveries, *settled)
-    return (*once, *receipt.offers, *of_rounds)
+    return (*once, *receipt.offers, *of_rounds, *filter(None, (receipt.voucher,)))
 
 
 def statements(record: RoundRecord) -> tuple[Signed, ...]:

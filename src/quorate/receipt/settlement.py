@@ -15,10 +15,12 @@ from quorate.ledger.ballots import NOTHING, Ballot, Ballots, Seat
 from quorate.ledger.call import BlockContext
 from quorate.ledger.settle import judged, payments, settlement_value
 from quorate.market.pricing import attempt_pay, spend_at_most
+from quorate.model.channel import ChannelOpened
 from quorate.model.network import Checkpoint
 from quorate.model.settlement import Payment, Settlement
 from quorate.model.units import NodeId
 from quorate.receipt.call import CallEffect, check_outcome, effect_of
+from quorate.receipt.channel import check_voucher
 from quorate.receipt.exam import Exam, require, short
 from quorate.receipt.terms import checkpoint_of
 from quorate.verify.verdicts import vote_of
@@ -28,6 +30,9 @@ PENDING = "not settled yet: the ledger has not confirmed who was paid"
 
 def check_settlement(exam: Exam, pinned: Checkpoint | None) -> str:
     check_outcome(exam)
+    if isinstance(exam.opened, ChannelOpened):
+        return check_voucher(exam, exam.opened)
+    require(exam.receipt.voucher is None, "a voucher, although an escrow pays")
     settlement, proven = exam.settlement, exam.receipt.settlement
     if settlement is None or proven is None:
         return PENDING

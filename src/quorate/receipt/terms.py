@@ -17,7 +17,8 @@ from quorate.execute.kinds import agreed_engine, kind_of
 from quorate.ledger.journal import event_leaf
 from quorate.market.fitting import broken_terms, misfit
 from quorate.market.pricing import escrow_micro, job_price_at_most, prices_for, spend_at_most
-from quorate.model.agreement import RosterEntry
+from quorate.model.agreement import EscrowOpened, RosterEntry
+from quorate.model.channel import ChannelOpened
 from quorate.model.codec import decode, encode
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.evidence import Proven, Signed
@@ -27,6 +28,7 @@ from quorate.model.outcome import Receipt
 from quorate.model.units import ROUNDS_MAX, Digest
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.call import check_panel
+from quorate.receipt.channel import check_opening
 from quorate.receipt.exam import Exam, StepFailed, body_of, require, short
 from quorate.verify.methods import method_of
 
@@ -117,7 +119,7 @@ def check_roster(exam: Exam) -> str:
     """Step 6. The roster is the one of the agreement. Each offer is in it, is signed by its provider, and fits the
     job."""
     roster, terms = exam.receipt.roster, exam.agreement
-    panel = exam.opened.panel
+    panel = exam.panel
     if panel:
         require(roster == panel.roster, "the members are not those that the ledger named")
     else:
@@ -175,14 +177,13 @@ def checkpoint_of(exam: Exam, proven: Proven, pinned: Checkpoint | None) -> Chec
 
 
 def check_escrow(exam: Exam, pinned: Checkpoint | None) -> str:
-    """Step 7. The ledger opened the escrow of this agreement, while offers and job were alive."""
+    """Step 7. The ledger opened the escrow of this agreement, or its channel, while offers and job were alive."""
     checkpoint, opened, terms = checkpoint_of(exam, exam.receipt.escrow, pinned), exam.opened, exam.agreement
-    named = (opened.network, opened.agreement, opened.job)
-    require(named == (exam.network, exam.agreement_id, exam.job_id), "the escrow is of another agreement")
-    deposit = exam.job.core.call.deposit_micro if exam.job.core.call else 0
-    require(
-        opened.escrow_micro == escrow_micro(terms) + deposit, "the escrow holds another sum than the agreement asks for"
-    )
+    if isinstance(opened, EscrowOpened):
+        named = (opened.network, opened.agreement, opened.job)
+        require(named == (exam.network, exam.agreement_id, exam.job_id), "the escrow is of another agreement")
+        asked = escrow_micro(terms) + (exam.job.core.call.deposit_micro if exam.job.core.call else 0)
+        require(opened.escrow_micro == asked, "the escrow holds another sum than the agreement asks for")
     if exam.receipt.handovers:
         needed = last_era((exam.receipt.escrow, exam.receipt.settlement))
         require(len(exam.receipt.handovers) == needed, f"its checkpoints need {needed} handover(s)")
@@ -191,4 +192,6 @@ def check_escrow(exam: Exam, pinned: Checkpoint | None) -> str:
     require(opened.time_ms < min(exam.job.core.expires_ms, terms.settle_by_ms), "the escrow was opened too late")
     late = [offer for offer in exam.offers.values() if offer.expires_ms <= opened.time_ms]
     require(not late, f"the offer of {short(late[0].provider) if late else ''} had expired")
+    if isinstance(opened, ChannelOpened):
+        return check_opening(exam, opened, checkpoint)
     return f"{opened.escrow_micro} micro-credits held at height {opened.height}, as of checkpoint {checkpoint.height}"

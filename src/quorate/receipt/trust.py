@@ -19,6 +19,7 @@ from quorate.model.resources import PLAIN
 from quorate.model.split import split_lines
 from quorate.model.validators import ValidatorSet
 from quorate.privacy.tiers import tier_of
+from quorate.receipt.channel import CHOSEN, VOUCHED
 from quorate.receipt.enclaves import root_lines
 from quorate.receipt.exam import Exam, short
 from quorate.receipt.session import session_lines
@@ -95,7 +96,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         *root_lines(exam),
         words.dispute,
         OPERATORS,
-        WEIGHTS,
+        *((CHOSEN, VOUCHED) if exam.agreement.channel else (WEIGHTS,)),
         _engine(exam),
         _jail(exam),
         clusters(exam.offers.values()),

@@ -16,6 +16,8 @@
     13 trust       the trust list is whole
     14 simulated   every simulated part is named
 
+If a channel paid, step 7 checks its opening and step 12 the voucher (`channel.py`).
+
 The first step that fails ends the check, and the receipt is `invalid`. Without a network id from the reader, or before
 the settlement, a receipt is at best `unauthenticated`: it is consistent, but nothing outside of it confirms its ledger.
 Registrations and revocations are those at the checkpoint that the report names.
@@ -35,6 +37,7 @@ from quorate.model.network import Checkpoint, require_spoken
 from quorate.model.outcome import Receipt
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis
 from quorate.privacy.tiers import tier_of
+from quorate.receipt.channel import FINAL, UNPAID, is_paid
 from quorate.receipt.enclaves import advisories
 from quorate.receipt.exam import Exam, StepFailed, require
 from quorate.receipt.rounds import check_ballots, check_delivery, check_members, check_verdict
@@ -162,12 +165,15 @@ def _simulated_first(simulated: tuple[str, ...]) -> str:
 def _consistent(exam: Exam, pins: Pins, steps: tuple[StepResult, ...], now_ms: Millis | None) -> ReceiptCheck:
     simulated, settlement = exam.receipt.simulated, exam.settlement
     result = _as_ruled(exam, steps[10].sentence)
-    if pins.network is None or settlement is None:
+    through = bool(exam.agreement.channel)
+    settled = is_paid(exam) if through else settlement is not None
+    if pins.network is None or not settled:
         outcome: Finding = "unauthenticated"
-        line = f"consistent, unauthenticated: {UNPINNED if pins.network is None else PENDING}; it says: {result}"
+        unpaid = UNPAID if through else PENDING
+        line = f"consistent, unauthenticated: {UNPINNED if pins.network is None else unpaid}; it says: {result}"
     else:
         outcome = "valid_simulated" if simulated else "valid"
-        line = f"valid: {result}"
+        line = f"valid: {result}" + f"; the requester's node chose the provider; {FINAL}" * through
     proven = exam.receipt.settlement or exam.receipt.escrow
     return ReceiptCheck(
         outcome=outcome,
@@ -178,7 +184,7 @@ def _consistent(exam: Exam, pins: Pins, steps: tuple[StepResult, ...], now_ms: M
         job=exam.job_id.hex(),
         agreement=exam.agreement_id.hex(),
         accepted=exam.receipt.verdict.accepted or (settlement is not None and settlement.accepted),
-        settled=settlement is not None,
+        settled=settled,
         height=decode(proven.checkpoints[0].body, Checkpoint).height,
         given=exam.job.core.program.given,
         session=session_lines(exam),

@@ -18,6 +18,7 @@ from quorate.doors.verbs.admission import (
     revoke_invitation,
 )
 from quorate.doors.verbs.blobs import BlobName, NamedBlob, get_blob, has_blob, missing_blobs, put_blob
+from quorate.doors.verbs.channels import ChannelName, channels, close_channel, open_channel, require_channel_id
 from quorate.doors.verbs.contracts import contract, deploy
 from quorate.doors.verbs.data_sets import (
     DataLabel,
@@ -83,6 +84,7 @@ __all__ = [
     "BackupName",
     "BlobName",
     "Caller",
+    "ChannelName",
     "DataLabel",
     "DataPiece",
     "EventPlace",
@@ -101,8 +103,10 @@ __all__ = [
     "backups",
     "cancel",
     "changes",
+    "channels",
     "check_backup",
     "check_chunk",
+    "close_channel",
     "contract",
     "counts",
     "deploy",
@@ -135,6 +139,7 @@ __all__ = [
     "network",
     "node_state",
     "open_account",
+    "open_channel",
     "owning",
     "problems",
     "providers",
@@ -145,6 +150,7 @@ __all__ = [
     "receipt",
     "release_data",
     "remove_member",
+    "require_channel_id",
     "require_job_id",
     "restore",
     "result",

@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 
 EVERY_NODE = "node"
 """The role of a verb that every process answers. Its desk is the node itself."""
-PURSE = "purse"
-"""The role of the verbs for money. Every process has their desk too."""
+PURSE, CHANNELS = "purse", "channels"
+"""The roles of the verbs for money. Every process has their desk too."""
 LEAVING = "leaving"
 """The same for verbs that take a node out of service."""
 ACCESS, REGISTRY = "access", "registry"
@@ -32,7 +32,7 @@ HEX = re.compile(r"[0-9a-f]+")
 JOBS_PER_POINT = 4
 """A question that names many jobs costs more, because the node reads each of them."""
 _READING = (Scope.JOBS_READ, Scope.RESULTS_READ)
-_NAMING = ("job", "jobs", "digest", "contract", "account", "name", "tenant", "grant", "object")
+_NAMING = ("job", "jobs", "digest", "contract", "account", "channel", "name", "tenant", "grant", "object")
 _LOGGED = re.compile(r"[A-Za-z0-9._-]{1,64}")
 
 Q = TypeVar("Q")

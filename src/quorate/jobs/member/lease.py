@@ -21,7 +21,7 @@ import msgspec
 from quorate.crypto.digests import body_digest
 from quorate.execute.kinds import blobs_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
-from quorate.jobs.member import forcing
+from quorate.jobs.member import billing, forcing
 from quorate.jobs.member.state import (
     Checked,
     Fetched,
@@ -36,6 +36,7 @@ from quorate.jobs.member.state import (
     Running,
     Stopped,
     Unopenable,
+    Vouchered,
     assignment_of,
     close_of,
 )
@@ -119,7 +120,15 @@ def _kept(state: LeaseState) -> tuple[object, ...]:
 
 def deadline(state: LeaseState) -> Millis | None:
     """When the next `LeaseTick` is due, if no other event comes first."""
-    return forcing.due(state) if state.stage in BALLOT else None
+    if state.stage not in BALLOT:
+        return None
+    return state.terms.settle_by_ms if state.terms.channel else forcing.due(state)
+
+
+def _tick(state: LeaseState, event: LeaseTick, now: Millis) -> LeaseStep:
+    if not state.terms.channel:
+        return forcing.tick(state, event, now)
+    return billing.ended(state, None, now) if now >= state.terms.settle_by_ms else (state, ())
 
 
 def is_at_work(state: LeaseState) -> bool:
@@ -174,7 +183,9 @@ def _unopenable(state: LeaseState, event: Unopenable, now: Millis) -> LeaseStep:
 
 def _ran(state: LeaseState, event: Ran, now: Millis) -> LeaseStep:
     state = _to(state, "committed", now, body=event.body, nonce=event.nonce, final=event.final)
-    return state, (Send(state.node, claim(state).commit),)
+    # Without an escrow, the acknowledgement is the member's signature under the agreement.
+    state, signature = _lingering(state, Lingering(), now) if state.terms.channel else (state, ())
+    return state, (*signature, Send(state.node, claim(state).commit))
 
 
 def _own_commit(state: LeaseState, event: OwnCommit, now: Millis) -> LeaseStep:
@@ -227,7 +238,7 @@ def _stop_again(state: LeaseState, event: Received, now: Millis) -> LeaseStep:
 
 def _stopped(state: LeaseState, event: Stopped, now: Millis) -> LeaseStep:
     state = _to(state, "done", now)
-    return state, (cancel_ack(state),)
+    return state, (cancel_ack(state), *billing.for_attempt(state))
 
 
 def _in_ballot(state: LeaseState, event: Received, now: Millis) -> LeaseStep:
@@ -254,6 +265,7 @@ def _closed(state: LeaseState, close: RoundClose, signed: Signed, now: Millis) -
         return state, ()
     if close.commits[close.members.index(order.member)] != claim(state).commit.commit:
         return state, ()
+    bill = billing.for_opening(state) if state.close is None else ()
     if state.close is None:
         state = _to(state, "opened", now, close=signed)
     elif state.close.body != signed.body and state.reported:
@@ -267,7 +279,7 @@ def _closed(state: LeaseState, close: RoundClose, signed: Signed, now: Millis) -
     state, effects = _deliver_if_accepted(state, now)
     state, posts = forcing.show_if_closed(state)
     shown = (Send(member, claim(state).opening, after_save=False) for member in told)
-    return state, (*final_evidence(state), *shown, *effects, *posts)
+    return state, (*final_evidence(state), *shown, *effects, *posts, *bill)
 
 
 def _other_opening(state: LeaseState, event: Received, value: Opening, now: Millis) -> LeaseStep:
@@ -351,9 +363,9 @@ TABLE: dict[tuple[LeaseStage, type[LeaseEvent]], LeaseHandler] = {
     ("committed", Received): _in_ballot,
     ("opened", Received): _in_ballot,
     ("delivered", Received): _in_ballot,
-    ("committed", LeaseTick): forcing.tick,
-    ("opened", LeaseTick): forcing.tick,
-    ("delivered", LeaseTick): forcing.tick,
+    ("committed", LeaseTick): _tick,
+    ("opened", LeaseTick): _tick,
+    ("delivered", LeaseTick): _tick,
     ("committed", TransactionRefused): _ledger_refused,
     ("opened", TransactionRefused): _ledger_refused,
     ("delivered", TransactionRefused): _ledger_refused,
@@ -370,6 +382,7 @@ ANY: dict[type[LeaseEvent], LeaseHandler] = {
     Received: _asked_again,
     OwnCommit: _own_commit,
     Settled: _settled,
+    Vouchered: billing.ended,
     Restarted: _restarted,
     Abandoned: _abandoned,
 }

@@ -76,8 +76,8 @@ class LeaseState(msgspec.Struct, frozen=True, kw_only=True):
         """The members that may be asked, in the order of the draw. The member computes it, so that the requester's node
         cannot choose places."""
         brief, terms = self.context, self.terms
-        seed = draw_seed(self.agreement_id, decode(brief.escrow.event, EscrowOpened).beacon)
-        order = agreed_order(brief.roster, terms, seed)
+        beacon = b"" if terms.channel else decode(brief.escrow.event, EscrowOpened).beacon
+        order = agreed_order(brief.roster, terms, draw_seed(self.agreement_id, beacon))
         return wrapped_members(order, method_of(terms.proof).places, terms.rounds, terms.reserves)
 
     @property
@@ -158,6 +158,10 @@ class OwnCommit(msgspec.Struct, frozen=True):
     signed: Signed
 
 
+class Vouchered(msgspec.Struct, frozen=True):
+    """The requester's node has sent the voucher for this agreement."""
+
+
 class LeaseTick(msgspec.Struct, frozen=True):
     pass
 
@@ -173,6 +177,7 @@ LeaseEvent: TypeAlias = (
     | Received
     | OwnCommit
     | Settled
+    | Vouchered
     | WindowsOpened
     | TransactionRefused
     | LeaseTick

@@ -56,7 +56,7 @@ def phase_deadline(state: JobState) -> Millis:
     """When the clock of the present phase runs out: match, transfer, run or verify."""
     clocks = state.value.core.timeouts
     if state.stage in ("matching", "escrow"):
-        return Millis(state.submitted_ms + clocks.match_ms)
+        return Millis((state.moved_ms or state.submitted_ms) + clocks.match_ms)
     if state.stage == "wraps":
         return Millis(state.escrow_ms + clocks.transfer_ms)
     if state.stage == "round":

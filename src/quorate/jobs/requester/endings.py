@@ -16,6 +16,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from quorate.jobs.events import Received, Settled, TransactionRefused
+from quorate.jobs.requester import vouchers
 from quorate.jobs.requester.clocks import JOINT_PATIENCE_MS, STOP_SILENCE_MS, phase_deadline, running_clock
 from quorate.jobs.requester.state import (
     GOODBYE,
@@ -30,7 +31,7 @@ from quorate.jobs.requester.state import (
 )
 from quorate.jobs.requester.statements import cancel_order, delivery_ack, openings, own_statements
 from quorate.model.assignment import CancelAck
-from quorate.model.effects import Effect, Fetch, Post, Send
+from quorate.model.effects import Bill, Effect, Fetch, Post, Send
 from quorate.model.outcome import Ending
 from quorate.model.settlement import CallSettled, Settlement
 from quorate.model.transaction import Cancel, CloseForced, Settle
@@ -138,6 +139,8 @@ def reject(state: JobState, now: Millis) -> JobStep:
     """Rejects a job when its rounds or members are used up. Every vote is attached (R7)."""
     if state.terms.is_joint:
         return _session_failed(state, now)
+    if vouchers.may_move(state):
+        return vouchers.moved(state, now)
     reason = NO_PANEL if state.value.core.call else NO_QUORUM + _commonest_refusal(state)
     state = replace(state, ending="rejected", error="JobRejected", detail=reason, verdict=_verdict(state))
     return _conclude(note(state, now, f"rejected: {reason}"), now)
@@ -245,7 +248,7 @@ def _complete(state: JobState, arrived: Sequence[Arrival], now: Millis) -> JobSt
     acks = tuple(Send(member, receipts[own.get(member, state.acknowledged[0])]) for member in ended.agreed)
     # Only the ledger decides whether a call takes effect, so a call is complete only after its settlement.
     state, posts = _settle(state, now) if state.value.core.call else _conclude(state, now)
-    return state, (*acks, *posts)
+    return state, posts if state.terms.channel else (*acks, *posts)  # a voucher says more
 
 
 def _verdict(state: JobState) -> Verdict:
@@ -275,6 +278,8 @@ def _settle(state: JobState, now: Millis) -> JobStep:
 
 def settling_posts(state: JobState) -> tuple[Effect, ...]:
     """The transaction that closes the escrow, with all signed evidence. It depends on how the job ended."""
+    if state.terms.channel:
+        return (Bill(0 if state.detail == ABANDONED else vouchers.owed_micro(state)),)
     commits = tuple(slot.commit for slot in _slots(state) if slot.commit)
     if state.verdict is None:
         evidence = (*commits, *state.cancel_acks)

@@ -12,7 +12,8 @@
 
 Rules of this file: no await, no socket, no clock, no randomness, no signing. Time is `now`, and messages to send are
 effects. Repeated and late messages change nothing. An event without a row for the present stage is ignored, since peers
-may send anything at any time. `rounds.py` has the rounds, `endings.py` the ends of a job.
+may send anything at any time. `rounds.py` has the rounds, `endings.py` the ends of a job,
+`vouchers.py` what differs if a channel pays.
 """
 
 from __future__ import annotations
@@ -21,15 +22,17 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
-from quorate.jobs.requester import attesting, endings, goodbyes, rounds
+from quorate.jobs.requester import attesting, endings, goodbyes, rounds, vouchers
 from quorate.jobs.requester.clocks import phase_deadline
 from quorate.jobs.requester.state import (
     CancelAsked,
+    Covered,
     JobEvent,
     JobState,
     JobStep,
     Matched,
     Opened,
+    Paid,
     Returned,
     Stage,
     Stored,
@@ -42,7 +45,7 @@ from quorate.jobs.requester.state import (
 from quorate.model.agreement import EscrowOpened, Roster
 from quorate.model.claim import Opening
 from quorate.model.codec import encode
-from quorate.model.effects import FindOffers, Post
+from quorate.model.effects import Cover, Effect, FindOffers, Post
 from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Signed
 from quorate.model.transaction import OpenEscrow
@@ -101,16 +104,18 @@ def deadline(state: JobState) -> Millis | None:
 def _matched(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     assert isinstance(event, Matched)
     state = replace(state, stage="escrow", stage_ms=now, agreement=encode(event.agreement), roster=event.roster)
-    state = replace(state, notes=(*state.notes, *event.removed))
+    state = replace(state, notes=(*state.notes, *event.removed), offer=event.offer)
     terms = event.agreement
     offers = f"{len(event.roster.entries)} offers" if event.roster else "the ledger draws the members"
     rounds_said = f"up to {terms.rounds} round(s), {terms.reserves} reserve(s)"
     return note(state, now, f"matched: {offers}, K={terms.proof.replicas}, {rounds_said}"), _open(state)
 
 
-def _open(state: JobState) -> tuple[Post, ...]:
+def _open(state: JobState) -> tuple[Effect, ...]:
     """Signs the agreement on its own too, because members and the client get to see it."""
     terms = state.terms
+    if terms.channel:
+        return (Cover(),)
     opening = OpenEscrow(
         network=terms.network, job=state.job, agreement=terms, roster=state.roster, ask=None, offers=()
     )
@@ -148,10 +153,21 @@ def _opened(state: JobState, event: JobEvent, now: Millis) -> JobStep:
         roster=_roster(state, event.event),
         agreement_signed=event.agreement,
     )
+    return _funded(
+        state, now, f"escrow of {event.event.escrow_micro} micro-credits open at height {event.event.height}"
+    )
+
+
+def _covered(state: JobState, event: JobEvent, now: Millis) -> JobStep:
+    assert isinstance(event, Covered)
+    state = replace(state, escrow=event.proof, escrow_ms=now, agreement_signed=event.agreement)
+    return _funded(state, now, f"channel {state.terms.channel.hex()[:8]} pays; this node chose its provider")
+
+
+def _funded(state: JobState, now: Millis, how: str) -> JobStep:
     if state.ending != "completed":
         return endings.cancel(state, now)
-    state = replace(state, stage="wraps", stage_ms=now, error="", detail="")
-    state = note(state, now, f"escrow of {event.event.escrow_micro} micro-credits open at height {event.event.height}")
+    state = note(replace(state, stage="wraps", stage_ms=now, error="", detail=""), now, how)
     if state.wraps_keys and not state.wraps:
         return state, ()
     return rounds.start(state, now)
@@ -301,6 +317,7 @@ TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {
     ("matching", CancelAsked): _cancel,
     ("matching", Restarted): _restart,
     ("escrow", Opened): _opened,
+    ("escrow", Covered): _covered,
     ("escrow", TransactionRefused): _refused,
     ("escrow", Tick): _open_again,
     ("escrow", CancelAsked): _cancel_later,
@@ -335,6 +352,7 @@ TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {
     ("stopping", Restarted): _restart,
     ("stopping", Settled): _settled,
     ("settling", Settled): _settled,
+    ("settling", Paid): vouchers.paid,
     ("settling", Restarted): _restart,
     ("settling", Tick): _settle_again,
     ("settling", TransactionRefused): lambda state, event, now: endings.refused(state, event, now),

@@ -10,7 +10,7 @@ from typing import Any, Literal, TypeAlias
 import msgspec
 
 from quorate.cohort.selection import agreed_order, draw_seed
-from quorate.crypto.digests import body_digest, digest
+from quorate.crypto.digests import body_digest, digest, value_digest
 from quorate.jobs.bodies import agreement_of, job_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
@@ -23,7 +23,7 @@ from quorate.model.evidence import Proven, Signed
 from quorate.model.job import Job
 from quorate.model.offer import Offer
 from quorate.model.outcome import Ending, ending_of
-from quorate.model.settlement import Settlement
+from quorate.model.settlement import Payment, Settlement
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
 from quorate.privacy.tiers import tier_of
@@ -113,7 +113,8 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     `ending` is how the protocol will end, and how it ended once `ended_ms` is set; `state` also looks at how the
     program ended. `begun`: some member has started the program. `secret` (32 bytes) never leaves the node; salts and
     the re-run choice are derived from it. `acknowledged` has the results that make the delivery. If a channel
-    pays, `escrow` proves its opening, `offer` is that of its payee, and `voucher` stands for the settlement."""
+    pays, `escrow` proves its opening, `offer` is that of its payee, and `voucher` stands for the settlement. The
+    payees of the `passed` channels have failed the job, the last one at `moved_ms`."""
 
     job: Signed
     job_id: JobId
@@ -148,13 +149,15 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     kept: bytes = b""
     offer: Offer | None = None
     voucher: Voucher | None = None
+    passed: tuple[bytes, ...] = ()
+    moved_ms: Millis = Millis(0)
 
     @property
     def state(self) -> StateWord:
         """Where the job stands, for its owner."""
         if self.ended_ms:
             return ending_of(self.accepted) if self.accepted else self.ending
-        return "running" if self.begun else "assigned" if self.rounds else "pending"
+        return "running" if self.begun else "assigned" if self.rounds or self.moved_ms else "pending"
 
     @property
     def accepted(self) -> Vote | None:
@@ -196,6 +199,9 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def settled(self) -> Settlement | None:
+        """What was paid, by the ledger's word or by this node's voucher."""
+        if self.voucher and self.offer:
+            return _as_settlement(self, self.voucher, self.offer.provider)
         return decode(self.settlement.event, Settlement) if self.settlement else None
 
     def operator_of(self, member: NodeId) -> str:
@@ -214,6 +220,26 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def audit_seed(self) -> Digest:
         return audit_seed(self.secret, self.job_id)
+
+
+def _as_settlement(state: JobState, voucher: Voucher, payee: NodeId) -> Settlement:
+    """For views and counts only. No ledger has said it."""
+    terms, accepted = state.terms, bool(state.acknowledged)
+    payment = Payment(terms.requester, payee, voucher.part_micro, "price" if accepted else "attempt")
+    return Settlement(
+        network=terms.network,
+        agreement=state.agreement_id,
+        job=state.job_id,
+        cause="settle" if state.verdict else "cancel",
+        verdict=value_digest(state.verdict) if state.verdict else state.agreement_id,
+        accepted=accepted,
+        call=None,
+        payments=(payment,) if voucher.part_micro else (),
+        reputation=(),
+        height=0,
+        time_ms=state.settled_ms,
+        note="voucher",
+    )
 
 
 def cohort_salt(secret: bytes, number: int) -> Digest:
@@ -236,11 +262,12 @@ def order_of(roster: Roster, terms: Agreement, seed: Digest) -> tuple[RosterEntr
 
 class Matched(msgspec.Struct, frozen=True):
     """Enough offers fit. The event has the terms, the roster (none for a call, whose members the ledger names), and the
-    nodes that were left out."""
+    nodes that were left out. If a channel pays, `offer` is that of its payee."""
 
     agreement: Agreement
     roster: Roster | None
     removed: tuple[Note, ...] = ()
+    offer: Offer | None = None
 
 
 class Unmatched(msgspec.Struct, frozen=True):
@@ -257,6 +284,19 @@ class Opened(msgspec.Struct, frozen=True):
     event: EscrowOpened
     proof: Proven
     agreement: Signed
+
+
+class Covered(msgspec.Struct, frozen=True):
+    """The opening of the channel that pays for the job, and the node's own agreement as it signed it."""
+
+    proof: Proven
+    agreement: Signed
+
+
+class Paid(msgspec.Struct, frozen=True):
+    """The channel's sum now includes this job."""
+
+    voucher: Voucher
 
 
 class Wrapped(msgspec.Struct, frozen=True):
@@ -294,6 +334,8 @@ JobEvent: TypeAlias = (
     Matched
     | Unmatched
     | Opened
+    | Covered
+    | Paid
     | TransactionRefused
     | Settled
     | Wrapped

@@ -51,13 +51,13 @@ def delivery_ack(state: JobState, result: Digest) -> DeliveryAck:
 
 def own_statements(state: JobState) -> tuple[Value, ...]:
     """The statements that this node signs again for the record: assignments, closings, abortions, the receipt of the
-    delivery."""
+    delivery, the voucher."""
     said: list[Value] = []
     for past in state.rounds:
         said.extend(assignment(state, past, slot.member) for slot in past.slots)
         said.extend(statement for statement in (past.close, past.abort) if statement is not None)
     said.extend(delivery_ack(state, result) for result in state.acknowledged)
-    return tuple(said)
+    return (*said, state.voucher) if state.voucher else tuple(said)
 
 
 def cancel_order(state: JobState) -> CancelOrder:

@@ -9,9 +9,13 @@ from quorate.errors import QuorateError
 from quorate.execute.kinds import agreed_engine
 from quorate.jobs.member.lease import LeaseState
 from quorate.mail.postbox import Postbox
+from quorate.market.dues import check_channel
 from quorate.market.fitting import broken_terms, misfit
+from quorate.market.pricing import job_price_at_most, prices_for
 from quorate.model.agreement import EscrowOpened
+from quorate.model.channel import ChannelOpened
 from quorate.model.codec import decode
+from quorate.model.network import TERM_MS_MAX
 from quorate.model.offer import Offer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Millis
 from quorate.privacy.tiers import tier_of
@@ -20,7 +24,8 @@ from quorate.privacy.tiers import tier_of
 def refusal_of(state: LeaseState, offer: Offer, lineage: Lineage, postbox: Postbox, now_ms: Millis) -> str:
     """The first check that the assignment fails, in a few words. Empty if it passes all checks."""
     try:
-        return _signatures(state, postbox) or _escrow(state, offer, lineage, postbox) or _job(state, offer, now_ms)
+        unfunded = _signatures(state, postbox) or _escrow(state, offer, lineage, postbox) or _channel(state, now_ms)
+        return unfunded or _job(state, offer, now_ms)
     except QuorateError as fault:
         return f"{type(fault).__name__} {fault.field}"[:120]
 
@@ -43,11 +48,11 @@ def _signatures(state: LeaseState, postbox: Postbox) -> str:
 def _escrow(state: LeaseState, offer: Offer, lineage: Lineage, postbox: Postbox) -> str:
     brief, terms = state.context, state.terms
     postbox.check_proven(brief.escrow, lineage)
-    event = decode(brief.escrow.event, EscrowOpened)
-    if event.agreement != state.agreement_id:
+    event = None if terms.channel else decode(brief.escrow.event, EscrowOpened)
+    if event and event.agreement != state.agreement_id:
         return "escrow of another agreement"
     # Not `remembered_digest`: its cache would keep a thousand large rosters that nobody has checked.
-    named = event.panel.roster == brief.roster if event.panel else value_digest(brief.roster) == terms.roster
+    named = event.panel.roster == brief.roster if event and event.panel else value_digest(brief.roster) == terms.roster
     if not named:
         return "another roster"
     mine = next((entry for entry in brief.roster.entries if entry.provider == offer.provider), None)
@@ -58,6 +63,24 @@ def _escrow(state: LeaseState, offer: Offer, lineage: Lineage, postbox: Postbox)
     if offer.provider not in state.members:
         return "not drawn"
     return ""
+
+
+def _channel(state: LeaseState, now_ms: Millis) -> str:
+    """No ledger has checked the terms of a job that a channel pays, so its payee does."""
+    brief, terms, job = state.context, state.terms, state.job
+    if not terms.channel:
+        return ""
+    check_channel(job, terms, brief.roster, decode(brief.escrow.event, ChannelOpened))
+    if brief.offer is None or value_digest(brief.offer) != brief.roster.entries[0].offer:
+        return "not the offer of the roster"
+    if brief.offer.expires_ms <= now_ms:
+        return "offer expired"
+    if terms.settle_by_ms > now_ms + TERM_MS_MAX or (terms.network, job.core.network) != (brief.offer.network,) * 2:
+        return "agreement of another network, or for too long"
+    prices = prices_for(job.core, brief.offer)
+    if terms.price_max_micro < job_price_at_most(prices, job) or terms.attempt_max_micro < prices.attempt_micro:
+        return "price below the offer"
+    return f"it {found.sentence}"[:120] if (found := misfit(job.core, brief.offer)) else ""
 
 
 def _job(state: LeaseState, offer: Offer, now_ms: Millis) -> str:

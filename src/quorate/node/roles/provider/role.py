@@ -39,7 +39,7 @@ from quorate.model.claim import (
 )
 from quorate.model.codec import Value, decode, encode, noun
 from quorate.model.dataset import DataUse
-from quorate.model.effects import Check, Effect, Fetch, Post, Run, Send, Stop
+from quorate.model.effects import Bill, Check, Effect, Fetch, Post, Run, Send, Stop
 from quorate.model.enclave import EnclaveChallenge
 from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import Obligations
@@ -65,6 +65,7 @@ from quorate.node.role import LetterReader, Role, RoleCondition
 from quorate.node.roles.provider.ageing import LEASE_AGEING
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.checking import refusal_of
+from quorate.node.roles.provider.earning import Earning
 from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.held import HeldBlobs
 from quorate.node.roles.provider.promise import Promise
@@ -123,7 +124,9 @@ class Provider(Role):
         self.promise: Promise
         self.runs: Runs
         self.held = HeldBlobs(node)
-        self.leases = Machines(node, LEASE, self._carry_out, LeaseSpans(node).changed)
+        self.earning = Earning(node, lambda: self.leases, self._closed, lambda state: self.pulses.paid(state))
+        self._spans = LeaseSpans(node)
+        self.leases = Machines(node, LEASE, self._carry_out, self._changed)
         node.telemetry.read["quorate_leases_open"] = lambda: by_stage(LeaseStage, self.leases.live.values())
         node.telemetry.read["quorate_workers"] = lambda: self.promise.offer.slots
         self.briefs = Briefs()
@@ -183,6 +186,9 @@ class Provider(Role):
     def room_changed(self, turn: Turn) -> None:
         self.promise.reconsider(turn)
 
+    def channels(self) -> tuple[Earning]:
+        return (self.earning,)
+
     def condition(self) -> RoleCondition:
         offered = self.promise.offer.capabilities if self.promise.status == "ok" else ()
         return RoleCondition(self.promise.awaited(), len(self.leases.live), offered)
@@ -192,6 +198,7 @@ class Provider(Role):
 
     def wind_up(self, found: Obligations, turn: Turn) -> None:
         """Withdraws offers that still stand. Opens commitments whose leases are gone, to save their bonds."""
+        self.earning.wind_up(found, turn)
         if found.offered_ms:
             self.promise.withdraw(Millis(found.offered_ms), turn)
         for due in found.due:
@@ -204,6 +211,7 @@ class Provider(Role):
                 self._post(due.agreement, Post(reveal), turn)
 
     def met(self, peer: NodeId, turn: Turn) -> None:
+        self.earning.met(peer, turn)
         self.promise.show([peer], turn)
 
     def lends(self, peer: NodeId, digest: Digest) -> bool:
@@ -226,7 +234,7 @@ class Provider(Role):
             Brief: self._remember,
             Assignment: self._assigned,
             CancelOrder: self._ordered_to_stop,
-            RoundClose: self._heard,
+            RoundClose: self._closed,
             RoundAbort: self._heard,
             Opening: self._heard,
             DeliveryAck: self._heard,
@@ -273,6 +281,10 @@ class Provider(Role):
         value: Any = decode(letter.body, VALUES[letter.noun])
         self._received(value.agreement, letter, value, turn)
 
+    def _closed(self, letter: Letter, turn: Turn) -> None:
+        if not self.earning.withholds(decode(letter.body, RoundClose).agreement, letter, turn):
+            self._heard(letter, turn)
+
     def _received(self, key: bytes, letter: Letter, value: Value, turn: Turn) -> None:
         self.leases.step(key, lease.Received(letter.sender, value, letter.signed), turn)
         state = self.leases.live.get(key)
@@ -280,6 +292,10 @@ class Provider(Role):
             self.node.kept.keep((letter.signed,))
 
     # Effects
+
+    def _changed(self, key: bytes, state: LeaseState, turn: Turn) -> None:
+        self._spans.changed(key, state, turn)
+        self.earning.changed(key, state, turn)
 
     def _carry_out(self, key: bytes, effects: tuple[Effect, ...], turn: Turn) -> None:
         for effect in effects:
@@ -293,6 +309,8 @@ class Provider(Role):
                 self._fetch(key, effect, turn)
             elif isinstance(effect, Run):
                 self._begin_run(key, turn)
+            elif isinstance(effect, Bill):
+                self.earning.bill(key, effect.amount_micro, turn)
             elif isinstance(effect, Stop):
                 turn.after.append(lambda: self._stop(key))
 
@@ -363,6 +381,7 @@ class Provider(Role):
         refusal = refusal or refusal_of(state, self.promise.offer, node.lineage, node.postbox, now_ms)
         if not refusal and not self.promise.is_in(state.context.roster):
             refusal = "its offer is from before a restore, or of a lost store"
+        refusal = refusal or self.earning.refusal(state, turn)
         if refusal:
             node.complaints.tell(logging.INFO, state.node.hex()[:8], f"assignment refused: {refusal}", kind=refusal)
         else:
@@ -435,6 +454,7 @@ class Provider(Role):
             self.leases.step(key, lease.TransactionRefused(noun(transaction), answer.status, answer.detail), turn)
 
     def happened(self, event: bytes, proven: Proven, turn: Turn) -> None:
+        self.earning.happened(event, proven, turn)
         kind = EVENTS.of(event)
         if kind is Settlement:
             settlement = decode(event, Settlement)

@@ -66,8 +66,8 @@ class JobDesk:
         return self._node.ports.blobs
 
     def require_room(self) -> None:
-        """Raises DiskFull while the node or the ledger takes no new work."""
-        self._node.require_room()
+        """Raises DiskFull while the node or the ledger takes no new work. Work for a channel needs no ledger."""
+        self._node.require_room(ledger=not self._requester.paying.machines.live)
 
     # Submission
 
@@ -75,10 +75,11 @@ class JobDesk:
         """Checks, saves and starts all jobs or none. The same client key with the same body returns the first job
         (R14)."""
         self._require_true_clock()
-        self.require_room()
+        self._node.require_room(ledger=False)
         for bundle in submission.bundles:
             self._node.postbox.directory.add(bundle)
         jobs = await self._all_admitted(submission)
+        self._requester.paying.require_ledger(self._new(submission.orders))
         self.data.require_whole(use for job in jobs for use in job.core.data)
         if submission.blobs:
             await self.blobs.put_many(submission.blobs)
@@ -106,6 +107,10 @@ class JobDesk:
         self._node.stamps.bring(submission.stamps, self.node_id)
         self._node.kept.keep(order.job for order in submission.orders)
         return jobs
+
+    def _new(self, orders: Iterable[Order]) -> Iterable[JobCore]:
+        unknown = (order.job.body for order in orders if not self._jobs.knows(body_digest("job", order.job.body)))
+        return (job_of(body).core for body in unknown)
 
     def _require_true_clock(self) -> None:
         """Raises ClockSkew if the clocks of this node and the ledger differ too much. Jobs and agreements have dates,

@@ -33,7 +33,7 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
-from quorate.model.effects import Effect, Fetch, FindOffers, Keep, Post, Send
+from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Send
 from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import Obligations
@@ -55,6 +55,7 @@ from quorate.node.roles.requester.lending import Lending
 from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.offers import Offers
 from quorate.node.roles.requester.parcels import Parcels
+from quorate.node.roles.requester.paying import Paying
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.waiting import Waiting
 from quorate.node.shell import Shell
@@ -97,6 +98,7 @@ class Requester(Role):
         self.is_of_tenant: Callable[[bytes], bool] = lambda job: False
         self._proving: set[tuple[JobId, NodeId]] = set()
         self._parcels = Parcels(node.ports.blobs)
+        self.paying = Paying(node, self.trade, lambda: self.jobs, self.experience.score)
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self.challenges = EvidenceDesk(node, self.jobs.live)
         self._lending = Lending(self.jobs.live, node.calendar, node.now())
@@ -128,7 +130,11 @@ class Requester(Role):
     def lends(self, peer: NodeId, digest: Digest) -> bool:
         return self._lending.allows(peer, digest)
 
+    def end_of_turn(self, turn: Turn) -> None:
+        self.paying.end_of_turn(turn)
+
     def met(self, peer: NodeId, turn: Turn) -> None:
+        self.paying.met(peer, turn)
         # A validator that has not noticed a restart of this node does not greet it.
         if peer == self.node.ports.chain.address or peer in self.node.lineage.newest.accounts:
             self.offers.ask_soon()
@@ -139,6 +145,9 @@ class Requester(Role):
         for job_id, state in list(self.jobs.live.items()):
             if state.rounds and slot_of(state.current, peer):
                 self.node.attempt(job_id, partial(self.jobs.tick, job_id), turn)
+
+    def channels(self) -> tuple[Paying]:
+        return (self.paying,)
 
     def condition(self) -> RoleCondition:
         return RoleCondition(
@@ -153,6 +162,7 @@ class Requester(Role):
 
     def wind_up(self, found: Obligations, turn: Turn) -> None:
         """Cancels the jobs that began after the backup. Their members can still have the ledger pay them."""
+        self.paying.wind_up(found, turn)
         for due in found.due if self.node.service.is_recovering else ():
             if due.may_cancel and due.agreement not in self.by_agreement:
                 cancel = Cancel(network=self.node.network, agreement=due.agreement, evidence=())
@@ -208,6 +218,7 @@ class Requester(Role):
     # Machines
 
     def _changed(self, key: bytes, state: JobState, turn: Turn) -> None:
+        turn.drop(self.by_agreement, self.paying.changed(state, turn))
         if state.stage == "done":
             turn.drop(self._agreements, key)
             self.experience.job_ended(state, turn)
@@ -237,6 +248,8 @@ class Requester(Role):
                 self.node.transactions.post(self, key, effect, turn)
             elif isinstance(effect, FindOffers):
                 self._match(job_id, turn)
+            elif isinstance(effect, Cover | Bill):
+                self.paying.carry_out(self.jobs.live[key], effect, turn)
             elif isinstance(effect, Keep):
                 turn.blobs.append(effect.data)
                 kept.add(blob_digest(effect.data))
@@ -257,6 +270,9 @@ class Requester(Role):
 
     def _match(self, job_id: JobId, turn: Turn) -> None:
         state = self.jobs.live[job_id]
+        if through := self.paying.match(state):
+            self.jobs.step(job_id, through, turn)
+            return
         call = state.value.core.call
         panel = self.contracts.panel_prices(call.contract) if call else ()
         if call and panel is None:
@@ -304,6 +320,7 @@ class Requester(Role):
             self.jobs.step(key, TransactionRefused(noun(transaction), answer.status, answer.detail), turn)
 
     def happened(self, event: bytes, proven: Proven, turn: Turn) -> None:
+        self.paying.happened(event, proven, turn)
         kind = EVENTS.of(event)
         if kind is EscrowOpened:
             self._escrow_opened(decode(event, EscrowOpened), proven, turn)

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 
 from quorate import errors
-from quorate.crypto.digests import body_digest
+from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import JobError, NotFinished, QuorateError, ResultGone
 from quorate.jobs.explain import setbacks
 from quorate.jobs.requester.clocks import ADVICE, running_clock
@@ -74,8 +74,14 @@ def result(state: JobState) -> Outcome:
         ),
         evidence=tuple(slot.final for slot in state.current.slots if slot.final and slot.member in ended.agreed),
         paid_micro=settled.paid_micro if settled else MicroCredits(0),
-        settlement=body_digest("settlement", state.settlement.event) if state.settlement else b"",
+        settlement=_payment_id(state),
     )
+
+
+def _payment_id(state: JobState) -> bytes:
+    if state.voucher:
+        return value_digest(state.voucher)
+    return body_digest("settlement", state.settlement.event) if state.settlement else b""
 
 
 def gone(job: bytes, since_ms: int, days: int) -> ResultGone:

@@ -208,4 +208,6 @@ def version_of(view: JobView) -> str:
 
 
 def _escrow_micro(state: JobState) -> MicroCredits:
-    return decode(state.escrow.event, EscrowOpened).escrow_micro if state.escrow else _NOTHING
+    if state.escrow is None or state.terms.channel:
+        return _NOTHING
+    return decode(state.escrow.event, EscrowOpened).escrow_micro

@@ -1,0 +1,80 @@
+"""Opens, lists and closes a user's channels. The user's key signs the opening, and the node signs the vouchers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from quorate.client.access import Blocking
+from quorate.client.courier import Courier
+from quorate.client.draws import Notary
+from quorate.client.money import VALID_MS, checked_amount, order_of
+from quorate.client.sealing import Parties
+from quorate.doors import verbs
+from quorate.errors import UnknownAccount
+from quorate.model.channel import ChannelView, OpenChannel
+from quorate.model.members import ID_DIGITS_MIN
+from quorate.model.units import DIGEST_BYTES, Millis, NodeId
+
+NAMED_MAX = 8
+
+
+class Channels:
+    """`client.channels`. While a channel is open, it pays for your jobs of one provider, without the ledger."""
+
+    def __init__(
+        self,
+        parties: Parties,
+        notary: Notary,
+        courier: Courier,
+        draw: Callable[[int], bytes],
+        now_ms: Callable[[], int],
+    ) -> None:
+        self._parties = parties
+        self._notary = notary
+        self._courier = courier
+        self._draw = draw
+        self._now_ms = now_ms
+
+    async def open(self, provider: str, amount_micro: int) -> ChannelView:
+        """Puts credits aside for the provider with this name or id. Raises UnknownAccount and TooFewCredits."""
+        wish = OpenChannel(
+            network=self._parties.network,
+            node=self._parties.node,
+            amount_micro=checked_amount(amount_micro),
+            payee=await self._provider_named(provider),
+            expires_ms=Millis(self._now_ms() + VALID_MS),
+            nonce=self._draw(DIGEST_BYTES),
+        )
+        return await self._courier.ask(verbs.open_channel, order_of(self._notary, wish))
+
+    async def list(self) -> tuple[ChannelView, ...]:
+        """The channels that have not ended, the oldest first."""
+        return (await self._courier.ask(verbs.channels, None)).channels
+
+    async def close(self, channel: str) -> ChannelView:
+        """Closes the channel whose id begins so. If its `stage` is not ended yet, the node goes on by itself."""
+        verbs.require_channel_id(channel)
+        return await self._courier.ask(verbs.close_channel, verbs.ChannelName(channel))
+
+    async def _provider_named(self, text: str) -> NodeId:
+        """Only for a name or a short id does the client believe its node."""
+        if len(text) == 2 * DIGEST_BYTES:
+            return NodeId(verbs.digest_named(text.lower(), "provider"))
+        known = (await self._courier.ask(verbs.providers, None)).providers
+        found = [one for one in known if one.name == text or (len(text) >= ID_DIGITS_MIN and one.node.startswith(text))]
+        if len(found) != 1:
+            said = f"{text[:64]!a} fits {len(found) or 'none'} of the providers"
+            names = ", ".join(one.name for one in known[:NAMED_MAX]) or "those of quorate network members"
+            raise UnknownAccount(said, field="provider", fix=f"give a whole id, or a name such as {names}")
+        return NodeId(bytes.fromhex(found[0].node))
+
+
+class BlockingChannels:
+    """`Channels` without asyncio."""
+
+    def __init__(self, inner: Channels, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
+        blocking = Blocking(run)
+        self.open = blocking(inner.open)
+        self.list = blocking(inner.list)
+        self.close = blocking(inner.close)

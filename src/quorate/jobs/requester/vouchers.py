@@ -1,0 +1,47 @@
+"""What differs for a job that a channel pays (docs/adr/0114): the ledger neither opens nor settles anything for it.
+
+escrow ──Covered──▶ wraps ... settling ──Paid──▶ done
+a provider that shows no claim ──▶ matching again, without its channel
+"""
+
+from __future__ import annotations
+
+from quorate.jobs.requester.state import JobState, JobStep, Paid, note, replace
+from quorate.market.dues import due_micro
+from quorate.model.assignment import CancelAck
+from quorate.model.codec import decode
+from quorate.model.effects import FindOffers
+from quorate.model.units import Millis
+
+
+def owed_micro(state: JobState) -> int:
+    """The price of a delivered result, or the fee for an attempt of a member that has kept its place."""
+    slot = state.current.slots[0] if state.rounds else None
+    if slot is None or slot.gone or state.offer is None:
+        return 0
+    if state.acknowledged and slot.opening:
+        return due_micro(state.value, state.terms, state.offer, slot.opening.body)
+    has_run = bool(slot.started_ms) or any(decode(signed.body, CancelAck).started for signed in state.cancel_acks)
+    has_withheld = state.verdict is not None and slot.opening is None
+    return due_micro(state.value, state.terms, state.offer, None) if has_run and not has_withheld else 0
+
+
+def paid(state: JobState, event: object, now: Millis) -> JobStep:
+    assert isinstance(event, Paid)
+    voucher = event.voucher
+    state = replace(state, stage="done", voucher=voucher, settled_ms=now)
+    return note(state, now, f"paid {voucher.part_micro} micro-credits by a voucher over {voucher.paid_micro}"), ()
+
+
+def may_move(state: JobState) -> bool:
+    """Whether the job can go elsewhere. The client may be gone, so not if it would have to wrap a key again."""
+    return bool(state.terms.channel) and not state.wraps_keys and state.current.slots[0].opening is None
+
+
+def moved(state: JobState, now: Millis) -> JobStep:
+    """Nothing was paid under the old agreement, and nothing will be."""
+    channel, why = state.terms.channel, state.current.slots[0].gone or "no opening"
+    state = replace(state, stage="matching", stage_ms=now, moved_ms=now, passed=(*state.passed, channel))
+    state = replace(state, agreement=b"", agreement_signed=None, roster=None, offer=None, escrow=None)
+    state = replace(state, rounds=(), arrivals=())
+    return note(state, now, f"channel {channel.hex()[:8]} is passed over ({why}); matching again"), (FindOffers(),)

@@ -1,0 +1,398 @@
+"""One side of a channel, as a machine without IO (docs/adr/0114).
+
+    payer   opening ──proof──▶ open ──closed──▶ closing: waits for its jobs, asks the payee to end it, else the ledger
+    payee                      open ──closed──▶ closing: posts its highest voucher
+
+Both end when the ledger says so. The payer's sum is saved before its voucher is sent, and the payee's voucher before it
+delivers more. The ledger's events can be lost, so each side also asks the ledger several times in each window.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container
+from typing import Any, Literal, TypeAlias
+
+import msgspec
+from msgspec.structs import replace
+
+from quorate.errors import BadVoucher
+from quorate.model.channel import (
+    AskChannel,
+    AskVoucher,
+    ChannelDrawn,
+    ChannelNews,
+    ChannelOpened,
+    ChannelStage,
+    Voucher,
+)
+from quorate.model.effects import Send
+from quorate.model.evidence import Proven, Signed
+from quorate.model.units import CLOCK_SKEW_MS_MAX, MicroCredits, Millis
+
+Side = Literal["payer", "payee"]
+
+DRAW_MICRO = 10_000
+DRAW_AFTER_MS = 60_000
+"""A payee draws so long after it has `DRAW_MICRO` that the ledger does not know. Without the wait, a fast buyer would
+cause a transaction every few jobs. A lost disk loses no more than this sum and the earnings of this time."""
+LOOKS_PER_WINDOW = 8
+AGAIN_MS = 5_000
+"""When an unanswered question is repeated. A payer waits as long for the payee to end the channel."""
+SOON_MS = 500
+REMIND_MS = 2_000
+OWING_MS = 10_000
+"""A payer gets no new work if it has owed a slice for so long."""
+
+
+class ChannelState(msgspec.Struct, frozen=True, kw_only=True):
+    """`paid_micro` is the sum of the highest voucher. While the channel is opening, `opened` has the order's terms and
+    its expiry. `closer` began the closing. The ledger last showed the channel as open at `confirmed_ms`. `look_ms`,
+    `post_ms` and `remind_ms` say when to ask the ledger, to post, and to ask for a voucher; 0 is never. A payer first
+    asked its payee to end the channel at `asked_ms`. A payee has `earned_micro` by its own count, and `owing_ms` is the
+    last time at which it was owed less than `slice_micro`, or got a higher voucher."""
+
+    side: Side
+    stage: ChannelStage
+    opened: ChannelOpened
+    window_ms: int
+    proof: Proven | None = None
+    paid_micro: int = 0
+    drawn_micro: int = 0
+    ends_ms: int = 0
+    closer: Side | None = None
+    confirmed_ms: int = 0
+    look_ms: int = 0
+    post_ms: int = 0
+    is_posting: bool = False
+    asked_ms: int = 0
+    voucher: Signed | None = None
+    earned_micro: int = 0
+    slice_micro: int = 0
+    owing_ms: int = 0
+    remind_ms: int = 0
+
+    @property
+    def owed_micro(self) -> int:
+        return max(0, self.earned_micro - self.paid_micro)
+
+    @property
+    def left_micro(self) -> int:
+        return self.opened.amount_micro - self.paid_micro
+
+    @property
+    def is_owed_a_slice(self) -> bool:
+        return self.owed_micro >= max(1, self.slice_micro)
+
+
+class Proved(msgspec.Struct, frozen=True):
+    """The ledger has opened the channel."""
+
+    opened: ChannelOpened
+    proof: Proven
+
+
+class Pay(msgspec.Struct, frozen=True):
+    """The payer pays for one agreement."""
+
+    agreement: bytes
+    amount_micro: int
+
+
+class Earned(msgspec.Struct, frozen=True):
+    """The payee has worked for so much, under an offer by which a slice costs `slice_micro`."""
+
+    amount_micro: int
+    slice_micro: int
+
+
+class Shown(msgspec.Struct, frozen=True):
+    """The payee has got a voucher with a good signature."""
+
+    voucher: Voucher
+    signed: Signed
+
+
+class Close(msgspec.Struct, frozen=True):
+    """This side wants the channel to end."""
+
+
+class Dropped(msgspec.Struct, frozen=True):
+    """The ledger has refused to open the channel."""
+
+
+class Posted(msgspec.Struct, frozen=True):
+    """The ledger has answered a draw."""
+
+    is_ok: bool
+
+
+class Resumed(msgspec.Struct, frozen=True):
+    """The process has started again, or the ledger is back."""
+
+    is_restart: bool = False
+
+
+class Restored(msgspec.Struct, frozen=True):
+    """The state comes from a backup."""
+
+
+class ChannelTick(msgspec.Struct, frozen=True):
+    """Time has passed. The channels in `busy` have jobs under way."""
+
+    busy: Container[bytes]
+
+
+class DrawNow(msgspec.Struct, frozen=True):
+    """Post a `DrawChannel`. A voucher that is not signed yet is this node's own."""
+
+    then: Literal["stay", "close", "end"]
+    voucher: Signed | Voucher | None
+
+
+ChannelEvent: TypeAlias = (
+    Proved
+    | Pay
+    | Earned
+    | Shown
+    | Close
+    | Dropped
+    | Posted
+    | Resumed
+    | Restored
+    | ChannelTick
+    | ChannelDrawn
+    | ChannelNews
+    | AskVoucher
+)
+ChannelEffect: TypeAlias = Send | DrawNow | AskChannel
+ChannelStep: TypeAlias = tuple[ChannelState, tuple[ChannelEffect, ...]]
+
+
+def ordered(terms: ChannelOpened, window_ms: int, now: Millis) -> ChannelState:
+    """The payer's first state. It is saved before the order goes to the ledger."""
+    return ChannelState(side="payer", stage="opening", opened=terms, window_ms=window_ms, look_ms=now + AGAIN_MS)
+
+
+def found(side: Side, event: Proved, window_ms: int, now: Millis) -> ChannelState:
+    """The first state for a channel that this node has not ordered. The proof may be old, so it asks the ledger. A
+    payer has lost its sum then, and can only close."""
+    state = ChannelState(side=side, stage="open", opened=event.opened, window_ms=window_ms, proof=event.proof)
+    state = replace(state, confirmed_ms=event.opened.time_ms, look_ms=now)
+    return _closing(state, side, now) if side == "payer" else state
+
+
+def step(state: ChannelState, event: ChannelEvent, now: Millis) -> ChannelStep:
+    """The next state, and the effects to carry out. Raises BadVoucher."""
+    if state.stage == "ended" and not isinstance(event, Pay):
+        return state, ()
+    return HANDLERS[type(event)](state, event, now)
+
+
+def must_save(before: ChannelState, after: ChannelState) -> bool:
+    return _kept(before) != _kept(after)
+
+
+def _kept(state: ChannelState) -> tuple[object, ...]:
+    return state.stage, state.paid_micro, state.earned_micro, state.drawn_micro, state.ends_ms, state.confirmed_ms
+
+
+def deadline(state: ChannelState) -> Millis | None:
+    due = [when for when in (state.look_ms, state.post_ms, state.remind_ms) if when]
+    return Millis(min(due)) if due and state.stage != "ended" else None
+
+
+def voucher_of(state: ChannelState, agreement: bytes = b"", part_micro: int = 0, *, last: bool = False) -> Voucher:
+    opened = state.opened
+    return Voucher(
+        opened.network, opened.channel, MicroCredits(state.paid_micro), agreement, MicroCredits(part_micro), last
+    )
+
+
+def refusal_of_payee(state: ChannelState, most_micro: int, now: Millis) -> str:
+    """Why the payee takes no job that can cost so much, or an empty text. A channel that was open at some time cannot
+    end within a window from then. Half of that is left for posting."""
+    if state.stage != "open":
+        return "the channel is closed"
+    if now > state.confirmed_ms + state.window_ms // 2:
+        return "the ledger has not confirmed the channel for too long"
+    if state.left_micro - state.owed_micro < most_micro:
+        return f"the channel has {state.left_micro - state.owed_micro} micro-credits left of {most_micro}"
+    return f"the payer owes {state.owed_micro} micro-credits" if is_in_default(state, now) else ""
+
+
+def is_in_default(state: ChannelState, now: Millis) -> bool:
+    return state.is_owed_a_slice and now > state.owing_ms + OWING_MS
+
+
+# Both sides
+
+
+def _closing(state: ChannelState, closer: Side, now: Millis) -> ChannelState:
+    if state.stage == "opening":  # it closes as soon as it is open
+        return replace(state, closer=closer)
+    return replace(state, stage="closing", closer=state.closer or closer, post_ms=now)
+
+
+def _heard(state: ChannelState, drawn_micro: int, ends_ms: int, now: Millis) -> ChannelState:
+    """The ledger's words may come in any order, and both numbers only grow."""
+    state = replace(state, drawn_micro=max(state.drawn_micro, drawn_micro))
+    state = replace(state, paid_micro=max(state.paid_micro, drawn_micro))
+    return _closing(replace(state, ends_ms=ends_ms), "payer", now) if ends_ms > state.ends_ms else state
+
+
+def _drawn(state: ChannelState, event: ChannelDrawn, now: Millis) -> ChannelStep:
+    state = _heard(state, event.drawn_micro, event.ends_ms, now)
+    return replace(state, stage="ended") if event.ended else state, ()
+
+
+def _news(state: ChannelState, event: ChannelNews, now: Millis) -> ChannelStep:
+    if state.stage == "opening":
+        has_expired = event.standing is None and event.asked_ms > state.opened.time_ms + CLOCK_SKEW_MS_MAX
+        return replace(state, stage="ended") if has_expired else state, ()
+    if event.standing is None:
+        return replace(state, stage="ended"), ()
+    state = _heard(state, event.standing.drawn_micro, event.standing.ends_ms, now)
+    confirmed_ms = max(state.confirmed_ms, min(now, event.asked_ms))
+    return replace(state, confirmed_ms=confirmed_ms, look_ms=now + state.window_ms // LOOKS_PER_WINDOW), ()
+
+
+def _posted(state: ChannelState, event: Posted, now: Millis) -> ChannelStep:
+    """The event of the draw comes with its answer. If it is lost, the ledger is asked before anything is repeated."""
+    pause_ms = AGAIN_MS if event.is_ok and state.stage == "closing" else DRAW_AFTER_MS
+    return replace(state, is_posting=False, post_ms=now + pause_ms, look_ms=now + SOON_MS), ()
+
+
+def _resumed(state: ChannelState, event: Resumed, now: Millis) -> ChannelStep:
+    if not event.is_restart:
+        return replace(state, look_ms=now), ()
+    state = replace(state, look_ms=now, post_ms=now, is_posting=False, asked_ms=0, owing_ms=now, remind_ms=now)
+    return _repeated(state) if state.side == "payer" else (state, ())
+
+
+def _restored(state: ChannelState, event: Restored, now: Millis) -> ChannelStep:
+    """A payer's next vouchers would be lower than some that it has sent. A payee's next voucher mends its state."""
+    return _resumed(_closing(state, "payer", now) if state.side == "payer" else state, Resumed(is_restart=True), now)
+
+
+def _tick(state: ChannelState, event: ChannelTick, now: Millis) -> ChannelStep:
+    opened, effects = state.opened, list[ChannelEffect]()
+    if 0 < state.look_ms <= now:
+        state = replace(state, look_ms=now + AGAIN_MS)
+        effects.append(AskChannel(opened.network, opened.channel, opened.height, state.proof is None, now))
+    if 0 < state.remind_ms <= now:
+        state = replace(state, remind_ms=now + max(REMIND_MS, now - state.owing_ms) if state.owed_micro else 0)
+        effects += [Send(opened.node, AskVoucher(opened.network, opened.channel))] * bool(state.owed_micro)
+    if 0 < state.post_ms <= now:
+        post = _post_as_payer if state.side == "payer" else _post_as_payee
+        state, more = post(replace(state, post_ms=0), opened.channel in event.busy, now)
+        effects += more
+    return state, tuple(effects)
+
+
+def _draw(state: ChannelState, effect: DrawNow) -> ChannelStep:
+    """One draw at a time, or they would pile up while the ledger is away. Its answer sets `post_ms` again."""
+    return (state, ()) if state.is_posting else (replace(state, is_posting=True), (effect,))
+
+
+# The payer
+
+
+def _proved(state: ChannelState, event: Proved, now: Millis) -> ChannelStep:
+    if state.stage != "opening":
+        return state, ()
+    state = replace(state, stage="open", opened=event.opened, proof=event.proof, confirmed_ms=event.opened.time_ms)
+    return _closing(state, "payer", now) if state.closer else state, ()
+
+
+def _dropped(state: ChannelState, event: Dropped, now: Millis) -> ChannelStep:
+    return replace(state, stage="ended") if state.stage == "opening" else state, ()
+
+
+def _pay(state: ChannelState, event: Pay, now: Millis) -> ChannelStep:
+    """If the channel has ended meanwhile, nothing more can be paid."""
+    part_micro = 0 if state.stage == "ended" else min(event.amount_micro, state.left_micro)
+    state = replace(state, paid_micro=state.paid_micro + part_micro)
+    return state, (Send(state.opened.payee, voucher_of(state, event.agreement, part_micro)),)
+
+
+def _repeated(state: ChannelState) -> ChannelStep:
+    return state, (Send(state.opened.payee, voucher_of(state)),) if state.paid_micro else ()
+
+
+def _post_as_payer(state: ChannelState, is_busy: bool, now: Millis) -> ChannelStep:
+    if state.stage != "closing":
+        return state, ()
+    voucher = voucher_of(state) if state.paid_micro > state.drawn_micro else None
+    if state.ends_ms and now > state.ends_ms:
+        return _draw(state, DrawNow("end", voucher))
+    if state.ends_ms or is_busy:
+        return replace(state, post_ms=state.ends_ms + 1 if state.ends_ms else now + SOON_MS), ()
+    if state.asked_ms and now >= state.asked_ms + AGAIN_MS:
+        return _draw(state, DrawNow("close", voucher))
+    state = replace(state, asked_ms=state.asked_ms or now, post_ms=now + 2 * SOON_MS)
+    return state, (Send(state.opened.payee, voucher_of(state, last=True)),)
+
+
+# The payee
+
+
+def _earned(state: ChannelState, event: Earned, now: Millis) -> ChannelStep:
+    owing_ms = state.owing_ms if state.is_owed_a_slice else now
+    earned_micro = state.earned_micro + event.amount_micro
+    state = replace(state, earned_micro=earned_micro, slice_micro=event.slice_micro, owing_ms=owing_ms)
+    return replace(state, remind_ms=now + REMIND_MS), ()
+
+
+def check_voucher(opened: ChannelOpened, voucher: Voucher, signer: bytes) -> None:
+    """Raises BadVoucher unless the ledger would honour it."""
+    name, fix = opened.channel.hex()[:12], "the payer's node has to sign another one"
+    if (voucher.network, voucher.channel) != (opened.network, opened.channel):
+        raise BadVoucher("it is for another channel", field="channel", limit=name, fix=fix)
+    if signer != opened.node:
+        limit = f"node {opened.node.hex()[:12]}"
+        raise BadVoucher(f"{signer.hex()[:12]} may not sign for channel {name}", field="signer", limit=limit, fix=fix)
+    if voucher.paid_micro > opened.amount_micro:
+        said, limit = f"{voucher.paid_micro:,} is more than channel {name} holds", f"{opened.amount_micro:,}"
+        raise BadVoucher(said, field="paid_micro", limit=f"{limit} micro-credits", fix=fix)
+
+
+def _shown(state: ChannelState, event: Shown, now: Millis) -> ChannelStep:
+    """An old voucher changes no sum. It is no fault, because letters overtake each other."""
+    check_voucher(state.opened, event.voucher, event.signed.signer)
+    if event.voucher.paid_micro > state.paid_micro:
+        state = replace(state, paid_micro=event.voucher.paid_micro, voucher=event.signed, owing_ms=now)
+        if state.stage == "closing":
+            state = replace(state, post_ms=now)
+        elif not state.post_ms and state.paid_micro - state.drawn_micro >= DRAW_MICRO:
+            state = replace(state, post_ms=now + DRAW_AFTER_MS)
+    return _closing(state, "payer", now) if event.voucher.last and state.stage == "open" else state, ()
+
+
+def _post_as_payee(state: ChannelState, is_busy: bool, now: Millis) -> ChannelStep:
+    """A payer that owes a slice has to wait for its window. It could otherwise open the next channel at once."""
+    unposted_micro = state.paid_micro - state.drawn_micro
+    voucher = state.voucher if unposted_micro else None
+    if state.stage == "open":
+        return _draw(state, DrawNow("stay", voucher)) if unposted_micro >= DRAW_MICRO else (state, ())
+    if state.closer == "payer" and state.is_owed_a_slice:
+        return _draw(state, DrawNow("stay", voucher)) if voucher else (state, ())
+    if state.closer == "payee" and is_busy and not state.ends_ms:
+        return replace(state, post_ms=now + SOON_MS), ()
+    return _draw(state, DrawNow("close", voucher))
+
+
+HANDLERS: dict[type, Callable[[ChannelState, Any, Millis], ChannelStep]] = {
+    Proved: _proved,
+    Pay: _pay,
+    Earned: _earned,
+    Shown: _shown,
+    Close: lambda state, event, now: (_closing(replace(state, closer=state.side), state.side, now), ()),
+    Dropped: _dropped,
+    Posted: _posted,
+    Resumed: _resumed,
+    Restored: _restored,
+    ChannelTick: _tick,
+    ChannelDrawn: _drawn,
+    ChannelNews: _news,
+    AskVoucher: lambda state, event, now: _repeated(state),
+}

@@ -1,0 +1,42 @@
+"""Which jobs a channel can pay for, and how much. No ledger judges that, so client, node, payee and the reader of a
+receipt all use these functions."""
+
+from __future__ import annotations
+
+from quorate.errors import BadCommitment
+from quorate.market.pricing import attempt_pay, billed, member_pay, meter_of, price, prices_for, spend_at_most
+from quorate.model.agreement import Agreement, Roster
+from quorate.model.channel import ChannelOpened
+from quorate.model.claim import ClaimBody
+from quorate.model.job import Job, JobCore
+from quorate.model.offer import Offer
+from quorate.verify.methods import method_of
+
+SLICE_FUEL, SLICE_S = 10**9, 60
+
+
+def check_channel(job: Job, terms: Agreement, roster: Roster, opened: ChannelOpened) -> None:
+    """Raises BadCommitment unless the requester opened this channel for this node and the one provider of the job."""
+    parties = (opened.payer, opened.node, [opened.payee])
+    is_alone = terms.proof == job.core.proof and method_of(terms.proof).places == 1 and job.core.call is None
+    for holds, fault in (
+        ((opened.network, opened.channel) == (terms.network, terms.channel), "not the agreed one"),
+        (parties == (terms.requester, terms.node, [one.provider for one in roster.entries]), "between other parties"),
+        (is_alone, "it pays only for a job of one provider"),
+        (spend_at_most(terms) <= opened.amount_micro, "it holds less than the job may cost"),
+    ):
+        if not holds:
+            raise BadCommitment(fault, field="channel")
+
+
+def due_micro(job: Job, terms: Agreement, offer: Offer, result: ClaimBody | None) -> int:
+    """The price of the claim of a delivered `result`. Without one, the fee for an attempt."""
+    prices = prices_for(job.core, offer)
+    if result is None:
+        return attempt_pay(prices, terms.attempt_max_micro)
+    return member_pay(prices, billed([result], meter_of(job)), terms.price_max_micro)
+
+
+def slice_micro(core: JobCore, offer: Offer) -> int:
+    """The price of a slice of work. A payee hands out no more results while it is owed so much."""
+    return price(prices_for(core, offer), SLICE_FUEL, SLICE_S)

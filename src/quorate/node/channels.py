@@ -1,0 +1,129 @@
+"""Keeps the channels of one side of a node, and carries out what `market/channel.py` asks for."""
+
+from __future__ import annotations
+
+from collections.abc import Container
+
+from quorate.mail.nouns import EVENTS
+from quorate.mail.postbox import Letter
+from quorate.market import channel
+from quorate.market.channel import ChannelEffect, ChannelEvent, ChannelState, DrawNow, Proved, Side
+from quorate.model.channel import AskChannel, ChannelDrawn, ChannelNews, ChannelOpened, DrawChannel, Voucher
+from quorate.model.codec import Value, decode
+from quorate.model.effects import Post, Send
+from quorate.model.evidence import Proven, Signed
+from quorate.model.leaving import Obligations
+from quorate.model.transaction import Answer
+from quorate.model.units import Digest, NodeId
+from quorate.node.host import Ageing, MachineKind, Machines, Needs
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+
+ENDED_DAYS = 30
+LIVE_MAX = 4_096
+"""Anybody can open a channel to a provider. It does not keep more; their jobs need an escrow."""
+
+
+def _needs(state: ChannelState) -> Needs:
+    checkpoints = state.proof.checkpoints if state.proof else ()
+    return Needs(statements=(*checkpoints, *filter(None, (state.voucher,))))
+
+
+class ChannelSide:
+    """`jobs` has the most that each job under way can still cost, by channel and agreement."""
+
+    def __init__(self, node: Shell, side: Side) -> None:
+        self.node = node
+        self.side = side
+        self.jobs: dict[bytes, dict[bytes, int]] = {}
+        self.machines = Machines(node, self._kind(self.jobs), self._carry_out)
+        node.read(ChannelNews, self._told)
+
+    def _kind(self, busy: Container[bytes]) -> MachineKind[ChannelState, ChannelEvent, ChannelEffect]:
+        return MachineKind(
+            noun=f"{self.side}_channel",
+            form=ChannelState,
+            step=channel.step,
+            deadline=channel.deadline,
+            must_save=channel.must_save,
+            is_over=lambda state: state.stage == "ended",
+            tick=lambda: channel.ChannelTick(busy),
+            restarted=channel.Resumed(is_restart=True),
+            ageing=Ageing(days=ENDED_DAYS, needs=_needs),
+            abandoned=channel.Restored(),
+        )
+
+    def hold(self, key: bytes, agreement: bytes, most_micro: int, turn: Turn) -> None:
+        if key not in self.jobs:
+            turn.put(self.jobs, key, {})
+        turn.put(self.jobs[key], agreement, most_micro)
+
+    def release(self, key: bytes, agreement: bytes, turn: Turn) -> None:
+        turn.drop(self.jobs.get(key, {}), agreement)
+        if not self.jobs.get(key):
+            turn.drop(self.jobs, key)
+
+    def _carry_out(self, key: bytes, effects: tuple[ChannelEffect, ...], turn: Turn) -> None:
+        node = self.node
+        for effect in effects:
+            if isinstance(effect, Send):
+                turn.send(effect.to, effect.value, after_save=True)
+            elif isinstance(effect, DrawNow):
+                voucher = effect.voucher
+                signed = node.postbox.sign([voucher])[0] if isinstance(voucher, Voucher) else voucher
+                node.kept.keep(filter(None, (signed,)))
+                node.transactions.post(
+                    self, key, Post(DrawChannel(node.network, Digest(key), signed, effect.then)), turn
+                )
+            else:
+                turn.send(node.ports.chain.address, effect, after_save=False)
+
+    # The ledger
+
+    def happened(self, event: bytes, proven: Proven, turn: Turn) -> None:
+        kind = EVENTS.of(event)
+        if kind is ChannelDrawn:
+            drawn = decode(event, ChannelDrawn)
+            self.machines.step(drawn.channel, drawn, turn)
+        elif kind is ChannelOpened:
+            self.learn(Proved(decode(event, ChannelOpened), proven), turn)
+
+    def learn(self, event: Proved, turn: Turn) -> None:
+        """Takes the opening of a channel, whose proof is checked."""
+        node, key = self.node, event.opened.channel
+        if node.node_id != (event.opened.node if self.side == "payer" else event.opened.payee):
+            return
+        if (known := self.machines.live.get(key)) and known.stage == "opening":
+            node.kept.keep(event.proof.checkpoints)
+            self.machines.step(key, event, turn)
+        elif not self.machines.knows(key) and len(self.machines.live) < LIVE_MAX:
+            node.kept.keep(event.proof.checkpoints)
+            self.machines.begin(
+                key, channel.found(self.side, event, node.genesis.channel_window_ms, node.now()), (), turn
+            )
+
+    def ask_for(self, key: Digest, turn: Turn) -> None:
+        """Asks the ledger for a channel that this node has missed or forgotten."""
+        if not self.machines.knows(key):
+            ask = AskChannel(self.node.network, key, height=0, proof=True, asked_ms=self.node.now())
+            turn.send(self.node.ports.chain.address, ask, after_save=False)
+
+    def _told(self, letter: Letter, turn: Turn) -> None:
+        if self.node.ports.chain.speaks(letter.sender):
+            news = decode(letter.body, ChannelNews)
+            self.machines.step(news.channel, news, turn)
+
+    def met(self, peer: NodeId, turn: Turn) -> None:
+        if peer == self.node.ports.chain.address:
+            for key in list(self.machines.live):
+                self.machines.step(key, channel.Resumed(), turn)
+
+    def wind_up(self, found: Obligations, turn: Turn) -> None:
+        for key in found.channels:
+            self.ask_for(key, turn)
+
+    def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
+        self.machines.step(key, channel.Posted(answer.status == "ok"), turn)
+
+    def spoke(self, key: bytes, beside: Signed) -> None:
+        """Draws are posted alone."""

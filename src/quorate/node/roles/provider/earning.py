@@ -1,0 +1,108 @@
+"""A provider's side of its channels: checks that a channel can pay, takes vouchers, and hands out no more results to a
+payer that owes a slice (docs/adr/0114)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from quorate.jobs.member.state import LeaseEvent, LeaseState, Vouchered
+from quorate.mail.postbox import Letter
+from quorate.market.channel import Earned, Proved, Shown, is_in_default, refusal_of_payee
+from quorate.market.dues import slice_micro
+from quorate.market.pricing import spend_at_most
+from quorate.model.channel import ChannelOpened, Voucher
+from quorate.model.codec import decode
+from quorate.model.effects import Effect
+from quorate.node.channels import ChannelSide
+from quorate.node.host import Machines
+from quorate.node.role import LetterReader
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+
+
+class Earning(ChannelSide):
+    """`closed` reads a RoundClose. `paid` is called with each lease whose result has got its voucher. Make it
+    before the `leases`, so that it is restored before them."""
+
+    def __init__(
+        self,
+        node: Shell,
+        leases: Callable[[], Machines[LeaseState, LeaseEvent, Effect]],
+        closed: LetterReader,
+        paid: Callable[[LeaseState], None],
+    ) -> None:
+        super().__init__(node, "payee")
+        self._leases = leases
+        self._closed = closed
+        self._paid = paid
+        self._withheld: dict[bytes, Letter] = {}
+        """The closings that wait for a voucher, by agreement. The requester's node repeats them after a restart."""
+        node.read(Voucher, self._shown)
+
+    def changed(self, key: bytes, state: LeaseState, turn: Turn) -> None:
+        if state.stage == "done" and state.refusal and not state.runs:
+            for channel in [one for one, held in self.jobs.items() if key in held]:
+                self.release(channel, key, turn)
+            return
+        if state.stage == "new" or not state.terms.channel:  # the brief of a new lease may be anything
+            return
+        if state.stage == "done":
+            turn.drop(self._withheld, key)
+            self.release(state.terms.channel, key, turn)
+        else:
+            self.hold(state.terms.channel, key, spend_at_most(state.terms), turn)
+
+    def refusal(self, state: LeaseState, turn: Turn) -> str:
+        """Why the channel of a checked assignment cannot pay for it, or an empty text."""
+        if not state.terms.channel:
+            return ""
+        proof, now = state.context.escrow, self.node.now()
+        self.learn(Proved(decode(proof.event, ChannelOpened), proof), turn)
+        own = self.machines.live.get(state.terms.channel)
+        if own is None:
+            return "the channel has ended, or this provider has too many"
+        others = (one for one in self.machines.live.values() if one.opened.payer == own.opened.payer)
+        owes_elsewhere = any(one is not own and is_in_default(one, now) for one in others)
+        return (
+            refusal_of_payee(own, spend_at_most(state.terms), now)
+            or "the payer owes in another channel" * owes_elsewhere
+        )
+
+    def withholds(self, key: bytes, closing: Letter, turn: Turn) -> bool:
+        """Whether a lease has to wait with its opening. Whoever has that can fetch the result."""
+        state = self._leases().live.get(key)
+        if state is None or state.stage != "committed" or not state.terms.channel or closing.sender != state.node:
+            return False
+        own = self.machines.live.get(state.terms.channel)
+        if own is not None and not own.is_owed_a_slice:
+            return False
+        turn.put(self._withheld, key, closing)
+        return True
+
+    def bill(self, key: bytes, amount_micro: int, turn: Turn) -> None:
+        state = self._leases().get(key)
+        assert state is not None
+        assert state.context.offer is not None
+        self.machines.step(
+            state.terms.channel, Earned(amount_micro, slice_micro(state.job.core, state.context.offer)), turn
+        )
+
+    def _shown(self, letter: Letter, turn: Turn) -> None:
+        voucher = decode(letter.body, Voucher)
+        key = voucher.channel
+        if voucher.last:
+            self.ask_for(key, turn)
+        self.machines.step(key, Shown(voucher, letter.evidence), turn)
+        own = self.machines.live.get(key)
+        if own is not None and own.voucher is letter.signed:
+            self.node.kept.keep((letter.evidence,))
+        state = self._leases().live.get(voucher.agreement)
+        if state is not None and (state.node, state.terms.channel) == (letter.sender, key):
+            if state.stage == "delivered":
+                self._paid(state)
+            self._leases().step(voucher.agreement, Vouchered(), turn)
+        for agreement in [one for one in self._withheld if one in self.jobs.get(key, ())]:
+            if (own := self.machines.live.get(key)) is None or own.is_owed_a_slice:
+                break
+            if closing := turn.drop(self._withheld, agreement):
+                self._closed(closing, turn)

@@ -1,0 +1,54 @@
+"""Steps 7 and 12 of checking a receipt, if a channel paid for the job (docs/adr/0114).
+
+The ledger has seen only the opening of the channel. The payer's node and the payee have signed all the rest.
+"""
+
+from __future__ import annotations
+
+from quorate.market.dues import check_channel, due_micro
+from quorate.model.channel import ChannelOpened
+from quorate.model.network import Checkpoint
+from quorate.receipt.exam import Exam, require, short
+
+FINAL = "final when the channel ends"
+UNPAID = "no voucher pays for this job in full"
+CHOSEN = (
+    "The requester's node chose the provider, among those to which the requester had opened a channel. Nobody drew it, "
+    "and it has no bond at stake."
+)
+VOUCHED = (
+    "A voucher paid for the job, and the payment is final when the channel ends. The ledger has not seen the job. "
+    "Nothing shows when it ran, or that the channel and the offer were still valid then."
+)
+
+
+def check_opening(exam: Exam, opened: ChannelOpened, checkpoint: Checkpoint) -> str:
+    """Step 7. The requester opened the channel for the one provider of the roster, and named this node."""
+    check_channel(exam.job, exam.agreement, exam.receipt.roster, opened)
+    held = f"{opened.amount_micro} micro-credits held in channel {short(opened.channel)}"
+    return f"{held} at height {opened.height}, as of checkpoint {checkpoint.height}"
+
+
+def check_voucher(exam: Exam, opened: ChannelOpened) -> str:
+    """Step 12. The node's voucher names this agreement, and pays no more than the claim costs."""
+    require(exam.receipt.settlement is None, "a channel pays for the job, and the ledger has settled it too")
+    voucher, signed = exam.voucher, exam.receipt.voucher
+    if voucher is None or signed is None:
+        return UNPAID
+    require(signed.signer == opened.node, "the voucher is not signed by the node that the channel names")
+    named = (voucher.network, voucher.channel, voucher.agreement)
+    require(named == (exam.network, opened.channel, exam.agreement_id), "the voucher is of another channel or job")
+    require(voucher.part_micro <= voucher.paid_micro <= opened.amount_micro, "the voucher is above its channel")
+    require(voucher.part_micro <= _due(exam), "the voucher pays more than was agreed")
+    return f"{voucher.part_micro} micro-credits paid by a voucher, {FINAL}" if is_paid(exam) else UNPAID
+
+
+def is_paid(exam: Exam) -> bool:
+    """Only a delivered result has a price that the receipt can show."""
+    return exam.voucher is not None and (not exam.receipt.deliveries or exam.voucher.part_micro == _due(exam))
+
+
+def _due(exam: Exam) -> int:
+    (offer,) = exam.offers.values()
+    result = exam.receipt.rounds[-1].openings[0].body if exam.receipt.deliveries else None
+    return due_micro(exam.job, exam.agreement, offer, result)

@@ -1,0 +1,359 @@
+"""Jobs that a channel pays (S-A32): no ledger for each job, nobody paid twice, and no cheat gains more than a slice."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+
+import msgspec
+import pytest
+from tests.support.long_mode import FULL, sample
+from tests.world.tenants import person
+from tests.world.weather import Weather
+from tests.world.world import World, play
+
+from quorate.client.draft import Draft
+from quorate.errors import JobError, LedgerHalted, TooFewCredits, UnknownAccount, UnknownChannel
+from quorate.ledger.blocks import Block
+from quorate.market.channel import DRAW_AFTER_MS, DRAW_MICRO, ChannelState
+from quorate.model.channel import DrawChannel, Voucher
+from quorate.model.codec import decode, encode
+from quorate.model.evidence import Envelope
+from quorate.model.units import NodeId
+from quorate.receipt.verify import check
+
+AMOUNT = 5_000_000
+
+
+def balance(world: World, name: str) -> int:
+    return world.money.state.accounts[world.town.identities[name].node_id].balance_micro
+
+
+def posted(world: World, after: int) -> list[str]:
+    """The nouns of the transactions in the blocks above this height."""
+    blocks = (decode(row, Block) for _, row in world.computers["sequencer"].disk.store.scan("block"))
+    return [one.transaction.noun for block in blocks if block.height > after for one in block.transactions]
+
+
+def payee(world: World, channel: str, name: str = "p00") -> ChannelState:
+    state: ChannelState = world.computers[name].role.earning.machines.get(bytes.fromhex(channel))
+    return state
+
+
+def trusting(world: World, number: int = 0, *, private: bool = False) -> Draft:
+    return world.draft(b"input %d" % number, "trust", private=private)
+
+
+async def run(world: World, count: int) -> list[str]:
+    jobs = [await world.submit(trusting(world, number, private=number % 5 == 4)) for number in range(count)]
+    for number, job in enumerate(jobs):
+        assert await world.result(job) == (b"input %d" % number)[::-1]
+    return jobs
+
+
+def paid(world: World) -> int:
+    """What the saved jobs say that channels have paid for them."""
+    return sum(state.voucher.part_micro for state in world.jobs.states.values() if state.voucher)
+
+
+async def close_and_compare(world: World, channel: str, before: tuple[int, int], slack_micro: int = 0) -> None:
+    """The payee gets exactly what the jobs cost, and has billed that much. The payer gets the rest."""
+    assert (await world.customers[0].channels.close(channel)).stage == "ended"
+    assert (balance(world, "customer0"), balance(world, "p00")) == (before[0] - paid(world), before[1] + paid(world))
+    assert abs(payee(world, channel).earned_micro - paid(world)) <= slack_micro
+    assert not world.money.state.channels
+
+
+async def opened(world: World, amount_micro: int = AMOUNT) -> tuple[str, tuple[int, int]]:
+    before = balance(world, "customer0"), balance(world, "p00")
+    return (await world.customers[0].channels.open("p00", amount_micro)).channel, before
+
+
+def test_many_jobs_cost_two_transactions_and_their_receipts_verify() -> None:
+    async def story(world: World) -> None:
+        client, height = world.customers[0], world.money.state.height
+        channel, before = await opened(world)
+        assert (await client.account()).channels_micro == AMOUNT
+        jobs = await run(world, 10)
+        (view,) = await client.channels.list()
+        assert (view.paid_micro, view.left_micro, view.payee_name) == (paid(world), AMOUNT - paid(world), "p00")
+        assert paid(world) == sum([(await client.status(job)).paid_micro for job in jobs]) > 0
+        await close_and_compare(world, channel, before)
+        assert posted(world, height) == ["open_channel", "draw_channel"]
+        for job in jobs[3:5]:
+            receipt = await client.receipt(job)
+            report = check(receipt, network=world.town.network)
+            assert (report.outcome, report.settled) == ("valid", True), report.line
+            assert report.line.endswith("node chose the provider; final when the channel ends")
+            assert receipt.rounds[0].acks, "the agreement has both signatures"
+        assert await client.channels.list() == ()
+
+    play(story, providers=2)
+
+
+def test_work_goes_on_without_the_ledger_and_a_quorum_is_refused_by_name() -> None:
+    async def story(world: World) -> None:
+        channel, before = await opened(world)
+        await world.computers["sequencer"].kill()
+        await asyncio.sleep(4)
+        await run(world, 5)
+        with pytest.raises(LedgerHalted, match="a quorum needs its draw"):
+            await world.customers[0].submit(world.draft(b"abc"))
+        for name in ("node0", "p00"):
+            await world.computers[name].kill()
+            await world.computers[name].start()
+        await run(world, 2)
+        await world.computers["sequencer"].start()
+        await close_and_compare(world, channel, before)
+
+    play(story, providers=3)
+
+
+def test_validators_hold_a_channel_and_its_jobs_go_on_while_they_are_halted() -> None:
+    async def story(world: World) -> None:
+        channel, before = await opened(world)
+        for name in ("v1", "v2", "v3"):
+            await world.computers[name].kill()
+        await asyncio.sleep(15)
+        (job,) = await run(world, 1)
+        with pytest.raises(LedgerHalted, match="a quorum needs its draw"):
+            await world.customers[0].submit(world.draft(b"abc"))
+        assert check(await world.customers[0].receipt(job), network=world.town.network).outcome == "valid"
+        for name in ("v1", "v2", "v3"):
+            await world.computers[name].start()
+        await asyncio.sleep(5)
+        await close_and_compare(world, channel, before)
+
+    play(story, providers=1, validators=4)
+
+
+def test_only_its_payer_uses_sees_and_closes_a_channel_and_only_for_one_provider() -> None:
+    async def story(world: World) -> None:
+        channel, _ = await opened(world)
+        ann = (await person(world, "ann", "research")).client
+        await ann.wait(await ann.submit(trusting(world)))
+        await world.result(await world.submit(world.draft(b"abc")))
+        assert (paid(world), len(world.money.settlements)) == (0, 2)
+        assert await ann.channels.list() == ()
+        with pytest.raises(UnknownChannel):
+            await ann.channels.close(channel)
+        with pytest.raises(TooFewCredits, match="is more than is free"):
+            await ann.channels.open("p01", 10**9)
+        with pytest.raises(UnknownAccount, match="such as p00"):
+            await ann.channels.open("nobody", 5)
+        own = await ann.channels.open("p01", 100_000)
+        result = await ann.wait(await ann.submit(trusting(world, 1)))
+        assert [(one.channel, one.paid_micro) for one in await ann.channels.list()] == [
+            (own.channel, result.paid_micro)
+        ]
+
+    play(story, providers=3)
+
+
+def test_a_job_takes_an_escrow_if_the_channel_is_too_small_or_its_provider_is_silent() -> None:
+    async def story(world: World) -> None:
+        await opened(world, 50)
+        await run(world, 1)
+        await opened(world)
+        await world.computers["p00"].kill()
+        (job,) = await run(world, 1)
+        assert "is passed over" in " ".join(note.text for note in (await world.customers[0].status(job)).notes)
+        assert (paid(world), len(world.money.settlements)) == (0, 2)
+        await world.computers["p00"].start()
+
+    play(story, providers=2)
+
+
+def test_a_cancelled_job_pays_the_attempt_fee() -> None:
+    async def story(world: World) -> None:
+        channel, before = await opened(world)
+        job = await world.submit(trusting(world))
+        while (await world.customers[0].status(job)).state != "running":
+            await asyncio.sleep(0.01)
+        view = await world.customers[0].cancel(job)
+        assert (view.state, view.paid_micro) == (
+            "cancelled",
+            world.computers["p00"].role.promise.offer.prices.attempt_micro,
+        )
+        assert check(await world.customers[0].receipt(job), network=world.town.network).outcome == "valid"
+        await close_and_compare(world, channel, before)
+
+    play(story, providers=1, weather=Weather(run_ms=(2_000, 2_000)))
+
+
+def without_vouchers(source: NodeId, target: NodeId, envelope: bytes) -> bytes:
+    cover = decode(envelope, Envelope)
+    return encode(msgspec.structs.replace(cover, leaves=tuple(one for one in cover.leaves if one.noun != "voucher")))
+
+
+def test_who_sends_no_vouchers_gets_one_slice_and_is_served_again_when_it_pays() -> None:
+    async def story(world: World) -> None:
+        promise = world.computers["p00"].role.promise
+        prices = msgspec.structs.replace(
+            promise.offer.prices, base_micro=6_000, per_mega_fuel_micro=0, per_minute_micro=6_000
+        )
+        promise.offer = msgspec.structs.replace(promise.offer, prices=prices)
+        world.computers["p00"].node.put(promise.renew)
+        await asyncio.sleep(3)
+        channel, _ = await opened(world)
+        await world.computers["sequencer"].kill()  # or the jobs would go on with escrows
+        await asyncio.sleep(4)
+        world.wire.meddlers.append(without_vouchers)
+        jobs = [await world.submit(trusting(world, number)) for number in range(5)]
+        assert sum([(await world.customers[0].wait_settled(job)).state == "completed" for job in jobs]) == 2
+        assert world.statements.counts["opening"] == 2
+        assert payee(world, channel).owed_micro >= payee(world, channel).slice_micro == 12_000
+        with pytest.raises(JobError, match="the payer owes"):
+            await world.result(await world.submit(trusting(world, private=True)))
+        world.wire.meddlers.clear()
+        await asyncio.sleep(120)
+        await run(world, 1)
+        await world.computers["sequencer"].start()
+        await asyncio.sleep(DRAW_AFTER_MS / 1000 + 5)
+        assert payee(world, channel).drawn_micro == paid(world) > DRAW_MICRO
+
+    play(story, providers=1)
+
+
+@pytest.mark.parametrize("is_away", [False, True])
+def test_a_payer_that_closes_with_an_old_voucher_still_pays_everything(is_away: bool) -> None:
+    async def story(world: World) -> None:
+        channel, before = await opened(world)
+        await run(world, 3)
+        await asyncio.sleep(1)
+        node, provider = world.nodes[0].node, world.computers["p00"]
+        if is_away:
+            await provider.kill()
+        old = node.postbox.sign([Voucher(node.network, bytes.fromhex(channel), 1, b"", 0, last=False)])[0]
+        assert await world.post("node0", DrawChannel(node.network, bytes.fromhex(channel), old, "close")) == "ok"
+        if is_away:
+            await asyncio.sleep(60)
+            assert balance(world, "p00") == before[1] + 1
+            await provider.start()
+        await asyncio.sleep(5)
+        await close_and_compare(world, channel, before)
+
+    play(story, providers=1)
+
+
+def test_without_its_payee_a_payer_gets_the_rest_after_the_window(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story(world: World) -> None:
+        channel, before = await opened(world)
+        await run(world, 2)
+        await world.computers["p00"].kill()
+        view = await world.customers[0].channels.close(channel)
+        assert (view.stage, view.drawn_micro) == ("closing", paid(world))
+        assert balance(world, "customer0") == before[0] - AMOUNT
+        await asyncio.sleep(125)
+        await world.computers["p00"].start()
+        await asyncio.sleep(3)
+        assert payee(world, channel).stage == "ended"
+        await close_and_compare(world, channel, before)
+
+    monkeypatch.setattr("tests.world.genesis.CHANNEL_WINDOW_MS", 120_000)
+    play(story, providers=1)
+
+
+def test_a_node_from_a_backup_closes_its_channels_and_a_provider_that_leaves_ends_them() -> None:
+    async def story(world: World) -> None:
+        (channel, before), node = await opened(world), world.nodes[0]
+        backup = node.backup()
+        await world.customers[0].channels.open("p00", 7)
+        await run(world, 2)
+        await asyncio.sleep(1)
+        await node.kill()
+        node.replace_disk(backup)
+        await node.start()
+        await asyncio.sleep(10)
+        assert not world.money.state.channels
+        await close_and_compare(world, channel, before)
+        await opened(world)
+        await run(world, 1)
+        await asyncio.sleep(1)
+        await world.computers["p00"].life.begin(world.computers["p00"].desks["leaving"].leave())
+        assert (balance(world, "p00"), len(world.money.state.channels)) == (before[1] + paid(world), 0)
+
+    play(story, providers=1)
+
+
+def at_letter(world: World, number: int, act: Callable[[], object]) -> list[int]:
+    """Calls `act` when so many envelopes about channels and their jobs have been sent. Returns the counter."""
+    nouns = {
+        "open_channel",
+        "proven",
+        "brief",
+        "commit",
+        "round_close",
+        "opening",
+        "delivery",
+        "voucher",
+        "draw_channel",
+    }
+    seen = [0]
+
+    def tap(source: NodeId, target: NodeId, envelope: bytes) -> None:
+        cover = decode(envelope, Envelope)
+        if nouns.intersection(said.noun for said in (*cover.plain, *cover.leaves)):
+            seen[0] += 1
+            if seen[0] == number:
+                act()
+
+    world.wire.taps.append(tap)
+    return seen
+
+
+STEPS = 14
+
+
+@pytest.mark.parametrize("victim", ["p00", "node0"])
+@pytest.mark.parametrize("step", range(1, STEPS + 1, 1 if FULL else 3))
+def test_a_side_that_is_killed_at_any_step_goes_on_and_the_job_is_paid_once(victim: str, step: int) -> None:
+    async def story(world: World) -> None:
+        client, computer, before = world.customers[0], world.computers[victim], (balance(world, "customer0"), 0)
+        before, restarts = (before[0], balance(world, "p00")), list[asyncio.Task[None]]()
+
+        async def restart() -> None:
+            await computer.kill()
+            await asyncio.sleep(0.5)
+            await computer.start()
+
+        seen = at_letter(world, step, lambda: restarts.append(world.computers["sequencer"].life.begin(restart())))
+        await asyncio.gather(client.channels.open("p00", AMOUNT), return_exceptions=True)
+        await asyncio.sleep(2)
+        (view,) = await client.channels.list()
+        await run(world, 1)
+        await asyncio.sleep(2)
+        await asyncio.gather(client.channels.close(view.channel), return_exceptions=True)
+        await asyncio.sleep(8)
+        assert (computer.kills, len(world.money.settlements)) == (1, 0), seen
+        assert paid(world) == world.jobs.states[bytes.fromhex(*world.submitted)].settled.paid_micro > 0
+        await close_and_compare(world, view.channel, before)
+
+    play(story, providers=1)
+
+
+@pytest.mark.parametrize("apart", [("sequencer",), ("p00",), ("node0",)])
+def test_a_network_cut_in_two_for_ten_minutes_loses_and_doubles_no_payment(apart: tuple[str, ...]) -> None:
+    async def story(world: World) -> None:
+        channel, before = await opened(world)
+        sides = (
+            [one.node_id for name, one in world.computers.items() if (name in apart) == way] for way in (True, False)
+        )
+        at_letter(world, 3 * count, partial(world.wire.network.partition, *sides))
+        for number in range(count):
+            await world.submit(trusting(world, number))
+            await asyncio.sleep(0.3)
+        await asyncio.sleep(600)
+        assert world.ends()["completed"] == count or "sequencer" not in apart
+        world.wire.network.heal()
+        await asyncio.sleep(5)
+        await run(world, 1)
+        await world.finish()
+        by_escrow = sum(one.paid_micro for one in world.money.settlements.values())
+        dearest = max(state.settled.paid_micro for state in world.jobs.states.values() if state.settled)
+        # A result that was lost in the cut is not paid for.
+        await close_and_compare(world, channel, (before[0] - by_escrow, before[1] + by_escrow), slack_micro=3 * dearest)
+
+    count = sample(8, in_ci=20)
+    play(story, providers=1, longest_s=3_000)
