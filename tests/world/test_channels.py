@@ -179,7 +179,7 @@ def test_a_cancelled_job_pays_the_attempt_fee() -> None:
         assert check(await world.customers[0].receipt(job), network=world.town.network).outcome == "valid"
         await close_and_compare(world, channel, before)
 
-    play(story, providers=1, weather=Weather(run_ms=(2_000, 2_000)))
+    play(story, providers=1, weather=Weather(run_ms_min=2_000, run_ms_max=2_000))
 
 
 def without_vouchers(source: NodeId, target: NodeId, envelope: bytes) -> bytes:
@@ -255,7 +255,7 @@ def test_without_its_payee_a_payer_gets_the_rest_after_the_window(monkeypatch: p
     play(story, providers=1)
 
 
-def test_a_node_from_a_backup_closes_its_channels_and_a_provider_that_leaves_ends_them() -> None:
+def test_a_node_from_a_backup_closes_its_channels() -> None:
     async def story(world: World) -> None:
         (channel, before), node = await opened(world), world.nodes[0]
         backup = node.backup()
@@ -268,7 +268,13 @@ def test_a_node_from_a_backup_closes_its_channels_and_a_provider_that_leaves_end
         await asyncio.sleep(10)
         assert not world.money.state.channels
         await close_and_compare(world, channel, before)
-        await opened(world)
+
+    play(story, providers=1)
+
+
+def test_a_provider_that_leaves_ends_its_channels() -> None:
+    async def story(world: World) -> None:
+        _, before = await opened(world)
         await run(world, 1)
         await asyncio.sleep(1)
         await world.computers["p00"].life.begin(world.computers["p00"].desks["leaving"].leave())

@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from quorate.jobs.member.state import LeaseEvent, LeaseState, Vouchered
+from quorate.jobs.requester.clocks import PROBE_MS
 from quorate.mail.postbox import Letter
 from quorate.market.channel import Earned, Proved, Shown, is_in_default, refusal_of_payee
 from quorate.market.dues import slice_micro
@@ -18,6 +19,9 @@ from quorate.node.host import Machines
 from quorate.node.role import LetterReader
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
+
+STILL_WANTED_MS = 2 * PROBE_MS
+"""A node repeats its closing while it waits. After that it has given the job up, and would not pay for its result."""
 
 
 class Earning(ChannelSide):
@@ -35,8 +39,8 @@ class Earning(ChannelSide):
         self._leases = leases
         self._closed = closed
         self._paid = paid
-        self._withheld: dict[bytes, Letter] = {}
-        """The closings that wait for a voucher, by agreement. The requester's node repeats them after a restart."""
+        self._withheld: dict[bytes, tuple[Letter, int]] = {}
+        """The closings that wait for a voucher, by agreement, with the time at which each came last."""
         node.read(Voucher, self._shown)
 
     def changed(self, key: bytes, state: LeaseState, turn: Turn) -> None:
@@ -76,7 +80,7 @@ class Earning(ChannelSide):
         own = self.machines.live.get(state.terms.channel)
         if own is not None and not own.is_owed_a_slice:
             return False
-        turn.put(self._withheld, key, closing)
+        turn.put(self._withheld, key, (closing, self.node.now()))
         return True
 
     def bill(self, key: bytes, amount_micro: int, turn: Turn) -> None:
@@ -104,5 +108,6 @@ class Earning(ChannelSide):
         for agreement in [one for one in self._withheld if one in self.jobs.get(key, ())]:
             if (own := self.machines.live.get(key)) is None or own.is_owed_a_slice:
                 break
-            if closing := turn.drop(self._withheld, agreement):
-                self._closed(closing, turn)
+            waited = turn.drop(self._withheld, agreement)
+            if waited and self.node.now() <= waited[1] + STILL_WANTED_MS:
+                self._closed(waited[0], turn)

@@ -12,7 +12,8 @@ from quorate.errors import DiskFull, LedgerHalted
 from quorate.jobs.requester.state import Covered, JobEvent, JobState, Matched, Paid, Unmatched
 from quorate.mail.postbox import Letter
 from quorate.market.book import Listing
-from quorate.market.channel import ChannelState, Pay, voucher_of
+from quorate.market.channel import ChannelState, Pay, Proved, voucher_of
+from quorate.market.experience import GATE
 from quorate.market.matching import Match, MatchRequest, Scores, match
 from quorate.market.pricing import spend_at_most
 from quorate.model.channel import AskVoucher
@@ -40,7 +41,7 @@ def may_use_channel(core: JobCore) -> bool:
 
 
 class Paying(ChannelSide):
-    """`experience` gives this node's own score of an operator for a kind of program. Make it before the `jobs`, so that
+    """`follow` has the node fetch the offers of providers, and keep them fresh. Make it before the `jobs`, so that
     it is restored before them."""
 
     def __init__(
@@ -48,12 +49,12 @@ class Paying(ChannelSide):
         node: Shell,
         trade: Trade,
         jobs: Callable[[], Machines[JobState, JobEvent, Effect]],
-        experience: Callable[[str, str], int],
+        follow: Callable[[Iterable[NodeId]], None],
     ) -> None:
         super().__init__(node, "payer")
         self._trade = trade
         self._jobs = jobs
-        self._experience = experience
+        self._follow = follow
         self._unsigned: dict[bytes, bool] = {}
         self._terms: dict[bytes, tuple[bytes, bytes]] = {}
         """Channel and agreement of each job under way."""
@@ -67,6 +68,11 @@ class Paying(ChannelSide):
         return [
             one for one in self.machines.live.values() if one.stage == "open" and one.opened.payer == core.requester
         ]
+
+    def learn(self, event: Proved, turn: Turn) -> None:
+        super().learn(event, turn)
+        if event.opened.channel in self.machines.live:
+            self._follow((event.opened.payee,))
 
     # The ledger's absence
 
@@ -128,19 +134,21 @@ class Paying(ChannelSide):
 
         def rank(pair: tuple[ChannelState, Listing]) -> tuple[int, float, bytes]:
             key, listing = pair[0].opened.channel, pair[1]
-            score = (self._experience(listing.operator, kind) + EXPERIENCE_STEP // 2) // EXPERIENCE_STEP
+            score = (self._trade.experience(listing.operator, kind) + EXPERIENCE_STEP // 2) // EXPERIENCE_STEP
             return -score, len(self.jobs.get(key, ())) / max(1, listing.offer.slots), key
 
         rested = (one for one in usable if now >= self._resting.get(one.opened.channel, 0) or self.halt())
-        return sorted(((one, listing) for one in rested if (listing := self._listing(one.opened.payee))), key=rank)
+        listed = ((one, listing) for one in rested if (listing := self._listing(one.opened.payee)))
+        return sorted((pair for pair in listed if self._trade.experience(pair[1].operator, kind) >= GATE), key=rank)
 
     def _listing(self, payee: NodeId) -> Listing | None:
         """The payee's newest offer. While the ledger is away, nobody can say that it was withdrawn."""
+        self._follow((payee,))
         offer, member = self._trade.about(payee)[0], self.node.members.get(payee)
         if offer is None or member is None or member.removed_ms or self.node.presence.is_withdrawing(payee):
             return None
         key = remembered_digest(offer)
-        if not self._trade.stands(key) and not self.halt():
+        if not self._trade.is_usable(key) and not self.halt():
             return None
         return Listing(key, offer, self._trade.signed_offer(key), member.operator, member.neighbourhood)
 
