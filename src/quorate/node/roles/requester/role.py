@@ -33,12 +33,12 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
-from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Send
+from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop
 from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Hello, Proven, Signed
 from quorate.model.leaving import Obligations
 from quorate.model.live import LogPart, Pulse
-from quorate.model.offer import Offer
+from quorate.model.offer import DeviceClass, Offer
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer, AskContract, Cancel, ContractHead, Standing
 from quorate.model.units import Digest, JobId, NodeId
@@ -52,12 +52,14 @@ from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
 from quorate.node.roles.requester.experience import OwnExperience
 from quorate.node.roles.requester.finder import Finder
+from quorate.node.roles.requester.here import OwnWorkers
 from quorate.node.roles.requester.history import JobHistory, listing
 from quorate.node.roles.requester.lending import Lending
 from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.offers import Offers
 from quorate.node.roles.requester.parcels import Parcels
 from quorate.node.roles.requester.paying import Paying
+from quorate.node.roles.requester.spot import SpotMarks
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.waiting import Waiting
 from quorate.node.shell import Shell
@@ -75,7 +77,9 @@ class Requester(Role):
     name = "requester"
     gives_way = True
 
-    def __init__(self, node: Shell, device_class: str = "Gateway", home: Path | None = None, region: str = "") -> None:
+    def __init__(
+        self, node: Shell, device_class: DeviceClass = "Gateway", home: Path | None = None, region: str = ""
+    ) -> None:
         self.node = node
         self.device_class = device_class
         self.home = home
@@ -104,6 +108,8 @@ class Requester(Role):
         self.paying = Paying(node, self.trade, lambda: self.jobs, self.offers.follow)
         self.asks = Asks(node, self._match_again)  # before the jobs, so that it is restored before them
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
+        self.here = OwnWorkers(node, self.jobs, device_class)
+        self.marks = SpotMarks(node, self.experience)
         self.challenges = EvidenceDesk(node, self.jobs.live)
         self._lending = Lending(self.jobs.live, node.calendar, node.now())
         self.history = JobHistory(self.jobs, node.ports.store)
@@ -127,13 +133,19 @@ class Requester(Role):
             abandoned=Abandoned(),
         )
 
+    async def open(self) -> None:
+        await self.here.open()
+
+    async def close(self) -> None:
+        await self.here.close()
+
     def restore(self, turn: Turn) -> None:
         self.offers.restore()
+        self.experience.restore()
         self.finder.look_soon()
 
     def members_changed(self, turn: Turn) -> None:
         self.offers.ask_soon()
-        self.experience.restore()
 
     def lends(self, peer: NodeId, digest: Digest) -> bool:
         return self._lending.allows(peer, digest)
@@ -261,6 +273,8 @@ class Requester(Role):
                 self._match(job_id, turn)
             elif isinstance(effect, Cover | Bill):
                 self.paying.carry_out(self.jobs.live[key], effect, turn)
+            elif isinstance(effect, Run | Stop):
+                self.here.carry_out(key, effect)
             elif isinstance(effect, Keep):
                 turn.blobs.append(effect.data)
                 kept.add(blob_digest(effect.data))
