@@ -18,6 +18,7 @@ from quorate.doors.verbs.admission import (
     revoke_invitation,
 )
 from quorate.doors.verbs.blobs import BlobName, NamedBlob, get_blob, has_blob, missing_blobs, put_blob
+from quorate.doors.verbs.channels import ChannelName, channels, close_channel, open_channel, require_channel_id
 from quorate.doors.verbs.contracts import contract, deploy
 from quorate.doors.verbs.data_sets import (
     DataLabel,
@@ -87,6 +88,7 @@ __all__ = [
     "BackupName",
     "BlobName",
     "Caller",
+    "ChannelName",
     "DataLabel",
     "DataPiece",
     "EventPlace",
@@ -106,8 +108,10 @@ __all__ = [
     "backups",
     "cancel",
     "changes",
+    "channels",
     "check_backup",
     "check_chunk",
+    "close_channel",
     "contract",
     "counts",
     "deploy",
@@ -140,6 +144,7 @@ __all__ = [
     "network",
     "node_state",
     "open_account",
+    "open_channel",
     "own_machine",
     "own_price",
     "owning",
@@ -152,6 +157,7 @@ __all__ = [
     "receipt",
     "release_data",
     "remove_member",
+    "require_channel_id",
     "require_job_id",
     "restore",
     "result",

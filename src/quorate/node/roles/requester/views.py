@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from msgspec.structs import replace
 
 from quorate import errors
-from quorate.crypto.digests import body_digest
+from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import JobError, NotFinished, QuorateError, ResultGone
 from quorate.jobs.explain import setbacks
 from quorate.jobs.requester import here
@@ -78,8 +78,14 @@ def result(state: JobState) -> Outcome:
         ),
         evidence=tuple(slot.final for slot in state.current.slots if slot.final and slot.member in ended.agreed),
         paid_micro=settled.paid_micro if settled else MicroCredits(0),
-        settlement=body_digest("settlement", state.settlement.event) if state.settlement else b"",
+        settlement=_payment_id(state),
     )
+
+
+def _payment_id(state: JobState) -> bytes:
+    if state.voucher:
+        return value_digest(state.voucher)
+    return body_digest("settlement", state.settlement.event) if state.settlement else b""
 
 
 def gone(job: bytes, since_ms: int, days: int) -> ResultGone:
