@@ -312,6 +312,10 @@ class WideBottleneck(UserError):
     pass
 
 
+class CannotRunHere(UserError):
+    pass
+
+
 class ConsumerTooSmall(UserError):
     pass
 
@@ -389,6 +393,14 @@ class UnknownAccount(UserError):
 
 
 class TooFewCredits(UserError):
+    pass
+
+
+class UnknownChannel(UserError):
+    pass
+
+
+class TooManyChannels(UserError):
     pass
 
 
@@ -586,6 +598,10 @@ class MalformedBytes(PeerError):
 
 class BadSignature(PeerError):
     pass
+
+
+class BadVoucher(PeerError):
+    """The ledger would not honour the voucher."""
 
 
 class BadCommitment(PeerError):

@@ -21,6 +21,8 @@ class Held:
     attempt_max: int
     lost_bond: set[bytes] = field(default_factory=set)
     open: bool = True
+    harmed: list[bytes] = field(default_factory=list)
+    """For a jury: those whom it has refuted."""
 
 
 @dataclass
@@ -33,9 +35,11 @@ class Auditor:
     contracts: dict[bytes, int] = field(default_factory=dict)
     deposits: dict[bytes, int] = field(default_factory=dict)
     storage: int = 0
+    burnt: int = 0
 
     def total(self) -> int:
         held = sum(held.amount for held in self.held.values()) + sum(self.deposits.values()) + self.storage
+        held += self.burnt
         return sum(self.balance.values()) + sum(self.stake.values()) + sum(self.contracts.values()) + held
 
     def deploy(self, payer: bytes, contract: bytes, price: int) -> None:
@@ -117,6 +121,23 @@ class Auditor:
         lost = min(self.stake[member], bond)
         self.stake[member] -= lost
         self.balance[held.payer] += lost
+
+    def refute(self, key: bytes, members: tuple[bytes, ...], bond: int, jury: tuple[bytes, int]) -> None:
+        """`jury` has who paid the jury, and how much."""
+        held, pot = self.held[key], 0
+        for member in set(members) - held.lost_bond:
+            lost = min(self.stake[member], bond)
+            self.stake[member] -= lost
+            pot += lost
+        held.lost_bond.update(members)
+        self.balance[jury[0]] += min(pot, jury[1])
+        rest, harmed = pot - min(pot, jury[1]), held.harmed or [held.payer]
+        for place, one in enumerate(harmed):
+            self.balance[one] += rest // len(harmed) + (rest % len(harmed) if place == 0 else 0)
+
+    def burn(self, who: bytes, amount: int) -> None:
+        self.stake[who] -= amount
+        self.burnt += amount
 
     def slash_payer(self, key: bytes, harmed: list[bytes], bond: int) -> None:
         held = self.held[key]

@@ -56,12 +56,13 @@ class Scene:
             await ann.tickets.buy()
             await ann.tickets.refund()
             await ann.add_stake(1)
+            self.channel = (await ann.channels.open("p00", 1)).channel
             await ann.grants.address()
             self.grant = await ann.grants.add(self.job, friend)
         self.asked = {call.args[1].name: call.args[2] for call in heard.call_args_list}
         outcome = await self.ann.door.ask(verbs.result, verbs.JobName(self.job))
         self.blob = outcome.delivered[0].result_digest.hex()
-        self.ids = [self.job, self.blob, self.contract, self.asked["put_chunk"].digest, self.grant.id]
+        self.ids = [self.job, self.blob, self.contract, self.asked["put_chunk"].digest, self.grant.id, self.channel]
         self.invitation = await world.customers[0].invite()
         await join(world, self.invitation.line, newcomer("late"))
         self._line = read_line((await self.owner.invite("third", "viewer")).invitation)
@@ -133,6 +134,9 @@ ROWS = {
     **dict.fromkeys(("network", "node_state", "ledger_state", "members", "who_calls"), plain("signed-in")),
     "account": Row("signed-in", lambda scene: {"account": "p00"}),
     "move": Row("jobs:submit", foreign="NotAllowed"),
+    "open_channel": Row("jobs:submit", foreign="NotAllowed"),
+    "channels": plain("jobs:read"),
+    "close_channel": Row("jobs:submit", lambda scene: {"channel": scene.channel}, "UnknownChannel"),
     "quote": Row("jobs:read"),
     "submit": Row("jobs:submit", foreign="NotAllowed"),
     "draws": Row("jobs:submit", lambda scene: JobIds((scene.id,), 0), "UnknownJob"),
@@ -144,6 +148,8 @@ ROWS = {
     **dict.fromkeys(("live", "result", "receipt", "job_secrets"), of_job("results:read")),
     "case": of_job("jobs:submit")._replace(own="NotDisputable", owner="NotDisputable"),
     "score_feed": plain("signed-in"),
+    "own_machine": plain("jobs:read"),
+    "spot_checked": of_job("jobs:submit")._replace(own="InvalidField", owner="InvalidField"),
     "cancel": of_job("jobs:cancel"),
     "get_blob": Row("results:read", lambda scene: {"digest": scene.blob}, "UnknownBlob"),
     "has_blob": Row("results:read", lambda scene: {"digest": scene.blob}, "no"),
@@ -194,6 +200,7 @@ ROWS = {
     "revoke_invitation": Row("node:operate", lambda scene: {"invitation": scene.invitation.id}),
     "remove_member": Row("node:operate", lambda scene: RemovalOrder("late")),
     **dict.fromkeys(("back_up", "backups", "leave"), not_here()),
+    **dict.fromkeys(("own_price", "set_price"), not_here()),
     "check_backup": not_here(name="one"),
     "restore": not_here(name="one")._replace(scope="owner"),
     **dict.fromkeys(("invitations", "drain", "resume"), plain("node:operate")),

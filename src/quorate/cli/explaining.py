@@ -13,7 +13,7 @@ from quorate.errors import QuorateError
 from quorate.model.reach import NO_PROVIDERS
 
 if TYPE_CHECKING:
-    from quorate.model.views import Explanation, Member, OfferLine, Quote, Risk, TierLine
+    from quorate.model.views import Explanation, Member, OfferLine, Quote, Risk, TierLine, WayLine
 
 SAID = {
     "nothing": "asked, no word yet",
@@ -66,6 +66,11 @@ def print_short_quote(found: Quote) -> None:
     if found.error:
         _print_left_out(found)
         return
+    if found.is_here:
+        render.say_field("price", "free: it runs here, unless you say --away or ask for a proof")
+        render.say_field("who sees", " ".join(found.who_sees))
+        return
+    _print_ways(found.ways)
     for name, text in _price_rows(found):
         if name in ("price", "elements", "cohort", "bytes", "rounds"):
             render.say_field(name, text)
@@ -75,11 +80,16 @@ def print_short_quote(found: Quote) -> None:
     elif risk := found.risk:
         render.say_field("odds", f"if {_colluding(risk)}:")
         render.say_field("", "; ".join(f"{outcome}: {chance}" for outcome, chance in _outcomes(risk)))
+    _print_checks(found)
     render.note("--details shows the escrow, the providers, each tier with its price, and what you still trust")
 
 
 def print_quote(found: Quote) -> None:
     """Prints what a job would cost, who could read what, how it could go wrong, and every privacy and proof method."""
+    if found.is_here:
+        print_short_quote(found)
+        return
+    _print_ways(found.ways)
     if not found.error:
         for name, text in _price_rows(found):
             render.say_field(name, text)
@@ -90,6 +100,7 @@ def print_quote(found: Quote) -> None:
         render.say_wrapped(found.session.sentence)
     if found.risk and not found.session:  # these odds are those of a vote, and on shares one operator can stop the run
         _print_risk(found.risk)
+    _print_checks(found)
     render.title("The privacy dial, with the price of this job in micro-credits")
     print_tiers("price", {row.name: _price_in(row) for row in found.privacy})
     for reason in dict.fromkeys(row.why_not for row in found.privacy if row.why_not):
@@ -103,6 +114,27 @@ def print_quote(found: Quote) -> None:
     render.title("Good to know")
     for sentence in found.sentences:
         render.say_wrapped(sentence)
+
+
+def _print_checks(found: Quote) -> None:
+    for place, line in enumerate(found.checks):
+        render.say_field("" if place else "checks", line)
+
+
+def _print_ways(ways: tuple[WayLine, ...]) -> None:
+    rows = [
+        (
+            row.way,
+            f"{'~' * row.is_estimate}{row.least_micro:,}"
+            + f" to {row.most_micro:,}" * (row.most_micro > row.least_micro),
+            f"within {render.duration(row.starts_in_ms)}" if row.starts_in_ms else "now",
+            row.note,
+        )
+        for row in ways
+    ]
+    if rows:
+        render.say_table(("way", "price", "starts", "note"), rows)
+        render.say("")
 
 
 def print_tiers(title: str, cells: Mapping[str, str]) -> None:
@@ -186,7 +218,8 @@ def _outcomes(risk: Risk) -> list[tuple[str, str]]:
 def _print_risk(risk: Risk) -> None:
     render.title(f"If {_colluding(risk)}")
     render.say_table(("outcome", "odds"), _outcomes(risk))
-    render.say("These odds assume that every operator is equally likely to be drawn, and that colluders vote together.")
+    chance = "colluders win the auction" if risk.by_price else "every operator is equally likely to be drawn"
+    render.say(f"These odds assume that {chance}, and that colluders vote together.")
 
 
 def _print_offers(offers: tuple[OfferLine, ...]) -> None:

@@ -17,6 +17,7 @@ from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.doors.problems import exit_code
 from quorate.errors import InvalidField, NoNetwork
+from quorate.model.offer import DeviceClass
 from quorate.node.home import DOOR
 
 if TYPE_CHECKING:
@@ -58,6 +59,10 @@ class KeptOptions(DoorOptions):
     uptime: float | None = None
     """Promise to be there in so many percent of all hours, such as 99; later starts remember it. Further missed hours
     cost score and stake (default: 0, no promise)."""
+    runs_jobs: Annotated[bool | None, Parameter(negative="--no-runs-jobs")] = None
+    """Let your node run your jobs itself, free, unless you ask for a proof; later starts remember it."""
+    device_class: DeviceClass | None = None
+    """The class of your node (default: Gateway); later starts remember it. A Minimal node buys every job."""
 
     def switches(self) -> Switches:
         from quorate.node.site.configs import Switches, promised_per_mille
@@ -68,6 +73,8 @@ class KeptOptions(DoorOptions):
             containers=self.containers,
             door=self.tcp_door(),
             sim_enclave=self.sim_enclave,
+            runs_jobs=self.runs_jobs,
+            device_class=self.device_class,
         )
 
 

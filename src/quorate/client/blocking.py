@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 from quorate.client.access import BlockingAccess
 from quorate.client.anonymous import aconnect_anonymously, client_of_job
+from quorate.client.channels import BlockingChannels
 from quorate.client.client import COLLUDERS_PER_MILLE, Client, Home, aconnect
 from quorate.client.datasets import AddedData, DataProgress, DataView
 from quorate.client.draft import Draft
@@ -39,6 +40,7 @@ from quorate.model.leaving import DepartureView, ServiceView
 from quorate.model.money import AccountView
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
+from quorate.model.price_views import PriceView
 from quorate.model.scores import ScoreFeed
 from quorate.model.transaction import ContractHead
 from quorate.model.views import DeploymentQuote, Explanation, JobList, JobView, LedgerView, NetworkView, NodeView, Quote
@@ -112,6 +114,10 @@ class Quorate:
     @property
     def grants(self) -> BlockingGranting:
         return BlockingGranting(self._client.grants, self._run)
+
+    @property
+    def channels(self) -> BlockingChannels:
+        return BlockingChannels(self._client.channels, self._run)
 
     @property
     def tickets(self) -> BlockingTickets:
@@ -229,6 +235,11 @@ class Quorate:
 
     def resume(self) -> ServiceView:
         return self._run(self._client.resume())
+
+    def price(
+        self, *, floor_micro: int | None = None, standing_micro: int | None = None, auto: bool | None = None
+    ) -> PriceView:
+        return self._run(self._client.price(floor_micro=floor_micro, standing_micro=standing_micro, auto=auto))
 
     def leave(self) -> DepartureView:
         return self._run(self._client.leave())

@@ -6,6 +6,7 @@ Unlike a value, a view is never hashed or signed. It holds no key.
 from __future__ import annotations
 
 from collections import Counter
+from typing import Literal
 
 import msgspec
 
@@ -14,6 +15,8 @@ from quorate.model.outcome import ENDINGS
 from quorate.model.split import SplitTerms
 from quorate.model.units import Small
 
+SpotMark = Literal["", "right", "wrong", "doubted"]
+"""`doubted`: nobody has checked the result, and its operator has given a wrong one since its last right one."""
 VERIFYING = "verifying"
 NO_STAKE = "a stake: have credits sent to the id that quorate account shows, then quorate stake add AMOUNT"
 """What a provider waits for that has joined for a puzzle, or has lost its stake."""
@@ -34,9 +37,10 @@ class JobView(msgspec.Struct, frozen=True):
     members agreed, in a word of `quorate.model.trap`. The four fields from `fuel_max` on are the limits of
     one run of the program. `agreed` members stand behind the result, and `setbacks` says of each other member of that
     round what went wrong. `privacy` names the tier. `private` means that each member reads the sealed input, so a job
-    on shares is not private: there, any two operators together could read it. The job of a jury names the job that it
-    `disputes`, and whether that one `is_upheld`. A job whose result was wrong names the jury that it was `refuted_by`.
-    Both name the `refuted` members, and how many `jurors` there were."""
+    on shares is not private: there, any two operators together could read it. `operator` is named if one provider
+    has made the result. `check` is what spot checks have found. The job of a jury names the job that it `disputes`, and
+    whether that one `is_upheld`. A job whose result was wrong names the jury that it was `refuted_by`. Both name the
+    `refuted` members, and how many `jurors` there were."""
 
     job: str
     state: str
@@ -73,6 +77,8 @@ class JobView(msgspec.Struct, frozen=True):
     name: str = ""
     requester: str = ""
     split: SplitTerms | None = None
+    operator: str = ""
+    check: SpotMark = ""
     is_call: bool = False
     disputes: str = ""
     refuted_by: str = ""
@@ -85,7 +91,7 @@ class JobView(msgspec.Struct, frozen=True):
         """What a jury has found about this job, or what this jury has found. Empty if there is nothing to say."""
         jury, who = f"a jury of {self.jurors}", ", ".join(member[:8] for member in self.refuted)
         if self.refuted_by:
-            return f"{jury} refuted this result; {who} lost the bond; the jury's result: {self.refuted_by[:12]}"
+            return f"a jury refuted this result; {who} lost the bond; the jury is job {self.refuted_by[:12]}"
         if not self.disputes or not self.settled or not self.has_result:
             return self.disputes and f"{jury} has no verdict on job {self.disputes[:12]}"
         if self.refuted:
@@ -243,6 +249,8 @@ class Risk(msgspec.Struct, frozen=True):
     wrong_ppb: Small
     stall_ppb: Small
     sentence: str
+    by_price: bool = False
+    """In an auction, colluders are taken to bid least, and so to get their places."""
 
 
 class SessionQuote(msgspec.Struct, frozen=True):
@@ -282,9 +290,20 @@ class TierLine(msgspec.Struct, frozen=True):
     extra_work: str
 
 
+class WayLine(msgspec.Struct, frozen=True):
+    """One way to buy a job, by its word for `--buy`. The job starts after `starts_in_ms` at the latest."""
+
+    way: str
+    least_micro: int
+    most_micro: int
+    is_estimate: bool
+    starts_in_ms: int
+    note: str
+
+
 class Quote(msgspec.Struct, frozen=True, kw_only=True):
     """`error` is empty if the job could be matched now. Otherwise amounts and odds are missing, and `needed_micro` may
-    say which budget would be enough."""
+    say which budget would be enough. `is_here`: the user's own node runs the job. `checks` describes spot checks."""
 
     error: str
     detail: str
@@ -309,6 +328,9 @@ class Quote(msgspec.Struct, frozen=True, kw_only=True):
     sentences: tuple[str, ...]
     removed: tuple[str, ...]
     session: SessionQuote | None = None
+    is_here: bool = False
+    checks: tuple[str, ...] = ()
+    ways: tuple[WayLine, ...] = ()
 
 
 class DeploymentQuote(msgspec.Struct, frozen=True):
@@ -392,3 +414,4 @@ class NetworkView(msgspec.Struct, frozen=True):
     ledger_height: int
     lacks: str
     clocks_off_ms: dict[str, int]
+    runs_jobs: bool = False

@@ -11,6 +11,7 @@ import msgspec
 import pytest
 from tests.support.ledger_auditor import Auditor
 from tests.support.ledger_calls import CallDeal, Calls
+from tests.support.ledger_juries import CAPABLE, accusation, votes
 from tests.support.ledger_world import BOND, Claim, Deal, Notes, World
 from tests.support.long_mode import FULL
 
@@ -18,6 +19,7 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.ledger.blocks import next_context, produce
 from quorate.ledger.invariants import check, held_micro
+from quorate.ledger.jury import news_of
 from quorate.ledger.panels import is_due
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value, decode
@@ -32,7 +34,7 @@ from quorate.model.transaction import (
     Settle,
     TransferCredits,
 )
-from quorate.model.units import DAY_MS, Digest
+from quorate.model.units import DAY_MS, HOUR_MS, Digest
 from quorate.verify.methods import method_of
 
 OPERATIONS = 10_000 if FULL else 1_000
@@ -57,7 +59,7 @@ class Simulation:
         self.ended: list[Deal] = []
         self.done: list[tuple[Identity, Value]] = []
         self.endings: dict[str, int] = {}
-        self.nonce = self.crashes = self.steps = 0
+        self.refutations = self.nonce = self.crashes = self.steps = 0
         for who in self.world.providers:
             self.stand(who)
         self.calls = Calls(self.world)
@@ -137,7 +139,7 @@ class Simulation:
         )  # type: ignore[arg-type]
         self.expect(who, value, self.audit.deposit(who.node_id, amount))
 
-    def stand(self, who: Identity) -> None:
+    def stand(self, who: Identity, **promise: int) -> None:
         """Brings a provider's stake up to the bond, then its offer."""
         missing = BOND - self.audit.stake[who.node_id]
         if missing > 0:
@@ -172,7 +174,8 @@ class Simulation:
             attempt=self.random.randint(0, 40),
         )
         region = f"region {self.fresh_nonce().hex()}"
-        self.world.stand(who, prices=prices, region=region, expires_ms=self.world.now + MONTH_MS)
+        until = self.world.now + MONTH_MS
+        self.world.stand(who, prices=prices, region=region, expires_ms=until, capabilities=CAPABLE, **promise)
 
     def renew(self) -> None:
         """Offers that have expired stand anew."""
@@ -420,6 +423,40 @@ class Simulation:
         else:
             assert status == "ok"
 
+    def dispute(self) -> None:
+        """A jury judges one of the last jobs or juries. It finds the same result, another one, or none."""
+        world, accuser = self.world, self.world.node.node_id
+        self.renew()
+        cases = [news_of(world.state, world.now, deal.agreement.job).case for deal in self.ended[-6:]]
+        if not any(cases) or self.audit.balance[accuser] < 50_000:
+            return
+        case = self.random.choice([case for case in cases if case])
+        order = accusation(world, case)
+        key, caps = value_digest(order.agreement), (case.price_max_micro, case.attempt_max_micro, BOND)
+        self.expect(world.node, order, self.audit.open(key, accuser, case.proof.replicas, 1, caps))
+        jury = Deal(world, order.agreement, world.state.escrows[key].opened)
+        tags = self.random.choice([["right"], [key.hex()], [key.hex()], [*"abcdefghi"]])
+        claims, before = votes(jury, *tags), self.audit.held[key].amount
+        (self.agreed if len(tags) == 1 else self.tried)(jury, claims)
+        paid = before - self.audit.held[key].amount
+        self.audit.end(key)
+        if len(tags) == 1 and claims[0].opening.body.vote.tag != case.dispute.tag:
+            self.audit.refute(case.dispute.agreement, case.dispute.members, BOND, (accuser, paid))
+            self.audit.held[key].harmed = list(case.dispute.members)
+            self.refutations += 1
+        self.expect(jury.node, jury.settle(claims))
+        self.ended.append(jury)
+
+    def lapse(self) -> None:
+        """A provider promises to be always there, and then misses hours in which the ledger makes blocks."""
+        absent, other = self.random.sample(self.world.providers, 2)
+        self.stand(absent, uptime_per_mille=1000)
+        for _ in range(hours := self.random.randint(1, 6)):
+            self.world.wait(HOUR_MS)
+            self.stand(other)
+        self.stand(absent)
+        self.audit.burn(absent.node_id, max(0, hours - 2) * BOND // 24)
+
     def nonsense(self) -> None:
         """Forged and mismatched evidence moves nothing."""
         if not self.deals:
@@ -448,6 +485,8 @@ class Simulation:
             (self.call, 8),
             (self.again, 10),
             (self.equivocate, 3),
+            (self.dispute, 8),
+            (self.lapse, 1),
             (self.nonsense, 8),
         ]
         (operation,) = self.random.choices([item for item, _ in operations], [share for _, share in operations])
@@ -467,6 +506,8 @@ def test_money_is_conserved_over_ten_thousand_operations_with_crashes(seed: int)
     simulation.world.crash()
     check(simulation.world.state)
     assert simulation.crashes >= 3
+    assert simulation.refutations > OPERATIONS // 500
+    assert simulation.audit.burnt
     assert min(simulation.endings.values()) > OPERATIONS // 200
     assert set(simulation.endings) == {"accept", "split", "cancel", "expire", "force", "applied"}
 

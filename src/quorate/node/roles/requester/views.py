@@ -6,25 +6,29 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
+from msgspec.structs import replace
+
 from quorate import errors
-from quorate.crypto.digests import body_digest
+from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import JobError, NotFinished, QuorateError, ResultGone
 from quorate.jobs.explain import setbacks
+from quorate.jobs.requester import here
 from quorate.jobs.requester.clocks import ADVICE, running_clock
 from quorate.jobs.requester.conclude import KeptKeys
 from quorate.jobs.requester.conclude import receipt as concluded
 from quorate.jobs.requester.endings import ABANDONED
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.statements import own_statements
-from quorate.model.agreement import Agreement
-from quorate.model.evidence import Signed
+from quorate.model.agreement import Agreement, Roster
+from quorate.model.evidence import Proven, Signed
 from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
 from quorate.model.submission import Draw, Draws
 from quorate.model.units import Digest, MicroCredits, Millis
-from quorate.model.views import VERIFYING, JobView, NetworkView, NoteView
+from quorate.model.views import VERIFYING, JobView, NetworkView, NoteView, SpotMark
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.shell import Shell
 from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import method_of
 
 NO_DRAWS = Draws(draws=(), handovers=(), rosters=(), offers=(), bundles=(), stamps=())
 
@@ -74,8 +78,14 @@ def result(state: JobState) -> Outcome:
         ),
         evidence=tuple(slot.final for slot in state.current.slots if slot.final and slot.member in ended.agreed),
         paid_micro=settled.paid_micro if settled else MicroCredits(0),
-        settlement=body_digest("settlement", state.settlement.event) if state.settlement else b"",
+        settlement=_payment_id(state),
     )
+
+
+def _payment_id(state: JobState) -> bytes:
+    if state.voucher:
+        return value_digest(state.voucher)
+    return body_digest("settlement", state.settlement.event) if state.settlement else b""
 
 
 def gone(job: bytes, since_ms: int, days: int) -> ResultGone:
@@ -122,6 +132,36 @@ def receipt(state: JobState, node: Shell, trade: Trade, shown: bytes) -> Receipt
             node.lineage.handovers,
         ),
         shown=shown,
+    )
+
+
+def receipt_here(state: JobState, node: Shell) -> Receipt:
+    """The receipt of a job that this node has run. It has no agreement and no escrow, so the job stands in their
+    places. No reader takes it for a proof."""
+    if not state.ended_ms:
+        follow = f"quorate status {state.job_id.hex()[:12]} --watch"
+        raise NotFinished("a receipt exists only after the job has ended", field="job", fix=follow)
+    verdict = state.verdict or here.verdict_of(state, None)
+    return Receipt(
+        trust=(method_of(state.value.core.proof).trusted(verdict),),
+        genesis=node.genesis,
+        job=state.job,
+        program=b"",
+        roster=Roster(network=node.network, entries=()),
+        agreement=state.job,
+        escrow=Proven(event=b"", index=0, path=(), checkpoints=(state.job,)),
+        verdict=verdict,
+        outcome=b"",
+        settlement=None,
+        bundles=(node.postbox.directory[state.job.signer],),
+        stamps=node.postbox.stamps.of((state.job,)),
+        voucher=None,
+        simulated=(),
+        handovers=(),
+        offers=(),
+        rounds=(),
+        evidence=(),
+        deliveries=(),
     )
 
 
@@ -200,7 +240,15 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
         refuted=tuple(one.account.hex() for one in scored if one.kind == "refuted"),
         jurors=job.core.proof.replicas if job.core.disputes else 0,
         is_upheld=bool(job.core.disputes and state.accepted and not job.core.disputes.is_refuted_by(state.accepted)),
+        operator=state.only_operator,
     )
+
+
+def marked(view: JobView, mark: SpotMark) -> JobView:
+    """The view with what spot checks have found. Lists show a bad mark beside the state."""
+    if not mark:
+        return view
+    return replace(view, check=mark, doing=view.doing if mark == "right" else f"{view.doing}, {mark.upper()}")
 
 
 def outcome_of(state: JobState) -> str:
@@ -219,7 +267,7 @@ def doing(state: JobState) -> str:
         return "waiting for the input key" if state.wraps_keys and not state.wraps else "assigning"
     if state.stage == "round":
         return "executing" if any(slot.started_ms or slot.commit for slot in state.current.live) else "distributing"
-    words = {"escrow": "opening escrow", "opening": VERIFYING, "done": state.state}
+    words = {"escrow": "opening escrow", "opening": VERIFYING, "here": "running here", "done": state.state}
     return words.get(state.stage, state.stage)
 
 
