@@ -36,10 +36,13 @@ class Auditor:
     deposits: dict[bytes, int] = field(default_factory=dict)
     storage: int = 0
     burnt: int = 0
+    fee_per_mille: int = 0
+    pot: int = 0
+    earned: dict[bytes, int] = field(default_factory=dict)
 
     def total(self) -> int:
         held = sum(held.amount for held in self.held.values()) + sum(self.deposits.values()) + self.storage
-        held += self.burnt
+        held += self.burnt + self.pot
         return sum(self.balance.values()) + sum(self.stake.values()) + sum(self.contracts.values()) + held
 
     def deploy(self, payer: bytes, contract: bytes, price: int) -> None:
@@ -102,7 +105,22 @@ class Auditor:
         """Base and per million of fuel begun, counted one by one as on a taximeter."""
         base, per_mega = tariff
         megas, rest = divmod(fuel, 1_000_000)
+        had = self.balance[payee]
         self.pay(key, payee, min(base + per_mega * (megas + (1 if rest else 0)), self.held[key].price_max))
+        self.fee(payee, self.balance[payee] - had)
+
+    def fee(self, payee: bytes, earned: int) -> None:
+        self.balance[payee] -= earned * self.fee_per_mille // 1000
+        self.pot += earned * self.fee_per_mille // 1000
+        self.earned[payee] = self.earned.get(payee, 0) + earned
+
+    def reward(self, scores: dict[bytes, int]) -> None:
+        """The hour is over."""
+        pot, total = self.pot, sum(earned * scores[key] for key, earned in self.earned.items())
+        for key, earned in self.earned.items() if total else ():
+            self.balance[key] += pot * earned * scores[key] // total
+            self.pot -= pot * earned * scores[key] // total
+        self.earned = {}
 
     def attempt(self, key: bytes, payee: bytes, fee: int) -> None:
         self.pay(key, payee, min(fee, self.held[key].attempt_max))

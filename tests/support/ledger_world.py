@@ -152,6 +152,7 @@ class World:
         nodes: int = 1,
         archived: bool = False,
         draw_blocks: int = 0,
+        fee_per_mille: int = 0,
     ) -> None:
         self.sequencer, self.requester = seeded("sequencer"), seeded("requester")
         self.node, self.stranger = seeded("node"), seeded("stranger")
@@ -176,6 +177,7 @@ class World:
             threshold=(7, 10),
             reputation_gate=gate,
             draw_blocks=draw_blocks,
+            fee_per_mille=fee_per_mille,
             accounts=tuple(accounts),
             joining=Joining(self.node.node_id, self.node.node_id, LENT, GIFT, POCKET, puzzle_bits=8),
             created_ms=START_MS,

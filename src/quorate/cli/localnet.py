@@ -190,9 +190,11 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
     render.note(f"next: quorate run script.py --file data.csv{unchecked}")
 
 
-def rules_of(threshold: str | None, reputation_gate: int | None, draw_blocks: int | None) -> Founding:
+def rules_of(
+    threshold: str | None, reputation_gate: int | None, draw_blocks: int | None, fee_per_mille: int = 0
+) -> Founding:
     """The rules of a new network: those given, and the defaults for the others."""
-    from quorate.model.network import DRAW_BLOCKS_MAX, SCORE_AT_START
+    from quorate.model.network import DRAW_BLOCKS_MAX, FEE_PER_MILLE_MAX, SCORE_AT_START
     from quorate.node.site.founding import Founding
 
     given: dict[str, Any] = {}
@@ -200,6 +202,8 @@ def rules_of(threshold: str | None, reputation_gate: int | None, draw_blocks: in
         given["threshold"] = _fraction(threshold)
     if reputation_gate is not None:
         given["reputation_gate"] = up_to(SCORE_AT_START, reputation_gate, "reputation_gate")
+    if fee_per_mille:
+        given["fee_per_mille"] = up_to(FEE_PER_MILLE_MAX, fee_per_mille, "fee_per_mille")
     if draw_blocks is not None:
         given["draw_blocks"] = up_to(DRAW_BLOCKS_MAX, draw_blocks, "draw_blocks")
     return Founding(**given)

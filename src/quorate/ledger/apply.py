@@ -34,6 +34,7 @@ from quorate.ledger import (
 from quorate.ledger.ballots import Verify
 from quorate.ledger.call import AuthenticatedTx, BlockContext, Done, Incoming, Rule
 from quorate.ledger.quotas import REFUSALS, UNRUN_JOBS, given_back, used, used_up
+from quorate.ledger.rewards import shared
 from quorate.ledger.state import RETAIN_MS, Answered, State, Told, advanced, replace, with_escrow
 from quorate.ledger.status import NOT_YET, Refusal, Status
 from quorate.model.agreement import EscrowOpened
@@ -127,7 +128,7 @@ def begin(state: State, block: BlockContext) -> Begun | None:
     """The start of `block`, before its transactions. None if nothing waits for it."""
     if not state.awaits_block and not block.offenders:
         return None
-    now = advanced(state, block.height, block.time_ms)
+    now = shared(advanced(state, block.height, block.time_ms))
     after, late = drawing.draw_all(now, block)
     after, slashed = seats.slash_offenders(after, block)
     late += tuple(drawing.Late(event, ()) for event in slashed)
@@ -145,7 +146,7 @@ def begin(state: State, block: BlockContext) -> Begun | None:
 def apply(state: State, tx: AuthenticatedTx, block: BlockContext, verify: Verify) -> Applied:
     """The state after `tx` in `block`, with the status and the events. Raises InvalidField if the block is earlier than
     the state."""
-    now = advanced(state, block.height, block.time_ms)
+    now = shared(advanced(state, block.height, block.time_ms))
     key = tx.signer + tx.id
     known = now.answered.get(key)
     if known is not None:
@@ -187,7 +188,14 @@ def _unrecorded(state: State, key: bytes, refusal: Refusal) -> Applied:
     if event is None or told is None:
         return Applied(state, refusal.status, (), 0, refusal.detail, fresh=False)
     status = Status.OK if told.key == key else refusal.status
-    return Applied(state, status, (encode(event),), told.place, "", fresh=False)
+    return Applied(state, status, (encode(event), *_refuted_after(state, told, refusal)), told.place, "", fresh=False)
+
+
+def _refuted_after(state: State, told: Told, refusal: Refusal) -> tuple[bytes, ...]:
+    """The second event of a jury's settlement, if it has one."""
+    dispute = refusal.escrow.dispute if isinstance(refusal, closing.AlreadySettled) else None
+    case = state.cases.get(dispute.job) if dispute else None
+    return (case.refuted.event,) if case and case.refuted and case.refuted.place == told.place + 1 else ()
 
 
 def _recorded(state: State, tx: AuthenticatedTx, status: Status, detail: str, said: tuple[Value, ...]) -> Applied:

@@ -18,6 +18,7 @@ from quorate.ledger.ballots import check_signatures
 from quorate.ledger.call import Done, Incoming
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import MOVES, used
+from quorate.ledger.rewards import with_fee
 from quorate.ledger.state import Channel, State, credited, replace, with_account
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.channel import CHANNELS_MAX, ChannelDrawn, ChannelOpened, DrawChannel, OpenChannel, Voucher
@@ -93,6 +94,7 @@ def draw_channel(state: State, call: Incoming[DrawChannel]) -> Done:
     state = credited(state, opened.payee, event.amount_micro)
     state = noted(state, opened.payee, movement(state, event.amount_micro, "channel", other=opened.payer))
     state = noted(state, opened.payer, movement(state, -event.amount_micro, "channel", other=opened.payee))
+    state = with_fee(state, opened.payee, event.amount_micro)
     if ends:
         return Done(_ended(state, after), (event,))
     return Done(replace(state, channels=state.channels.put(opened.channel, after)), (event,))

@@ -26,6 +26,7 @@ from quorate.ledger.movements import noted_settlement
 from quorate.ledger.panels import with_divided_panel
 from quorate.ledger.refuting import ruled
 from quorate.ledger.reputation import with_reputation
+from quorate.ledger.rewards import with_fee
 from quorate.ledger.settle import Cause, Judgement, examined, judged, payments, settlement_value
 from quorate.ledger.slashing import noted_bonds, slash_stake
 from quorate.ledger.state import Escrow, OpenWindows, State, credited, with_escrow
@@ -209,6 +210,8 @@ def closed(
     ended = ruling._replace(reputation=scores)
     settlement = settlement_value(terms, ended, (*transfers, *effect.payments, *slashes), cause, block, effect.settled)
     state = noted_bonds(noted_settlement(state, terms.agreement.requester, settlement), escrow, slashes, "withheld")
+    for paid in transfers:
+        state = with_fee(state, paid.account, paid.amount_micro, settlement.job) if paid.reason == "price" else state
     vote = ruling.verdict.vote if ruling.paid else None
     state, settlement, refuted = ruled(state, escrow, vote, settlement)
     escrow = msgspec.structs.replace(

@@ -23,7 +23,7 @@ def held_micro(state: State) -> int:
     unsigned = sum(state.ticket_funds[one.key].key.amount_micro for one in state.purchases.values() if one.blinded)
     tickets = unsigned + sum(fund.left_micro for fund in state.ticket_funds.values())
     channels = sum(channel.held_micro for channel in state.channels.values())
-    return accounts + contracts + escrows + undrawn + tickets + channels + state.council.burnt_micro
+    return accounts + contracts + escrows + undrawn + tickets + channels + state.pot_micro + state.council.burnt_micro
 
 
 def faults(state: State) -> list[str]:

@@ -313,7 +313,8 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     escrows that get their draw in the next block. `undrawn_panels` has the contracts that get a panel there, each with
     the transactions that asked for it. `changes` has the changes of members, by their numbers. `roll` is the latest
     roll call; an answer to it counts for all earlier ones too. `scores` has those that have changed, by operator.
-    `active_hours` counts the hours that had a block."""
+    `active_hours` counts the hours that had a block. The pot has the network fees of `pot_hour`, and
+    `earners` what each was paid in it."""
 
     network: Digest
     genesis: Genesis
@@ -345,6 +346,9 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     scores: Table[str, int]
     cases: Table[JobId, CaseRecord]
     active_hours: int
+    pot_micro: int
+    pot_hour: int
+    earners: Table[NodeId, int]
     roll: KeptEvent | None
     council: Council
     events: int
@@ -445,6 +449,9 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
         scores=Table(),
         cases=Table(),
         active_hours=0,
+        pot_micro=0,
+        pot_hour=0,
+        earners=Table(),
         roll=None,
         council=first_council(genesis),
         events=0,

@@ -56,6 +56,7 @@ WHY = {
     "absent": "you missed {count} hour(s) more than you promised",
     "storage": "for the place of a contract",
     "ticket": "for a ticket",
+    "fee": "network fee",
     "reward": "your share of the network fee",
 }
 """The reasons for a movement, and how to say each."""

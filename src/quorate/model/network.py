@@ -36,6 +36,7 @@ TERM_MS = 7 * DAY_MS
 TERM_MS_MAX = 30 * DAY_MS
 CHANNEL_WINDOW_MS = DAY_MS
 PUZZLE_BITS_MAX = 40
+FEE_PER_MILLE_MAX = 100
 SCORE_AT_START = 500
 """The score of a new operator, of 10,000. With a higher gate, nobody could ever begin."""
 LIMITS_MAX = JobLimits(memory_bytes=4096 * MIB, fuel=Fuel(10**15), run_ms=Millis(DAY_MS), output_bytes=64 * MIB)
@@ -103,12 +104,13 @@ class Genesis(Value, frozen=True, tag="genesis"):
     If they are validators, `validators` has their other keys, in the same order; it is empty for a sequencer.
     `suites` has the accepted signature suites. `threshold` is the fraction of members that must agree if a job names no
     number, such as (7, 10); the number is rounded up. `reputation_gate` is the lowest reputation, of 10,000, with which
-    a provider may be drawn. `kibibyte_micro` is the price of one KiB that the ledger keeps for ever: contracts pay it
-    when they are deployed, and 0 makes that free. `draw_blocks` says which block gives the beacon of an escrow: 0 the
-    one with its transaction, 1 the next one. `epoch_ms` is the length of an epoch for contracts. `seed` makes each
-    genesis unique. `term_ms_max` is the longest term of an agreement; stake takes a day longer to come back. With
-    `hubs`, nodes talk through some public nodes, and not each with each. After a payer has closed a channel, the payee
-    has `channel_window_ms` to show a higher voucher."""
+    a provider may be drawn. Providers give `fee_per_mille` of their pay to a pot for rewards. `kibibyte_micro` is the
+    price of one KiB that the ledger keeps for ever: contracts pay it when they are deployed, and 0 makes that free.
+    `draw_blocks` says which block gives the beacon of an escrow: 0 the one with its transaction, 1 the next one.
+    `epoch_ms` is the length of an epoch for contracts. `seed` makes each genesis unique. `term_ms_max` is the longest
+    term of an agreement; stake takes a day longer to come back. With `hubs`, nodes talk through some public nodes, and
+    not each with each. After a payer has closed a channel, the payee has `channel_window_ms` to show a higher
+    voucher."""
 
     version: Count
     name: Word
@@ -121,6 +123,7 @@ class Genesis(Value, frozen=True, tag="genesis"):
     kibibyte_micro: Micro
     threshold: tuple[Count, Count]
     reputation_gate: Annotated[int, msgspec.Meta(ge=0, le=10_000)]
+    fee_per_mille: Annotated[int, msgspec.Meta(ge=0, le=FEE_PER_MILLE_MAX)]
     draw_blocks: Annotated[int, msgspec.Meta(ge=0, le=DRAW_BLOCKS_MAX)]
     accounts: Annotated[tuple[GenesisAccount, ...], msgspec.Meta(max_length=4096)]
     joining: Joining

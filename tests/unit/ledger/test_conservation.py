@@ -33,6 +33,7 @@ from quorate.model.transaction import (
     Expire,
     Settle,
     TransferCredits,
+    WithdrawOffer,
 )
 from quorate.model.units import DAY_MS, HOUR_MS, Digest
 from quorate.verify.methods import method_of
@@ -45,21 +46,24 @@ MONTH_MS = 25 * DAY_MS
 class Simulation:
     """Random operations against the ledger and the auditor at once."""
 
-    def __init__(self, seed: int, draw_blocks: int = 0) -> None:
+    def __init__(self, seed: int, draw_blocks: int = 0, fee_per_mille: int = 0) -> None:
         self.random = random.Random(seed)
-        self.world = World(providers=9, signatures=Notes, nodes=3, archived=True, draw_blocks=draw_blocks)
+        self.world = World(
+            providers=9, signatures=Notes, nodes=3, archived=True, draw_blocks=draw_blocks, fee_per_mille=fee_per_mille
+        )
         accounts = self.world.state.accounts
         self.audit = Auditor(
             {key: account.balance_micro for key, account in accounts.items()},
             {key: account.stake_micro for key, account in accounts.items()},
         )
+        self.audit.fee_per_mille = fee_per_mille
         self.supply = self.audit.total()
         self.payers = [self.world.requester, self.world.node, *self.world.extra]
         self.deals: list[Deal] = []
         self.ended: list[Deal] = []
         self.done: list[tuple[Identity, Value]] = []
         self.endings: dict[str, int] = {}
-        self.refutations = self.nonce = self.crashes = self.steps = 0
+        self.rewarded = self.refutations = self.nonce = self.crashes = self.steps = 0
         for who in self.world.providers:
             self.stand(who)
         self.calls = Calls(self.world)
@@ -174,6 +178,7 @@ class Simulation:
             attempt=self.random.randint(0, 40),
         )
         region = f"region {self.fresh_nonce().hex()}"
+        self.wait(1)  # an offer of the moment of a withdrawal is withdrawn too
         until = self.world.now + MONTH_MS
         self.world.stand(who, prices=prices, region=region, expires_ms=until, capabilities=CAPABLE, **promise)
 
@@ -346,7 +351,7 @@ class Simulation:
         close = CloseForced(network=self.world.network, agreement=deal.id)
         if number < deal.agreement.rounds:
             self.expect(self.world.sequencer, close, "too_early")
-            self.world.wait(2_001)
+            self.wait(2_001)
             self.expect(self.world.sequencer, close)
         return None
 
@@ -359,14 +364,14 @@ class Simulation:
         for claim in late:
             self.expect(self.world.identities[claim.member], deal.force_commit(claim))
         self.check()
-        self.world.wait(2_001)
+        self.wait(2_001)
         order = {member: place for place, member in enumerate(deal.members)}
         self.tried(deal, sorted([*shown, *late], key=lambda claim: order[claim.member]))
         self.audit.end(deal.id)
         self.expect(self.anyone(), CloseForced(network=self.world.network, agreement=deal.id))
 
     def expire(self, deal: Deal) -> None:
-        self.world.wait(max(0, deal.agreement.settle_by_ms - self.world.now + 1))
+        self.wait(max(0, deal.agreement.settle_by_ms - self.world.now + 1))
         self.audit.end(deal.id)
         self.expect(self.anyone(), Expire(network=self.world.network, agreement=deal.id))
 
@@ -378,19 +383,19 @@ class Simulation:
         self.expect(self.world.identities[claims[0].member], deal.force(claims[0], *more))
         for claim in claims[1:]:
             self.expect(self.world.identities[claim.member], deal.force_commit(claim))
-        self.world.wait(2_001)
+        self.wait(2_001)
         opening = [claim for claim in claims if self.random.random() < 0.8]
         posted = self.random.random() < 0.8
         for claim in opening:
             self.expect(self.world.identities[claim.member], deal.reveal(claim, claim.result if posted else b""))
-        self.world.wait(2_000)
+        self.wait(2_000)
         proof = deal.agreement.proof
         needed = proof.threshold if proof.method == "quorum" else width
         if len(opening) >= needed and posted:
             self.agreed(deal, opening)
         else:
             self.tried(deal, opening)
-            self.world.wait(max(0, deal.agreement.settle_by_ms - self.world.now + 1))
+            self.wait(max(0, deal.agreement.settle_by_ms - self.world.now + 1))
         self.audit.end(deal.id)
         for claim in claims:
             if claim not in opening:
@@ -450,12 +455,26 @@ class Simulation:
     def lapse(self) -> None:
         """A provider promises to be always there, and then misses hours in which the ledger makes blocks."""
         absent, other = self.random.sample(self.world.providers, 2)
+        self.withdraw(absent)
         self.stand(absent, uptime_per_mille=1000)
-        for _ in range(hours := self.random.randint(1, 6)):
-            self.world.wait(HOUR_MS)
-            self.stand(other)
-        self.stand(absent)
+        for _ in range(hours := self.random.randint(2, 5)):
+            self.wait(HOUR_MS)
+            self.withdraw(other)
+        self.withdraw(absent)
         self.audit.burn(absent.node_id, max(0, hours - 2) * BOND // 24)
+
+    def withdraw(self, who: Identity) -> None:
+        self.wait(1)
+        assert self.world.status(who, WithdrawOffer(self.world.network, self.world.now)) == "ok"
+
+    def wait(self, ms: int) -> None:
+        """If the network has a fee, a block begins each new hour at once, so that the auditor knows when it pays."""
+        world = self.world
+        world.wait(ms)
+        if self.audit.fee_per_mille and world.now // HOUR_MS > world.state.swept_hour:
+            self.rewarded += self.audit.pot
+            self.audit.reward({key: world.score(key) for key in self.audit.earned})
+            assert world.status(world.node, WithdrawOffer(world.network, world.now)) == "ok"
 
     def nonsense(self) -> None:
         """Forged and mismatched evidence moves nothing."""
@@ -486,19 +505,19 @@ class Simulation:
             (self.again, 10),
             (self.equivocate, 3),
             (self.dispute, 8),
-            (self.lapse, 1),
+            (self.lapse, 2),
             (self.nonsense, 8),
         ]
         (operation,) = self.random.choices([item for item, _ in operations], [share for _, share in operations])
         operation()
         self.check()
-        self.world.wait(self.random.choice([0, 0, 1_000, 60_000]))
+        self.wait(self.random.choice([0, 0, 1_000, 60_000]))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [1])
 def test_money_is_conserved_over_ten_thousand_operations_with_crashes(seed: int) -> None:
-    simulation = Simulation(seed)
+    simulation = Simulation(seed, fee_per_mille=10)
     while simulation.steps < OPERATIONS:
         simulation.step()
         if simulation.steps % 500 < 3:
@@ -508,6 +527,7 @@ def test_money_is_conserved_over_ten_thousand_operations_with_crashes(seed: int)
     assert simulation.crashes >= 3
     assert simulation.refutations > OPERATIONS // 500
     assert simulation.audit.burnt
+    assert simulation.rewarded
     assert min(simulation.endings.values()) > OPERATIONS // 200
     assert set(simulation.endings) == {"accept", "split", "cancel", "expire", "force", "applied"}
 

@@ -11,6 +11,7 @@ from tests.support.ledger_juries import CAPABLE, accusation, case_of, decided, j
 from tests.support.ledger_world import BOND, LIMITS, Deal, Notes, World
 from tests.support.values import NO_DEMANDS, TRUST, made, quorum
 
+from quorate.execute.kinds import agreed_engine
 from quorate.ledger.invariants import check
 from quorate.ledger.jury import news_of
 from quorate.ledger.panels import is_due
@@ -167,7 +168,7 @@ def test_what_no_jury_can_judge_is_named() -> None:
     container = made(Program, kind="container", profile="repeatable", digest=b"\x02" * 32, size_bytes=100)
     for change, why in (({"program": container}, "inexact"), ({"arguments": ("x" * 4096,) * 5}, "long")):
         job = world.job(**{"proof": TRUST} | change)
-        terms = world.agreement(job, world.roster())
+        terms = world.agreement(job, world.roster(), engine=agreed_engine(job.core.program.kind, "engine 1"))
         reply = world.post(world.node, world.order(job, terms, world.roster()))
         assert reply.answer.status == "ok"
         deal = Deal(world, terms, decode(reply.events[0].event, EscrowOpened))

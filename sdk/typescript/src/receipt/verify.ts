@@ -80,7 +80,7 @@ export function verify(given: Receipt | string | Bytes, { network, checkpoint }:
     const exam = new Exam(receipt, pinned, checkpoint);
     for (const [name, step] of STEPS) {
       steps.push({ number: steps.length, name, holds: true, sentence: step(exam) });
-      if (name === "job" && exam.job.core.disputes) {
+      if (name === "job" && exam.job().core.disputes) {
         const nothing = { job: "", accepted: false, settled: false, simulated: [], trust: [] };
         return { outcome: "unauthenticated", step: -1, line: OF_A_JURY, steps, ...nothing };
       }

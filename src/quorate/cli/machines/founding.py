@@ -45,6 +45,8 @@ class RuleOptions:
     """The share of the providers of a job that must agree, if the job does not say (default: 7/10)."""
     reputation_gate: int | None = None
     """The lowest score with which a provider may be drawn, from 0 to the 500 of a newcomer (default: 200)."""
+    fee_per_mille: int = 0
+    """Providers give so many thousandths of their pay, such as 10, to a pot that rewards good work (default: 0)."""
     draw_blocks: int | None = None
     """The block that draws the providers of a job: 0 is the one that takes the money, 1 the next one."""
     hubs: bool = False
@@ -118,7 +120,7 @@ def create(
         raise errors.InvalidField(
             "missing", field="listen", fix="add an address of this machine: --listen 10.0.0.1:7700"
         )
-    founding = rules_of(rules.threshold, rules.reputation_gate, rules.draw_blocks)._replace(
+    founding = rules_of(rules.threshold, rules.reputation_gate, rules.draw_blocks, rules.fee_per_mille)._replace(
         validators=_has_validators(rules),
         consensus_key=rules.consensus_key,
         hubs=rules.hubs,

@@ -66,6 +66,7 @@ class Founding(NamedTuple):
     users: int = 1
     threshold: tuple[int, int] = (7, 10)
     reputation_gate: int = 200
+    fee_per_mille: int = 0
     draw_blocks: int = 0
     hubs: bool = False
     puzzle_bits: int = 0
@@ -216,6 +217,7 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
         kibibyte_micro=MicroCredits(KIBIBYTE_MICRO),
         threshold=founding.threshold,
         reputation_gate=founding.reputation_gate,
+        fee_per_mille=founding.fee_per_mille,
         draw_blocks=founding.draw_blocks,
         accounts=tuple(accounts),
         joining=Joining(

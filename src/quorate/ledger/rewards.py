@@ -1,0 +1,36 @@
+"""Rewards from the network fee, if the genesis names one (docs/adr/0119).
+
+A provider gives `fee_per_mille` of what it is paid to a pot, rounded down. So no price and no settlement changes for
+the buyer. The first block of the next hour shares the pot among those who earned: by earnings times score. What
+rounding leaves stays for the hour after. Each share follows from the totals alone, so their order does not matter.
+"""
+
+from __future__ import annotations
+
+from quorate.ledger.movements import movement, noted
+from quorate.ledger.reputation import score_of
+from quorate.ledger.state import State, credited, replace
+from quorate.ledger.table import Table
+from quorate.model.units import AMOUNT_MAX, NodeId
+
+
+def with_fee(state: State, key: NodeId, earned_micro: int, job: bytes = b"") -> State:
+    """Takes the fee from what `key` has just been paid."""
+    if not state.genesis.fee_per_mille or not earned_micro:
+        return state
+    fee = earned_micro * state.genesis.fee_per_mille // 1000
+    state = noted(credited(state, key, -fee), key, movement(state, -fee, "fee", job))
+    earners = state.earners.put(key, min(AMOUNT_MAX, (state.earners.get(key) or 0) + earned_micro))
+    return replace(state, pot_micro=state.pot_micro + fee, earners=earners, pot_hour=state.swept_hour)
+
+
+def shared(state: State) -> State:
+    """Pays out the pot if its hour is over."""
+    if state.pot_hour == state.swept_hour or not state.earners:
+        return state
+    weights = {key: earned * score_of(state, key) for key, earned in state.earners.items()}
+    pot, total, left = state.pot_micro, sum(weights.values()) or 1, state.pot_micro
+    for key, weight in weights.items():
+        share = pot * weight // total
+        state, left = noted(credited(state, key, share), key, movement(state, share, "reward")), left - share
+    return replace(state, pot_micro=left, earners=Table())
