@@ -1,0 +1,42 @@
+"""The options with which an operator offers less than the machine has."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from quorate.errors import InvalidField
+from quorate.model.units import KIB, MIB
+
+if TYPE_CHECKING:
+    from quorate.node.site.caps import NodeCaps
+
+
+@dataclass(frozen=True, kw_only=True)
+class CapOptions:
+    """Later starts remember them."""
+
+    profile: str | None = None
+    """Cap memory and speed like a small board: pi-zero-2w, pi-4, pi-5 or none. With commas, one for each provider."""
+    cpu_cores: int | None = None
+    """Offer only so many cores. More than is measured is refused; 0 offers all."""
+    storage_mib: int | None = None
+    """Offer only so much storage. More than is free is refused; 0 offers all."""
+    bandwidth_kib: int | None = None
+    """Download only so many KiB a second. More than is measured is refused; 0 offers all."""
+
+    def caps(self) -> NodeCaps:
+        from quorate.node.site.caps import NodeCaps
+
+        return NodeCaps(
+            () if self.profile is None else tuple(self.profile.split(",")),
+            _amount("cpu-cores", self.cpu_cores, 1),
+            _amount("storage-mib", self.storage_mib, MIB),
+            _amount("bandwidth-kib", self.bandwidth_kib, KIB),
+        )
+
+
+def _amount(option: str, count: int | None, unit: int) -> int | None:
+    if count is not None and count < 0:
+        raise InvalidField(str(count), field=option, limit="at least 0", fix="give 0 to offer what is measured")
+    return count and count * unit

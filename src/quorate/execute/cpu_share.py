@@ -1,0 +1,97 @@
+"""Holds processes to a share of the processor, without root and without a control group (ADR 0120).
+
+Each process has a bucket of processor time. It is stopped with a signal while it is in debt.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import threading
+import time
+
+from quorate.execute.token_bucket import TokenBucket
+
+WHOLE_CORE = 1000
+LOOK_S = 0.02
+BURST_S = 0.2
+
+
+class CpuAccount:
+    """The processor time of a process, or of a group. `used_s` is what it has used before."""
+
+    def __init__(self, per_mille: int, used_s: float = 0.0) -> None:
+        self._bucket = TokenBucket(per_mille / WHOLE_CORE, BURST_S, time.monotonic())
+        self._used_s = used_s
+
+    def rest_s(self, used_s: float) -> float:
+        """How long it has to rest, now that it has used `used_s` in all."""
+        now_s = time.monotonic()
+        self._bucket.spend(used_s - self._used_s, now_s)
+        self._used_s = used_s
+        return self._bucket.rest_s(now_s)
+
+
+def cpu_s_of(pid: int) -> float:
+    """Reads the clock that clock_getcpuclockid(3) names. Raises OSError once the process is gone."""
+    return time.clock_gettime(~pid << 3 | 2)
+
+
+class _Governed:
+    """One process. Signals go through its descriptor, so they never reach a later process with the same id."""
+
+    def __init__(self, pid: int, per_mille: int) -> None:
+        self._pid, self._per_mille = pid, per_mille
+        self.descriptor = os.pidfd_open(pid)
+        self._account: CpuAccount | None = None
+        self._is_stopped = False
+
+    def look(self) -> None:
+        used_s = cpu_s_of(self._pid)
+        self._account = self._account or CpuAccount(self._per_mille, used_s)
+        must_rest = self._account.rest_s(used_s) > 0
+        if must_rest or self._is_stopped:
+            signal.pidfd_send_signal(self.descriptor, signal.SIGSTOP if must_rest else signal.SIGCONT)
+        self._is_stopped = must_rest
+
+
+class Governor:
+    """Gives each worker `per_mille` thousandths of a core, from `begin` on. It has a thread of its own, so the share
+    also holds while the node's loop is busy. The thread ends with the last worker."""
+
+    def __init__(self, per_mille: int) -> None:
+        self.per_mille = per_mille
+        self._governed: list[_Governed] = []
+        self._lock = threading.Lock()
+        self._has_begun = self._is_looking = False
+
+    def hold(self, pid: int) -> None:
+        """Takes a child that nobody has waited for yet."""
+        with self._lock:
+            self._governed.append(_Governed(pid, self.per_mille))
+            self._wake()
+
+    def begin(self) -> None:
+        with self._lock:
+            self._has_begun = True
+            self._wake()
+
+    def _wake(self) -> None:
+        if self._has_begun and not self._is_looking:
+            self._is_looking = True
+            threading.Thread(target=self._govern, name="governor", daemon=True).start()
+
+    def _govern(self) -> None:
+        while self._look():
+            time.sleep(LOOK_S)
+
+    def _look(self) -> bool:
+        with self._lock:
+            for one in list(self._governed):
+                try:
+                    one.look()
+                except OSError:
+                    self._governed.remove(one)
+                    os.close(one.descriptor)
+            self._is_looking = bool(self._governed)
+            return self._is_looking

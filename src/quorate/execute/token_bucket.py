@@ -1,0 +1,19 @@
+"""A token bucket for work whose amount is known only afterwards: processor time, and bytes that have arrived."""
+
+from __future__ import annotations
+
+
+class TokenBucket:
+    """Fills with `rate` tokens a second, and holds those of `burst_s` seconds. It is empty at `now_s`. The user may
+    overdraw it, and then has to rest."""
+
+    def __init__(self, rate: float, burst_s: float, now_s: float) -> None:
+        self._rate, self._burst_s = rate, burst_s
+        self._empty_s = now_s
+
+    def spend(self, amount: float, now_s: float) -> None:
+        self._empty_s = max(self._empty_s, now_s - self._burst_s) + amount / self._rate
+
+    def rest_s(self, now_s: float) -> float:
+        """How long it takes until the debt is paid."""
+        return max(0.0, self._empty_s - now_s)

@@ -1,0 +1,48 @@
+"""Device profiles: a node holds itself to the memory and about the speed of a small board.
+
+A profile is not the board. The speeds are shares of one core of the machine that runs the node. They were chosen as
+round figures, and not measured on boards.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from quorate.errors import InvalidField
+from quorate.model.units import MIB
+
+NO_PROFILE = "none"
+NODE_BYTES = 256 * MIB
+"""What a profile keeps for the node and the system. Guests share the rest."""
+
+
+class DeviceProfile(NamedTuple):
+    """The node's process and each guest get `cpu_per_mille` thousandths of a core."""
+
+    name: str
+    memory_bytes: int
+    cpu_per_mille: int
+    cpu_cores: int = 4
+
+    @property
+    def described(self) -> str:
+        speed = f"{self.cpu_per_mille // 10} % of a core for the node and each guest"
+        return f"{self.name}: {self.memory_bytes // MIB:,} MiB, {speed}; a profile, not the board"
+
+
+PROFILES = {
+    profile.name: profile
+    for profile in (
+        DeviceProfile("pi-zero-2w", 512 * MIB, 100),
+        DeviceProfile("pi-4", 4096 * MIB, 250),
+        DeviceProfile("pi-5", 8192 * MIB, 500),
+    )
+}
+
+
+def profile_named(name: str) -> DeviceProfile | None:
+    """None for `none` and for an empty name. Raises InvalidField for an unknown one."""
+    if name not in (*PROFILES, NO_PROFILE, ""):
+        limit = ", ".join((*PROFILES, NO_PROFILE))
+        raise InvalidField(f"there is no profile {name[:40]!r}", field="profile", limit=limit, fix="choose one of these")
+    return PROFILES.get(name)
