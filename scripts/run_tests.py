@@ -41,6 +41,7 @@ PROCESSES = (  # begun in this order, so that no long file is left for the end
     "tests/unit/execute/test_models.py",
     "tests/unit/client/test_models.py",
     "tests/unit/execute/test_arrays.py",
+    "tests/unit/execute/test_caps.py",
     "tests/unit/execute/test_feeding.py",
     "tests/unit/execute/test_determinism.py",
     "tests/unit/execute/contracts/test_runner.py",

@@ -94,6 +94,7 @@ def test_every_way_out_is_closed(machine: Machine) -> None:
         ("probe hides", {}, "memory_limit"),
         ("probe sockets", {}, "memory_limit"),
         ("cat /dev/zero > /tmp/x", {}, "memory_limit"),
+        ("cat /dev/zero > /tmp/x", {"disk_bytes": MIB}, "disk_limit"),
         ("yes", {}, "output_limit"),
         ("truncate -s 4000000000 hole", {}, "output_limit"),
         ("while :; do (echo >&2); done", {"fuel": 5 * 10**8}, "out_of_fuel"),
@@ -103,6 +104,24 @@ def test_every_way_out_is_closed(machine: Machine) -> None:
 def test_each_limit_holds(machine: Machine, script: str, limits: dict[str, int], status: str) -> None:
     done = machine.run(script, **limits)
     assert (done.status, done.output, done.log, done.files) == (status, b"", b"", ())
+
+
+@pytest.mark.parametrize("script", ["probe spins & probe spins", "probe wakes"])
+def test_all_processes_together_keep_to_their_share(machine: Machine, tmp_path: Path, script: str) -> None:
+    """The second program wakes itself whenever it is stopped. It is ended long before its time limit."""
+    containers, seen_ms = Containers(tmp_path / "roots", 1, cpu_per_mille=50), [0]
+
+    async def story() -> Execution:
+        await containers.start()
+        running = asyncio.create_task(containers.run(machine.task(script, run_ms=4_000 if "&" in script else 60_000)))
+        while not running.done():
+            seen_ms.extend(seen.cpu_ms for seen in containers.glimpses.values())
+            await asyncio.sleep(0.1)
+        await containers.close()
+        return running.result()
+
+    assert machine.runner.run(story()).status == "cpu_share"
+    assert 0 < max(seen_ms) < (700 if "&" in script else 2_000)
 
 
 def test_a_long_log_keeps_its_beginning_and_its_end(machine: Machine) -> None:

@@ -14,19 +14,20 @@ from tests.support.network import Network, running, until
 
 from quorate import Draft, Job, Quorate
 from quorate.client.drafting.builder import Builder
+from quorate.node.roles.provider.measuring import cores_usable
 from quorate.receipt.trust import RESOURCES
 from quorate.receipt.verify import check
 
-STATED = 125_000_000
-FAST, NORTHERN = "provider-1", "provider-2"
+STATED = 1_000_000
+SLOW, NORTHERN = "provider-1", "provider-2"
 
 
 @pytest.fixture(scope="module")
 def network() -> Iterator[Network]:
-    """Four providers; the operator of one states a bandwidth, that of another a region of its own."""
+    """Four providers; the operator of one states a low bandwidth, that of another a region of its own."""
     with running(4) as network:
         for name, old, new in (
-            (FAST, '"stated_bandwidth_bytes_per_s": 0', f'"stated_bandwidth_bytes_per_s": {STATED}'),
+            (SLOW, '"stated_bandwidth_bytes_per_s": 0', f'"stated_bandwidth_bytes_per_s": {STATED}'),
             (NORTHERN, '"region": "local"', '"region": "north"'),
         ):
             path = network.home / name / "config.json"
@@ -37,7 +38,7 @@ def network() -> Iterator[Network]:
             network.respawn(name)
         client = network.client()
         await_offers(client, 1, asking().regions("north"))
-        await_offers(client, 1, asking(bandwidth_bytes_per_s=STATED))
+        await_offers(client, 3, asking(bandwidth_bytes_per_s=STATED + 1))
         await_offers(client, 4, asking())
         yield network
 
@@ -65,7 +66,7 @@ def removed(client: Quorate, draft: Draft) -> dict[str, tuple[str, str]]:
 
 
 def test_a_job_within_what_machines_have_runs_and_its_receipt_says_what_that_means(client: Quorate) -> None:
-    cores = len(os.sched_getaffinity(0))
+    cores = cores_usable()
     job = client.submit(asking(cpu_cores=cores, storage_bytes=1 << 22).build())
     assert client.wait(job, 30).decrypt() == guests.ANSWER_OUTPUT
     report = check(client.receipt(job), network=client.parties.network)
@@ -77,7 +78,7 @@ def test_a_job_within_what_machines_have_runs_and_its_receipt_says_what_that_mea
 
 
 def test_more_cores_than_any_machine_has_find_nobody(network: Network, client: Quorate) -> None:
-    cores = len(os.sched_getaffinity(0))
+    cores = cores_usable()
     found = removed(client, asking(cpu_cores=cores + 1).timeouts(match_ms=3_000).build())
     assert len(found) == len(network.providers)
     assert set(found.values()) == {("resources", f"has {cores} cores, the job asks for {cores + 1}")}
@@ -89,14 +90,10 @@ def test_more_storage_than_any_machine_has_finds_nobody(network: Network, client
     assert all("bytes of storage" in why for _, why in found.values())
 
 
-def test_bandwidth_is_found_where_an_operator_states_it(network: Network, client: Quorate) -> None:
-    for _ in range(3):
-        job = client.submit(asking(bandwidth_bytes_per_s=STATED).build())
-        assert client.wait(job, 30).ok
-        assert network.drawn(client.status(job)) == [FAST]
-    found = removed(client, asking(bandwidth_bytes_per_s=STATED + 1).timeouts(match_ms=3_000).build())
-    fast = network.ids[FAST].hex()[:8]
-    assert found[fast] == ("resources", f"has {STATED} bytes per second as stated, the job asks for {STATED + 1}")
+def test_bandwidth_is_measured_unless_an_operator_states_less(network: Network, client: Quorate) -> None:
+    found = removed(client, asking(bandwidth_bytes_per_s=STATED + 1).build())
+    why = f"has {STATED} bytes per second, the job asks for {STATED + 1}"
+    assert found == {network.ids[SLOW].hex()[:8]: ("resources", why)}
 
 
 def test_a_region_is_found_where_a_provider_says_it_is(network: Network, client: Quorate) -> None:

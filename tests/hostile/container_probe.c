@@ -12,6 +12,7 @@
 #include <sys/shm.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 #define TRY(call) if ((long)(call) >= 0) puts(#call)
@@ -20,6 +21,8 @@ static void *fill(void *size) {
     memset(malloc((size_t)size), 1, (size_t)size);
     for (;;) pause();
 }
+
+static void ignore(int number) { (void)number; }
 
 static void attempts(void) {
     char zeros[256] = {0};
@@ -61,6 +64,15 @@ int main(int count, char **words) {
         prctl(PR_SET_DUMPABLE, 0);
         pthread_create(&thread, 0, fill, (void *)(40 << 20));
         syscall(SYS_exit, 0);
+    } else if (!strcmp(words[1], "spins")) {
+        for (;;) {}
+    } else if (!strcmp(words[1], "wakes")) {
+        timer_t timer;
+        struct sigevent event = {.sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGCONT};
+        struct itimerspec soon = {{0, 0}, {0, 1000000}};
+        signal(SIGCONT, ignore);
+        timer_create(CLOCK_MONOTONIC, &event, &timer);
+        for (;;) timer_settime(timer, 0, &soon, 0);
     } else if (!strcmp(words[1], "sockets")) {
         while (socketpair(AF_UNIX, SOCK_STREAM, 0, pair) == 0) {}
         pause();

@@ -12,6 +12,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
+from quorate.cli.cap_options import CapOptions
 from quorate.cli.door_options import DoorOptions, door_json, say_door
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
@@ -43,7 +44,7 @@ REPUTATION_MAX = 10_000
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class KeptOptions(DoorOptions):
+class KeptOptions(DoorOptions, CapOptions):
     """The options of `up` that later starts remember."""
 
     keep: int | None = None
@@ -61,7 +62,11 @@ class KeptOptions(DoorOptions):
         from quorate.node.site.configs import Switches
 
         return Switches(
-            keep_days=self.keep, containers=self.containers, door=self.tcp_door(), sim_enclave=self.sim_enclave
+            keep_days=self.keep,
+            containers=self.containers,
+            door=self.tcp_door(),
+            sim_enclave=self.sim_enclave,
+            caps=self.caps(),
         )
 
 
@@ -151,7 +156,9 @@ def require_containers() -> None:
 
 def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, founding: Founding) -> None:
     """Says what runs now, and where that differs from what was asked for."""
+    from quorate.model.profiles import profile_named
     from quorate.node.config import load_config, load_genesis
+    from quorate.node.site.configs import process_names
 
     providers = sum("provider" in process.role.split("+") for process in net.processes)
     render.say(f"network {net.network.hex()}")
@@ -171,6 +178,9 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
         render.note(f"everything is kept for at least {render.plural(days, 'day')}")
     if load_config(home / "provider-1" / "config.json").containers:
         render.note("containers are turned on: only the kernel stands between them and this machine")
+    for name in process_names(home):
+        if profile := profile_named(load_config(home / name / "config.json").device_profile):
+            render.note(f"{name} has the profile {profile.described}")
     render.note(f"home {home}")
     unchecked = "" if providers > 2 else " --proof trust"
     render.note(f"next: quorate run script.py --file data.csv{unchecked}")

@@ -161,11 +161,11 @@ class JobOptions(TableOptions):
     """The most that the program's output and new files may hold, in KiB (default: what the network allows)."""
 
     cpu_cores: Annotated[int | None, Parameter(group=NEEDS)] = None
-    """Cores that the machine must have (default 1)."""
+    """Cores that the machine must have, and the most that a container uses (default 1)."""
     storage_mib: Annotated[int | None, Parameter(group=NEEDS)] = None
-    """Free storage that the machine must have, in MiB."""
+    """Free storage that the machine must have, and the most that the program's files take, in MiB."""
     bandwidth_kib: Annotated[int | None, Parameter(group=NEEDS)] = None
-    """Bandwidth that the machine's operator must state, in KiB per second. Nobody measures it."""
+    """Bandwidth that the machine must have, and the most at which the job's files travel, in KiB per second."""
     gpu_units: Annotated[int | None, Parameter(group=NEEDS)] = None
     """GPUs that the machine must have. Always refused: no program can reach one yet."""
     region: Annotated[tuple[str, ...], Parameter(group=NEEDS)] = ()

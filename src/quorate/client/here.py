@@ -111,6 +111,9 @@ def _engine(task: Task, slots: int, stack: AsyncExitStack) -> Engine:
 def _ran(execution: Execution, run_ms: int) -> RanHere:
     if execution.status is RunStatus.WALL_CLOCK:
         raise RunTimeout("the program ran out of time", field="here", limit=f"{run_ms / 1000:g} s", fix="more --hours")
+    if execution.status is RunStatus.CPU_SHARE:
+        said, fix = "the program ran out of time within its CPU share", "more --hours or --cpu-cores"
+        raise RunTimeout(said, field="here", limit=f"{run_ms / 1000:g} s", fix=fix)
     if not is_votable(execution.status):
         raise JobFailed(f"the run ended with {execution.status.replace('_', ' ')}", field="here")
     ends: tuple[RunEnd | Execution, ...] = execution.ends or (execution,)

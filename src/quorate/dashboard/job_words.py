@@ -19,7 +19,12 @@ from quorate.privacy.tiers import tier_called
 KEY_LATE_MS = 5_000
 """The client that sent a job hands out its key at once. After this time, it has probably gone."""
 WENT_WRONG = {"failed": "The job failed", "timed_out": "The job ran out of time", "rejected": "The job was refused"}
-LIMITS = {"out_of_fuel": "Ran out of fuel", "memory_limit": "Ran out of memory", "output_limit": "Wrote too much"}
+LIMITS = {
+    "out_of_fuel": "Ran out of fuel",
+    "memory_limit": "Ran out of memory",
+    "disk_limit": "Ran out of storage",
+    "output_limit": "Wrote too much",
+}
 
 
 def name(client: Client, job: JobView) -> str:

@@ -36,13 +36,16 @@ PROFILES = (PURE, COMMAND)
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
-    """What one run may use. An error stream of more than `log_bytes` loses its middle."""
+    """What one run may use. An error stream of more than `log_bytes` loses its middle. Files count as memory, and
+    also towards `disk_bytes` unless that is 0. Only a container can use more than one of its `cpu_cores`."""
 
     memory_bytes: int = 64 * MIB
     fuel: int = 10**9
     run_ms: int = 30_000
     output_bytes: int = 4 * MIB
     log_bytes: int = LOG_BYTES_MAX
+    disk_bytes: int = 0
+    cpu_cores: int = 1
 
     def __post_init__(self) -> None:
         bounds = {

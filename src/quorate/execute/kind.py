@@ -164,6 +164,8 @@ class ProgramKind(ABC):
                 run_ms=core.limits.run_ms,
                 output_bytes=core.limits.output_bytes,
                 log_bytes=core.log_bytes,
+                disk_bytes=core.resources.storage_bytes,
+                cpu_cores=core.resources.cpu_cores,
             ),
             dependencies=tuple(dependencies),
             workspace=guest.workspace,

@@ -26,6 +26,7 @@ from quorate.model.job import NO_PRIORITY, Job, JobCore
 from quorate.model.network import TERM_MS_MAX, Genesis, check_caps
 from quorate.model.offer import DEVICE_CLASSES
 from quorate.model.program import TIER_LIMITS
+from quorate.model.resources import require_time_to_travel
 from quorate.model.units import ROUNDS_MAX, Digest, Millis
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
@@ -97,6 +98,8 @@ def _options(job: Job, genesis: Genesis, now_ms: Millis) -> None:
     if core.data:
         kind.require_data_use(core.program, private=job.private)
     kind.require_use(core.resources, job.stored_bytes_most)
+    sent_bytes = core.program.size_bytes + job.input_bytes + core.data_stored_bytes
+    require_time_to_travel(core.resources, sent_bytes, core.timeouts.transfer_ms)
     _demands(job, genesis)
 
 

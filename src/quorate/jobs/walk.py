@@ -35,7 +35,7 @@ from quorate.model.job import Job
 from quorate.model.network import Genesis
 from quorate.model.outcome import Delivered, Ending, Outcome, ending_of
 from quorate.model.settlement import Settlement
-from quorate.model.trap import RunStatus, is_votable
+from quorate.model.trap import LATE, common_failure, is_votable
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.verdict import Verdict
 from quorate.privacy.tier import Place, Sealed
@@ -153,7 +153,7 @@ def _over(terms: JudgedTerms, last: Ballot) -> bool:
 def _common_failure(ballot: Ballot) -> str:
     """The failure that every member of the round reports. Another cohort would report it too."""
     found = {seat.opening.body.vote.status for seat in ballot.seats if seat.opening}
-    status = found.pop() if len(found) == 1 else ""
+    status = common_failure(found)
     return "" if not status or is_votable(status) else status
 
 
@@ -227,7 +227,7 @@ def settle(terms: JudgedTerms, ballots: Sequence[Ballot], world: Surroundings) -
 def conclude(ballots: Sequence[Ballot], verdict: Verdict, settlement: Settlement) -> Outcome:
     """7. Makes the outcome that the requester gets."""
     failure = "" if verdict.accepted else _common_failure(ballots[-1])
-    ended: Ending = "timed_out" if failure == RunStatus.WALL_CLOCK else "failed" if failure else "rejected"
+    ended: Ending = "timed_out" if failure in LATE else "failed" if failure else "rejected"
     openings = {seat.member: seat.opening for seat in ballots[-1].seats if seat.opening}
     agreed = verdict.rounds[-1].agreed if verdict.accepted else ()
     return Outcome(

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from quorate.errors import InvalidField
+from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.model.units import MIB
 
 NO_PROFILE = "none"
@@ -44,5 +44,11 @@ def profile_named(name: str) -> DeviceProfile | None:
     """None for `none` and for an empty name. Raises InvalidField for an unknown one."""
     if name not in (*PROFILES, NO_PROFILE, ""):
         limit = ", ".join((*PROFILES, NO_PROFILE))
-        raise InvalidField(f"there is no profile {name[:40]!r}", field="profile", limit=limit, fix="choose one of these")
+        raise InvalidField(
+            f"there is no profile {name[:40]!r}", field="profile", limit=limit, fix="choose one of these"
+        )
     return PROFILES.get(name)
+
+
+def no_profile_on_ray() -> ContradictoryOptions:
+    return ContradictoryOptions("it cannot hold guests on a Ray cluster", field="profile", fix="leave one of them out")

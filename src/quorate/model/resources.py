@@ -1,6 +1,6 @@
 """The resources that a job asks for, beside the limits of its run.
 
-They are compared with offers, and each member checks them again. They are not enforced while a guest runs.
+The machine must have them, and the job gets no more (ADR 0120). Nothing is reserved.
 """
 
 from __future__ import annotations
@@ -10,17 +10,17 @@ from typing import Annotated
 
 import msgspec
 
-from quorate.errors import InvalidField
+from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.model.codec import Part
-from quorate.model.units import AMOUNT_MAX, Count
+from quorate.model.units import AMOUNT_MAX, KIB, Count
 
 CPU_CORES_MAX = 4096
 GPU_UNITS_MAX = 4096
 
 
 class Resources(Part, frozen=True):
-    """The least amounts: cores, bytes of storage for the job's blobs, bandwidth in bytes per second, and whole GPUs.
-    Zero means that the job does not ask for it. Every job needs a core."""
+    """What the machine must have, and the most that the job gets: cores, bytes of storage, bandwidth in bytes per
+    second, and whole GPUs. Zero means that the job does not ask for it. Every job needs a core."""
 
     cpu_cores: Annotated[int, msgspec.Meta(ge=1, le=CPU_CORES_MAX)]
     storage_bytes: Count
@@ -44,6 +44,18 @@ RANGES = {
 }
 PLAIN = Resources(cpu_cores=1, storage_bytes=0, bandwidth_bytes_per_s=0, gpu_units=0)
 """The resources of a job that asks for nothing."""
+
+
+def require_time_to_travel(resources: Resources, size_bytes: int, transfer_ms: int) -> None:
+    """Raises ContradictoryOptions if the job's bandwidth cannot bring `size_bytes` to a member in time."""
+    asked_per_s, least = resources.bandwidth_bytes_per_s, -(-1000 * size_bytes // transfer_ms)
+    if 0 < asked_per_s < least:
+        raise ContradictoryOptions(
+            f"{asked_per_s:,} bytes a second cannot bring {size_bytes:,} in {transfer_ms / 1000:g} s",
+            field="bandwidth_bytes_per_s",
+            limit=f"at least {least:,}",
+            fix=f"--bandwidth-kib {-(-least // KIB)}, or more --transfer-seconds",
+        )
 
 
 def asked(amounts: Mapping[str, int | None]) -> Resources:

@@ -8,6 +8,7 @@ native stack, its health). It never counts as agreement, not even with the same 
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from enum import StrEnum
 
 
@@ -58,6 +59,13 @@ FAILURES = frozenset(
 VOTABLE = frozenset(RunStatus) - FAILURES
 LATE = frozenset({RunStatus.WALL_CLOCK, RunStatus.CPU_SHARE})
 """The run has reached its time limit. With `cpu_share`, it was held to its share of the processor meanwhile."""
+
+
+def common_failure(failures: Collection[str]) -> str:
+    """The word that all of these agree on, or an empty text. Slow and held back runs both ran out of time."""
+    if failures and LATE.issuperset(failures):
+        return RunStatus.CPU_SHARE if RunStatus.CPU_SHARE in failures else RunStatus.WALL_CLOCK
+    return next(iter(failures)) if len(set(failures)) == 1 else ""
 
 
 def is_votable(status: str) -> bool:

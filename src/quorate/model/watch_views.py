@@ -114,6 +114,11 @@ class ProviderView(msgspec.Struct, frozen=True, kw_only=True):
     reputation: Small
     region: str
     slots: int
+    device_profile: str
+    cpu_cores: int
+    storage_bytes: int
+    bandwidth_bytes_per_s: int
+    fuel_per_s: int
     base_micro: Micro
     per_mega_fuel_micro: Micro
     attempt_micro: Micro

@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Callable
 
 from quorate.execute.token_bucket import TokenBucket
+from quorate.jobs.requester.state import JobState
 from quorate.node.ranges import PAUSE_S
 
 BURST_S = 1.0
@@ -18,6 +19,7 @@ class Bandwidth:
     """A cap in bytes a second, for all downloads that share this object. It ends after `lasts_s`."""
 
     def __init__(self, bytes_per_s: int, lasts_s: float = float("inf")) -> None:
+        self.bytes_per_s = bytes_per_s
         self._now = asyncio.get_running_loop().time
         self._bucket = TokenBucket(bytes_per_s, BURST_S, self._now())
         self._ends_s = self._now() + lasts_s
@@ -29,9 +31,16 @@ class Bandwidth:
         return max(0.0, min(self._bucket.rest_s(self._now()), self._ends_s - self._now()))
 
 
-def bandwidth_of(bytes_per_s: int, lasts_s: float = float("inf")) -> Bandwidth | None:
+def bandwidth_of(bytes_per_s: int) -> Bandwidth | None:
     """None for zero, which means no cap."""
-    return Bandwidth(bytes_per_s, lasts_s) if bytes_per_s else None
+    return Bandwidth(bytes_per_s) if bytes_per_s else None
+
+
+def cap_of_results(state: JobState | None) -> Bandwidth | None:
+    """It ends after half of the time for delivery, so that no result that has to be paid for is lost to it."""
+    if state is None or not (bytes_per_s := state.value.core.resources.bandwidth_bytes_per_s):
+        return None
+    return Bandwidth(bytes_per_s, state.value.core.timeouts.verify_ms / 2000)
 
 
 async def pay(cap: Bandwidth | None, size: int, is_wanted: Callable[[], bool]) -> None:

@@ -43,8 +43,9 @@ class TcpDoor(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The settings of one process. Other paths follow from `home` and `name`. The operator may state a bandwidth here;
-    nothing measures it. `contract_engine` runs bytecode contracts; restart the process after changing it.
+    """The settings of one process. Other paths follow from `home` and `name`. A `stated_` figure offers less than is
+    measured; 0 offers all. The pool keeps `warm_workers` and grows to `slots`.
+    `contract_engine` runs bytecode contracts; restart the process after changing it.
     `providers_here` is how many providers share the memory of this machine. A provider offers each guest its share, and
     at most `guest_memory_bytes_max`. If less than `free_bytes_min` bytes are free on its disk, the node takes no new
     work, because running work needs the rest. The node keeps everything for at least `keep_days`, also what it would
@@ -69,10 +70,15 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """Whether a joined node chooses `listen` at each start: on its route to the desk, with the last port if free."""
     region: str = "local"
     device_class: DeviceClass = "Gateway"
+    device_profile: str = ""
+    """A name from `model/profiles.py`, or empty."""
     slots: int = 2
+    warm_workers: Annotated[int, msgspec.Meta(ge=1)] = 1
     providers_here: int = 1
     guest_memory_bytes_max: Count = 4096 * MIB
     contract_engine: Literal["machine", "translation"] = "machine"
+    stated_cpu_cores: Count = 0
+    stated_storage_bytes: Count = 0
     stated_bandwidth_bytes_per_s: Count = 0
     base_micro: int = 100
     per_mega_fuel_micro: int = 10

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple, Protocol
 
 from quorate.errors import QuorateError
 from quorate.model.units import Digest, NodeId
+from quorate.node.bandwidth import Bandwidth, pay
 from quorate.node.ranges import PAUSE_S, PLACES, DownloadPlaces, PeerRanges
 from quorate.ports import Blobs, Downloads, Transport
 
@@ -37,11 +38,13 @@ class Shelf(Blobs, Downloads, Protocol):
 
 class Fetcher:
     """Downloads for one node. Jobs that need the same blob share one. Holders that nobody named have places of their
-    own, so that strangers cannot hold up a job."""
+    own, so that strangers cannot hold up a job. `line` is the bandwidth of the whole node, if its operator has
+    capped it."""
 
     def __init__(self, shelf: Shelf, transport: Transport, size_max: int) -> None:
         self.shelf = shelf
         self.size_max = size_max
+        self.line: Bandwidth | None = None
         self.ranges = PeerRanges(transport)
         self.places_of_sources, self.places_of_others = DownloadPlaces(PLACES), DownloadPlaces(PLACES)
         self.under_way: dict[Digest, tuple[_Download, asyncio.Future[bool]]] = {}
@@ -53,13 +56,14 @@ class Fetcher:
         others: Iterable[NodeId] = (),
         wanted: Callable[[], bool] = lambda: True,
         absence_s: float = ABSENCE_S_MAX,
+        cap: Bandwidth | None = None,
     ) -> tuple[Digest, ...]:
         """Fetches all missing blobs. The `sources` have announced them, and `others` may have them too. Returns the
         digests of those that did not come. Gives up when `wanted` returns False, and on a source that has been
-        away for `absence_s`."""
+        away for `absence_s`. The blobs together come no faster than `cap`."""
         lacking = [digest for digest in dict.fromkeys(digests) if not await self.shelf.has(digest)]
-        in_order = sorted(others)
-        came = await asyncio.gather(*(self._shared(digest, sources, in_order, wanted, absence_s) for digest in lacking))
+        in_order, waiter = sorted(others), _Waiter(wanted, cap)
+        came = await asyncio.gather(*(self._shared(digest, sources, in_order, waiter, absence_s) for digest in lacking))
         return tuple(digest for digest, here in zip(lacking, came, strict=True) if not here)
 
     async def is_sent_by(self, digest: Digest, source: NodeId) -> bool:
@@ -87,14 +91,14 @@ class Fetcher:
         digest: Digest,
         sources: Sequence[NodeId],
         others: Sequence[NodeId],
-        wanted: Callable[[], bool],
+        waiter: _Waiter,
         absence_s: float,
     ) -> bool:
         if digest not in self.under_way:
             begun = _Download(self, digest, [peer for peer in others if peer not in sources])
             self.under_way[digest] = begun, asyncio.ensure_future(self._run(digest, begun))
         download, task = self.under_way[digest]
-        download.join(sources, wanted, absence_s)
+        download.join(sources, waiter, absence_s)
         return await asyncio.shield(task)
 
     async def _run(self, digest: Digest, download: _Download) -> bool:
@@ -117,6 +121,11 @@ class _Holder:
     rests_until: float = 0.0
 
 
+class _Waiter(NamedTuple):
+    is_wanted: Callable[[], bool]
+    cap: Bandwidth | None
+
+
 class _Question(NamedTuple):
     holder: NodeId
     offset: int
@@ -132,7 +141,7 @@ class _Download:
         self._others = others
         self._now = asyncio.get_running_loop().time
         self._began = self._now()
-        self._wanted: list[Callable[[], bool]] = []
+        self._waiters: list[_Waiter] = []
         self._holders: dict[NodeId, _Holder] = {}
         self._probes: dict[asyncio.Future[bool], NodeId] = {}
         self._asked: dict[asyncio.Future[bytes | QuorateError | None], _Question] = {}
@@ -142,16 +151,16 @@ class _Download:
         self._authors: set[NodeId | None] = set()
         self._one_at_a_time = False
 
-    def join(self, sources: Sequence[NodeId], wanted: Callable[[], bool], absence_s: float) -> None:
+    def join(self, sources: Sequence[NodeId], waiter: _Waiter, absence_s: float) -> None:
         """One more job waits for the blob."""
-        self._wanted.append(wanted)
+        self._waiters.append(waiter)
         self._absence_s = max(self._absence_s, absence_s)
         for source in sources:
             self._holders.setdefault(source, _Holder(self._fetcher.places_of_sources))
 
     async def run(self) -> bool:
         self._go_on_from_disk()
-        while any(ask() for ask in self._wanted):
+        while self._is_wanted():
             self._look_for_holders()
             if not self._holders and not self._probes:
                 return False
@@ -165,6 +174,19 @@ class _Download:
                 return True
         await self._shelf.discard(self._digest)
         return False
+
+    def _is_wanted(self) -> bool:
+        return any(waiter.is_wanted() for waiter in self._waiters)
+
+    def _cap(self) -> Bandwidth | None:
+        """That of the fastest job that waits, so that no job can slow down another."""
+        caps = [waiter.cap for waiter in self._waiters if waiter.is_wanted()]
+        return max(caps, key=lambda cap: cap.bytes_per_s if cap else float("inf"), default=None)
+
+    async def _pay(self, size: int) -> None:
+        await pay(self._fetcher.line, size, self._is_wanted)
+        cap = self._cap()
+        await pay(cap, size, lambda: self._cap() is cap)
 
     def _tasks(self) -> list[asyncio.Future[Any]]:
         return [*self._asked, *self._probes]
@@ -192,7 +214,8 @@ class _Download:
 
     def _ask(self) -> None:
         """Nobody says how long a blob is. So the first range is asked for alone, and a short range is the last."""
-        ahead = max(1, RANGES_AHEAD // len(self._fetcher.under_way)) if self._offset else 1
+        may_hurry = self._offset and not (self._fetcher.line or self._cap())
+        ahead = max(1, RANGES_AHEAD // len(self._fetcher.under_way)) if may_hurry else 1
         holders = list(self._holders)[: 1 if self._one_at_a_time else None]
         holders.sort(key=lambda peer: self._ranges.took_s.get(peer, LATE_S))
         for offset in range(self._offset, self._offset + ahead * RANGE_BYTES, RANGE_BYTES):
@@ -251,6 +274,7 @@ class _Download:
         while self._offset in self._parts:
             author, part = self._parts.pop(self._offset)
             self._authors.add(author)
+            await self._pay(len(part))
             end = self._offset + len(part)
             fits = end <= self._fetcher.size_max
             if fits and await self._shelf.append(self._digest, self._offset, part) != end:

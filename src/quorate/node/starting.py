@@ -7,10 +7,12 @@ from functools import partial
 from pathlib import Path
 
 from quorate.crypto.credentials import fingerprint_of
+from quorate.model.profiles import profile_named
 from quorate.node.admission.calling import call_desk
 from quorate.node.admission.listening import DeskListener
 from quorate.node.admission.renewal import Renewal
 from quorate.node.config import NodeConfig
+from quorate.node.own_caps import keep_to
 from quorate.node.roles.authority.desk import answer
 from quorate.node.roles.authority.role import AuthorityRole
 from quorate.node.shell import Shell
@@ -31,6 +33,8 @@ async def start(config: NodeConfig, node: Shell) -> None:
         node.spawn(node.ports.copies.keep_up())
     await node.start()
     node.spawn(renewal.keep_up())
+    if profile := profile_named(config.device_profile):
+        node.spawn(keep_to(profile))
     if listener is not None:
         node.spawn(listener.serve())
 

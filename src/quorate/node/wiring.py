@@ -32,6 +32,7 @@ from quorate.crypto.signing import Identity, node_id
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import ContradictoryOptions, InvalidField, UnreadableFile
 from quorate.execute.containers.engine import Containers, WithContainers
+from quorate.execute.cpu_share import WHOLE_CORE, Governor
 from quorate.execute.engine import FULL, Engine
 from quorate.execute.models.engine import WithModels
 from quorate.execute.models.probe import lack_of_models, note_of_self_test
@@ -46,13 +47,15 @@ from quorate.model.consensus import Voter
 from quorate.model.endpoints import parse_endpoint
 from quorate.model.network import Genesis
 from quorate.model.offer import RAY_WEAKENS, SIM_ENCLAVE, Offer, enclave_classes
+from quorate.model.profiles import no_profile_on_ray, profile_named
 from quorate.node.addresses import host_towards
 from quorate.node.admission.renewal import Papers
+from quorate.node.bandwidth import bandwidth_of
 from quorate.node.config import BUCKET_KEY, NodeConfig, load_genesis
 from quorate.node.role import Role
 from quorate.node.roles.authority.role import AuthorityRole, Office
 from quorate.node.roles.ledger.pace import USUAL_PACE
-from quorate.node.roles.provider.memory import memory_for_a_guest
+from quorate.node.roles.provider.memory import within_caps
 from quorate.node.roles.provider.role import Duty, Provider
 from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
@@ -115,19 +118,22 @@ def _ports(config: NodeConfig, genesis: Genesis, identity: Identity) -> Ports:
 def _provider(config: NodeConfig, node: Shell) -> Provider:
     seal_key = SealKey.from_bytes(read_secret(config.folder / "seal.key"))
     artefacts = ArtefactStore(Path(config.home) / "artefacts", read_secret(Path(config.home) / "artefact.key"))
-    # The jail of a worker is sized by the present share, so the self-test must not offer more.
-    guests = config.slots * (2 if config.containers else 1)  # containers have slots of their own
-    share = min(config.guest_memory_bytes_max, memory_for_a_guest(guests, config.providers_here))
-    config = msgspec.structs.replace(config, guest_memory_bytes_max=share)
+    config, profile = within_caps(config), profile_named(config.device_profile)
+    share, governor = config.guest_memory_bytes_max, Governor(profile.cpu_per_mille) if profile else None
+    node.fetcher.line = bandwidth_of(config.stated_bandwidth_bytes_per_s)
     settings = PoolSettings(
-        slots=config.slots, contract_engine=config.contract_engine, memory_bytes_max=max(share, FULL.memory_bytes)
+        slots=config.slots,
+        warm=config.warm_workers,
+        contract_engine=config.contract_engine,
+        memory_bytes_max=max(share, FULL.memory_bytes),
+        governor=governor,
     )
     if config.ray:
         return _provider_on_ray(config, node, seal_key, settings._replace(memory_bytes_max=share))
     runtimes = RuntimeShelf()
     pool = WorkerPool(settings, artefacts, runtimes.files)
     enclave = _enclave(config, node, settings, runtimes) if config.sim_enclave else None
-    containers = Containers(config.folder / "containers", config.slots)
+    containers = Containers(config.folder / "containers", config.slots, governor.per_mille if governor else WHOLE_CORE)
     engine = WithModels(WithContainers(pool, containers) if config.containers else pool, settings)
 
     async def measure(started: Engine) -> Offer:
@@ -135,6 +141,8 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
         offer = await measured_offer(config, node.network, node.node_id, started, seal_key.public, now_ms)
         if lack := await asyncio.to_thread(lack_of_models, settings, note_of_self_test()):
             logging.getLogger("quorate.node").info("models are not offered: %s", lack)
+        if governor is not None:
+            governor.begin()
         shown = (*offer.capabilities, *containers.capabilities, *(() if lack else (RUNS_MODELS,)))
         return msgspec.structs.replace(
             offer, capabilities=shown, tiers=tier_prices((*shown, RUNS_PLANS, SIM_ENCLAVE), config.tier_per_mille)
@@ -147,6 +155,9 @@ def _enclave(config: NodeConfig, node: Shell, settings: PoolSettings, runtimes: 
     from quorate.enclave.launcher import launcher_of
     from quorate.enclave.orders import EnclaveSetup
 
+    if config.device_profile:
+        logging.getLogger("quorate.node").info("%s is not offered under a profile", SIM_ENCLAVE)
+        return None
     if config.device_class not in (classes := enclave_classes(SIM_ENCLAVE)):
         logging.getLogger("quorate.node").warning("%s is not offered: it needs class %s", SIM_ENCLAVE, classes[0])
         return None
@@ -158,6 +169,8 @@ def _enclave(config: NodeConfig, node: Shell, settings: PoolSettings, runtimes: 
 def _provider_on_ray(config: NodeConfig, node: Shell, seal_key: SealKey, settings: PoolSettings) -> Provider:
     from quorate.execute.cluster.engine import RayEngine, require_cluster
 
+    if config.device_profile:
+        raise no_profile_on_ray()
     require_cluster(*parse_endpoint(config.ray, "ray"))
     logging.getLogger("quorate.node").warning("guests run on Ray at %s. %s", config.ray, RAY_WEAKENS)
     if config.sim_enclave:

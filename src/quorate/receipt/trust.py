@@ -46,8 +46,8 @@ KEEPER = (
 )
 
 RESOURCES = (
-    "Cores, storage, bandwidth and GPUs are what each provider says that it has. Nothing is reserved for the run, and "
-    "nobody measures the bandwidth."
+    "Cores, storage, bandwidth and GPUs are what each provider says that it has measured. They cap the job, and "
+    "nothing is reserved for it. Nobody measures the line to a provider."
 )
 
 

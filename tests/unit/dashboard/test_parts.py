@@ -44,10 +44,13 @@ def test_a_chart_invents_no_value() -> None:
 
 def test_a_simulated_provider_is_marked() -> None:
     numbers = ("absent_since_ms", "busy", "reputation", "slots", "base_micro", "per_mega_fuel_micro", "attempt_micro")
+    numbers += ("cpu_cores", "storage_bytes", "bandwidth_bytes_per_s", "fuel_per_s")
     rest = dict.fromkeys(numbers, 1) | dict.fromkeys(("node", "name", "operator", "why", "region"), "<b>")
+    rest["device_profile"] = "pi-4"
     one = ProviderView(state="ready", privacy=(), capabilities=(), simulated=("sim-<b>",), **rest)
     page = html_of(Page("providers", Headline("good", ""), {"providers": [one]}))
     assert "simulated: sim-<b>" in words(page.decode())
+    assert "profile pi-4" in words(page.decode())
 
 
 def test_a_ledger_of_validators_names_the_one_that_is_missing() -> None:

@@ -10,7 +10,7 @@ import pytest
 import wasmtime
 
 from quorate.crypto.digests import blob_digest
-from quorate.errors import InvalidField
+from quorate.errors import AboveCap, InvalidField
 from quorate.execute import jail
 from quorate.execute.engine import Execution, Task
 from quorate.execute.kinds import wasm
@@ -22,7 +22,9 @@ from quorate.model.program import LINKED, TIER_LIMITS
 from quorate.model.units import MIB, Digest, NodeId
 from quorate.node.config import NodeConfig, load_config
 from quorate.node.roles.provider import selftest
-from quorate.node.roles.provider.selftest import measured_offer, storage_offered
+from quorate.node.roles.provider.measuring import REMEMBERED, card_speeds, cores_usable, offered_machine, steady
+from quorate.node.roles.provider.selftest import measured_offer
+from quorate.node.site.caps import NodeCaps
 
 pytestmark = pytest.mark.skipif(
     bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
@@ -43,7 +45,7 @@ async def offer_of(home: Path, **settings: object) -> Offer:
 async def test_an_offer_says_what_the_machine_has(tmp_path: Path) -> None:
     offer = await offer_of(tmp_path)
     found = os.statvfs(tmp_path)
-    assert offer.cpu_cores == len(os.sched_getaffinity(0))
+    assert offer.cpu_cores == cores_usable() <= len(os.sched_getaffinity(0))
     assert 0 < offer.storage_bytes <= found.f_bavail * found.f_frsize + (1 << 30)
     assert offer.storage_bytes.bit_count() == 1
     assert offer.engine == engine_version()
@@ -117,10 +119,53 @@ async def test_no_gpu_is_offered_without_a_device_that_passed_a_test(tmp_path: P
     assert (await offer_of(tmp_path)).gpu_units == 0
 
 
-async def test_bandwidth_is_what_the_operator_states_and_nothing_else(tmp_path: Path) -> None:
-    assert (await offer_of(tmp_path)).bandwidth_bytes_per_s == 0
-    stated = await offer_of(tmp_path, stated_bandwidth_bytes_per_s=125_000_000)
-    assert stated.bandwidth_bytes_per_s == 125_000_000
+async def test_an_operator_may_offer_less_than_is_measured(tmp_path: Path) -> None:
+    measured = await offer_of(tmp_path)
+    assert measured.bandwidth_bytes_per_s > MIB
+    assert 10**7 < measured.fuel_per_s < 10**12
+    less = await offer_of(tmp_path, stated_cpu_cores=1, stated_storage_bytes=3 * MIB, stated_bandwidth_bytes_per_s=999)
+    assert (less.cpu_cores, less.storage_bytes, less.bandwidth_bytes_per_s) == (1, 3 * MIB, 999)
+
+
+@pytest.mark.parametrize(
+    ("stated", "field"),
+    [
+        ({"stated_cpu_cores": 4_000}, "cpu-cores"),
+        ({"stated_storage_bytes": 1 << 60}, "storage-mib"),
+        ({"stated_bandwidth_bytes_per_s": 1 << 50}, "bandwidth-kib"),
+    ],
+)
+def test_a_higher_number_by_hand_is_refused(tmp_path: Path, stated: dict[str, int], field: str) -> None:
+    """Both as an option and in the configuration."""
+    config = NodeConfig(roles=("provider",), name="", home=str(tmp_path), listen="", connect=(), **stated)
+    for attempt in (lambda: offered_machine(config), lambda: NodeCaps(**stated).check(tmp_path / "new", 1)):
+        with pytest.raises(AboveCap, match="as measured") as caught:
+            attempt()
+        assert caught.value.field == field
+
+
+async def test_an_offer_under_a_profile_names_it_and_has_its_speed(tmp_path: Path) -> None:
+    slow = await offer_of(tmp_path, device_profile="pi-zero-2w")
+    whole = msgspec.json.decode((tmp_path / "p" / REMEMBERED).read_bytes())["fuel_per_s"]
+    assert (slow.device_profile, slow.fuel_per_s) == ("pi-zero-2w", whole // 10)
+
+
+def test_noise_makes_no_new_offer_and_a_real_change_does(tmp_path: Path) -> None:
+    figures = [steady(tmp_path, "speed", measured) for measured in (1_234, 700, 2_900, 290, 400)]
+    assert figures == [1_200, 1_200, 1_200, 290, 290]
+
+
+def test_a_control_group_and_a_network_card_lower_the_figures(tmp_path: Path) -> None:
+    for name, text in {
+        "self/cgroup": "0::/outer/inner\n",
+        "outer/cpu.max": "50000 100000",
+        "outer/inner/cpu.max": "max 100000",
+        "net/route": "Iface Destination\nother 0000A8C0 0\neth0 00000000 0\n",
+        "eth0/speed": "100",
+    }.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    assert (cores_usable(tmp_path, tmp_path), card_speeds(tmp_path, tmp_path)) == (1, [12_500_000])
 
 
 @pytest.mark.parametrize("stated", ["-1", "9223372036854775808", "1.5", '"much"'])
@@ -133,9 +178,9 @@ def test_a_statement_that_is_no_bandwidth_is_refused(tmp_path: Path, stated: str
         load_config(path)
 
 
-def test_storage_on_offer_is_no_more_than_what_is_free_and_at_least_half_of_it(tmp_path: Path) -> None:
+async def test_storage_on_offer_is_no_more_than_what_is_free_and_at_least_half_of_it(tmp_path: Path) -> None:
     before = os.statvfs(tmp_path)
-    offered = storage_offered(tmp_path)
+    offered = (await offer_of(tmp_path, data_bytes_max=1 << 62)).storage_bytes
     free_bytes = before.f_bavail * before.f_frsize
     slack = free_bytes // 8
     assert free_bytes // 2 - slack <= offered <= free_bytes + slack

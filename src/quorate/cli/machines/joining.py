@@ -11,6 +11,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
+from quorate.cli.cap_options import CapOptions
 from quorate.cli.door_options import DoorOptions
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
@@ -40,6 +41,7 @@ join_app = App(
         "quorate node join 10.0.0.1:7700/HASH/SECRET\nquorate node join invitation.txt --role requester --name laptop",
         *JOIN_REFUSALS,
         errors.UnsupportedMachine,
+        errors.AboveCap,
         errors.MissingExtra,
         errors.WorldError,
         done="this machine is a member",
@@ -49,7 +51,7 @@ join_app = App(
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class JoinOptions(DoorOptions):
+class JoinOptions(DoorOptions, CapOptions):
     """The options that describe the newcomer."""
 
     role: Literal["provider", "requester"] = "provider"
@@ -100,7 +102,9 @@ def join(
     wishes = joining.Wishes(options.role, options.name, "" if options.listen == "none" else options.listen, options.hub)
     wishes = wishes._replace(
         extras=replace(
-            extras.extras_of(options.bucket, options.ray, options.tcp_door()), sim_enclave=options.sim_enclave
+            extras.extras_of(options.bucket, options.ray, options.tcp_door()),
+            sim_enclave=options.sim_enclave,
+            caps=options.caps(),
         )
     )
     welcome = become_member(home, invited, wishes)

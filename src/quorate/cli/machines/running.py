@@ -164,6 +164,7 @@ def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:
     from msgspec import structs
 
     from quorate.model.offer import RAY_WEAKENS
+    from quorate.model.profiles import profile_named
     from quorate.node.config import load_config
     from quorate.node.site import control
 
@@ -172,6 +173,7 @@ def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:
     if output.json:
         processes = [plain_process(process) for process in control.status(home)]
         site = {"home": str(home), "listen": listen, "supervised": control.is_supervised(home), "processes": processes}
+        site["profile"] = config.device_profile
         render.say_json({**(structs.asdict(view) if view else {}), **site, **door_json(home)})
     elif view:
         operator = f" of operator {view.operator}" if view.operator else ""
@@ -184,6 +186,8 @@ def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:
         if view.copies:
             _say("copies", view.copies)
             render.note_field("bucket", f"{config.bucket}: {BUCKET_SEES}")
+        if profile := profile_named(config.device_profile):
+            _say("profile", profile.described)
         if config.ray:
             _say("guests", f"run on Ray at {config.ray}. {RAY_WEAKENS}")
         if view.offers_missing:

@@ -239,7 +239,7 @@ class Builder:
         bandwidth_bytes_per_s: int | None = None,
         gpu_units: int | None = None,
     ) -> Builder:
-        """The least that a provider's machine must have. Offers are matched with it; nothing is reserved for the
+        """What a provider's machine must have, and the most that the job gets of it. Nothing is reserved for the
         run."""
         given = {"cpu_cores": cpu_cores, "storage_bytes": storage_bytes, "gpu_units": gpu_units}
         self._rest["resources"] = asked({**given, "bandwidth_bytes_per_s": bandwidth_bytes_per_s})

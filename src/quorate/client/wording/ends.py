@@ -80,6 +80,7 @@ def limit_reached(view: RunTerms, caps: JobLimits, outcome: str) -> tuple[str, s
             f"needed more than its {size(memory)} of memory, files included",
             _more_bytes("--memory-mib", MIB, memory, min(MORE_MEMORY * memory, caps.memory_bytes)),
         ),
+        "disk_limit": ("wrote more files than fit into the storage that its job asked for", "a higher --storage-mib"),
         "output_limit": (
             f"wrote more than its {size(output)} of output and files",
             _more_bytes("--output-kib", KIB, output, min(MORE * output, caps.output_bytes)),

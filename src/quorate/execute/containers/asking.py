@@ -14,7 +14,6 @@ from typing import TypeVar
 from quorate.errors import WorldError
 from quorate.execute import frames
 from quorate.execute.containers.messages import ContainerNews, FromWarden, ToWarden, WardenBroke
-from quorate.execute.engine import Glimpse
 from quorate.execute.pool import answers
 from quorate.execute.pool.child import ENVIRONMENT_DEFAULT
 
@@ -23,7 +22,7 @@ LEAVING_S = 1.0
 LOOK_S = 0.002
 
 Expected = TypeVar("Expected", bound=frames.Frame)
-Hearer = Callable[[Glimpse], None]
+Hearer = Callable[[ContainerNews], None]
 
 
 async def ask_warden(root: Path, order: ToWarden, form: type[Expected], hear: Hearer = lambda news: None) -> Expected:
@@ -58,7 +57,7 @@ async def _exchange(line: socket.socket, order: ToWarden, hear: Hearer) -> frame
         for frame in reader.feed(data):
             if not isinstance(frame, ContainerNews):
                 return frame
-            hear(frame.glimpse)
+            hear(frame)
     return None
 
 

@@ -7,7 +7,6 @@ import logging
 import shutil
 import tempfile
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -15,10 +14,11 @@ import msgspec
 from quorate.errors import InvalidField, QuorateError, UnsupportedMachine, WorldError
 from quorate.execute.containers.archive import FIELD, PROCESSORS
 from quorate.execute.containers.asking import ask_warden
-from quorate.execute.containers.messages import ContainerEnded, RunContainer
+from quorate.execute.containers.messages import ContainerEnded, ContainerNews, RunContainer
 from quorate.execute.containers.probe import probe_fault, probe_task
 from quorate.execute.containers.roots import ImageRoots
 from quorate.execute.containers.task import LAYERS, ContainerTask
+from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
 from quorate.execute.jail import machine_name
 from quorate.model.program import CONTAINER
@@ -31,12 +31,13 @@ log = logging.getLogger("quorate.node")
 class Containers:
     """Runs up to `slots` containers at once. After `start`, `lack` says why it runs none, or is empty."""
 
-    def __init__(self, folder: Path, slots: int) -> None:
+    def __init__(self, folder: Path, slots: int, cpu_per_mille: int = WHOLE_CORE) -> None:
         self.lack = "the self-test has not run"
         self.runs: dict[bytes, asyncio.Task[Execution]] = {}
         self.glimpses: dict[bytes, Glimpse] = {}
         """Of the containers that have started."""
         self._bubblewrap = shutil.which("bwrap") or ""
+        self._cpu_per_mille = cpu_per_mille
         self._roots = ImageRoots(folder)
         self._slots = asyncio.Semaphore(slots)
 
@@ -99,14 +100,19 @@ class Containers:
         )
 
     async def _within_clock(self, task: ContainerTask, root: Path) -> Execution:
-        order = RunContainer(msgspec.structs.replace(task, module=b""), self._bubblewrap)
-        self.glimpses[task.id] = Glimpse()
+        order = RunContainer(msgspec.structs.replace(task, module=b""), self._bubblewrap, self._cpu_per_mille)
+        self.glimpses[task.id], was_held = Glimpse(), False
+
+        def hear(news: ContainerNews) -> None:
+            nonlocal was_held
+            self.glimpses[task.id], was_held = news.glimpse, news.was_held
+
         try:
             async with asyncio.timeout(task.limits.run_ms / 1000):
-                ended = await ask_warden(root, order, ContainerEnded, partial(self.glimpses.__setitem__, task.id))
+                ended = await ask_warden(root, order, ContainerEnded, hear)
             return ended.execution
         except TimeoutError:
-            return Execution(status=RunStatus.WALL_CLOCK)
+            return Execution(status=RunStatus.CPU_SHARE if was_held else RunStatus.WALL_CLOCK)
         finally:
             del self.glimpses[task.id]
 

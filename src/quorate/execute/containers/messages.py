@@ -15,10 +15,12 @@ class UnpackImage(Frame, frozen=True):
 
 
 class RunContainer(Frame, frozen=True):
-    """The task comes without its image, which is the warden's working folder."""
+    """The task comes without its image, which is the warden's working folder. `cpu_per_mille` is the share of each of
+    its cores."""
 
     task: ContainerTask
     bubblewrap: str
+    cpu_per_mille: int
 
 
 class ImageUnpacked(Frame, frozen=True):
@@ -27,6 +29,7 @@ class ImageUnpacked(Frame, frozen=True):
 
 class ContainerNews(Frame, frozen=True):
     glimpse: Glimpse
+    was_held: bool
 
 
 class ContainerEnded(Frame, frozen=True):

@@ -15,7 +15,8 @@ import msgspec
 from quorate.errors import UnsupportedMachine
 from quorate.execute.containers import bubblewrap, scratch
 from quorate.execute.containers.messages import ContainerNews, RunContainer
-from quorate.execute.containers.usage import ContainerUsage, processes
+from quorate.execute.containers.share import ContainerShare, signal_all
+from quorate.execute.containers.usage import ContainerUsage
 from quorate.execute.engine import Execution, Glimpse, Tail
 from quorate.execute.frames import READ_BYTES
 from quorate.model.claim import FUEL_PER_CPU_MS
@@ -32,12 +33,14 @@ LEFT_OUT = b"left out of the result: %d links, pipes, or names that a result can
 def run(order: RunContainer, tell: Callable[[ContainerNews], None]) -> Execution:
     """The wall clock is the provider's business, because it must also hold if the warden hangs."""
     task = order.task
+    is_disk_less = 0 < task.limits.disk_bytes < task.limits.memory_bytes
     try:
-        scratch.fill(task.workspace.files, task.limits.memory_bytes, task.started_ms)
+        room_bytes = task.limits.disk_bytes if is_disk_less else task.limits.memory_bytes
+        scratch.fill(task.workspace.files, room_bytes, task.started_ms)
     except OSError as fault:
         if fault.errno != errno.ENOSPC:
             raise
-        return Execution(status=RunStatus.MEMORY_LIMIT)
+        return Execution(status=RunStatus.DISK_LIMIT if is_disk_less else RunStatus.MEMORY_LIMIT)
     container = _Container(order)
     container.watch(tell)
     container.end()
@@ -66,6 +69,7 @@ class _Container:
     def __init__(self, order: RunContainer) -> None:
         self._task, self._limits = order.task, order.task.limits
         self.usage = ContainerUsage(self._limits.memory_bytes)
+        self._share = ContainerShare(self._limits.cpu_cores * order.cpu_per_mille)
         status, theirs = os.pipe()
         self._process = bubblewrap.start(order.bubblewrap, order.task, theirs)
         os.close(theirs)
@@ -89,16 +93,16 @@ class _Container:
                 self._read(stream)
             if time.monotonic() >= look_at:
                 self.usage.look()
+                self._share.look(self.usage.cpu_ms)
                 look_at = time.monotonic() + LOOK_S
             if time.monotonic() >= news_at:
-                tell(ContainerNews(Glimpse(self.usage.cpu_ms, None, self._output.tail(), self._log.tail())))
+                seen = Glimpse(self.usage.cpu_ms, None, self._output.tail(), self._log.tail())
+                tell(ContainerNews(seen, self._share.was_held))
                 news_at = time.monotonic() + NEWS_S
 
     def end(self) -> None:
         """Ends what is still running. The first process of the container takes any new ones with it."""
-        for pid in processes():
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
+        signal_all(signal.SIGKILL)
         self._process.wait()
         with contextlib.suppress(ChildProcessError):
             while True:
@@ -138,6 +142,10 @@ class _Container:
     def _exceeded(self) -> RunStatus | None:
         if self.usage.memory_bytes > self._limits.memory_bytes:
             return RunStatus.MEMORY_LIMIT
+        if 0 < self._limits.disk_bytes < self.usage.disk_bytes:
+            return RunStatus.DISK_LIMIT
+        if self._share.is_defied:
+            return RunStatus.CPU_SHARE
         if self._output.size > self._limits.output_bytes:
             return RunStatus.OUTPUT_LIMIT
         return RunStatus.OUT_OF_FUEL if self.usage.cpu_ms * FUEL_PER_CPU_MS > self._limits.fuel else None

@@ -39,12 +39,14 @@ class ContainerUsage:
     def __init__(self, memory_bytes_max: int) -> None:
         self.cpu_ms = 0
         self.memory_bytes = 0
+        self.disk_bytes = 0
         self._memory_bytes_max = memory_bytes_max
         self._ticks: dict[int, int] = {}
         self._ticks_seen = 0
 
     def look(self) -> None:
         found = processes()
+        self.disk_bytes = max(self.disk_bytes, scratch.used_bytes())
         self.cpu_ms = max(self.cpu_ms, self._time_ms(found))
         self.memory_bytes = max(self.memory_bytes, self._memory([pid for pid in found if pid != BUBBLEWRAP_PID]))
 

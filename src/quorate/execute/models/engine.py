@@ -17,7 +17,7 @@ from quorate.execute.models.workers import ModelWorker, WarmWorkers, WorkerKey, 
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.slots import slots_default
 from quorate.model.claim import FUEL_PER_CPU_MS
-from quorate.model.trap import RunStatus
+from quorate.model.trap import LATE, RunStatus
 
 log = logging.getLogger("quorate.node")
 
@@ -124,7 +124,7 @@ def execution_of(worker: ModelWorker, task: Task) -> Execution:
         worker.loaded(task.module)
         ended = worker.ask(RunModel(task.stdin, task.limits.output_bytes), ModelEnded, task.limits.run_ms / 1000)
     except WorkerStopped as stop:
-        is_loading = stop.status is RunStatus.WALL_CLOCK and worker.outline is None
+        is_loading = stop.status in LATE and worker.outline is None
         ended = ModelEnded(RunStatus.COMPILE_CLOCK if is_loading else stop.status, cpu_ms=stop.cpu_ms)
     return Execution(
         status=ended.status,

@@ -65,6 +65,7 @@ class ModelWorker:
         self._settings = settings
         self._ticks_before = 0
         self._socket, self.process = spawn(COMMAND, dict(settings.environment) | ONE_THREAD)
+        settings.govern(self.process.pid)
 
     @property
     def cpu_ms(self) -> int:
@@ -97,7 +98,7 @@ class ModelWorker:
             cpu_ms = self.cpu_ms
             self.end()
             gone = RunStatus.MEMORY_LIMIT if self.process.returncode == EXIT_NO_MEMORY else RunStatus.WORKER_DEATH
-            raise WorkerStopped(RunStatus.WALL_CLOCK if isinstance(fault, TimeoutError) else gone, cpu_ms) from None
+            raise WorkerStopped(self._settings.late if isinstance(fault, TimeoutError) else gone, cpu_ms) from None
         self.used_s = time.monotonic()
         if isinstance(answer, frames.RefusedTask):
             raise refusal(answer)

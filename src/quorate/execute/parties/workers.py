@@ -38,6 +38,7 @@ class _Worker:
         self.is_idle = False
         self._socket, self.process = spawn(COMMAND, dict(settings.environment) | ENVIRONMENT)
         self._socket.setblocking(False)
+        settings.govern(self.process.pid)
 
     async def ask(self, message: frames.Frame, answers: Any = PartyRound | PartyEnded) -> Any:
         self.is_idle = False

@@ -5,6 +5,8 @@ the guests do.
   has a separate clock, for all modules of the program together.
 * Tasks start in the order of `run`. A worker gets more than one task only if the tasks before it have been quick so
   far. If a guest turns out to be slow, the tasks behind it go to the next free worker.
+* The pool has `warm` to `slots` workers. It starts one when the queue is worth it, and ends one that was idle for
+  `idle_s`. So it grows at once and shrinks late.
 * A worker that ends is replaced, unless it was idle. A failure is reported only after the process is gone.
 * If a worker is halted from outside, it is killed, and its task is started once more.
 * A task with a large program joins the queue once that is prepared. It runs on a worker that was started with the
@@ -331,6 +333,7 @@ class WorkerPool:
             self._lost,
         )
         self._children.append(child)
+        settings.govern(child.pid)
         self._clocks.start(child)
         return child
 
@@ -423,7 +426,7 @@ class WorkerPool:
     def _verdict_of(self, child: Child) -> RunStatus:
         if child.verdict is not None:
             return child.verdict
-        return RunStatus.WALL_CLOCK if child.exit_status == -signal.SIGALRM else RunStatus.WORKER_DEATH
+        return self._settings.late if child.exit_status == -signal.SIGALRM else RunStatus.WORKER_DEATH
 
     def _count_failed_start(self, child: Child) -> None:
         if child.ever_ready or child.verdict is RunStatus.CANCELLED:

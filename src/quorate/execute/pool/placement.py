@@ -8,8 +8,10 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from quorate.execute import jail
+from quorate.execute.cpu_share import Governor
 from quorate.execute.engine import FULL, MACHINE, Batch, Task
 from quorate.execute.pool.child import COMMAND_DEFAULT, ENVIRONMENT_DEFAULT, Booking, Child
+from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB
 
 MODULES_PER_WORKER = 32
@@ -21,7 +23,8 @@ class PoolSettings(NamedTuple):
     """The settings of a pool. `slots` 0 means one for each core, at most four. `warm` is how many idle workers are
     kept. `contract_engine` is one of `CONTRACT_ENGINES`. The pool looks at its workers every `look_s`. A worker that
     made no progress in `halted_looks` looks counts as halted. A module above `framed_bytes_max` is prepared
-    (`prepare`); a smaller one is sent to the worker, which compiles it."""
+    (`prepare`); a smaller one is sent to the worker, which compiles it. A `governor` holds each worker to a share of
+    a core."""
 
     slots: int = 0
     warm: int = 1
@@ -41,6 +44,17 @@ class PoolSettings(NamedTuple):
     contract_engine: str = MACHINE
     environment: tuple[tuple[str, str], ...] = tuple(ENVIRONMENT_DEFAULT.items())
     command: tuple[str, ...] = COMMAND_DEFAULT
+    governor: Governor | None = None
+
+    @property
+    def late(self) -> RunStatus:
+        """How a run ends at its time limit. A worker only computes, so under a governor it was held back."""
+        return RunStatus.CPU_SHARE if self.governor else RunStatus.WALL_CLOCK
+
+    def govern(self, pid: int) -> None:
+        """Call it for each new worker."""
+        if self.governor:
+            self.governor.hold(pid)
 
 
 class Speeds:

@@ -34,7 +34,9 @@ class WorkerClocks:
             return child.head_since + self._settings.start_s
         if child.steps:
             return child.head_since + child.steps[0].limit_s
-        return child.head_since + self._settings.idle_s if len(self._children) > self._warm else None
+        # Workers that are ending do not count. Otherwise all would end in the same moment, and a new one would start.
+        staying = sum(one.verdict is None for one in self._children)
+        return child.head_since + self._settings.idle_s if staying > self._warm else None
 
     def arm(self, child: Child) -> None:
         """Sets the timer of a worker. Each worker has one, which is changed only to an earlier time, because most tasks
@@ -60,7 +62,7 @@ class WorkerClocks:
             child.fault = WorldError("a worker process did not get ready in time", field="worker")
             child.kill(RunStatus.WORKER_DEATH)
         elif child.steps:
-            child.kill(RunStatus.COMPILE_CLOCK if child.steps[0].loads else RunStatus.WALL_CLOCK)
+            child.kill(RunStatus.COMPILE_CLOCK if child.steps[0].loads else self._settings.late)
         else:
             child.kill(RunStatus.CANCELLED)
 

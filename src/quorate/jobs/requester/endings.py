@@ -34,7 +34,7 @@ from quorate.model.effects import Effect, Fetch, Post, Send
 from quorate.model.outcome import Ending
 from quorate.model.settlement import CallSettled, Settlement
 from quorate.model.transaction import Cancel, CloseForced, Settle
-from quorate.model.trap import RunStatus
+from quorate.model.trap import LATE, RunStatus
 from quorate.model.units import Millis, NodeId
 from quorate.model.verdict import Verdict
 from quorate.verify.methods import method_of
@@ -185,9 +185,12 @@ def fail_all(state: JobState, status: str, now: Millis) -> JobStep:
     """Ends a job when every member of the round reports the same failure. Another cohort would fail in the same way."""
     if status == RunStatus.SESSION_FAILED:
         return _session_failed(state, now)
-    late = status == RunStatus.WALL_CLOCK
+    late = status in LATE
     limit_s = state.value.core.run_ms_most / 1000
     detail = f"the program ran longer than its {limit_s:g} s" if late else f"every member reports {status}"
+    if status == RunStatus.CPU_SHARE:
+        cores = state.value.core.resources.cpu_cores
+        detail += f" within its CPU share (cpu_share): --cpu-cores {cores}, or less under a provider's profile"
     if status == RunStatus.COMPILE_CLOCK:
         detail = "preparing the program took longer than providers allow for its size"
     state = replace(

@@ -47,6 +47,7 @@ from quorate.model.claim import Commit, Delivery, Opening, RoundAbort, RoundClos
 from quorate.model.codec import decode
 from quorate.model.effects import Effect, Fetch, Keep, Post, Send
 from quorate.model.transaction import CallRoll, Equivocation
+from quorate.model.trap import common_failure
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.verify.claims import opens
 from quorate.verify.methods import method_of
@@ -306,8 +307,8 @@ def _without_quorum(state: JobState, now: Millis) -> JobStep:
     failures = {opening.body.vote.status for opening in opened.values() if vote_of(opening) is None}
     ended = current.tally
     assert ended is not None
-    if opened and len(ended.failed) == len(opened) and len(failures) == 1:
-        return endings.fail_all(state, failures.pop(), now)
+    if opened and len(ended.failed) == len(opened) and (failure := common_failure(failures)):
+        return endings.fail_all(state, failure, now)
     state = note(state, now, f"round {current.number} ended without a quorum ({ended.outcome})")
     return start(state, now)
 

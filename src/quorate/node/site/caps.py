@@ -9,7 +9,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from quorate.errors import ContradictoryOptions, InvalidField
-from quorate.model.profiles import profile_named
+from quorate.model.profiles import no_profile_on_ray, profile_named
 from quorate.node.config import NodeConfig
 
 
@@ -28,7 +28,9 @@ class NodeCaps(NamedTuple):
             profile_named(name)
         if len(self.profiles) not in (0, 1, providers):
             said = f"{len(self.profiles)} profiles for {providers} providers"
-            raise InvalidField(said, field="profile", fix="name one for all, or one for each; none stands for no profile")
+            raise InvalidField(
+                said, field="profile", fix="name one for all, or one for each; none stands for no profile"
+            )
         if not self._stated:
             return
         if not providers:
@@ -57,7 +59,3 @@ class NodeCaps(NamedTuple):
 
 
 NO_CAPS = NodeCaps()
-
-
-def no_profile_on_ray() -> ContradictoryOptions:
-    return ContradictoryOptions("it cannot hold guests on a Ray cluster", field="profile", fix="leave one of them out")

@@ -18,6 +18,7 @@ from quorate.node.addresses import LOOPBACK, host_towards, kept_or_free, require
 from quorate.node.config import NodeConfig, TcpDoor, load_config
 from quorate.node.home import is_local, start_command, stop_command
 from quorate.node.roles.provider.memory import slots_for_each
+from quorate.node.site.caps import NO_CAPS, NodeCaps
 from quorate.node.site.extras import check_door
 
 KEEP_DAYS_MAX = 36_500
@@ -35,6 +36,7 @@ class Switches(NamedTuple):
     door: TcpDoor | None = None
     """Only for the process `node`."""
     sim_enclave: bool | None = None
+    caps: NodeCaps = NO_CAPS
 
 
 AS_BEFORE = Switches()
@@ -49,12 +51,23 @@ def checked_switches(home: Path, asked: Switches, *, was_up: bool) -> Switches:
             state, option = ("without", f"--{word}") if wanted else ("with", f"--no-{word}")
             fix = f"{stop_command(home)}, then {start_command(home)} {option}"
             raise NetworkRunning(f"the network under {home} is up {state} {what}", field=word, fix=fix)
+    if asked.caps != NO_CAPS and (home / "network.cbor").exists():
+        _check_caps(home, asked.caps, was_up=was_up)
     if asked.door and not was_up:
         check_door(asked.door)
     elif asked.door and asked.door != load_config(home / "node" / "config.json").door:
         fix = f"{stop_command(home)}, then the same command again"
         raise NetworkRunning(f"the network under {home} is up without this setting", field="door", fix=fix)
     return asked._replace(keep_days=_keep_days(home, asked.keep_days, was_up=was_up))
+
+
+def _check_caps(home: Path, caps: NodeCaps, *, was_up: bool) -> None:
+    paths = {name: home / name / "config.json" for name in process_names(home)}
+    configs = [load_config(path) if path.exists() else first_config(home, name) for name, path in paths.items()]
+    caps.check(home, sum("provider" in config.roles for config in configs))
+    if was_up and caps.given_to(configs) != configs:
+        fix = f"{stop_command(home)}, then the same command again"
+        raise NetworkRunning(f"the network under {home} is up with other caps", field="profile", fix=fix)
 
 
 def _keep_days(home: Path, asked: int | None, *, was_up: bool) -> int:
@@ -85,12 +98,12 @@ def configure(home: Path, switches: Switches) -> list[NodeConfig]:
     """Prepares a start. Roles, prices and other settings stay as the operator left them. Raises PortTaken for a port
     that the operator has named."""
     changed = {name: value for name, value in switches._asdict().items() if value is not None}
-    door = changed.pop("door", None)
+    door, caps = changed.pop("door", None), changed.pop("caps")
     if is_local(str(home)):
         placed = _on_loopback(home)
     else:
         placed = [_placed(home / name / "config.json") for name in process_names(home)]
-    configs = [replace(config, home=str(home), **changed) for config in placed]
+    configs = [replace(config, home=str(home), **changed) for config in caps.given_to(placed)]
     configs = [replace(config, door=door) if door and config.name == "node" else config for config in configs]
     for config in configs:
         check_door(config.door)

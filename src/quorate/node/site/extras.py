@@ -10,8 +10,10 @@ from msgspec.structs import replace
 from quorate.adapters.keys import write_secret
 from quorate.errors import ContradictoryOptions, InvalidField, WorldError
 from quorate.model.endpoints import parse_endpoint
+from quorate.model.profiles import no_profile_on_ray, profile_named
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.node.config import BUCKET_KEY, BUCKET_REGION, NodeConfig, TcpDoor
+from quorate.node.site.caps import NO_CAPS, NodeCaps
 
 KEY_VARIABLES = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
 
@@ -26,12 +28,17 @@ class Extras:
     credentials: bytes = field(default=b"", repr=False)
     door: TcpDoor | None = None
     sim_enclave: bool = False
+    caps: NodeCaps = NO_CAPS
 
     def check(self, role: str) -> None:
         """Tries each, before anything is made or an invitation is spent."""
         check_door(self.door)
-        if self.sim_enclave and (self.ray or role != "provider"):
-            raise ContradictoryOptions("only a provider without Ray has one", field="sim-enclave", fix="leave it out")
+        has_profile = any(map(profile_named, self.caps.profiles))
+        if self.sim_enclave and (self.ray or has_profile or role != "provider"):
+            what = "only a provider without Ray and without a profile has one"
+            raise ContradictoryOptions(what, field="sim-enclave", fix="leave it out")
+        if self.ray and has_profile:
+            raise no_profile_on_ray()
         if self.ray:
             from quorate.execute.cluster.engine import require_cluster
 
@@ -48,7 +55,7 @@ class Extras:
         if self.bucket:
             (config.folder / BUCKET_KEY).unlink(missing_ok=True)  # of a join that was interrupted
             write_secret(config.folder / BUCKET_KEY, self.credentials)
-        config = replace(config, sim_enclave=self.sim_enclave)
+        (config,) = self.caps.given_to([replace(config, sim_enclave=self.sim_enclave)])
         return replace(
             config, ray=self.ray, bucket=self.bucket, bucket_region=self.region, door=self.door or config.door
         )

@@ -53,6 +53,7 @@ def join(home: Path, invitation: Invitation, wishes: Wishes) -> Welcome:
     """Makes this machine a member, but does not start it. A refusal leaves nothing of this call behind."""
     require_no_network(home)
     _check_machine(wishes)
+    wishes.extras.caps.check(home, int(wishes.role == "provider"))
     with alone(home):
         require_no_network(home)
         is_first_try, had_user = not (home / "node").exists(), (home / "client").exists()

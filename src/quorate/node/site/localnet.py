@@ -63,6 +63,7 @@ def up(
     else:
         with alone(home):
             if not (home / "network.cbor").exists():
+                switches.caps.check(home, nodes or NODES)
                 progress("making keys and the genesis")
                 providers = (f"provider-{number + 1}" for number in range(nodes or NODES))
                 create_whole(home, ["sequencer", "node", *providers], founding)

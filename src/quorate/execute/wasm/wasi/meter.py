@@ -89,7 +89,13 @@ class Meter:
             raise GuestStopped(RunStatus.OUT_OF_FUEL)
 
     def hold(self, size: int) -> None:
-        """Counts `size` more bytes of files towards the memory limit, or fewer if it is negative."""
+        """Counts `size` more bytes of files towards the limits of disk and memory, or fewer if it is negative."""
+        if 0 < self._limits.disk_bytes < self._files_bytes + size:
+            raise GuestStopped(
+                RunStatus.DISK_LIMIT,
+                f"the program's files would take {self._files_bytes + size:,} bytes of the "
+                f"{self._limits.disk_bytes:,} that the job asked for; raise --storage-mib",
+            )
         if not self._memory.hold(size):
             raise GuestStopped(
                 RunStatus.MEMORY_LIMIT,

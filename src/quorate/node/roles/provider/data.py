@@ -23,6 +23,7 @@ from quorate.model.dataset import (
     sealed_chunk_bytes,
 )
 from quorate.model.units import Digest, NodeId
+from quorate.node.bandwidth import Bandwidth, pay
 from quorate.node.ranges import PAUSE_S, PLACES, DownloadPlaces
 from quorate.node.shell import Shell
 
@@ -46,11 +47,12 @@ class WantedSet(NamedTuple):
     cipher: DataCipher
     source: NodeId
     is_wanted: Callable[[], bool]
+    cap: Bandwidth | None = None
 
 
-def wanted_set(data: DataSet, source: NodeId, is_wanted: Callable[[], bool]) -> WantedSet:
+def wanted_set(data: DataSet, source: NodeId, is_wanted: Callable[[], bool], cap: Bandwidth | None = None) -> WantedSet:
     listed, cipher = chunk_list(data), DataCipher(data.key, data.size_bytes)
-    return WantedSet(use_of(listed), value_digest(listed), data.chunks, cipher, source, is_wanted)
+    return WantedSet(use_of(listed), value_digest(listed), data.chunks, cipher, source, is_wanted, cap)
 
 
 class MemberData:
@@ -58,7 +60,7 @@ class MemberData:
 
     def __init__(self, node: Shell) -> None:
         self._shelf = node.data
-        self._ranges = node.fetcher.ranges
+        self._fetcher, self._ranges = node.fetcher, node.fetcher.ranges
         self._places = DownloadPlaces(PLACES)
         self._fetching: WeakValueDictionary[tuple[Digest, NodeId], asyncio.Lock] = WeakValueDictionary()
 
@@ -107,7 +109,8 @@ class MemberData:
         """Asks for as many ranges at once as the link to the node bears."""
         parts: list[bytes] = []
         while left := range(len(parts) * RANGE_BYTES, size, RANGE_BYTES):
-            asked = (self._range(wanted, number, at) for at in left[: self._ranges.depth(wanted.source)])
+            depth = 1 if wanted.cap or self._fetcher.line else self._ranges.depth(wanted.source)
+            asked = (self._range(wanted, number, at) for at in left[:depth])
             for part in await asyncio.gather(*asked):
                 if isinstance(part, DataUnavailable):
                     raise part
@@ -129,6 +132,8 @@ class MemberData:
                 return DataUnavailable(
                     f"chunk {number} of a data set is missing at the node; `quorate data add` mends it"
                 )
+            for cap in (self._fetcher.line, wanted.cap):
+                await pay(cap, len(part), wanted.is_wanted)
             return part
         return DataUnavailable(f"chunk {number} of a data set did not come from the node")
 

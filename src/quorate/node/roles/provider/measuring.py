@@ -18,6 +18,7 @@ import msgspec
 from quorate.adapters.files import replace_file
 from quorate.crypto.digests import blob_digest
 from quorate.errors import AboveCap, WorldError
+from quorate.model.profiles import profile_named
 from quorate.model.units import KIB, MIB
 from quorate.node.config import NodeConfig
 from quorate.node.roles.provider.memory import CGROUPS, PROC, power_of_two_in
@@ -50,7 +51,7 @@ def require_measured(stated: MachineFigures, measured: MachineFigures) -> None:
     """Raises AboveCap for the first figure that is higher than the measured one."""
     for (option, unit, word), said, most in zip(_OPTIONS, stated, measured, strict=True):
         if said > most:
-            limit, fix = f"{most // unit:,} {word}, as measured", f"--{option} {most // unit} or less; 0 offers all"
+            limit, fix = f"{most // unit:,} {word}, as measured", "give less, or 0 for all that is measured"
             raise AboveCap(f"{said // unit:,} {word} is more than this machine has", field=option, limit=limit, fix=fix)
 
 
@@ -63,8 +64,10 @@ def offered_machine(config: NodeConfig) -> MachineFigures:
     # An offer is valid for long, and must not change with every blob.
     storage = stated.storage_bytes if 0 < stated.storage_bytes <= found.storage_bytes else 0
     bandwidth = steady(config.folder, "bandwidth_bytes_per_s", found.bandwidth_bytes_per_s)
+    profile = profile_named(config.device_profile)
+    cores = stated.cpu_cores or found.cpu_cores
     return MachineFigures(
-        stated.cpu_cores or found.cpu_cores,
+        min(cores, profile.cpu_cores) if profile else cores,
         min(storage or power_of_two_in(found.storage_bytes), config.data_bytes_max),
         min(stated.bandwidth_bytes_per_s or bandwidth, max(bandwidth, found.bandwidth_bytes_per_s)),
     )

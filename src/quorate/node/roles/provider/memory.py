@@ -6,9 +6,13 @@ from __future__ import annotations
 import contextlib
 from pathlib import Path
 
+import msgspec
+
 from quorate.execute.engine import MEMORY_BYTES_MAX
 from quorate.execute.pool.slots import slots_default
+from quorate.model.profiles import NODE_BYTES, profile_named
 from quorate.model.units import MIB
+from quorate.node.config import NodeConfig
 
 EVERYDAY_BYTES = 1024 * MIB
 PROC = Path("/proc")
@@ -24,6 +28,17 @@ def memory_for_a_guest(slots: int, providers: int) -> int:
     not change with every program that starts."""
     share = memory_available() // (slots * providers)
     return min(power_of_two_in(share), MEMORY_BYTES_MAX)
+
+
+def within_caps(config: NodeConfig) -> NodeConfig:
+    """The configuration with the slots and the memory for a guest that machine, profile and stated cores leave. The
+    jail of a worker is sized by this, so the self-test must not offer more."""
+    slots, profile = min(config.slots, config.stated_cpu_cores or config.slots), profile_named(config.device_profile)
+    guests = slots * (2 if config.containers else 1)  # containers have slots of their own
+    share = min(config.guest_memory_bytes_max, memory_for_a_guest(guests, config.providers_here))
+    if profile is not None:
+        share = min(share, power_of_two_in((profile.memory_bytes - NODE_BYTES) // guests))
+    return msgspec.structs.replace(config, slots=slots, guest_memory_bytes_max=share)
 
 
 def slots_for_each(providers: int) -> int:

@@ -58,6 +58,7 @@ from quorate.model.transaction import (
     Settle,
 )
 from quorate.model.units import Digest, Millis, NodeId
+from quorate.node.bandwidth import bandwidth_of
 from quorate.node.complaints import ends_node
 from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after, hold_until_newer_head
@@ -380,7 +381,9 @@ class Provider(Role):
             self.leases.step(key, lease.Fetched(()), turn)
 
     async def _bring(self, key: bytes, digests: tuple[Digest, ...], sources: tuple[NodeId, ...]) -> None:
-        missing = await self.node.fetcher.bring(digests, sources, self.node.peers(), lambda: key in self.leases.live)
+        live = self.leases.live
+        cap = bandwidth_of(live[key].job.core.resources.bandwidth_bytes_per_s if key in live else 0)
+        missing = await self.node.fetcher.bring(digests, sources, self.node.peers(), lambda: key in live, cap=cap)
         self._tell(key, lease.Fetched(missing))
 
     def _tell(self, key: bytes, event: LeaseEvent) -> None:

@@ -23,6 +23,7 @@ from quorate.jobs.member.lease import LeaseState
 from quorate.model.program import Program
 from quorate.model.units import Digest
 from quorate.mpc.frames import Trio
+from quorate.node.bandwidth import bandwidth_of
 from quorate.node.roles.provider.data import DataUnavailable, MemberData, wanted_set
 from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.held import HeldBlobs
@@ -164,7 +165,8 @@ class Runs:
 
     async def _with_data(self, key: bytes, state: LeaseState, guest: Guest, is_wanted: Callable[[], bool]) -> Guest:
         """Fetches the guest's data sets. This comes so late because only the opened input has their addresses."""
-        sets = tuple(wanted_set(data, state.node, is_wanted) for data in guest.workspace.data)
+        cap = bandwidth_of(state.job.core.resources.bandwidth_bytes_per_s)
+        sets = tuple(wanted_set(data, state.node, is_wanted, cap) for data in guest.workspace.data)
         if tuple(wanted.use for wanted in sets) != state.job.core.data:
             raise DataUnavailable("the input has other data sets than the job names")
         self._tell(key, lease.Lingering())

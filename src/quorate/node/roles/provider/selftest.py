@@ -10,23 +10,24 @@ none is offered.
 from __future__ import annotations
 
 import logging
-import os
-from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
 
 from quorate.crypto.digests import blob_digest
+from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import WASM_PAGE_BYTES, Engine, Execution, Limits, Task
 from quorate.execute.kind import SELF_TEST_LIMITS, KnownProgram
 from quorate.execute.kinds import KINDS
 from quorate.execute.parties.task import RUNS_PLANS
 from quorate.model.buying import FIRM
 from quorate.model.offer import SIM_ENCLAVE, Offer, prices_of, tiers_of
+from quorate.model.profiles import profile_named
 from quorate.model.program import TIER_LIMITS
 from quorate.model.trap import RunStatus
 from quorate.model.units import DAY_MS, Digest, Fuel, Millis, NodeId
 from quorate.node.config import NodeConfig
+from quorate.node.roles.provider.measuring import offered_machine, steady
 from quorate.node.roles.provider.memory import memory_for_a_guest, power_of_two_in
 from quorate.privacy.tiers import tier_prices
 
@@ -59,20 +60,21 @@ size."""
 
 
 class Passed(NamedTuple):
-    """The results: the capabilities and tiers that passed, the memory that a guest got, and the `layers` of its
-    jail."""
+    """The results: the capabilities and tiers that passed, the memory that a guest got, the `layers` of its jail,
+    and its speed with a whole core."""
 
     capabilities: tuple[str, ...]
     memory_bytes: int
     engine_version: str
     layers: tuple[str, ...]
+    fuel_per_s: int
 
 
 async def self_test(config: NodeConfig, engine: Engine) -> Passed:
     """Runs every known program. `engine` is started."""
     capabilities, engine_version, layers = await _capabilities(engine)
-    tiers, memory_bytes = await _strength(config, engine)
-    return Passed((*capabilities, *tiers), memory_bytes, engine_version, layers)
+    tiers, memory_bytes, fuel_per_s = await _strength(config, engine)
+    return Passed((*capabilities, *tiers), memory_bytes, engine_version, layers, fuel_per_s)
 
 
 def _known() -> list[KnownProgram]:
@@ -88,7 +90,7 @@ async def measured_offer(
     config: NodeConfig, network: Digest, node: NodeId, engine: Engine, seal_public: bytes, now_ms: int
 ) -> Offer:
     """Runs the self-tests and makes an Offer from their results. Start `engine` first."""
-    shown = await self_test(config, engine)
+    machine, shown = offered_machine(config), await self_test(config, engine)
     return Offer(
         network=network,
         provider=node,
@@ -105,11 +107,11 @@ async def measured_offer(
         region=config.region,
         memory_bytes_max=shown.memory_bytes,
         fuel_max=Fuel(FUEL_OFFERED),
-        cpu_cores=len(os.sched_getaffinity(0)),
-        storage_bytes=min(storage_offered(config.folder), config.data_bytes_max),
-        bandwidth_bytes_per_s=config.stated_bandwidth_bytes_per_s,
-        fuel_per_s=0,
-        device_profile="",
+        cpu_cores=machine.cpu_cores,
+        storage_bytes=machine.storage_bytes,
+        bandwidth_bytes_per_s=machine.bandwidth_bytes_per_s,
+        fuel_per_s=_held(config, steady(config.folder, "fuel_per_s", shown.fuel_per_s)),
+        device_profile=config.device_profile,
         gpu_units=0,
         slots=config.slots,
         answers=b"",
@@ -119,11 +121,10 @@ async def measured_offer(
     )
 
 
-def storage_offered(folder: Path) -> int:
-    """The free bytes on the file system of `folder`, rounded down to a power of two. An offer is valid for days, and
-    must not change with every blob."""
-    found = os.statvfs(folder)
-    return power_of_two_in(found.f_bavail * found.f_frsize)
+def _held(config: NodeConfig, amount: int) -> int:
+    """What the profile leaves of an amount of work. The self-test itself runs at full speed, to keep a start short."""
+    profile = profile_named(config.device_profile)
+    return amount * profile.cpu_per_mille // WHOLE_CORE if profile else amount
 
 
 async def _capabilities(engine: Engine) -> tuple[list[str], str, tuple[str, ...]]:
@@ -140,8 +141,8 @@ async def _capabilities(engine: Engine) -> tuple[list[str], str, tuple[str, ...]
     return shown, version, layers
 
 
-async def _strength(config: NodeConfig, engine: Engine) -> tuple[list[str], int]:
-    """The tiers that passed, and the memory that a guest got. The light tier is tested at its limits.
+async def _strength(config: NodeConfig, engine: Engine) -> tuple[list[str], int, int]:
+    """The tiers that passed, the memory that a guest got, and its speed. The light tier is tested at its limits.
     The full tier is tested with all of its memory, but only with the fuel of the light tier. Its speed shows whether
     the whole fuel would fit into the time limit; running all of it would take seconds at each start."""
     memory = min(
@@ -149,16 +150,17 @@ async def _strength(config: NodeConfig, engine: Engine) -> tuple[list[str], int]
     )
     light = await _filled(engine, min(memory, TIER_LIMITS["light"][0]))
     if light is None:
-        return [], 0
+        return [], 0, 0
     while memory > TIER_LIMITS["light"][0] and await _filled(engine, memory) is None:
         memory //= 2
     fits = []
     for tier, (memory_bytes, fuel, run_ms) in TIER_LIMITS.items():
-        if memory >= memory_bytes and light.cpu_ms * fuel <= run_ms * light.fuel_used:
+        if memory >= memory_bytes and light.cpu_ms * fuel <= run_ms * _held(config, light.fuel_used):
             fits.append(tier)
         else:
             log.info("tier %s is not offered: a guest may have %d MiB here", tier, memory >> 20)
-    return [f"tier:{tier}" for tier in tiers_of(config.device_class) if tier in fits], memory
+    tiers = [f"tier:{tier}" for tier in tiers_of(config.device_class) if tier in fits]
+    return tiers, memory, 1000 * light.fuel_used // max(1, light.cpu_ms)
 
 
 async def _filled(engine: Engine, memory_bytes: int) -> Execution | None:

@@ -42,6 +42,7 @@ from quorate.model.offer import Offer
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer, AskContract, Cancel, ContractHead, Standing
 from quorate.model.units import Digest, JobId, NodeId
+from quorate.node.bandwidth import cap_of_results
 from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after
 from quorate.node.role import LetterReader, Role, RoleCondition
@@ -269,7 +270,7 @@ class Requester(Role):
 
     async def _bring(self, job_id: JobId, wish: Fetch) -> None:
         wanted = tuple(digest for digest in wish.digests if digest != EMPTY_BLOB)
-        missing = await self.node.fetcher.bring(wanted, wish.sources)
+        missing = await self.node.fetcher.bring(wanted, wish.sources, cap=cap_of_results(self.jobs.live.get(job_id)))
         self._stored(job_id, tuple(digest for digest in wish.digests if digest not in missing))
 
     async def _bring_for_tenant(self, job_id: JobId, wish: Fetch, kept: set[Digest]) -> None:
@@ -277,7 +278,8 @@ class Requester(Role):
         fetcher, (member,) = self.node.fetcher, wish.sources
         wanted = [digest for digest in wish.digests if digest not in kept]
         known = [digest for digest in wanted if digest in fetcher.under_way or await fetcher.shelf.has(digest)]
-        if await fetcher.bring(wanted, wish.sources) or (job_id, member) in self._proving:
+        cap = cap_of_results(self.jobs.live.get(job_id))
+        if await fetcher.bring(wanted, wish.sources, cap=cap) or (job_id, member) in self._proving:
             return
         self._proving.add((job_id, member))  # a member repeats its delivery while it waits
         try:

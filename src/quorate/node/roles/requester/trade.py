@@ -27,6 +27,7 @@ from quorate.model.submission import QuoteRequest
 from quorate.model.transaction import AskStanding, Standing
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.views import Quote
+from quorate.node.roles.requester.spreader import Spreader
 
 ASK_EVERY_MS = 1_000
 WEIGH_EVERY_MS = 200
@@ -54,6 +55,7 @@ class Trade:
         self._kept = kept
         self._keys = keys
         self._book = Book()
+        self._spreader = Spreader(self._book)
         self._reputation: dict[NodeId, int] = {}
         self._standing: dict[Digest, tuple[str, str]] = {}
         self._promised_by: dict[Digest, NodeId] = {}
@@ -130,6 +132,7 @@ class Trade:
         )
         removed = tuple(removal_note(removal, now_ms) for removal in found.removed)
         if isinstance(found, Match):
+            found = self._spreader.spread(found, state, jobs, now_ms)
             return Matched(found.agreement, None if state.value.core.call else found.roster, removed)
         return Unmatched(found.error, found.detail, removed)
 
