@@ -12,7 +12,6 @@ import asyncio
 import json
 import threading
 import time
-from collections import Counter
 from typing import Any
 
 from _machine import facts, use_cores

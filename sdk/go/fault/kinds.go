@@ -19,6 +19,7 @@ const (
 	BadTable             Kind = "BadTable"
 	BrokenFamily         Kind = "BrokenFamily"
 	BudgetSpent          Kind = "BudgetSpent"
+	CannotRunHere        Kind = "CannotRunHere"
 	ClockSkew            Kind = "ClockSkew"
 	CohortTooLarge       Kind = "CohortTooLarge"
 	CompileError         Kind = "CompileError"
@@ -63,6 +64,7 @@ const (
 	NetworkRunning       Kind = "NetworkRunning"
 	NoAttestedMachine    Kind = "NoAttestedMachine"
 	NoCrowd              Kind = "NoCrowd"
+	NoDeal               Kind = "NoDeal"
 	NoEvidence           Kind = "NoEvidence"
 	NoNetwork            Kind = "NoNetwork"
 	NoTicket             Kind = "NoTicket"
@@ -75,6 +77,7 @@ const (
 	NotServing           Kind = "NotServing"
 	NotSignedIn          Kind = "NotSignedIn"
 	NotWasm              Kind = "NotWasm"
+	OfferRefused         Kind = "OfferRefused"
 	OldFirmware          Kind = "OldFirmware"
 	OtherKey             Kind = "OtherKey"
 	OtherMeasurement     Kind = "OtherMeasurement"
@@ -155,6 +158,7 @@ var families = map[Kind]Kind{
 	BadTable:             UserError,
 	BrokenFamily:         EvidenceRefused,
 	BudgetSpent:          UserError,
+	CannotRunHere:        UserError,
 	ClockSkew:            WorldError,
 	CohortTooLarge:       UserError,
 	CompileError:         UserError,
@@ -199,6 +203,7 @@ var families = map[Kind]Kind{
 	NetworkRunning:       WorldError,
 	NoAttestedMachine:    UserError,
 	NoCrowd:              UserError,
+	NoDeal:               UserError,
 	NoEvidence:           JobFailed,
 	NoNetwork:            WorldError,
 	NoTicket:             UserError,
@@ -211,6 +216,7 @@ var families = map[Kind]Kind{
 	NotServing:           WorldError,
 	NotSignedIn:          UserError,
 	NotWasm:              UserError,
+	OfferRefused:         UserError,
 	OldFirmware:          EvidenceRefused,
 	OtherKey:             EvidenceRefused,
 	OtherMeasurement:     EvidenceRefused,

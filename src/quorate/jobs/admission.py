@@ -120,7 +120,12 @@ def require_honoured(core: JobCore) -> None:
         field = "enclave_code" if core.demands.enclave_code else "proof"
         raise ContradictoryOptions("it needs an enclave, and the job has none", field=field, fix="--privacy enclave")
     operators_named(core.demands.operators)
+    _require_way_to_buy(core)
     kind.require_options(core)
+    if method_of(core.proof).is_checked_by_owner and (core.privacy or not kind.compared(core.program)):
+        why = f"has privacy {','.join(core.privacy)}" if core.privacy else f"is a {kind.word} that {kind.differs}"
+        fix = "choose another proof" if core.privacy else kind.instead_of_votes
+        raise ContradictoryOptions(f"{core.proof.method} runs a job again, but this one {why}", field="proof", fix=fix)
     if method_of(core.proof).places > 1 and not kind.is_repeatable(core.program):
         raise ContradictoryOptions(
             f"{core.proof.method} compares providers, but a {kind.word} {kind.differs}, so honest ones may disagree",
@@ -128,6 +133,19 @@ def require_honoured(core: JobCore) -> None:
             limit="one provider",
             fix=kind.instead_of_votes,
         )
+
+
+def _require_way_to_buy(core: JobCore) -> None:
+    if core.buy is None:
+        return
+    if core.call or not method_of(core.proof).is_bought:
+        raise ContradictoryOptions("the job does not choose its providers", field="buy", fix="leave it out")
+    if core.buy.answer_ms >= core.timeouts.match_ms:
+        said, limit = (
+            f"{core.timeouts.match_ms} ms",
+            f"more than the {core.buy.answer_ms} ms that providers have to answer",
+        )
+        raise ContradictoryOptions(said, field="match_ms", limit=limit, fix="raise it, or lower --bid-seconds")
 
 
 def _demands(job: Job, genesis: Genesis) -> None:

@@ -5,12 +5,13 @@ The requester has signed the job with its budget, its node has signed the agreem
 offer. The ledger checks that they fit together, so nobody has to negotiate. A job has one escrow: the same agreement
 gets the first event again, and another agreement is refused. `ledger.drawing` draws the members.
 
-A contract call has no roster. Its members come from the contract's panel, and the event names them.
+A contract call has no roster. Its members come from the contract's panel, and the event names them. Nor has a
+jury (`ledger.jury`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -19,6 +20,8 @@ from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import body_digest, remembered_digest, value_digest
 from quorate.errors import PeerError, PolicyRefused
 from quorate.execute.kinds import agreed_engine
+from quorate.ledger import jury
+from quorate.ledger.answers import answering
 from quorate.ledger.ballots import check_signatures
 from quorate.ledger.call import Done, Incoming, checked_method
 from quorate.ledger.contracts import check_call
@@ -64,26 +67,32 @@ def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
     asked = _read(state, call)
     _check_parties(state, call, asked)
     _check_terms(state, call.block.time_ms, asked)
-    if asked.job.core.call:
+    state, answers = answering(state, call.block.time_ms, call.value, asked.job.core)
+    if asked.job.core.disputes:
+        docket = jury.checked_docket(state, call.block.time_ms, asked.job, asked.agreement, call.value.roster)
+        record = _chosen(state, docket.offers, asked.agreement)
+        _check_tier(record, asked)
+        _check_offers(record, asked)
+    elif asked.job.core.call:
         check_call(state, call.block.time_ms, asked.job.core)
         record = _panel(state, call, asked.job.core.call, asked.agreement)
         _check_tier(record, asked)
         _check_offers(record, asked)
     else:
-        state, record = _roster(state, call.block.time_ms, call.value.roster, asked.agreement)
+        state, record = _roster(state, call.block.time_ms, call.value.roster, asked.agreement, answers)
         _check_tier(record, asked)
-        record = _priced(state, record, asked.job.core)
+        record = _priced(state, record, asked.job.core, answers)
         _check_offers(record, asked)
         _check_rounds(record, asked.agreement)
     _check_term(state, call.block.time_ms, asked.agreement)
-    check_signatures((call.value.job,), call.verify)
+    check_signatures((call.value.job, *call.value.offers), call.verify)
     agreement, undrawn = asked.agreement, _undrawn(state, call, asked, record)
     refuse_if(
         spend_at_most(agreement) > asked.job.core.budget_micro, Status.BUDGET_TOO_LOW, str(spend_at_most(agreement))
     )
     price = undrawn.held_micro
     refuse_if(price > state.accounts[agreement.requester].balance_micro, Status.BALANCE_TOO_LOW, str(price))
-    taken = Taken(asked.agreement_id, undrawn.job_expires_ms)
+    taken = Taken(asked.agreement_id, max(undrawn.job_expires_ms, jury.disputable_until_ms(state.genesis, agreement)))
     state = credited(used(state, UNRUN_JOBS, agreement.requester), agreement.requester, -price)
     state = replace(state, jobs=state.jobs.put(asked.job_id, taken))
     if state.genesis.draw_blocks:
@@ -92,7 +101,7 @@ def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
 
 
 def _undrawn(state: State, call: Incoming[OpenEscrow], asked: _Asked, record: RosterRecord) -> Undrawn:
-    call_of = asked.job.core.call
+    call_of, beyond = asked.job.core.effective_call, jury.beyond_juries(asked.job.core, call.value.job.body)
     return Undrawn(
         agreement=asked.agreement,
         agreement_id=asked.agreement_id,
@@ -102,6 +111,9 @@ def _undrawn(state: State, call: Incoming[OpenEscrow], asked: _Asked, record: Ro
         price_micro=escrow_micro(asked.agreement),
         job_expires_ms=asked.job.core.expires_ms,
         key=call.signer + call.id,
+        job=b"" if beyond else call.value.job.body,
+        beyond_juries=beyond,
+        dispute=asked.job.core.disputes,
         meter=meter_of(asked.job),
     )
 
@@ -164,9 +176,12 @@ def _check_terms(state: State, now: int, asked: _Asked) -> None:
     refuse_if(agreement.bond_micro != genesis.bond_micro, Status.TERMS_MISMATCH, f"bond_micro {genesis.bond_micro}")
 
 
-def _roster(state: State, now: int, given: Roster | None, agreement: Agreement) -> tuple[State, RosterRecord]:
-    """The roster. If it was not checked before, it is checked now against the valid offers, and kept."""
-    record = state.rosters.get(agreement.roster)
+def _roster(
+    state: State, now: int, given: Roster | None, agreement: Agreement, answers: Mapping[Digest, Offer]
+) -> tuple[State, RosterRecord]:
+    """The roster. If it was not checked before, it is checked now against the valid offers, and kept. One of `answers`
+    is not kept, or a job without their ask could name it."""
+    record = None if answers else state.rosters.get(agreement.roster)
     if record and record.version == state.offers_version and now < record.expires_ms:
         refuse_if(given not in (None, record.roster), Status.ROSTER_MISMATCH, "the agreement names another one")
         return state, record
@@ -174,18 +189,20 @@ def _roster(state: State, now: int, given: Roster | None, agreement: Agreement) 
     if roster is None:
         raise Refusal(Status.ROSTER_UNKNOWN)
     refuse_if(value_digest(roster) != agreement.roster, Status.ROSTER_MISMATCH)
-    record = _checked_roster(state, now, roster, agreement.roster)
-    return replace(state, rosters=state.rosters.put(agreement.roster, record)), record
+    record = _checked_roster(state, now, roster, agreement.roster, answers)
+    return state if answers else replace(state, rosters=state.rosters.put(agreement.roster, record)), record
 
 
-def _checked_roster(state: State, now: int, roster: Roster, key: Digest) -> RosterRecord:
+def _checked_roster(
+    state: State, now: int, roster: Roster, key: Digest, answers: Mapping[Digest, Offer]
+) -> RosterRecord:
     entries = roster.entries
     names = [entry.provider for entry in entries]
     ordered = bool(names) and all(low < high for low, high in pairwise(names))
     refuse_if(not ordered, Status.ROSTER_UNSORTED)
     offers: list[Offer] = []
     for entry in entries:
-        offer = state.offers.get(entry.offer)
+        offer = answers.get(entry.offer) or state.offers.get(entry.offer)
         if offer is None or offer.provider != entry.provider:
             raise Refusal(Status.OFFER_NOT_STANDING, entry.provider.hex()[:16])
         offers.append(offer)
@@ -208,6 +225,11 @@ def _panel(state: State, call: Incoming[OpenEscrow], wanted: ContractCall, agree
     offers = sorted(members_of(state, call.block.time_ms, record), key=lambda offer: offer.provider)
     least = least_of(record)
     refuse_if(len(offers) < least, Status.PANEL_TOO_SMALL, f"{len(offers)} members stand, {least} must agree")
+    return _chosen(state, offers, agreement)
+
+
+def _chosen(state: State, offers: Sequence[Offer], agreement: Agreement) -> RosterRecord:
+    """The roster of offers that the ledger itself has chosen."""
     entries = tuple(
         RosterEntry(remembered_digest(offer), provider, account.operator, account.neighbourhood, weight=1)
         for offer, provider, account in ((offer, offer.provider, state.accounts[offer.provider]) for offer in offers)
@@ -230,11 +252,11 @@ def _record(state: State, roster: Roster, key: Digest, offers: Sequence[Offer]) 
     )
 
 
-def _priced(state: State, record: RosterRecord, core: JobCore) -> RosterRecord:
+def _priced(state: State, record: RosterRecord, core: JobCore, answers: Mapping[Digest, Offer]) -> RosterRecord:
     """The roster with the prices of the job's function and privacy tiers. The kept record has the plain ones."""
     if not core.privacy and not core.program.function:
         return record
-    offers = [state.offers[entry.offer] for entry in record.roster.entries]
+    offers = [answers.get(entry.offer) or state.offers[entry.offer] for entry in record.roster.entries]
     served = all({tier.name for tier in offer.tiers}.issuperset(core.privacy) for offer in offers)
     refuse_if(not served, Status.DEMANDS_UNMET, "an offer lacks the privacy tier")
     refuse_if(any(lacks_function(core, offer) for offer in offers), Status.DEMANDS_UNMET, "an offer lacks the function")

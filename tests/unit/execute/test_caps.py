@@ -61,7 +61,11 @@ def test_a_cap_of_the_machine_is_never_a_vote() -> None:
 
 @pytest.mark.parametrize(
     ("limits", "status"),
-    [({"disk_bytes": 3 * MIB}, "success"), ({"disk_bytes": MIB}, "disk_limit"), ({"memory_bytes": MIB}, "memory_limit")],
+    [
+        ({"disk_bytes": 3 * MIB}, "success"),
+        ({"disk_bytes": MIB}, "disk_limit"),
+        ({"memory_bytes": MIB}, "memory_limit"),
+    ],
 )
 async def test_files_meet_the_cap_that_is_lower(limits: dict[str, int], status: str) -> None:
     async with worker_pools(slots=1) as make:
@@ -105,7 +109,7 @@ async def test_the_pool_follows_a_step_of_load_within_its_bounds_and_does_not_os
         while pool.waiting:
             await sizes.until(len(pool.pids), steady_s=0.01)
         await asyncio.gather(*step)
-        time.sleep(0.3)  # noqa: ASYNC251 - a busy node finds all idle workers due at once
+        time.sleep(0.3)
         await sizes.until(1, steady_s=0.6)
     course = [size for size, _ in groupby(sizes.seen)]
     top = course.index(3)

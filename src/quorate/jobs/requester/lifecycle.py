@@ -12,7 +12,8 @@
 
 Rules of this file: no await, no socket, no clock, no randomness, no signing. Time is `now`, and messages to send are
 effects. Repeated and late messages change nothing. An event without a row for the present stage is ignored, since peers
-may send anything at any time. `rounds.py` has the rounds, `endings.py` the ends of a job.
+may send anything at any time. `rounds.py` has the rounds, `endings.py` the ends of a job, and
+`here.py` the jobs that the node runs itself.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
-from quorate.jobs.requester import attesting, endings, goodbyes, rounds
+from quorate.jobs.requester import attesting, endings, goodbyes, here, rounds
 from quorate.jobs.requester.clocks import phase_deadline
 from quorate.jobs.requester.state import (
     CancelAsked,
@@ -30,6 +31,7 @@ from quorate.jobs.requester.state import (
     JobStep,
     Matched,
     Opened,
+    RanHere,
     Returned,
     Stage,
     Stored,
@@ -86,7 +88,7 @@ def _places(state: JobState) -> list[tuple[int, ...]]:
 
 def deadline(state: JobState) -> Millis | None:
     """When the next `Tick` is due, if no other event comes first."""
-    if state.stage == "done":
+    if state.stage in ("here", "done"):
         return None
     if state.stage == "matching":
         return Millis(min(state.stage_ms + MATCH_RETRY_MS, phase_deadline(state)))
@@ -101,7 +103,7 @@ def deadline(state: JobState) -> Millis | None:
 def _matched(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     assert isinstance(event, Matched)
     state = replace(state, stage="escrow", stage_ms=now, agreement=encode(event.agreement), roster=event.roster)
-    state = replace(state, notes=(*state.notes, *event.removed))
+    state = replace(state, notes=(*state.notes, *event.removed), ask=event.ask, answers=event.answers)
     terms = event.agreement
     offers = f"{len(event.roster.entries)} offers" if event.roster else "the ledger draws the members"
     rounds_said = f"up to {terms.rounds} round(s), {terms.reserves} reserve(s)"
@@ -112,13 +114,16 @@ def _open(state: JobState) -> tuple[Post, ...]:
     """Signs the agreement on its own too, because members and the client get to see it."""
     terms = state.terms
     opening = OpenEscrow(
-        network=terms.network, job=state.job, agreement=terms, roster=state.roster, ask=None, offers=()
+        network=terms.network, job=state.job, agreement=terms, roster=state.roster, ask=state.ask, offers=state.answers
     )
     return (Post(opening, beside=(terms,)),)
 
 
 def _unmatched(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     assert isinstance(event, Unmatched)
+    if event.is_final:
+        state = replace(state, notes=(*state.notes, *event.removed))
+        return endings.give_up(state, now, "failed", event.error, event.detail)
     state = replace(state, stage_ms=now, error=event.error, detail=event.detail)
     if not any(line.text == event.detail for line in state.notes):
         state = note(replace(state, notes=(*state.notes, *event.removed)), now, event.detail)
@@ -147,6 +152,7 @@ def _opened(state: JobState, event: JobEvent, now: Millis) -> JobStep:
         beacon=event.event.beacon,
         roster=_roster(state, event.event),
         agreement_signed=event.agreement,
+        answers=(),
     )
     if state.ending != "completed":
         return endings.cancel(state, now)
@@ -168,6 +174,9 @@ def _refused(state: JobState, event: JobEvent, now: Millis) -> JobStep:
         return state, ()
     if state.ended_ms:
         return replace(state, stage="done"), ()
+    if state.ask and event.status in ANSWER_REFUSALS:
+        said = f"{event.status.replace('_', ' ')}: {event.detail}; fix: submit the job again, and it asks anew"
+        return endings.give_up(replace(state, stage="matching"), now, "failed", "OfferRefused", said)
     if event.status in RETRY_STATUSES:
         # Do not match again at once: until the ledger has listed the valid offers, the same ones would be chosen.
         state = replace(state, stage="matching", stage_ms=now, agreement=b"", roster=None)
@@ -201,6 +210,8 @@ def _restart(state: JobState, event: JobEvent, now: Millis) -> JobStep:
 
 def _abandon(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     """A job that only waits for the ledger has made all its decisions, so it goes on as after a restart."""
+    if state.stage == "here":
+        return here.restart(state, event, now)
     if state.stage in ("matching", "escrow") and not state.ended_ms:
         state, _ = endings.give_up(state, now, "failed", "JobFailed", endings.ABANDONED)
     if state.stage == "done":
@@ -292,6 +303,7 @@ REFUSALS = {
     "unknown_contract": "UnknownContract",
     "panel_too_small": "CohortTooLarge",
 }
+ANSWER_REFUSALS = frozenset({"offer_expired", "offer_changed", "offer_used"})
 RETRY_STATUSES = frozenset({"offer_not_standing", "offer_expired", "agreement_expired", "price_below_offer"})
 
 TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {
@@ -334,6 +346,9 @@ TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {
     ("stopping", Returned): _returned,
     ("stopping", Restarted): _restart,
     ("stopping", Settled): _settled,
+    ("here", RanHere): here.ran,
+    ("here", CancelAsked): here.cancel,
+    ("here", Restarted): here.restart,
     ("settling", Settled): _settled,
     ("settling", Restarted): _restart,
     ("settling", Tick): _settle_again,

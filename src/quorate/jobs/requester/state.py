@@ -14,8 +14,9 @@ from quorate.crypto.digests import body_digest, digest
 from quorate.jobs.bodies import agreement_of, job_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
+from quorate.model.ask import Ask
 from quorate.model.channel import Voucher
-from quorate.model.claim import Opening, RoundAbort, RoundClose, Vote
+from quorate.model.claim import ClaimBody, Opening, RoundAbort, RoundClose, Vote
 from quorate.model.codec import decode
 from quorate.model.effects import Effect
 from quorate.model.enclave import MemberEvidence
@@ -28,7 +29,7 @@ from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
 from quorate.privacy.tiers import tier_of
 
-Stage = Literal["matching", "escrow", "wraps", "round", "opening", "delivering", "stopping", "settling", "done"]
+Stage = Literal["matching", "escrow", "wraps", "round", "opening", "delivering", "stopping", "settling", "here", "done"]
 StateWord = Literal["pending", "assigned", "running", "completed", "failed", "timed_out", "cancelled", "rejected"]
 """Where a job stands, for its owner."""
 NOTES_MAX = 64
@@ -124,6 +125,8 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     agreement: bytes = b""
     agreement_signed: Signed | None = None
     roster: Roster | None = None
+    ask: Ask | None = None
+    answers: tuple[Signed, ...] = ()
     escrow: Proven | None = None
     beacon: bytes = b""
     escrow_ms: Millis = Millis(0)
@@ -203,6 +206,12 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
         entries = self.roster.entries if self.roster else ()
         return next((entry.operator for entry in entries if entry.provider == member), "")
 
+    @property
+    def only_operator(self) -> str:
+        """The operator of the one provider that has made the result, or an empty text."""
+        agreed = self.current.tally.agreed if self.accepted and self.rounds and self.current.tally else ()
+        return self.operator_of(agreed[0]) if len(agreed) == 1 else ""
+
     def cohort_salt(self, number: int) -> Digest:
         return cohort_salt(self.secret, number)
 
@@ -236,19 +245,23 @@ def order_of(roster: Roster, terms: Agreement, seed: Digest) -> tuple[RosterEntr
 
 class Matched(msgspec.Struct, frozen=True):
     """Enough offers fit. The event has the terms, the roster (none for a call, whose members the ledger names), and the
-    nodes that were left out."""
+    nodes that were left out. If the offers answer an `ask`, the ledger needs to see these `answers`."""
 
     agreement: Agreement
     roster: Roster | None
     removed: tuple[Note, ...] = ()
+    ask: Ask | None = None
+    answers: tuple[Signed, ...] = ()
 
 
 class Unmatched(msgspec.Struct, frozen=True):
-    """No agreement is possible now. The event has the name of the error, and the nodes that were left out."""
+    """No agreement is possible now. The event has the name of the error, and the nodes that were left out. If it
+    `is_final`, waiting does not help."""
 
     error: str
     detail: str
     removed: tuple[Note, ...] = ()
+    is_final: bool = False
 
 
 class Opened(msgspec.Struct, frozen=True):
@@ -270,6 +283,13 @@ class Stored(msgspec.Struct, frozen=True):
     """These blobs are in the local store and survive a crash."""
 
     digests: tuple[Digest, ...]
+
+
+class RanHere(msgspec.Struct, frozen=True):
+    """The node's own run has ended. Without a `body`, it was stopped, or `refusal` says why it could not begin."""
+
+    body: ClaimBody | None = None
+    refusal: str = ""
 
 
 class CancelAsked(msgspec.Struct, frozen=True):
@@ -299,6 +319,7 @@ JobEvent: TypeAlias = (
     | Wrapped
     | Received
     | Stored
+    | RanHere
     | CancelAsked
     | Tick
     | Returned

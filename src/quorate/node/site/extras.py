@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 from quorate.adapters.keys import write_secret
 from quorate.errors import ContradictoryOptions, InvalidField, WorldError
 from quorate.model.endpoints import parse_endpoint
+from quorate.model.offer import DeviceClass
 from quorate.model.profiles import no_profile_on_ray, profile_named
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.node.config import BUCKET_KEY, BUCKET_REGION, NodeConfig, TcpDoor
@@ -29,6 +31,8 @@ class Extras:
     door: TcpDoor | None = None
     sim_enclave: bool = False
     caps: NodeCaps = NO_CAPS
+    runs_jobs: bool = False
+    device_class: DeviceClass = "Gateway"
 
     def check(self, role: str) -> None:
         """Tries each, before anything is made or an invitation is spent."""
@@ -39,6 +43,7 @@ class Extras:
             raise ContradictoryOptions(what, field="sim-enclave", fix="leave it out")
         if self.ray and has_profile:
             raise no_profile_on_ray()
+        require_owner(self.runs_jobs, (role,))
         if self.ray:
             from quorate.execute.cluster.engine import require_cluster
 
@@ -55,13 +60,19 @@ class Extras:
         if self.bucket:
             (config.folder / BUCKET_KEY).unlink(missing_ok=True)  # of a join that was interrupted
             write_secret(config.folder / BUCKET_KEY, self.credentials)
-        (config,) = self.caps.given_to([replace(config, sim_enclave=self.sim_enclave)])
+        (config,) = self.caps.given_to([config])
+        config = replace(config, sim_enclave=self.sim_enclave, runs_jobs=self.runs_jobs, device_class=self.device_class)
         return replace(
             config, ray=self.ray, bucket=self.bucket, bucket_region=self.region, door=self.door or config.door
         )
 
 
 NO_EXTRAS = Extras()
+
+
+def require_owner(runs_jobs: bool, roles: Sequence[str]) -> None:
+    if runs_jobs and "requester" not in roles:
+        raise ContradictoryOptions("only a requester's node has jobs of its own", field="runs-jobs", fix="leave it out")
 
 
 def check_door(door: TcpDoor | None) -> None:

@@ -33,12 +33,12 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
-from quorate.model.effects import Effect, Fetch, FindOffers, Keep, Post, Send
+from quorate.model.effects import Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop
 from quorate.model.enclave import MemberEvidence
-from quorate.model.evidence import Proven, Signed
+from quorate.model.evidence import Hello, Proven, Signed
 from quorate.model.leaving import Obligations
 from quorate.model.live import LogPart, Pulse
-from quorate.model.offer import Offer
+from quorate.model.offer import DeviceClass, Offer
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer, AskContract, Cancel, ContractHead, Standing
 from quorate.model.units import Digest, JobId, NodeId
@@ -47,15 +47,19 @@ from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after
 from quorate.node.role import LetterReader, Role, RoleCondition
 from quorate.node.roles.requester.ageing import delivered, job_ageing
+from quorate.node.roles.requester.asks import Asks
 from quorate.node.roles.requester.challenges import EvidenceDesk
 from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
 from quorate.node.roles.requester.experience import OwnExperience
+from quorate.node.roles.requester.finder import Finder
+from quorate.node.roles.requester.here import OwnWorkers
 from quorate.node.roles.requester.history import JobHistory, listing
 from quorate.node.roles.requester.lending import Lending
 from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.offers import Offers
 from quorate.node.roles.requester.parcels import Parcels
+from quorate.node.roles.requester.spot import SpotMarks
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.waiting import Waiting
 from quorate.node.shell import Shell
@@ -73,7 +77,9 @@ class Requester(Role):
     name = "requester"
     gives_way = True
 
-    def __init__(self, node: Shell, device_class: str = "Gateway", home: Path | None = None) -> None:
+    def __init__(
+        self, node: Shell, device_class: DeviceClass = "Gateway", home: Path | None = None, region: str = ""
+    ) -> None:
         self.node = node
         self.device_class = device_class
         self.home = home
@@ -91,6 +97,7 @@ class Requester(Role):
         self.experience = OwnExperience(node)
         self.trade.experience = self.experience.score
         self.offers = Offers(node, self.trade)
+        self.finder = Finder(node, self.trade, self.offers, region)
         self.contracts = ContractDesk(node)
         self.waiting = Waiting()
         self.chronicle = Chronicle(node)
@@ -98,7 +105,10 @@ class Requester(Role):
         self.is_of_tenant: Callable[[bytes], bool] = lambda job: False
         self._proving: set[tuple[JobId, NodeId]] = set()
         self._parcels = Parcels(node.ports.blobs)
+        self.asks = Asks(node, self._match_again)  # before the jobs, so that it is restored before them
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
+        self.here = OwnWorkers(node, self.jobs, device_class)
+        self.marks = SpotMarks(node, self.experience)
         self.challenges = EvidenceDesk(node, self.jobs.live)
         self._lending = Lending(self.jobs.live, node.calendar, node.now())
         self.history = JobHistory(self.jobs, node.ports.store)
@@ -122,9 +132,19 @@ class Requester(Role):
             abandoned=Abandoned(),
         )
 
+    async def open(self) -> None:
+        await self.here.open()
+
+    async def close(self) -> None:
+        await self.here.close()
+
     def restore(self, turn: Turn) -> None:
         self.offers.restore()
         self.experience.restore()
+        self.finder.look_soon()
+
+    def members_changed(self, turn: Turn) -> None:
+        self.offers.ask_soon()
 
     def lends(self, peer: NodeId, digest: Digest) -> bool:
         return self._lending.allows(peer, digest)
@@ -133,6 +153,7 @@ class Requester(Role):
         # A validator that has not noticed a restart of this node does not greet it.
         if peer == self.node.ports.chain.address or peer in self.node.lineage.newest.accounts:
             self.offers.ask_soon()
+        self.finder.look_soon()
         for job_id in list(self.jobs.live):
             self.node.attempt(job_id, partial(self.jobs.step, job_id, Returned(peer)), turn)
 
@@ -163,12 +184,14 @@ class Requester(Role):
 
     def letters(self) -> Mapping[type[Value], LetterReader]:
         return {
+            Hello: self.finder.greeted,
             Offer: self.offers.heard,
             Standing: self.offers.standing,
             ContractHead: self.contracts.answered_head,
             Pulse: self._pulse,
             MemberEvidence: self._evidence,
             LogPart: self._log_part,
+            **self.asks.letters(),
             **dict.fromkeys(FROM_MEMBERS, self._heard),
         }
 
@@ -238,6 +261,8 @@ class Requester(Role):
                 self.node.transactions.post(self, key, effect, turn)
             elif isinstance(effect, FindOffers):
                 self._match(job_id, turn)
+            elif isinstance(effect, Run | Stop):
+                self.here.carry_out(key, effect)
             elif isinstance(effect, Keep):
                 turn.blobs.append(effect.data)
                 kept.add(blob_digest(effect.data))
@@ -256,8 +281,18 @@ class Requester(Role):
             filled = await self.contracts.filled(state, wish)
             self.node.put(lambda turn: self.node.transactions.post(self, job_id, filled, turn))
 
+    def _match_again(self, job_id: JobId, turn: Turn) -> None:
+        if job_id in self.jobs.live and self.jobs.live[job_id].stage == "matching":
+            self._match(job_id, turn)
+
     def _match(self, job_id: JobId, turn: Turn) -> None:
         state = self.jobs.live[job_id]
+        if self.finder.is_looking(state.value.core):
+            return
+        if state.value.core.buy:
+            market = self.trade.market_for(state, self.jobs.live.values(), self.node.ports.clock.now_ms())
+            self.jobs.step(job_id, self.asks.match(*market, turn), turn)
+            return
         call = state.value.core.call
         panel = self.contracts.panel_prices(call.contract) if call else ()
         if call and panel is None:
@@ -302,6 +337,7 @@ class Requester(Role):
     def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
         if answer.status not in ("ok", "already_settled", "already_open"):
             self.contracts.note_prices(answer)
+            self.asks.refused(JobId(key), answer, turn)
             self.offers.ask_soon()
             self.jobs.step(key, TransactionRefused(noun(transaction), answer.status, answer.detail), turn)
 
@@ -325,4 +361,5 @@ class Requester(Role):
         # After a restart, the agreement is signed again. Its body is the same, so it stays the same agreement.
         signed = turn.drop(self._agreements, job_id) or self.node.postbox.sign([state.terms])[0]
         self.node.kept.keep((*proven.checkpoints, signed))
+        self.offers.follow(entry.provider for entry in (event.panel.roster.entries if event.panel else ()))
         self.jobs.step(job_id, Opened(event, proven, signed), turn)
