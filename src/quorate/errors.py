@@ -396,6 +396,14 @@ class TooFewCredits(UserError):
     pass
 
 
+class UnknownChannel(UserError):
+    pass
+
+
+class TooManyChannels(UserError):
+    pass
+
+
 class StakeLocked(UserError):
     """The stake is lent, or it backs an offer."""
 
@@ -570,6 +578,10 @@ class MalformedBytes(PeerError):
 
 class BadSignature(PeerError):
     pass
+
+
+class BadVoucher(PeerError):
+    """The ledger would not honour the voucher."""
 
 
 class BadCommitment(PeerError):
