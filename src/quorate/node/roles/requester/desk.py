@@ -20,6 +20,7 @@ from quorate.jobs.quote import quoted_here
 from quorate.jobs.requester import here, lifecycle
 from quorate.jobs.requester.attesting import require_evidence
 from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped
+from quorate.jobs.ways import way_lines
 from quorate.market.placing import require_here
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.job import Job, JobCore
@@ -346,7 +347,8 @@ class JobDesk:
         call = request.core.call
         panel = self._requester.contracts.panel_prices(call.contract) if call else None
         now_ms = self._node.ports.clock.now_ms()
-        return self._requester.trade.quote(request, self._jobs.live.values(), now_ms, panel or ())
+        found = self._requester.trade.quote(request, self._jobs.live.values(), now_ms, panel or ())
+        return replace(found, ways=way_lines(request.core, found, self._requester.asks.won_per_mille))
 
     def overview(self) -> NetworkView:
         found = views.overview(self._node, self._requester.trade, len(self._jobs.live))
