@@ -15,9 +15,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from quorate.adapters.files import replace_file
 from quorate.crypto.digests import blob_digest
-from quorate.errors import AboveCap, WorldError
+from quorate.errors import AboveCap
 from quorate.model.profiles import profile_named
 from quorate.model.units import KIB, MIB
 from quorate.node.config import NodeConfig
@@ -82,8 +81,8 @@ def steady(folder: Path, name: str, figure: int) -> int:
     if name in known and figure // NOISE <= known[name] <= figure * NOISE:
         return known[name]
     known[name] = figure - figure % 10 ** max(0, len(str(figure)) - 2)
-    with contextlib.suppress(OSError, WorldError):
-        replace_file(path, msgspec.json.encode(known))
+    with contextlib.suppress(OSError):  # a torn file only costs a new offer
+        path.write_bytes(msgspec.json.encode(known))
     return known[name]
 
 
