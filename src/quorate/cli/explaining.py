@@ -127,7 +127,7 @@ def _print_ways(ways: tuple[WayLine, ...]) -> None:
             row.way,
             f"{'~' * row.is_estimate}{row.least_micro:,}"
             + f" to {row.most_micro:,}" * (row.most_micro > row.least_micro),
-            f"within {render.duration(row.starts_in_ms)}" if row.starts_in_ms else "now",
+            f"within {row.starts_in_ms / 1000:g} s" if row.starts_in_ms else "now",
             row.note,
         )
         for row in ways

@@ -157,10 +157,13 @@ def _risk(core: JobCore, proof: Proof, pool: int, colluders_per_mille: int, roun
         )
         return Risk(pool, colluders, colluders_per_mille, found.wrong_ppb, found.stall_ppb, sentence)
     if core.buy and core.buy.is_auction:
-        found = method_of(proof).odds(max(colluders, method_of(proof).places), colluders, 1)
+        method = method_of(proof)
+        found = method.odds(max(colluders, method.places), colluders, 1)
+        if colluders < rounds * (method.places - method.least + 1):  # too few to spoil every round
+            found = found._replace(stall_ppb=0)
         sentence = (
             f"If {colluders} of the {pool} operators here collude and bid least: a wrong result is accepted in "
-            f"{found.wrong_ppb} of 10^9 jobs, and the first round has no result in {found.stall_ppb}."
+            f"{found.wrong_ppb} of 10^9 jobs, no result is reached in {found.stall_ppb}."
         )
         return Risk(pool, colluders, colluders_per_mille, found.wrong_ppb, found.stall_ppb, sentence, by_price=True)
     found = method_of(proof).odds(pool, colluders, rounds)

@@ -45,11 +45,15 @@ def price(
     from quorate.model.price_views import PriceOrder
 
     order = PriceOrder(floor, standing, auto)
-    if order == PriceOrder():
-        view = foreground.ask(verbs.own_price, None, process=of)
-    else:
-        foreground.on_interruption("interrupted; quorate node price shows whether the price has changed")
-        view = foreground.ask(verbs.set_price, order, process=of)
+    try:
+        if order == PriceOrder():
+            view = foreground.ask(verbs.own_price, None, process=of)
+        else:
+            foreground.on_interruption("interrupted; quorate node price shows whether the price has changed")
+            view = foreground.ask(verbs.set_price, order, process=of)
+    except errors.PolicyRefused:
+        fix = "run it on a provider's machine; on a local network, add --of provider-1"
+        raise errors.PolicyRefused("it is no provider, so it has no price", field="node", fix=fix) from None
     if output.json:
         render.say_json(view)
         return 0
