@@ -17,7 +17,7 @@ from tests.world.world import World, play
 
 from quorate.client.draft import Draft
 from quorate.client.drafting.buying import buy_of
-from quorate.errors import ContradictoryOptions, InvalidField, NoDeal, PolicyRefused, TooFast
+from quorate.errors import ContradictoryOptions, InvalidField, NoDeal, OfferRefused, PolicyRefused, TooFast
 from quorate.jobs.requester.state import JobState
 from quorate.market.bidding import Show
 from quorate.market.pricing import price_at_most
@@ -183,6 +183,34 @@ def test_a_negotiation_has_one_round_and_no_counter_offer() -> None:
         assert world.statements.counts["ask"] == asked + 3
 
     play(story, providers=3)
+
+
+def test_only_the_auction_of_a_public_job_is_published() -> None:
+    async def story(world: World) -> None:
+        lose(world, "p00", "bid")  # so that the private one stays open too
+        drafts = [bought(world, "auction", private=private, answer_ms=2_000) for private in (True, False)]
+        both = asyncio.gather(*map(world.submit, drafts))
+        await asyncio.sleep(1)
+        asks = world.nodes[0].role.asks
+        assert (len(asks.machines.live), len(asks.published())) == (2, 1)
+        shown = asks.published()[0]
+        assert [(await settled(world, job)).ask == shown for job in await both] == [False, True]
+        assert not asks.published()
+
+    play(story, providers=4)
+
+
+def test_offers_that_expire_while_the_ledger_is_away_cost_nothing() -> None:
+    async def story(world: World) -> None:
+        before, held = (await world.customers[0].account()).balance_micro, [True]
+        world.wire.meddlers.append(lambda source, to, data: None if held and letters(data, "open_escrow") else data)
+        asyncio.get_running_loop().call_later(135, held.clear)
+        draft = bought(world, "auction", proof="trust", answer_ms=1_000)
+        with pytest.raises(OfferRefused, match=r"offer expired: the offers ended \d+ ms ago; fix: submit"):
+            await world.submit(dataclasses.replace(draft, timeouts=replace(draft.timeouts, match_ms=200_000)))
+        assert (await world.customers[0].account()).balance_micro == before
+
+    play(story, providers=1)
 
 
 def test_the_match_clock_must_outlast_the_bidding() -> None:

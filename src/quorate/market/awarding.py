@@ -134,7 +134,8 @@ def _no_deal(asking: AskState, offers: int, lost: Sequence[Removal]) -> NoMatch:
     needs = "the job needs" if ask.jobs == 1 else f"each of {ask.jobs} jobs needs"
     rules = ", ".join(f"{count} {rule}" for rule, count in sorted(Counter(one.rule for one in lost).items()))
     said = next((f" (one {one.sentence})" for one in lost if one.rule == "declined"), "")
-    detail = f"{needs} {ask.places} operator{'s' * (ask.places > 1)}; {offers} of {len(asking.bidders)} providers made an offer that counts"
+    needs += f" {ask.places} operator{'s' * (ask.places > 1)}"
+    detail = f"{needs}; {offers} of {len(asking.bidders)} providers made an offer that counts"
     return NoMatch("NoDeal", f"{detail}{'; ' if lost else ''}{rules}{said}; fix: {_advice(ask, lost)}", tuple(lost))
 
 
