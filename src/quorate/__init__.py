@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from quorate.client.results import Result
     from quorate.client.split.splitting import Split
     from quorate.errors import JobError, PeerError, QuorateError, UserError, WorldError
-    from quorate.guest import progress
+    from quorate.guest import progress, save, saved, stopping
     from quorate.model.demands import Demands
     from quorate.model.outcome import Receipt
     from quorate.model.views import JobView, Quote
@@ -75,6 +75,9 @@ __all__ = [
     "connect",
     "job",
     "progress",
+    "save",
+    "saved",
+    "stopping",
     "verify_evidence",
 ]
 
@@ -100,6 +103,9 @@ _PLACES = {
     "connect": "quorate.client.blocking",
     "job": "quorate.client.functions.decorator",
     "progress": "quorate.guest",
+    "save": "quorate.guest",
+    "saved": "quorate.guest",
+    "stopping": "quorate.guest",
     "verify_evidence": "quorate.client.hardware",
 }
 _CLASSES = {"Job": "NewJob"}

@@ -3,7 +3,7 @@
 The engine sees only batches. So an array waits in the same queue as other tasks, and holds a worker for one turn at
 most. Elements that a turn did not reach are sent again; if elements are slow, the batches become smaller. Outcomes keep
 the order of the elements. If one element ends with a failure, or the time is over, the whole array ends and its running
-guests are killed.
+guests are killed. A stoppable array starts no element after its notice, and ends with those that it has.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from collections import deque
 import msgspec
 
 from quorate.errors import InvalidField, QuorateError
-from quorate.execute.engine import Batch, Engine, Execution, Glimpse, RunEnd, Task
+from quorate.execute.engine import Batch, Engine, Execution, Glimpse, RunEnd, Saves, Task
 from quorate.model.job import ELEMENT_FUEL_MIN
 from quorate.model.live import PROGRESS_MAX
 from quorate.model.trap import RunStatus
@@ -34,15 +34,16 @@ class Arrays:
         self._lanes = BATCHES_PER_SLOT * max(1, slots)
         self._under_way: dict[bytes, _Array] = {}
 
-    async def run(self, task: Task, clock_ms: int) -> Execution:
-        """Like `Engine.run`. Runs all inputs of a batch, within `clock_ms` after the first one has started."""
+    async def run(self, task: Task, clock_ms: int, slots: int = 0) -> Execution:
+        """Like `Engine.run`. Runs all inputs of a batch, within `clock_ms` after the first one has started. With
+        `slots`, it takes no more than so many."""
         if not isinstance(task, Batch):
             return await self._engine.run(task)
         if task.id in self._under_way:
             raise InvalidField("an array with this id is already running", field="id")
         array = self._under_way[task.id] = _Array(self._engine, task, clock_ms)
         try:
-            return await array.run(self._lanes)
+            return await array.run(slots or self._lanes)
         finally:
             del self._under_way[task.id]
 
@@ -71,7 +72,8 @@ class _Array:
 
     def __init__(self, engine: Engine, task: Batch, clock_ms: int) -> None:
         self._engine = engine
-        self._task = task
+        self._task = msgspec.structs.replace(task, saves=None)
+        self._saves = task.saves or Saves()
         self._clock_ms = clock_ms
         self._pending = deque(range(len(task.inputs)))
         self._ends: dict[int, RunEnd] = {}
@@ -83,6 +85,7 @@ class _Array:
         self._refusal: QuorateError | None = None
         self._total = Execution(status=RunStatus.SUCCESS)
         self._news = asyncio.Event()
+        self._saves.on_notice = self._news.set
         self.over = asyncio.Event()
 
     @property
@@ -123,7 +126,7 @@ class _Array:
 
     async def _work(self) -> None:
         """Runs one batch after another until every element has ended."""
-        while self._verdict is None and len(self._ends) < len(self._task.inputs):
+        while self._verdict is None and not self._saves.has_notice and len(self._ends) < len(self._task.inputs):
             left_ms = self._left_ms()
             if left_ms <= 0:
                 await self.stop(RunStatus.WALL_CLOCK)
@@ -195,8 +198,12 @@ class _Array:
         return self._clock_ms - int(1000 * (asyncio.get_running_loop().time() - self._began_s))
 
     def _summary(self) -> Execution:
-        if self._verdict is not None:
-            return msgspec.structs.replace(self._total, status=self._verdict, fuel_used=0)
-        ends = tuple(self._ends[place] for place in range(len(self._task.inputs)))
-        fuel = sum(max(end.fuel_used, ELEMENT_FUEL_MIN) for end in ends)
-        return msgspec.structs.replace(self._total, ends=ends, fuel_used=fuel)
+        verdict, elements = self._verdict, len(self._task.inputs)
+        if self._saves.has_notice and verdict in (None, RunStatus.CANCELLED):
+            verdict = None if self._ends else RunStatus.CANCELLED
+        if verdict is not None:
+            return msgspec.structs.replace(self._total, status=verdict, fuel_used=0)
+        ends = tuple(self._ends.get(place) or RunEnd(RunStatus.STOPPED, 0) for place in range(elements))
+        fuel = sum(max(end.fuel_used, ELEMENT_FUEL_MIN) for end in self._ends.values())
+        status = RunStatus.SUCCESS if len(self._ends) == elements else RunStatus.STOPPED
+        return msgspec.structs.replace(self._total, status=status, ends=ends, fuel_used=fuel)

@@ -70,6 +70,25 @@ BlockSource: TypeAlias = Callable[[int, int], Awaitable[bytes]]
 it raises an error, the guest is ended and `Engine.run` raises the same error."""
 
 
+class Saves:
+    """Joins a stoppable task with its provider. The provider gives notice, and the engine keeps the `last` save of the
+    guest. An engine that cannot do so leaves it empty. Each side sets the function by which it hears of the other."""
+
+    def __init__(self) -> None:
+        self.last: RunEnd | None = None
+        self.has_notice = False
+        self.on_notice: Callable[[], object] = lambda: None
+        self.on_save: Callable[[], object] = lambda: None
+
+    def give_notice(self) -> None:
+        self.has_notice = True
+        self.on_notice()
+
+    def keep(self, save: RunEnd) -> None:
+        self.last = save
+        self.on_save()
+
+
 class Module(NamedTuple):
     """A module's bytes under their BLAKE3-256."""
 
@@ -85,7 +104,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     numbers a command may use. `dependencies` has all modules that the module imports from, directly
     or through other dependencies. For a contract call, `stdin` is an encoded `CallArguments`, `world` an encoded
     `CallWorld`, and the output an encoded `CallOutcome`. A worker serves only one `requester`. The tasks of the
-    machine itself have none, and leave their worker unused.
+    machine itself have none, and leave their worker unused. Only a stoppable task has `saves`.
     """
 
     id: bytes
@@ -102,6 +121,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     workspace: Workspace = NO_WORKSPACE
     started_ms: int = 0
     blocks: BlockSource | None = None
+    saves: Saves | None = None
     requester: bytes = b""
 
     @property

@@ -82,6 +82,7 @@ class RunTask(Frame, frozen=True):
     dependencies: tuple[bytes, ...]
     workspace: Workspace
     started_ms: int
+    is_stoppable: bool
 
 
 class RunBatch(RunTask, frozen=True):
@@ -112,6 +113,13 @@ class AskBlock(Frame, frozen=True):
     number: int
     place: int
     block: int
+
+
+class Saved(Frame, frozen=True):
+    """The guest of a stoppable run has saved. If it is stopped now, this is how it has ended."""
+
+    number: int
+    end: RunEnd
 
 
 class WorkerReady(Frame, frozen=True):
@@ -175,7 +183,7 @@ class DoneBatch(Frame, frozen=True):
 
 
 ToWorker = Setup | LoadModule | RunTask | RunBatch | Withdraw | Forget | DataBlock
-FromWorker = WorkerReady | Unfit | Loaded | Withdrawn | RefusedTask | DoneTask | DoneBatch | AskBlock
+FromWorker = WorkerReady | Unfit | Loaded | Withdrawn | RefusedTask | DoneTask | DoneBatch | AskBlock | Saved
 
 T = TypeVar("T")
 _encoder = msgspec.msgpack.Encoder()

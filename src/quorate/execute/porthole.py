@@ -19,9 +19,9 @@ from quorate.execute.engine import Glimpse, Tail
 from quorate.model.live import PROGRESS_MAX, STREAMS, TAIL_BYTES
 from quorate.model.units import AMOUNT_MAX
 
-_STEP, _CPU_MS, _PROGRESS, _BEGUN, _DONE, _WORDS = 0, 1, 2, 3, 5, 7
+_STEP, _CPU_MS, _PROGRESS, _BEGUN, _DONE, _NOTICE, _WORDS = 0, 1, 2, 3, 5, 7, 8
 """The words at the start. `_BEGUN` and `_DONE` have one for each stream: its length after the write that is under way,
-and after the last whole write."""
+and after the last whole write. Only the pool writes `_NOTICE`: the step whose guest will be stopped."""
 _HEAD_BYTES = 8 * _WORDS
 PORTHOLE_BYTES = _HEAD_BYTES + len(STREAMS) * TAIL_BYTES
 _NO_STEP, _NO_PROGRESS = 0, PROGRESS_MAX + 1
@@ -68,6 +68,9 @@ class Porthole:
     def progressed(self, per_mille: int) -> None:
         self._words[_PROGRESS] = per_mille
 
+    def has_notice(self, step: int) -> bool:
+        return self._words[_NOTICE] == step
+
     def end(self) -> None:
         """Wipes what the guest wrote, because the next guest may be somebody else's."""
         self._words[_STEP] = _NO_STEP
@@ -77,6 +80,9 @@ class Porthole:
                 self._words[_BEGUN + stream] = self._words[_DONE + stream] = 0
 
     # The pool's side
+
+    def give_notice(self, step: int) -> None:
+        self._words[_NOTICE] = step
 
     def glimpse(self, step: int, worker_cpu_ms: int) -> Glimpse:
         """What the guest of `step` has done so far. The worker goes on meanwhile, so the words are read before and

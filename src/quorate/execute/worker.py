@@ -29,6 +29,7 @@ from quorate.execute import frames, jail
 from quorate.execute.contracts.runner import CallRunner, LoadedContract, is_contract
 from quorate.execute.engine import CONTRACT, TURN_BYTES, TURN_MS, Limits, RunEnd, Task
 from quorate.execute.porthole import Porthole
+from quorate.execute.saves import SaveSender
 from quorate.execute.wasm.linking import import_name
 from quorate.execute.wasm.machine_code import CODE
 from quorate.execute.wasm.settings import ensure_stack
@@ -235,7 +236,8 @@ class Worker:
                 return send(linked)
             if isinstance(order, frames.RunBatch):
                 return send(self._turn(order, linked, task))
-            run, world = self._runner(task).run, GuestWorld(mounts=self._data(order), listener=self.porthole)
+            taker = SaveSender(order.number, self.porthole, send) if order.is_stoppable else None
+            run, world = self._runner(task).run, GuestWorld(self._data(order), self.porthole, taker=taker)
             return send(self._measured(order.number, lambda: run(linked[0], task, linked[1], world), task))
         except UserError as fault:
             return send(frames.refusal_of(order.number, fault, fault.field))

@@ -22,6 +22,28 @@ def progress(share: float) -> None:
             device.write(b"%d" % round(1000 * share))
 
 
+def save(state: bytes) -> None:
+    """Keeps `state` for the case that this job is stopped. After a notice, the run ends here."""
+    if sys.platform == "wasi":
+        with open("/resume", "wb") as file:
+            file.write(state)
+
+
+def saved() -> bytes:
+    """What this job saved last, also at another provider. Empty at its first start, and outside a job."""
+    if sys.platform != "wasi":
+        return b""
+    with open("/resume", "rb") as file:
+        return file.read()
+
+
+def stopping() -> bool:
+    """Whether the provider has given notice. The job then has 30 s to `save`."""
+    import os
+
+    return sys.platform == "wasi" and os.path.exists("/dev/stopping")
+
+
 def job(function: Any = None, /, **options: Any) -> Any:
     """A job cannot start jobs. Inside one, a decorated function and its `map` run on the spot."""
     if function is None:

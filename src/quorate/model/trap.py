@@ -12,7 +12,7 @@ from enum import StrEnum
 
 
 class RunStatus(StrEnum):
-    """The end of one run. The strings are part of signed claims: never rename or reuse one. The last three votable ones
+    """The end of one run. The strings are part of signed claims: never rename or reuse one. The three from `aborted` on
     are for contract calls, whose outcome names the trap. `aborted`: the contract ended the call itself. `unresolved`:
     the contract asked for a balance that its caller did not look up, which every executor notices in the same way."""
 
@@ -33,6 +33,9 @@ class RunStatus(StrEnum):
     ABORTED = "aborted"
     CONTRACT_TRAP = "contract_trap"
     UNRESOLVED = "unresolved"
+    STOPPED = "stopped"
+    """The provider stopped a stoppable job, and the result is what the program had saved. The machine decides this
+    outcome, so such a job has only one place (docs/adr/0116)."""
 
     WALL_CLOCK = "wall_clock"
     COMPILE_CLOCK = "compile_clock"

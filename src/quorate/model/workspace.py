@@ -27,6 +27,8 @@ RESERVED_NAMES = ("dev", "resume", "tmp", "usr")
 """Names in the working folder that belong to the provider or to a runtime."""
 PACKAGES = ".packages/"
 """The folder of the packages that travel with a script. Runtimes look for imports there."""
+RESUME_FILE = ".resume"
+"""The name under which `/resume` travels: in the result of a stopped run, and among the files of the next one."""
 TEXTS_MAX = 1024
 TEXT_MAX = 32_768
 

@@ -104,7 +104,7 @@ def test_of_a_mounted_file_only_the_wanted_bytes_are_read():
         ("up/x", Errno.NOTCAPABLE),
         ("loop", Errno.LOOP),
         ("a/b/", Errno.NOTDIR),
-        ("resume", Errno.ISDIR),
+        ("tmp", Errno.ISDIR),
         ("", Errno.NOENT),
         ("x\0", Errno.INVAL),
         ("\udcff", Errno.ILSEQ),

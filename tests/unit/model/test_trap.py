@@ -23,6 +23,7 @@ def test_votable_words_are_pinned():
         "out_of_bounds",
         "out_of_fuel",
         "output_limit",
+        "stopped",
         "success",
         "uncaught_exception",
         "unreachable",

@@ -145,7 +145,7 @@ class RayEngine:
             self._free.put_nowait(slot)
 
     async def _follow(self, actor: Any, task: Task) -> Execution:
-        sent = msgpack.encode(replace(task, blocks=None, workspace=answers.without_keys(task.workspace)))
+        sent = msgpack.encode(replace(task, blocks=None, saves=None, workspace=answers.without_keys(task.workspace)))
         try:
             news = await _ask(RunNews, actor.begin, sent, isinstance(task, Batch))
             while news.execution is None:

@@ -26,7 +26,7 @@ def order(number: int, task: Task) -> frames.RunTask:
     dependencies = tuple(module.digest for module in task.dependencies)
     parts = (
         number, task.digest, task.id, task.profile, task.entry, task.args, task.stdin, task.world,
-        task.limits, task.given, dependencies, without_keys(task.workspace), task.started_ms,
+        task.limits, task.given, dependencies, without_keys(task.workspace), task.started_ms, task.saves is not None,
     )  # fmt: skip
     return frames.RunBatch(*parts, task.inputs) if isinstance(task, Batch) else frames.RunTask(*parts)
 
@@ -55,6 +55,16 @@ def is_answer(task: Task, frame: frames.Frame) -> bool:
 
 def _fits(limits: Limits, end: RunEnd | frames.DoneTask) -> bool:
     return len(end.output) + files_bytes(end.files) <= limits.output_bytes and len(end.log) <= limits.log_bytes
+
+
+def keep_save(child: Child, frame: frames.Saved) -> None:
+    """Passes a save on, or kills a worker that may not send it. That also ends a run that was withdrawn too late."""
+    step = child.steps[0] if child.steps else None
+    task = step.booking.task if step and step.booking and step.number == frame.number and not step.loads else None
+    if task and task.saves and _fits(task.limits, frame.end) and 0 <= frame.end.fuel_used <= task.limits.fuel:
+        task.saves.keep(frame.end)
+    else:
+        child.kill(RunStatus.WORKER_DEATH)
 
 
 def each_us(frame: frames.DoneTask | frames.DoneBatch) -> int:

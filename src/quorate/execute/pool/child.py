@@ -134,6 +134,11 @@ class Child:
         """What the guest of the present step has done so far."""
         return self._porthole.glimpse(self.steps[0].number, 1000 * ticks_of(self.pid) // os.sysconf("SC_CLK_TCK"))
 
+    def give_notice(self, step: WorkerStep) -> None:
+        """Lets the guest of `step` see that it will be stopped."""
+        if not self.gone.is_set() and step in self.steps:
+            self._porthole.give_notice(step.number)
+
     def can_run(self, booking: Booking) -> bool:
         may_serve = self.requester in (b"", booking.task.requester)
         return may_serve and self.verdict is None and self.prepared.issuperset(booking.prepared)

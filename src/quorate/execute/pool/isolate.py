@@ -267,6 +267,8 @@ class WorkerPool:
         step = WorkerStep(self._next(), booking, task.digest, answers.limit_s(task))
         child.steps.append(step)
         child.runs_sent += 1
+        if task.saves is not None:
+            task.saves.on_notice = partial(child.give_notice, step)
         child.send(*orders, answers.order(step.number, task))
         if not behind:
             self._clocks.start(child)
@@ -342,6 +344,8 @@ class WorkerPool:
             child.kill(RunStatus.WORKER_DEATH)
         elif isinstance(frame, frames.AskBlock):
             feed(child, frame)
+        elif isinstance(frame, frames.Saved):
+            answers.keep_save(child, frame)
         elif isinstance(frame, frames.Withdrawn):
             self._drop_void(child, frame.number)
         elif isinstance(frame, (*answers.ENDS, frames.Loaded)) and child.steps:

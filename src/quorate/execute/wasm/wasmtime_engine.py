@@ -47,6 +47,7 @@ from quorate.execute.wasm.sections import NUMBERS_FORMAT, Outline
 from quorate.execute.wasm.wasi import abi
 from quorate.execute.wasm.wasi.content import Mount
 from quorate.execute.wasm.wasi.meter import FUEL_RESERVE, PRICES, GuestStopped
+from quorate.execute.wasm.wasi.saving import SaveTaker
 from quorate.execute.wasm.wasi.session import WasiSession
 from quorate.execute.wasm.wasi.streams import GuestListener
 from quorate.execute.wasm.wasi_linker import WasiImports
@@ -108,6 +109,7 @@ class GuestWorld(NamedTuple):
     mounts: Sequence[Mount] = ()
     listener: GuestListener | None = None
     enter: Callable[[wasmtime.Store, wasmtime.Instance, WasiSession], int] | None = None
+    taker: SaveTaker | None = None
 
 
 PLAIN_WORLD = GuestWorld()
@@ -319,6 +321,7 @@ class WasmtimeEngine:
 
     def _command(self, store: wasmtime.Store, program: CompiledProgram, task: Task, world: GuestWorld) -> RunEnd:
         session = self._wasi.session = WasiSession(task, store, self._memory, world.mounts, world.listener)
+        session.taker = world.taker
         try:
             instance, code = self._instantiate(store, program), 0
             if world.enter is None:

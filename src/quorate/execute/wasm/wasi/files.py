@@ -8,6 +8,7 @@ from quorate.execute.wasm.wasi.abi import APPEND, DESCRIPTOR_FLAGS, U32_MAX, Cal
 from quorate.execute.wasm.wasi.descriptors import OpenFile
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, StreamInode
 from quorate.execute.wasm.wasi.meter import NAME_FUEL, VECTOR_FUEL
+from quorate.execute.wasm.wasi.saving import hand_out_save
 from quorate.execute.wasm.wasi.session import WasiSession
 
 VECTORS_MAX = 1_024
@@ -65,7 +66,10 @@ def fd_tell(session: WasiSession, number: int, offset_at: int) -> None:
 
 
 def fd_close(session: WasiSession, number: int) -> None:
+    opened = session.descriptors.get(number)
     session.descriptors.close(number)
+    if opened.inode is session.tree.resume and opened.rights & Right.WRITE:
+        hand_out_save(session)
 
 
 def fd_renumber(session: WasiSession, old: int, new: int) -> None:

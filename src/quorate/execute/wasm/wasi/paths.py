@@ -117,6 +117,8 @@ def _find(
 ) -> PathEnd:
     """Without `lookup` flags, the call means the last name itself, even if that is a link with a slash behind it."""
     folder, path = session.descriptors.get(number).folder(rights), _path(session, path_at, size)
+    if session.taker is not None and session.taker.has_notice():
+        session.tree.show_notice()
     return session.tree.find(folder, path, lookup is not None and bool(lookup & FOLLOW or path.endswith(b"/")))
 
 

@@ -10,6 +10,7 @@ from quorate.execute.wasm.wasi.changes import changed_files
 from quorate.execute.wasm.wasi.content import Mount
 from quorate.execute.wasm.wasi.descriptors import OpenFiles
 from quorate.execute.wasm.wasi.meter import PIECE_BYTES, FuelTank, GuestMemory, GuestStopped, Meter
+from quorate.execute.wasm.wasi.saving import SaveTaker
 from quorate.execute.wasm.wasi.streams import GuestListener, GuestStreams
 from quorate.execute.wasm.wasi.tree import FileTree
 from quorate.model.trap import FAILURES, RunStatus
@@ -22,6 +23,7 @@ class WasiSession:
 
     ending: RunEnd | None = None
     fault: BaseException | None = None
+    taker: SaveTaker | None = None
     hint = ""
     seed = b""
     drawn_bytes = 0
@@ -88,7 +90,7 @@ class WasiSession:
         if last_line := remark if status is RunStatus.SUCCESS else self.hint:
             streams.remark(last_line)
         # The traceback of a trap may keep this session alive for a while.
-        self.tree.root.entries.clear()
+        self.tree.forget()
         self.descriptors.forget()
         output = b"" if status in FAILURES or status is RunStatus.OUTPUT_LIMIT else bytes(streams.output)
         return RunEnd(status, ended.fuel_used, output, bytes(streams.log), exit_code, files=files)

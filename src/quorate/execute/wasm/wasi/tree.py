@@ -1,7 +1,7 @@
 """The files of one run: a tree in memory, whose root is also the working folder.
 
-Beside what was sent, the root has system folders such as `dev`, `tmp` and `usr`. A listing leaves these out, so a
-program that walks its working folder finds only the user's files.
+Beside what was sent, the root has the system folders `dev`, `tmp` and `usr`, and the file `resume`. A listing leaves
+these out, so a program that walks its working folder finds only the user's files.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from quorate.execute.wasm.wasi.content import HeldContent, Mount
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode, StreamInode
 from quorate.execute.wasm.wasi.meter import ENTRY_BYTES, ENTRY_FUEL, NAME_FUEL, Meter
 from quorate.execute.wasm.wasi.streams import DEVICES, STREAM_RIGHTS
-from quorate.model.workspace import NAME_BYTES_MAX, RESERVED_NAMES, RunFile
+from quorate.model.workspace import NAME_BYTES_MAX, RESERVED_NAMES, RESUME_FILE, RunFile
 
 SYSTEM_FOLDERS = tuple(name.encode() for name in RESERVED_NAMES)
 LINKS_MAX = 32
@@ -49,6 +49,7 @@ class FileTree:
         self.root = FolderInode()
         self.root.number = self.root.names = self._numbers = 1
         self.changed = False
+        self.resume = FileInode()
 
     def find(self, start: FolderInode, path: bytes, follow: bool) -> PathEnd:
         """Walks `path`, which cannot leave `start`. `follow` says whether a link at its end is followed too."""
@@ -82,6 +83,17 @@ class FileTree:
         self._fill()
         hidden = SYSTEM_FOLDERS if folder is self.root else ()
         return [(name, folder.entries[name]) for name in sorted(folder.entries) if name not in hidden]
+
+    def show_notice(self) -> None:
+        """Lets `/dev/stopping` appear. The guest pays nothing for it."""
+        self._fill()
+        devices = self.root.entries[b"dev"]
+        assert isinstance(devices, FolderInode)
+        devices.entries.setdefault(b"stopping", devices.entries[b"null"])
+
+    def forget(self) -> None:
+        self.root.entries.clear()
+        self.resume = FileInode()
 
     def add(self, end: PathEnd, inode: AnyInode) -> AnyInode:
         """Gives `inode` a new name."""
@@ -175,15 +187,18 @@ class FileTree:
         if self._filled:
             return
         self._filled = True
+        saved = next((file for file in self._sent if file.path == RESUME_FILE), None)
+        self.resume = FileInode(saved and HeldContent(saved.content))
         for name in SYSTEM_FOLDERS:
-            self._place(name, FolderInode(), fixed=name != b"tmp")
+            self._place(name, self.resume if name == b"resume" else FolderInode(), fixed=name in (b"dev", b"usr"))
         for name, stream in DEVICES.items():
             self._place(b"dev/" + name, StreamInode(stream, STREAM_RIGHTS[stream]), fixed=True)
         for mount in self._mounts:
             for path, content in mount(self._meter):
                 self._place(path.lstrip("/").encode(), FileInode(content), fixed=True)
         for file in self._sent:
-            self._place(file.path.encode(), FileInode(HeldContent(file.content)), fixed=False)
+            if file is not saved:
+                self._place(file.path.encode(), FileInode(HeldContent(file.content)), fixed=False)
 
     def _place(self, path: bytes, inode: Inode, fixed: bool) -> None:
         folder, date_ns = self.root, self._meter.started_ns
