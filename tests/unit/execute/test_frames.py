@@ -11,7 +11,7 @@ from quorate.model.workspace import NO_WORKSPACE
 
 def run_frame(number: int = 3) -> frames.RunTask:
     return frames.RunTask(
-        number, b"d" * 32, b"id", "pure", "", (), b"in", b"world", Limits(), (), (b"e" * 32,), NO_WORKSPACE, 0
+        number, b"d" * 32, b"id", "pure", "", (), b"in", b"world", Limits(), (), (b"e" * 32,), NO_WORKSPACE, 0, False
     )
 
 

@@ -1,0 +1,110 @@
+"""Who gets free service or credit at a provider, and who owes what (docs/adr/0117).
+
+Only the operator's rules give either. A friend with credit may vouch for its own friends. Each of them then gets a
+tenth of that credit. What they owe counts against the credit of whoever vouched, and becomes its debt after `DUE_MS`.
+So the provider never risks more than the sum of the credits that its operator wrote.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from quorate.model.units import DAY_MS, NodeId
+
+VOUCHED_ONE_IN = 10
+DUE_MS = 30 * DAY_MS
+FRIENDS_MAX = 64
+
+
+class FriendRule(msgspec.Struct, frozen=True):
+    """What the operator wrote about a node. With `vouch`, this node answers for its debts at other friends."""
+
+    free: bool
+    credit_micro: int
+    vouch: bool = False
+
+
+class Debt(msgspec.Struct, frozen=True):
+    """What a node owes, since when, and who has vouched for it. After a default, nobody can vouch for it again."""
+
+    owed_micro: int = 0
+    since_ms: int = 0
+    guarantor: NodeId | None = None
+    has_defaulted: bool = False
+
+
+class Circle(msgspec.Struct, frozen=True):
+    """All that a node knows of friends. `vouched` says for whom each friend vouches, and `own_debts` what this node
+    owes there. Both are the word of that friend."""
+
+    rules: dict[NodeId, FriendRule] = {}
+    debts: dict[NodeId, Debt] = {}
+    vouched: dict[NodeId, tuple[NodeId, ...]] = {}
+    own_debts: dict[NodeId, int] = {}
+
+
+class Favour(NamedTuple):
+    """What a node gets: free service, or else so much more credit."""
+
+    is_free: bool
+    left_micro: int
+
+
+def guarantor_of(circle: Circle, node: NodeId) -> NodeId | None:
+    """The friend on whose credit a stranger may buy. It stays the same one while the stranger owes something."""
+    debt = circle.debts.get(node, Debt())
+    if node in circle.rules or debt.has_defaulted:
+        return None
+    able = [one for one, rule in circle.rules.items() if rule.credit_micro and node in circle.vouched.get(one, ())]
+    if debt.owed_micro:
+        return debt.guarantor if debt.guarantor in able else None
+    return max(able, key=lambda one: (circle.rules[one].credit_micro, one), default=None)
+
+
+def favour_of(circle: Circle, node: NodeId, under_way: Mapping[NodeId, int]) -> Favour | None:
+    """None for a stranger. `under_way` has the most that the running jobs of each node can still cost."""
+    rule, guarantor = circle.rules.get(node), guarantor_of(circle, node)
+    if rule is not None:
+        return Favour(rule.free, _left(circle, node, under_way))
+    if guarantor is None:
+        return None
+    tenth = circle.rules[guarantor].credit_micro // VOUCHED_ONE_IN
+    own_left = tenth - circle.debts.get(node, Debt()).owed_micro - under_way.get(node, 0)
+    return Favour(False, max(0, min(own_left, _left(circle, guarantor, under_way))))
+
+
+def _left(circle: Circle, friend: NodeId, under_way: Mapping[NodeId, int]) -> int:
+    owed = sum(debt.owed_micro for node, debt in circle.debts.items() if friend in (node, debt.guarantor))
+    running = sum(most for node, most in under_way.items() if friend in (node, guarantor_of(circle, node)))
+    return max(0, circle.rules[friend].credit_micro - owed - running)
+
+
+def charged(circle: Circle, node: NodeId, guarantor: NodeId | None, price_micro: int, now_ms: int) -> Circle:
+    """After a job on credit. `guarantor` is who vouched when the job was taken."""
+    debt = circle.debts.get(node, Debt())
+    if not debt.owed_micro:
+        debt = replace(debt, since_ms=now_ms, guarantor=guarantor)
+    return _with(circle, node, replace(debt, owed_micro=debt.owed_micro + price_micro))
+
+
+def repaid(circle: Circle, node: NodeId, amount_micro: int) -> Circle:
+    debt = circle.debts[node]
+    return _with(circle, node, replace(debt, owed_micro=debt.owed_micro - amount_micro))
+
+
+def with_defaults(circle: Circle, now_ms: int) -> Circle:
+    """Moves each overdue debt to whoever vouched for it."""
+    for node, debt in sorted(circle.debts.items()):
+        if debt.guarantor is not None and now_ms >= debt.since_ms + DUE_MS:
+            circle = _with(circle, node, Debt(has_defaulted=True))
+            circle = charged(circle, debt.guarantor, None, debt.owed_micro, debt.since_ms + DUE_MS)
+    return circle
+
+
+def _with(circle: Circle, node: NodeId, debt: Debt) -> Circle:
+    others = {one: kept for one, kept in circle.debts.items() if one != node}
+    return replace(circle, debts=others | ({node: debt} if debt.owed_micro or debt.has_defaulted else {}))

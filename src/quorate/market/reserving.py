@@ -1,0 +1,70 @@
+"""The rules of reservations: when machines are free, and what is due when (docs/adr/0116).
+
+The buyer pays `AHEAD_MINUTES` in advance, from the booking on, whether it uses the machines or not. That is also the
+rule for an early end: what is paid stays paid, and nothing more is due. The provider keeps the machines for as long as
+they are paid. So neither side has to trust the other for more than these minutes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from quorate.errors import AboveCapacity, InvalidField, ReservationInPast
+from quorate.model.buying import MACHINES_MAX, Hold
+from quorate.model.units import DAY_MS, HOUR_MS
+
+MINUTE_MS = 60_000
+AHEAD_MINUTES = 10
+LATE_MS_MAX = MINUTE_MS
+"""A reservation "from now" is a little old when it arrives."""
+LENGTH_MS_MAX = DAY_MS
+LEAD_MS_MAX = 24 * HOUR_MS
+"""A booking keeps others from booking, and costs only the minutes ahead. So it cannot be made long before."""
+
+
+def require_bookable(hold: Hold, now_ms: int) -> None:
+    """Raises ReservationInPast or InvalidField."""
+    if hold.from_ms < now_ms - LATE_MS_MAX or hold.until_ms <= now_ms:
+        field, then_ms = ("until", hold.until_ms) if hold.until_ms <= now_ms else ("from", hold.from_ms)
+        what = f"that was {minutes_in(now_ms - then_ms):,} min ago"
+        raise ReservationInPast(what, field=field, limit="now or later", fix="name a time to come, such as +10m")
+    length_ms = hold.until_ms - hold.from_ms
+    if not MINUTE_MS <= length_ms <= LENGTH_MS_MAX:
+        limit = f"1 to {minutes_in(LENGTH_MS_MAX):,} min after the start"
+        raise InvalidField(f"{length_ms / MINUTE_MS:.1f} min", field="until", limit=limit, fix="name another end")
+    if hold.from_ms > now_ms + LEAD_MS_MAX:
+        what, limit = f"in {minutes_in(hold.from_ms - now_ms):,} min", f"{minutes_in(LEAD_MS_MAX):,} min from now"
+        raise InvalidField(what, field="from", limit=limit, fix="reserve later")
+    if not 1 <= hold.machines <= MACHINES_MAX:
+        raise InvalidField(str(hold.machines), field="machines", limit=f"1 to {MACHINES_MAX}", fix="name fewer")
+
+
+def above_capacity(wanted: int, free: int) -> AboveCapacity:
+    limit = f"{free}, the most that one provider has free in that time"
+    return AboveCapacity(f"{wanted} wanted", field="machines", limit=limit, fix="name fewer, or another time")
+
+
+def most_kept(holds: Iterable[Hold], from_ms: int, until_ms: int) -> int:
+    """The most machines that are kept at one moment from `from_ms` to before `until_ms`."""
+    inside = [hold for hold in holds if hold.from_ms < until_ms and from_ms < hold.until_ms]
+    moments = {max(hold.from_ms, from_ms) for hold in inside}
+    return max((sum(h.machines for h in inside if h.from_ms <= at < h.until_ms) for at in moments), default=0)
+
+
+def minutes_in(span_ms: int) -> int:
+    """A minute that has begun counts."""
+    return max(0, -(-span_ms // MINUTE_MS))
+
+
+def total_micro(hold: Hold, minute_micro: int) -> int:
+    """`minute_micro` is the price of one machine."""
+    return minutes_in(hold.until_ms - hold.from_ms) * hold.machines * minute_micro
+
+
+def due_minutes(hold: Hold, now_ms: int) -> int:
+    """How many minutes have to be paid by now."""
+    return min(minutes_in(hold.until_ms - hold.from_ms), max(0, now_ms - hold.from_ms) // MINUTE_MS + AHEAD_MINUTES)
+
+
+def paid_until_ms(hold: Hold, paid_minutes: int) -> int:
+    return min(hold.until_ms, hold.from_ms + paid_minutes * MINUTE_MS)

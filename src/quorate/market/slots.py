@@ -1,0 +1,104 @@
+"""Shares the slots of a provider among firm, stoppable and reserved jobs (docs/adr/0116).
+
+Reserved machines are kept, used or not. A firm job starts only if its whole run limit fits beside them. Stoppable jobs
+get what is left, and the newest of them gives way first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from quorate.market.reserving import most_kept
+from quorate.model.buying import Hold
+from quorate.model.holding import NOTICE_MS, StopCause
+
+
+class SlotUser(NamedTuple):
+    """A job that has slots or waits for one. An array can use as many as it has `elements`. `slots` is 0 while it
+    waits. `reservation` is empty unless it runs on reserved machines."""
+
+    key: bytes
+    is_stoppable: bool
+    reservation: bytes
+    elements: int
+    run_ms: int
+    slots: int = 0
+    began_ms: int = 0
+    has_notice: bool = False
+
+    @property
+    def is_firm(self) -> bool:
+        return not self.is_stoppable and not self.reservation
+
+
+class Moves(NamedTuple):
+    """Who starts with how many slots, who gets notice, and who cannot run here."""
+
+    start: dict[bytes, int]
+    stop: dict[bytes, StopCause]
+    refuse: dict[bytes, str]
+
+
+def moves(slots: int, kept: Mapping[bytes, Hold], jobs: Sequence[SlotUser], now_ms: int, *, drains: bool) -> Moves:
+    """What has to happen now. `jobs` are in the order of their arrival."""
+    found = Moves({}, {}, {})
+    for reservation in dict.fromkeys(job.reservation for job in jobs if job.reservation):
+        _reserved(kept.get(reservation), [job for job in jobs if job.reservation == reservation], now_ms, found)
+    firm = _firm(slots, kept, [job for job in jobs if job.is_firm], now_ms, found)
+    room = slots - firm - most_kept(kept.values(), now_ms, now_ms + NOTICE_MS)
+    _stoppable(0 if drains else room, [job for job in jobs if job.is_stoppable], drains, found)
+    return found
+
+
+def _reserved(hold: Hold | None, jobs: Sequence[SlotUser], now_ms: int, found: Moves) -> None:
+    is_over = hold is None or now_ms >= hold.until_ms - NOTICE_MS
+    free = hold.machines - sum(job.slots for job in jobs) if hold and now_ms >= hold.from_ms else 0
+    for job in jobs:
+        if is_over and not job.slots:
+            found.refuse[job.key] = "its reservation is over"
+        elif is_over and not job.has_notice:
+            found.stop[job.key] = "reservation over"
+        elif not job.slots and free > 0:
+            found.start[job.key] = min(free, job.elements)
+            free -= found.start[job.key]
+
+
+def _firm(slots: int, kept: Mapping[bytes, Hold], jobs: Sequence[SlotUser], now_ms: int, found: Moves) -> int:
+    """Returns how many slots firm jobs have or wait for."""
+    used, waiting = sum(job.slots for job in jobs), 0
+    for job in (job for job in jobs if not job.slots):
+        room = slots - most_kept(kept.values(), now_ms, now_ms + NOTICE_MS + job.run_ms)
+        if room <= 0:
+            found.refuse[job.key] = "its machines are reserved"
+        elif used < room:
+            found.start[job.key] = min(room - used, job.elements)
+            used += found.start[job.key]
+        else:
+            waiting += 1
+    return used + waiting
+
+
+def _stoppable(room: int, jobs: Sequence[SlotUser], drains: bool, found: Moves) -> None:
+    for job in (job for job in jobs if job.slots and not job.has_notice):
+        if job.slots > room:
+            found.stop[job.key] = "draining" if drains else "needed"
+        else:
+            room -= job.slots
+    room -= sum(job.slots for job in jobs if job.has_notice or job.key in found.stop)
+    for job in (job for job in jobs if not job.slots):
+        if drains:
+            found.refuse[job.key] = "it is drained"
+        elif room > 0:
+            found.start[job.key] = min(room, job.elements)
+            room -= found.start[job.key]
+
+
+def free_for(slots: int, kept: Mapping[bytes, Hold], jobs: Sequence[SlotUser], wanted: Hold, now_ms: int) -> int:
+    """How many machines can still be reserved for the time of `wanted`. Firm jobs count until their run limit."""
+    firm = [job for job in jobs if job.is_firm and job.slots]
+    if sum(job.slots for job in firm) > slots:  # some wait in the queue of the pool, so their clocks have not begun
+        busy = slots if now_ms + sum(job.run_ms for job in firm) > wanted.from_ms else 0
+    else:
+        busy = sum(job.slots for job in firm if job.began_ms + job.run_ms > wanted.from_ms)
+    return max(0, slots - busy - most_kept(kept.values(), wanted.from_ms, wanted.until_ms))
