@@ -402,6 +402,22 @@ class NoCrowd(UserError):
     """Nobody else has bought such tickets at this node, so they would hide nobody."""
 
 
+class ReservationInPast(UserError):
+    pass
+
+
+class AboveCapacity(UserError):
+    """No provider has so many machines free for the whole time of a reservation."""
+
+
+class UnknownReservation(UserError):
+    pass
+
+
+class UnknownFriend(UserError):
+    pass
+
+
 class NoTicket(UserError):
     """The user has no unused ticket."""
 
@@ -588,6 +604,10 @@ class NoEvidence(JobFailed):
 
 class SessionFailed(JobFailed):
     """Members that compute together did not get to a result. A new job with fresh shares may."""
+
+
+class JobStopped(JobError):
+    """Its provider has stopped a stoppable job, or its reservation has ended."""
 
 
 class JobRejected(JobError):

@@ -116,6 +116,8 @@ class Draft:
     """What the client does with the outputs of a plan. It stays beside the job's keys."""
     split: SplitEnds | None = None
     model: ModelTerms | None = field(default=None, repr=False)
+    continues: str = ""
+    """The stopped job whose work this one finishes. It stays with the client."""
     data: tuple[DataUse, ...] = ()
     choices: tuple[tuple[Program, bytes], ...] = field(default=(), repr=False)
 

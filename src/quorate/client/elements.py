@@ -10,12 +10,16 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from quorate.errors import InvalidField, JobFailed, MalformedBytes, TooLarge
 from quorate.model.codec import decode, encode
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
-from quorate.model.output import ArrayInput, ArrayOutcome, Output
+from quorate.model.output import ArrayInput, ArrayOutcome, ElementOutcome, Output
+from quorate.model.trap import RunStatus
 from quorate.model.workspace import (
     FILES_MAX,
+    RESUME_FILE,
     TEXT_MAX,
     TEXTS_MAX,
     RunFile,
@@ -78,6 +82,20 @@ def elements_of(opened: Output | ArrayOutcome) -> tuple[Element, ...]:
         return (Element(0, opened.status, opened.exit_code, opened.stdout, by_path(opened.files)),)
     outcomes = enumerate(opened.outcomes)
     return tuple(Element(place, end.status, end.exit_code, end.output, by_path(end.files)) for place, end in outcomes)
+
+
+def joined_legs(stopped: Output | ArrayOutcome, later: Output | ArrayOutcome) -> Output | ArrayOutcome:
+    """The outcome of a job that was stopped and went on. Raises MalformedBytes if the two do not fit together."""
+    if isinstance(stopped, Output) and isinstance(later, Output):
+        files = {file.path: file for file in stopped.files if file.path != RESUME_FILE}
+        files |= {file.path: file for file in later.files}
+        return replace(later, stdout=stopped.stdout + later.stdout, files=tuple(files[path] for path in sorted(files)))
+    if isinstance(later, Output):
+        later = ArrayOutcome(outcomes=(ElementOutcome(later.status, later.exit_code, later.stdout, later.files),))
+    ends, rest = stopped.outcomes if isinstance(stopped, ArrayOutcome) else (), iter(later.outcomes)
+    if sum(end.status == RunStatus.STOPPED for end in ends) != len(later.outcomes):
+        raise MalformedBytes("it does not continue the stopped job", field="result")
+    return ArrayOutcome(outcomes=tuple(next(rest) if end.status == RunStatus.STOPPED else end for end in ends))
 
 
 def by_path(files: Sequence[RunFile]) -> dict[str, bytes]:

@@ -234,6 +234,14 @@ class Keyring:
         except MissingKey:
             return ""
 
+    def save_earlier_leg(self, job: JobId, earlier: str) -> None:
+        write_secret(self._folder / "legs" / job.hex(), earlier.encode())
+
+    def earlier_leg(self, job: JobId) -> str:
+        """The stopped job that `job` continues, or nothing."""
+        path = self._folder / "legs" / job.hex()
+        return read_secret(path).decode() if path.exists() else ""
+
     def save_plan(self, job: JobId, kept: KeptPlan) -> None:
         write_secret(self._folder / "plans" / job.hex(), msgspec.msgpack.encode(kept), KEPT_BYTES_MAX)
 
@@ -306,7 +314,7 @@ class Keyring:
 
     def drop(self, job: JobId) -> None:
         """Deletes the files of a job that was refused before anyone took it."""
-        for folder in ("names", "plans", "models", "splits"):
+        for folder in ("names", "legs", "plans", "models", "splits"):
             (self._folder / folder / job.hex()).unlink(missing_ok=True)
 
     def claim(self, key: str) -> ProcessLock:

@@ -12,7 +12,7 @@ from hmac import compare_digest
 from typing import Any
 
 from quorate.client.attesting import require_final_evidence
-from quorate.client.elements import Element, by_path, elements_of
+from quorate.client.elements import Element, by_path, elements_of, joined_legs
 from quorate.crypto.digests import EMPTY_BLOB
 from quorate.errors import (
     BadCommitment,
@@ -46,6 +46,9 @@ class Result:
 
     operators: tuple[str, ...] = ()
     wrong: tuple[str, ...] = ()
+    earlier: tuple[Result, ...] = ()
+    """The stopped jobs that this one continues. Output, files and price include theirs."""
+    _own: Result | None = None
 
     def __init__(self, outcome: Outcome, opened: Output | ArrayOutcome | QuorateError) -> None:
         self.outcome = outcome
@@ -57,7 +60,24 @@ class Result:
     @property
     def paid_micro(self) -> int:
         """What the members were paid, in micro-credits."""
-        return self.outcome.paid_micro
+        return self.outcome.paid_micro + sum(leg.outcome.paid_micro for leg in self.earlier)
+
+    @property
+    def own(self) -> Result:
+        """The result of this job alone, without the `earlier` ones."""
+        return self._own or self
+
+    def after(self, earlier: tuple[Result, ...]) -> Result:
+        """This result joined with those of the jobs that it continues, the oldest first."""
+        try:
+            opened = self._any_output()
+            for leg in reversed(earlier):
+                opened = joined_legs(leg._any_output(), opened)
+            whole = Result(self.outcome, opened)
+        except QuorateError as fault:
+            whole = Result(self.outcome, fault)
+        whole.earlier, whole._own = earlier, self
+        return whole
 
     @property
     def simulated(self) -> tuple[str, ...]:

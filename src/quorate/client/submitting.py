@@ -244,6 +244,8 @@ class Submitter:
         for each, draft in zip(sealed, drafts, strict=True):
             if each.job.parts:
                 self._keyring.save_plan(each.job_id, KeptPlan(plan_in(each.job.core, draft.module), draft.finish))
+            if draft.continues:
+                self._keyring.save_earlier_leg(each.job_id, draft.continues)
             if draft.model is not None:
                 self._keyring.save_model(each.job_id, self._kept_model(draft, draft.model))
         self._fresh |= fresh

@@ -17,6 +17,7 @@ from quorate.model.claim import Commit, Delivery, DeliveryAck, Opening, RoundAbo
 from quorate.model.codec import Value, noun, noun_in
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
 from quorate.model.evidence import Hello, Proven
+from quorate.model.holding import Stopping
 from quorate.model.leaving import AskObligations, Goodbye, Obligations
 from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, WindowsOpened
 from quorate.model.live import AskLog, LogPart, Pulse
@@ -76,6 +77,7 @@ _PLAIN: tuple[type[Value], ...] = (
     Reply,
     Standing,
     Started,
+    Stopping,
     TicketNews,
     AskHandovers,
     Handover,

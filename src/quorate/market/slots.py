@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from quorate.market.reserving import most_kept
 from quorate.model.buying import Hold
-from quorate.model.holding import NOTICE_MS, StopCause
+from quorate.model.holding import NOTICE_MS, STOPPED_UNSAVED, StopCause
 
 
 class SlotUser(NamedTuple):
@@ -88,7 +88,7 @@ def _stoppable(room: int, jobs: Sequence[SlotUser], drains: bool, found: Moves) 
     room -= sum(job.slots for job in jobs if job.has_notice or job.key in found.stop)
     for job in (job for job in jobs if not job.slots):
         if drains:
-            found.refuse[job.key] = "it is drained"
+            found.refuse[job.key] = STOPPED_UNSAVED
         elif room > 0:
             found.start[job.key] = min(room, job.elements)
             room -= found.start[job.key]

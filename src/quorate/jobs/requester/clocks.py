@@ -47,6 +47,7 @@ ADVICE = {
     "VerifyTimeout": "raise verify_ms",
     "JobFailed": "quorate explain shows why",
     "SessionFailed": "run it again; quorate shares blame shows who lied",
+    "JobStopped": "let the program call quorate.save, or use --buy now",
     "JobRejected": "quorate explain shows who said what",
 }
 """What a requester can do about a job that ended without a result."""

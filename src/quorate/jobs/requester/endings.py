@@ -16,6 +16,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from quorate.jobs.events import Received, Settled, TransactionRefused
+from quorate.jobs.requester import stops
 from quorate.jobs.requester.clocks import JOINT_PATIENCE_MS, STOP_SILENCE_MS, phase_deadline, running_clock
 from quorate.jobs.requester.state import (
     GOODBYE,
@@ -138,6 +139,9 @@ def reject(state: JobState, now: Millis) -> JobStep:
     """Rejects a job when its rounds or members are used up. Every vote is attached (R7)."""
     if state.terms.is_joint:
         return _session_failed(state, now)
+    if why := stops.unsaved_stop(state):
+        state = replace(state, ending="failed", error="JobStopped", detail=why, verdict=_verdict(state))
+        return _conclude(note(state, now, why), now)
     reason = NO_PANEL if state.value.core.call else NO_QUORUM + _commonest_refusal(state)
     state = replace(state, ending="rejected", error="JobRejected", detail=reason, verdict=_verdict(state))
     return _conclude(note(state, now, f"rejected: {reason}"), now)

@@ -21,7 +21,7 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
-from quorate.jobs.requester import attesting, endings, goodbyes, rounds
+from quorate.jobs.requester import attesting, endings, goodbyes, rounds, stops
 from quorate.jobs.requester.clocks import phase_deadline
 from quorate.jobs.requester.state import (
     CancelAsked,
@@ -45,6 +45,7 @@ from quorate.model.codec import encode
 from quorate.model.effects import FindOffers, Post
 from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Signed
+from quorate.model.holding import Stopping
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import JobId, Millis
 
@@ -246,6 +247,8 @@ def _returned(state: JobState, event: JobEvent, now: Millis) -> JobStep:
 
 def _received(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     assert isinstance(event, Received)
+    if isinstance(event.value, Stopping):
+        return stops.noticed(state, event.sender, event.value, now), ()
     if isinstance(event.value, MemberEvidence):
         return attesting.received(state, event.sender, event.value, now)
     if (

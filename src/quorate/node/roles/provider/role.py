@@ -67,6 +67,7 @@ from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.checking import refusal_of
 from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.held import HeldBlobs
+from quorate.node.roles.provider.holds import Holds
 from quorate.node.roles.provider.promise import Promise
 from quorate.node.roles.provider.pulses import Pulses
 from quorate.node.roles.provider.runs import Ended, Runs, named
@@ -144,7 +145,7 @@ class Provider(Role):
             self.engine = WithSessions(self.engine, self._parties, self.node.ports, measured)
         self.promise = Promise(self.node, measured, self._installed(measured))
         arrays = Arrays(self.engine, self.promise.offer.slots)
-        self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)
+        self.runs = Runs(self.node, self.held, Holds(self.node, arrays, lambda: self.promise.offer.slots), self._seal_key, self._tell)
         self.runs.enclave = self.enclave
 
     def restore(self, turn: Turn) -> None:

@@ -13,7 +13,6 @@ from weakref import WeakValueDictionary
 from quorate.crypto.wrapping import SealKey
 from quorate.enclave.orders import RunSealed
 from quorate.errors import BadCommitment, BadSeal, MalformedBytes, TooLarge, UserError
-from quorate.execute.arrays import Arrays
 from quorate.execute.engine import Glimpse, Module
 from quorate.execute.kind import Guest, ProgramKind, guest_of
 from quorate.execute.kinds import kind_of
@@ -26,6 +25,7 @@ from quorate.mpc.frames import Trio
 from quorate.node.roles.provider.data import DataUnavailable, MemberData, wanted_set
 from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.held import HeldBlobs
+from quorate.node.roles.provider.holds import Holds, NoSlot
 from quorate.node.shell import Shell
 from quorate.privacy.tier import Place
 from quorate.privacy.tiers import tier_of
@@ -61,11 +61,11 @@ class Runs:
         self,
         node: Shell,
         held: HeldBlobs,
-        arrays: Arrays,
+        holds: Holds,
         seal_key: SealKey,
         tell: Callable[[bytes, lease.LeaseEvent], None],
     ) -> None:
-        self.arrays = arrays
+        self.holds, self.arrays = holds, holds.arrays
         self.enclave: EnclaveHost | None = None
         self.fetching: set[bytes] = set()
         self._data = MemberData(node)
@@ -119,11 +119,11 @@ class Runs:
         self._tellings[key] = loop.call_later(step_s + STARTED_AFTER_S, self._tell_started, key)
         try:
             task = kind.task(key, job.core, guest)
-            execution = await self.arrays.run(task, job.core.run_ms_most)
+            execution = await self.holds.run(task, job.core)
             after = kind.left_behind(guest, execution)
         except (UserError, MalformedBytes) as fault:
             return Ended(lease.Unopenable(named(fault)))
-        except DataUnavailable as fault:
+        except (DataUnavailable, NoSlot) as fault:
             return Ended(lease.Unopenable(str(fault)))
         finally:
             self._tellings.pop(key).cancel()
@@ -159,6 +159,7 @@ class Runs:
         return Glimpse() if self.enclave and key in self.enclave.running else self.arrays.glimpse(key)
 
     async def cancel(self, key: bytes) -> None:
+        self.holds.cancel(key)
         if not await self.arrays.cancel(key) and self.enclave is not None:
             await self.enclave.cancel(key)
 

@@ -36,6 +36,7 @@ from quorate.model.codec import Value, decode, noun
 from quorate.model.effects import Effect, Fetch, FindOffers, Keep, Post, Send
 from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Proven, Signed
+from quorate.model.holding import Stopping
 from quorate.model.leaving import Obligations
 from quorate.model.live import LogPart, Pulse
 from quorate.model.offer import Offer
@@ -63,7 +64,7 @@ from quorate.node.turn import Turn
 
 log = logging.getLogger("quorate.node")
 
-FROM_MEMBERS: tuple[type[Value], ...] = (Ack, Started, Commit, Opening, Delivery, CancelAck)
+FROM_MEMBERS: tuple[type[Value], ...] = (Ack, Started, Stopping, Commit, Opening, Delivery, CancelAck)
 
 
 class Requester(Role):
