@@ -1,0 +1,112 @@
+"""`quorate friend`: the operator's rules for free service and credit."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.machines.money import Amount, folder_of
+from quorate.cli.options import whole_number
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from quorate.client.client import Client
+    from quorate.model.friends import FriendView
+
+NodeName = Annotated[str, Parameter(help="A name or an id from `quorate network members`.")]
+Whose = Annotated[str, Parameter(help="In a local network: whose friends, such as provider-1 (default: your node).")]
+
+app = App(
+    name="friend",
+    help="Give a friend's node free service or credit. The friend runs its jobs with --buy friend.",
+    help_epilogue=epilogue("quorate friend add anna --free\nquorate friend list", *WORLD),
+)
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate friend add anna --free\nquorate friend add ben --credit 500000\nquorate friend add carl --vouch",
+        errors.UnknownAccount,
+        errors.ContradictoryOptions,
+        errors.InvalidField,
+        *WORLD,
+    )
+)
+def add(
+    node: NodeName,
+    /,
+    *,
+    free: bool = False,
+    credit: Annotated[int, Parameter(converter=whole_number)] = 0,
+    vouch: bool = False,
+    of: Whose = "",
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Write the rule for a friend. It replaces an earlier one.
+
+    Parameters
+    ----------
+    free
+        Its jobs cost nothing here.
+    credit
+        Its jobs are written down at your standing prices, until it owes so many micro-credits.
+    vouch
+        It may use a tenth of your own credit at others. What it has not paid after 30 days, you owe.
+    """
+    return _shown(of, output, lambda client: client.add_friend(node, free=free, credit_micro=credit, vouch=vouch))
+
+
+@app.command(name="list", help_epilogue=epilogue("quorate friend list", *WORLD))
+def listing(*, of: Whose = "", output: OutputOptions = PLAIN) -> int:
+    """Show your friends, their friends, and who owes what."""
+    return _shown(of, output, lambda client: client.friends())
+
+
+@app.command(help_epilogue=epilogue("quorate friend remove anna", errors.UnknownFriend, errors.UnknownAccount, *WORLD))
+def remove(node: NodeName, /, *, of: Whose = "", output: OutputOptions = PLAIN) -> int:
+    """End the rule for a friend. Its debt stays."""
+    return _shown(of, output, lambda client: client.remove_friend(node))
+
+
+@app.command(help_epilogue=epilogue("quorate friend paid ben 5000", errors.InvalidField, errors.UnknownAccount, *WORLD))
+def paid(node: NodeName, amount: Amount, /, *, of: Whose = "", output: OutputOptions = PLAIN) -> int:
+    """Note that a friend has paid back, for example with `quorate account send`."""
+    return _shown(of, output, lambda client: client.note_repayment(node, amount))
+
+
+def _shown(of: str, output: OutputOptions, ask: Callable[[Client], Awaitable[tuple[FriendView, ...]]]) -> int:
+    from quorate.client.client import aconnect
+
+    async def asked() -> tuple[FriendView, ...]:
+        async with await aconnect(user=folder_of(of)) as client:
+            return await ask(client)
+
+    views = foreground.run(asked)
+    if output.json:
+        render.say_json({"friends": views})
+    elif not views:
+        render.say("no friends: every job is paid")
+    else:
+        width = max(len(view.name) for view in views)
+        for view in views:
+            render.say(f"{view.name:{width}}   {_line(view)}")
+    return 0
+
+
+def _line(view: FriendView) -> str:
+    parts = {
+        "free": view.free,
+        f"credit {view.credit_micro:,}, {view.left_micro:,} left": view.credit_micro,
+        f"{view.vouched_by} vouches for it": view.vouched_by,
+        f"owes {view.owes_micro:,}": view.owes_micro,
+        "did not pay, so whoever vouched owes it": view.defaulted,
+        "you vouch for it": view.vouch,
+        f"says that you owe {view.you_owe_micro:,}": view.you_owe_micro,
+    }
+    return "; ".join(part for part, applies in parts.items() if applies)

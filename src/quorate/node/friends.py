@@ -1,0 +1,182 @@
+"""Keeps the friends of a node on its disk, and their debts. `market/friends.py` has the rules."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+
+from msgspec.structs import replace
+
+from quorate.errors import ContradictoryOptions, InvalidField, UnknownAccount, UnknownFriend
+from quorate.mail.postbox import Letter
+from quorate.market import friends
+from quorate.market.friends import VOUCHED_ONE_IN, Circle, Debt, FriendRule
+from quorate.model.codec import decode
+from quorate.model.friends import FRIENDS_MAX, FriendList, FriendOrder, FriendView, Repayment, Tab, Vouched
+from quorate.model.members import ID_DIGITS_MIN
+from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis, NodeId
+from quorate.node.rows import pack, unpack
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn, in_turn
+
+ROW = ("friends", b"circle")
+TELL_EVERY_MS = 60_000
+FIRST_TELLING_MS = 2_000
+CREDITORS_MAX = 256
+
+
+class Friends:
+    """Every node has one. `under_way` says what the running jobs of each node on credit can still cost."""
+
+    def __init__(self, node: Shell) -> None:
+        self.circle = Circle()
+        self.under_way: Callable[[], Mapping[NodeId, int]] = dict
+        self._node = node
+        self._own_debts: dict[NodeId, int] = {}
+        self._telling = node.alarm("friends", self._tell)
+        node.keep("friends' rows", lambda key, turn: None, self._restore)
+        node.read(Tab, self._tab)
+        node.read(Vouched, self._vouched)
+
+    def _restore(self, turn: Turn) -> None:
+        if row := self._node.ports.store.load(*ROW):
+            self.circle = unpack(row, Circle)
+            self._telling.set(Millis(self._node.now() + FIRST_TELLING_MS))
+
+    def change(self, circle: Circle, turn: Turn) -> None:
+        before, self.circle = self.circle, circle
+        turn.undoing.append(partial(setattr, self, "circle", before))
+        if circle != before:
+            turn.save(*ROW, pack(circle))
+
+    # Letters
+
+    def _tell(self, key: bytes, turn: Turn) -> None:
+        self.change(friends.with_defaults(self.circle, self._node.ports.clock.now_ms()), turn)
+        debtors = {*self.circle.debts, *(node for node, rule in self.circle.rules.items() if rule.credit_micro)}
+        for node in sorted(debtors):
+            self.send_tab(node, turn)
+        self._telling.set(Millis(self._node.now() + TELL_EVERY_MS) if debtors else None)
+
+    def send_tab(self, node: NodeId, turn: Turn) -> None:
+        owed_micro = min(AMOUNT_MAX, self.circle.debts.get(node, Debt()).owed_micro)
+        turn.send(node, Tab(owed_micro=MicroCredits(owed_micro)), after_save=True)
+
+    def _tab(self, letter: Letter, turn: Turn) -> None:
+        if letter.sender in self._own_debts or len(self._own_debts) < CREDITORS_MAX:
+            self._own_debts[letter.sender] = decode(letter.body, Tab).owed_micro
+        self._send_vouched(letter.sender, turn)
+
+    def _send_vouched(self, creditor: NodeId, turn: Turn) -> None:
+        nodes = tuple(sorted(node for node, rule in self.circle.rules.items() if rule.vouch))
+        turn.send(creditor, Vouched(nodes=nodes), after_save=True)
+
+    def _vouched(self, letter: Letter, turn: Turn) -> None:
+        if letter.sender in self.circle.rules:
+            vouched = self.circle.vouched | {letter.sender: decode(letter.body, Vouched).nodes}
+            self.change(replace(self.circle, vouched=vouched), turn)
+
+    # The operator
+
+    async def add(self, order: FriendOrder) -> FriendList:
+        _require_sound(order)
+        node = self._named(order.node)
+        if node == self._node.node_id:
+            raise InvalidField("this node itself", field="node", fix="its own jobs run here for nothing")
+        if (order.free or order.credit_micro) and "provider" not in self._node.role_names:
+            fix = "run it on a provider; in a local network, add --of provider-1"
+            raise ContradictoryOptions("this node runs no jobs", field="free" if order.free else "credit", fix=fix)
+        rule = FriendRule(order.free, order.credit_micro, order.vouch)
+
+        def with_rule(circle: Circle) -> Circle:
+            if len(circle.rules.keys() | {node}) > FRIENDS_MAX:
+                raise InvalidField("one too many", field="node", limit=f"{FRIENDS_MAX} friends", fix="remove one")
+            return replace(circle, rules=circle.rules | {node: rule})
+
+        return await self._changed(with_rule)
+
+    async def remove(self, name: str) -> FriendList:
+        """What the friend owes stays in the list."""
+        node = self._named(name)
+        if node not in self.circle.rules:
+            raise UnknownFriend(f"{name} is no friend of this node", field="node", fix="quorate friend list")
+
+        def without(circle: Circle) -> Circle:
+            rules = {one: rule for one, rule in circle.rules.items() if one != node}
+            return replace(circle, rules=rules, vouched={one: circle.vouched.get(one, ()) for one in rules})
+
+        return await self._changed(without)
+
+    async def repay(self, order: Repayment) -> FriendList:
+        node = self._named(order.node)
+
+        def after(circle: Circle) -> Circle:
+            owed_micro = circle.debts.get(node, Debt()).owed_micro
+            if not 0 < order.amount_micro <= owed_micro:
+                limit = f"1 to {owed_micro:,}, what {order.node} owes"
+                raise InvalidField(f"{order.amount_micro:,}", field="amount", limit=limit, fix="quorate friend list")
+            return friends.repaid(circle, node, order.amount_micro)
+
+        return await self._changed(after)
+
+    async def _changed(self, changing: Callable[[Circle], Circle]) -> FriendList:
+        def change(turn: Turn) -> None:
+            debtors = set(self.circle.debts)
+            self.change(changing(self.circle), turn)
+            self._tell(b"", turn)
+            for node in sorted(debtors - set(self.circle.debts)):
+                self.send_tab(node, turn)
+            for creditor in sorted(self._own_debts):
+                self._send_vouched(creditor, turn)
+
+        await in_turn(self._node.put, change)
+        return self.listing()
+
+    def _named(self, text: str) -> NodeId:
+        """Names are unique among the present members. A former member is found only by its id."""
+        machines = [one for one in self._node.members.all() if not one.is_user]
+        by_id = [one for one in machines if len(text) >= ID_DIGITS_MIN and one.account.hex().startswith(text.lower())]
+        found = {one.account for one in (*by_id, *(one for one in machines if one.name == text and not one.removed_ms))}
+        if len(found) != 1:
+            what = f"{len(found)} nodes are called {text[:64]!a}"
+            raise UnknownAccount(what, field="node", fix="give a name or an id from quorate network members")
+        return found.pop()
+
+    def listing(self) -> FriendList:
+        circle, under_way = self.circle, self.under_way()
+        vouched = (node for nodes in circle.vouched.values() for node in nodes if friends.guarantor_of(circle, node))
+        creditors = (node for node, owed_micro in self._own_debts.items() if owed_micro)
+        views = (self._view(node, under_way) for node in {*circle.rules, *circle.debts, *vouched, *creditors})
+        return FriendList(tuple(sorted(views, key=lambda view: (view.name, view.node))))
+
+    def _view(self, node: NodeId, under_way: Mapping[NodeId, int]) -> FriendView:
+        circle = self.circle
+        debt, favour = circle.debts.get(node, Debt()), friends.favour_of(circle, node, under_way)
+        guarantor = friends.guarantor_of(circle, node)
+        tenth = circle.rules[guarantor].credit_micro // VOUCHED_ONE_IN if guarantor else 0
+        rule, guarantor = circle.rules.get(node, FriendRule(False, tenth)), guarantor or debt.guarantor
+        return FriendView(
+            node=node.hex(),
+            name=self._name_of(node),
+            free=rule.free,
+            credit_micro=rule.credit_micro,
+            vouch=rule.vouch,
+            vouched_by=self._name_of(guarantor) if guarantor else "",
+            owes_micro=debt.owed_micro,
+            left_micro=favour.left_micro if favour else 0,
+            defaulted=debt.has_defaulted,
+            you_owe_micro=self._own_debts.get(node, 0),
+        )
+
+    def _name_of(self, node: NodeId) -> str:
+        member = self._node.members.get(node)
+        return member.name if member and member.name else node.hex()[:16]
+
+
+def _require_sound(order: FriendOrder) -> None:
+    if not 0 <= order.credit_micro <= AMOUNT_MAX:
+        raise InvalidField(str(order.credit_micro), field="credit", limit=f"0 to {AMOUNT_MAX}", fix="such as 5000")
+    if order.free and order.credit_micro:
+        raise ContradictoryOptions("free service needs no credit", field="credit", fix="give --free or --credit")
+    if not (order.free or order.credit_micro or order.vouch):
+        raise InvalidField("the rule gives nothing", field="free", fix="give --free, --credit N or --vouch")
