@@ -35,6 +35,7 @@ from quorate.model.admission_views import (
 from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
+from quorate.model.friends import FriendView
 from quorate.model.leaving import DepartureView, ServiceView
 from quorate.model.money import AccountView
 from quorate.model.network import Genesis
@@ -125,6 +126,9 @@ class Quorate:
 
     def run(self, draft: Draft, attempts: int = ATTEMPTS, submitted: OnSubmitted | None = None) -> Result:
         return self._run(self._client.run(draft, attempts, submitted))
+
+    def resumed(self, draft: Draft, job: str) -> Draft:
+        return self._run(self._client.resumed(draft, job))
 
     def operators_of(self, job: str) -> tuple[str, ...]:
         return self._client.operators_of(job)
@@ -222,6 +226,20 @@ class Quorate:
 
     def revoke_invitation(self, invitation: str) -> InvitationView:
         return self._run(self._client.revoke_invitation(invitation))
+
+    def friends(self) -> tuple[FriendView, ...]:
+        return self._run(self._client.friends())
+
+    def add_friend(
+        self, node: str, *, free: bool = False, credit_micro: int = 0, vouch: bool = False
+    ) -> tuple[FriendView, ...]:
+        return self._run(self._client.add_friend(node, free=free, credit_micro=credit_micro, vouch=vouch))
+
+    def remove_friend(self, node: str) -> tuple[FriendView, ...]:
+        return self._run(self._client.remove_friend(node))
+
+    def note_repayment(self, node: str, amount_micro: int) -> tuple[FriendView, ...]:
+        return self._run(self._client.note_repayment(node, amount_micro))
 
     def drain(self) -> ServiceView:
         return self._run(self._client.drain())

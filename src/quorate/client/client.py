@@ -32,6 +32,7 @@ from quorate.client.drafting.defaults import TRUST, Fitted, best_offered, least_
 from quorate.client.drafting.files import Named
 from quorate.client.drafting.programs import outline_of
 from quorate.client.draws import Notary
+from quorate.client.friends import FriendVerbs
 from quorate.client.grants import Granting
 from quorate.client.keyring import USER, Keyring, keyring_of
 from quorate.client.live import Live, LiveReader
@@ -40,6 +41,7 @@ from quorate.client.models.results import model_result
 from quorate.client.models.split_results import split_result
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
+from quorate.client.resuming import is_stoppable, last_leg, resumed
 from quorate.client.sealing import Parties
 from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted, attempted
 from quorate.client.sessions.reading import OwnSessions
@@ -121,7 +123,7 @@ async def _node_behind(courier: Courier, genesis: Genesis) -> NodeId:
     return NodeId(digest_named(overview.node, "node"))
 
 
-class Client(MemberVerbs, Watching):
+class Client(FriendVerbs, MemberVerbs, Watching):
     """One user at one node. Name a job by its id in hexadecimal, or by the beginning of it."""
 
     def __init__(
@@ -159,8 +161,22 @@ class Client(MemberVerbs, Watching):
         return (await self._submitter.submit(draft, key)).hex()
 
     async def run(self, draft: Draft, attempts: int = ATTEMPTS, submitted: OnSubmitted | None = None) -> Result:
-        """Submits and waits. After a failed session it tries again with fresh shares: see `sessions/attempts.py`."""
-        return await attempted(self, draft, attempts, submitted)
+        """Submits and waits. After a failed session it tries again with fresh shares: see `sessions/attempts.py`. A
+        stoppable job goes on after each stop: see `resuming.py`."""
+        if not is_stoppable(draft):
+            return await attempted(self, draft, attempts, submitted)
+
+        async def leg(following: Draft) -> str:
+            job = await self.submit(following)
+            if submitted:
+                submitted(job, ())
+            return job
+
+        return await self.wait(await last_leg(self, draft, await leg(draft), leg))
+
+    async def resumed(self, draft: Draft, job: str) -> Draft:
+        """What is left of `draft` after its `job` was stopped. Raises InvalidField."""
+        return resumed(draft, await self.result(job))
 
     def operators_of(self, job: str) -> tuple[str, ...]:
         """Who got the shares of a job, by the draw that this client has checked. Empty for other jobs."""
@@ -281,6 +297,13 @@ class Client(MemberVerbs, Watching):
         return await self._result(await self.status(job), ())
 
     async def _result(self, view: JobView, ready: Sequence[Ready]) -> Result:
+        """The result, joined with those of the stopped jobs that it continues."""
+        found, earlier = await self._own_result(view, ready), list[Result]()
+        while job := self._keyring.earlier_leg(_id(earlier[0].job if earlier else view.job)):
+            earlier.insert(0, await self._own_result(await self.status(job), ()))
+        return found.after(tuple(earlier)) if earlier else found
+
+    async def _own_result(self, view: JobView, ready: Sequence[Ready]) -> Result:
         """Opens and checks the result. Fetches it from the node unless it is in `ready`."""
         if ready:
             found = decode(ready[0].result, Outcome)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from quorate.doors.verbs.table import ACCESS, EVERY_NODE, GRANTS, ISSUER, LEAVING, PURSE, REGISTRY, TENANTS, Desks
+from quorate.doors.verbs.table import ACCESS, EVERY_NODE, FRIENDS, GRANTS, ISSUER, LEAVING, PURSE, REGISTRY, TENANTS, Desks
 from quorate.node.access.desk import TenantDesk
 from quorate.node.access.gate import Gatekeeper
 from quorate.node.access.grants import GrantBook
 from quorate.node.access.registry import Registry
+from quorate.node.friends import Friends
 from quorate.node.issuer import Issuer
 from quorate.node.leaving import LeavingDesk
 from quorate.node.purse import Purse
@@ -33,6 +34,7 @@ def desks_of(node: Shell) -> Desks:
         ACCESS: gate,
         REGISTRY: registry,
         PURSE: purse,
+        FRIENDS: getattr(desks.get("provider"), "friends", None) or Friends(node),
         LEAVING: LeavingDesk(node, purse),
         **desks,
     }

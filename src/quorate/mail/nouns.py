@@ -17,6 +17,7 @@ from quorate.model.claim import Commit, Delivery, DeliveryAck, Opening, RoundAbo
 from quorate.model.codec import Value, noun, noun_in
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
 from quorate.model.evidence import Hello, Proven
+from quorate.model.friends import Tab, Vouched
 from quorate.model.holding import Stopping
 from quorate.model.leaving import AskObligations, Goodbye, Obligations
 from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, WindowsOpened
@@ -42,6 +43,7 @@ _LETTERS: tuple[type[Value], ...] = (
     RoundAbort,
     RoundClose,
     Started,
+    Stopping,
     Voucher,
 )
 VALUES: dict[str, type[Value]] = {noun(kind): kind for kind in _LETTERS}
@@ -78,7 +80,9 @@ _PLAIN: tuple[type[Value], ...] = (
     Standing,
     Started,
     Stopping,
+    Tab,
     TicketNews,
+    Vouched,
     AskHandovers,
     Handover,
     ValidatorPulse,

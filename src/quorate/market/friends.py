@@ -17,7 +17,6 @@ from quorate.model.units import DAY_MS, NodeId
 
 VOUCHED_ONE_IN = 10
 DUE_MS = 30 * DAY_MS
-FRIENDS_MAX = 64
 
 
 class FriendRule(msgspec.Struct, frozen=True):
@@ -38,13 +37,11 @@ class Debt(msgspec.Struct, frozen=True):
 
 
 class Circle(msgspec.Struct, frozen=True):
-    """All that a node knows of friends. `vouched` says for whom each friend vouches, and `own_debts` what this node
-    owes there. Both are the word of that friend."""
+    """All that a node knows of friends. `vouched` says for whom each friend vouches."""
 
     rules: dict[NodeId, FriendRule] = {}
     debts: dict[NodeId, Debt] = {}
     vouched: dict[NodeId, tuple[NodeId, ...]] = {}
-    own_debts: dict[NodeId, int] = {}
 
 
 class Favour(NamedTuple):

@@ -8,7 +8,7 @@ Routes, the API document and the client's requests are made from that.
 package, so it imports the node for annotations only. Each subject has a file, which must be imported here.
 """
 
-from quorate.doors.verbs import access, grants, owning, tickets
+from quorate.doors.verbs import access, friends, grants, owning, tickets
 from quorate.doors.verbs.admission import (
     invitation_named,
     invitations,
@@ -112,6 +112,7 @@ __all__ = [
     "events",
     "evidence",
     "explain",
+    "friends",
     "genesis",
     "get_blob",
     "get_block",

@@ -66,6 +66,7 @@ from quorate.node.roles.provider.ageing import LEASE_AGEING
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.checking import refusal_of
 from quorate.node.roles.provider.enclave import EnclaveHost
+from quorate.node.roles.provider.favours import Favours
 from quorate.node.roles.provider.held import HeldBlobs
 from quorate.node.roles.provider.holds import Holds
 from quorate.node.roles.provider.promise import Promise
@@ -128,6 +129,8 @@ class Provider(Role):
         node.telemetry.read["quorate_leases_open"] = lambda: by_stage(LeaseStage, self.leases.live.values())
         node.telemetry.read["quorate_workers"] = lambda: self.promise.offer.slots
         self.briefs = Briefs()
+        self.favours = Favours(node, self.leases.live, lambda: self.promise.offer)
+        self.friends = self.favours.friends
         self.pulses = Pulses(
             node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: key in self.runs.fetching
         )
@@ -364,6 +367,7 @@ class Provider(Role):
         refusal = refusal or refusal_of(state, self.promise.offer, node.lineage, node.postbox, now_ms)
         if not refusal and not self.promise.is_in(state.context.roster):
             refusal = "its offer is from before a restore, or of a lost store"
+        refusal = refusal or self.favours.take(state)
         if refusal:
             node.complaints.tell(logging.INFO, state.node.hex()[:8], f"assignment refused: {refusal}", kind=refusal)
         else:
@@ -415,7 +419,8 @@ class Provider(Role):
         def ran(turn: Turn) -> None:
             turn.blobs.extend(blob for blob in blobs if blob)
             self.leases.step(key, event, turn)
-            after = self.leases.live.get(key)
+            if (after := self.leases.live.get(key)) is not None:
+                self.favours.ran(after, turn)
             if after is not None and after.body is not None and after.job.core.call:
                 # The lease does not name the new state, which may be the head long before this node hears of it.
                 self.node.calendar.hold(key, map(blob_digest, blobs))
