@@ -26,6 +26,7 @@ from quorate.model.access import JoinTenant, SignInOrder
 from quorate.model.access_views import TenantInvitationOrder, TenantOrder, TokenOrder
 from quorate.model.admission_views import InvitationOrder, RemovalOrder
 from quorate.model.enclave import EvidenceOrder
+from quorate.model.friends import FriendOrder, Repayment
 from quorate.model.money import MoneyOrder
 from quorate.model.submission import Await, JobIds
 from quorate.model.ticket import TicketTerms
@@ -187,6 +188,10 @@ ROWS = {
     "redeem_ticket": Row("public"),
     "ticket_terms": plain("signed-in"),
     "set_ticket_terms": Row("owner", lambda scene: TicketTerms()),
+    "friends": plain("node:operate"),
+    "add_friend": Row("node:operate", lambda scene: FriendOrder("p00", vouch=True)),
+    "remove_friend": Row("node:operate", lambda scene: {"node": "p01"}, *["UnknownFriend"] * 4),
+    "note_repayment": Row("node:operate", lambda scene: Repayment("p01", 1), *["InvalidField"] * 4),
     "metrics": plain("metrics:read"),
     "invite": Row("node:operate", lambda scene: InvitationOrder()),
     "revoke_invitation": Row("node:operate", lambda scene: {"invitation": scene.invitation.id}),
