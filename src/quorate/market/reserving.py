@@ -1,4 +1,4 @@
-"""The rules of reservations: when machines are free, and what is due when (docs/adr/0116).
+"""The prices of stoppable and reserved work, when machines are free, and what is due when (docs/adr/0116).
 
 The buyer pays `AHEAD_MINUTES` in advance, from the booking on, whether it uses the machines or not. That is also the
 rule for an early end: what is paid stays paid, and nothing more is due. The provider keeps the machines for as long as
@@ -9,16 +9,27 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from quorate.errors import AboveCapacity, InvalidField, ReservationInPast
-from quorate.model.buying import MACHINES_MAX, Hold
-from quorate.model.units import DAY_MS, HOUR_MS
+from msgspec.structs import astuple, replace
 
+from quorate.errors import AboveCapacity, InvalidField, ReservationInPast
+from quorate.market.pricing import MEGA_FUEL
+from quorate.model.buying import MACHINES_MAX, Hold
+from quorate.model.claim import FUEL_PER_CPU_MS
+from quorate.model.offer import Offer, Prices, prices_of
+from quorate.model.units import DAY_MS, MicroCredits
+
+STOPPABLE_PER_MILLE = 400
+"""Of the standing prices."""
+RESERVED_PER_MILLE = 700
+"""Of what a machine earns at the standing prices when it is never idle."""
+NO_ROOM = "machines free in that time: "
+"""A refusal that ends with a number."""
 MINUTE_MS = 60_000
 AHEAD_MINUTES = 10
 LATE_MS_MAX = MINUTE_MS
 """A reservation "from now" is a little old when it arrives."""
 LENGTH_MS_MAX = DAY_MS
-LEAD_MS_MAX = 24 * HOUR_MS
+LEAD_MS_MAX = DAY_MS
 """A booking keeps others from booking, and costs only the minutes ahead. So it cannot be made long before."""
 
 
@@ -68,3 +79,24 @@ def due_minutes(hold: Hold, now_ms: int) -> int:
 
 def paid_until_ms(hold: Hold, paid_minutes: int) -> int:
     return min(hold.until_ms, hold.from_ms + paid_minutes * MINUTE_MS)
+
+
+def stoppable_prices(standing: Prices) -> Prices:
+    return Prices(*(MicroCredits(-(-one * STOPPABLE_PER_MILLE // 1000)) for one in astuple(standing)))
+
+
+def minute_micro(standing: Prices) -> int:
+    """The price of one reserved machine for a minute. It is never 0, which marks the jobs inside a reservation."""
+    busy_micro = standing.per_mega_fuel_micro * FUEL_PER_CPU_MS * MINUTE_MS // MEGA_FUEL
+    return max(1, busy_micro * RESERVED_PER_MILLE // 1000)
+
+
+def for_nothing(standing: Offer) -> Offer:
+    functions = tuple(replace(one, prices=prices_of()) for one in standing.functions)
+    return replace(standing, prices=prices_of(), functions=functions)
+
+
+def free_in(refusals: Iterable[str]) -> list[int]:
+    """How many machines those providers have free that have refused for lack of room."""
+    counts = (refusal.removeprefix(NO_ROOM) for refusal in refusals if refusal.startswith(NO_ROOM))
+    return [int(count) for count in counts if count.isascii() and count.isdigit()]

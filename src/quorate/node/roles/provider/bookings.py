@@ -1,0 +1,151 @@
+"""A provider's reservations. What is paid for one is in its channel, so a booking never changes (docs/adr/0116)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+import msgspec
+
+from quorate.errors import UserError
+from quorate.jobs.member.lease import LeaseState
+from quorate.mail.postbox import Letter
+from quorate.market import reserving
+from quorate.market.reserving import NO_ROOM
+from quorate.model.ask import Ask
+from quorate.model.buying import Hold
+from quorate.model.codec import decode
+from quorate.model.holding import KeepMachines, MachinesKept
+from quorate.model.offer import Offer, prices_of
+from quorate.model.units import Digest, MicroCredits, NodeId
+from quorate.node.channels import ChannelSide
+from quorate.node.rows import pack, unpack
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+
+ROWS = "booking"
+UNPAID_MS = 30_000
+"""How long machines are kept before the first payment."""
+BOOKINGS_MAX = 256
+
+
+class Booking(msgspec.Struct, frozen=True):
+    node: NodeId
+    requester: NodeId
+    hold: Hold
+    minute_micro: int
+    channel: Digest
+    booked_ms: int
+
+
+class Bookings:
+    """`given` finds an offer with which this provider has answered an ask. `free_for` counts the free machines."""
+
+    def __init__(
+        self,
+        node: Shell,
+        channels: ChannelSide,
+        given: Callable[[Digest], Offer | None],
+        free_for: Callable[[Hold], int],
+    ) -> None:
+        self._node, self._channels, self._given, self._free_for = node, channels, given, free_for
+        self._bookings: dict[bytes, Booking] = {}
+        node.keep("bookings", lambda key, turn: None, self._restore)
+        node.read(KeepMachines, self._asked_to_keep)
+
+    def _restore(self, turn: Turn) -> None:
+        self._bookings = {key: unpack(row, Booking) for key, row in self._node.ports.store.scan(ROWS)}
+
+    def kept(self) -> dict[bytes, Hold]:
+        """A booking that has run out is forgotten at once. A late payment must not bring it back, because the machines
+        may be sold again."""
+        for key, booking in list(self._bookings.items()):
+            if self._node.ports.clock.now_ms() >= self._paid_until_ms(booking):
+                del self._bookings[key]
+                self._node.put(partial(_forget, key))
+        return {key: booking.hold for key, booking in self._bookings.items()}
+
+    def _paid_until_ms(self, booking: Booking) -> int:
+        channel, hold = self._channels.machines.live.get(booking.channel), booking.hold
+        if channel is None or channel.stage != "open":
+            return 0
+        minutes = channel.paid_micro // (hold.machines * booking.minute_micro)
+        if minutes < reserving.due_minutes(hold, 0):
+            return booking.booked_ms + UNPAID_MS
+        return reserving.paid_until_ms(hold, minutes)
+
+    def of(self, node: NodeId, requester: NodeId, hold: Hold) -> bytes:
+        """The paid booking on which such a job may run, or nothing."""
+        self.kept()
+        fitting = (key for key, one in self._bookings.items() if (node, requester, hold) == (one.node, one.requester, one.hold))
+        return next((key for key in fitting if self._paid_micro(self._bookings[key])), b"")
+
+    def _paid_micro(self, booking: Booking) -> int:
+        return self._channels.machines.live[booking.channel].paid_micro
+
+    def refusal(self, state: LeaseState) -> str:
+        """Why a checked assignment cannot run here."""
+        core = state.job.core
+        if any(booking.channel == state.terms.channel for booking in self._bookings.values()):
+            return "the channel pays for a reservation"
+        is_reserved = core.buy is not None and core.buy.hold.kind == "reserved"
+        return "no such reservation" if is_reserved and not self.of_job(state) else ""
+
+    def of_job(self, state: LeaseState) -> bytes:
+        core = state.job.core
+        return self.of(core.node, core.requester, core.buy.hold) if core.buy else b""
+
+    def answer(self, ask: Ask, standing: Offer) -> Offer | str:
+        """An ask without a job wants machines. A job on reserved machines is paid already."""
+        if ask.wanted.run_ms:
+            is_booked = self.of(ask.node, ask.requester, ask.hold)
+            return reserving.for_nothing(standing) if is_booked else "it keeps no such machines for you"
+        prices = prices_of(minute=reserving.minute_micro(standing.prices))
+        return self._unbookable(ask.hold) or msgspec.structs.replace(standing, prices=prices)
+
+    def _unbookable(self, hold: Hold) -> str:
+        try:
+            reserving.require_bookable(hold, self._node.ports.clock.now_ms())
+        except UserError as fault:
+            return f"{fault.field}: {fault.message}"[:120]
+        free = self._free_for(hold) if len(self._bookings) < BOOKINGS_MAX else 0
+        return f"{NO_ROOM}{free}" if free < hold.machines else ""
+
+    def _asked_to_keep(self, letter: Letter, turn: Turn) -> None:
+        wish = decode(letter.body, KeepMachines)
+        if not self._channels.machines.knows(wish.channel):
+            self._channels.ask_for(wish.channel, turn)
+            return
+        refusal = "" if wish.offer in self.kept() else self._book(letter.sender, wish, turn)
+        booking = self._bookings.get(wish.offer)
+        if booking and (booking.node, booking.channel) != (letter.sender, wish.channel):
+            refusal = "the offer is taken"
+        elif not self._node.service.takes_work:
+            refusal = "it is out of service"
+        paid_micro = MicroCredits(self._paid_micro(booking) if booking and not refusal else 0)
+        turn.send(letter.sender, MachinesKept(wish.offer, refusal, paid_micro), after_save=True)
+
+    def _book(self, node: NodeId, wish: KeepMachines, turn: Turn) -> str:
+        offer, channel = self._given(wish.offer), self._channels.machines.live.get(wish.channel)
+        now_ms = self._node.ports.clock.now_ms()
+        if offer is None or offer.hold.kind != "reserved" or not offer.prices.per_minute_micro:
+            return "it has made no such offer"
+        if now_ms >= offer.expires_ms:
+            return "it keeps the machines no more"
+        if channel is None or channel.stage != "open" or channel.opened.node != node:
+            return "the channel is closed"
+        is_used = channel.paid_micro or channel.earned_micro or wish.channel in self._channels.jobs
+        if is_used or any(booking.channel == wish.channel for booking in self._bookings.values()):
+            return "the channel has paid for something else"
+        if channel.opened.amount_micro < reserving.total_micro(offer.hold, offer.prices.per_minute_micro):
+            return "the channel holds less than the price"
+        if refusal := self._unbookable(offer.hold):
+            return refusal
+        booking = Booking(node, channel.opened.payer, offer.hold, offer.prices.per_minute_micro, wish.channel, now_ms)
+        turn.put(self._bookings, wish.offer, booking)
+        turn.save(ROWS, wish.offer, pack(booking))
+        return ""
+
+
+def _forget(key: bytes, turn: Turn) -> None:
+    turn.save(ROWS, key, None)

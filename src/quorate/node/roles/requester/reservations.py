@@ -1,0 +1,261 @@
+"""A buyer's reservations: asks for machines, books them, and pays each minute through a channel (docs/adr/0116).
+
+    offered ──the user's channel──▶ booking ──the provider has the first payment──▶ kept ──▶ ended: the channel closes
+
+The channel's sum says how many minutes are paid. So a restarted node pays no minute twice.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Iterable
+from typing import Literal
+
+import msgspec
+from msgspec.structs import replace
+
+from quorate.crypto.digests import body_digest, value_digest
+from quorate.errors import InvalidField, NoDeal, UnknownReservation
+from quorate.mail.postbox import Letter
+from quorate.market import reserving
+from quorate.market.channel import Close, Pay
+from quorate.model.ask import BIDS_MAX, Ask, Reply, Wanted
+from quorate.model.buying import ANY_PRICE, Hold
+from quorate.model.channel import AskVoucher
+from quorate.model.codec import decode
+from quorate.model.holding import KeepMachines, MachinesKept, ReservationList, ReservationView, ReservationWish
+from quorate.model.job import JobCore
+from quorate.model.offer import Offer
+from quorate.model.units import Digest, Fuel, Millis, NodeId
+from quorate.node.channels import ChannelSide
+from quorate.node.rows import pack, unpack
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn, in_turn
+
+ROWS = "reservation"
+ENDED_DAYS = 30
+ASKS, ASK_AGAIN_S = 3, 1.0
+OFFER_HOLDS_MS = 60_000
+BOOKING_MS, BOOK_AGAIN_MS, KEEP_AGAIN_MS = 20_000, 500, 20_000
+OFFERED_MAX = 64
+
+
+class Reservation(msgspec.Struct, frozen=True):
+    offer: Offer
+    stage: Literal["offered", "booking", "kept", "ended"] = "offered"
+    channel: Digest | None = None
+    since_ms: int = 0
+    paid_micro: int = 0
+    why_ended: str = ""
+
+    @property
+    def all_machines_micro(self) -> int:
+        """The price of a minute."""
+        return self.offer.hold.machines * self.offer.prices.per_minute_micro
+
+
+class Reservations:
+    """`providers` gives those that can be asked now."""
+
+    def __init__(self, node: Shell, channels: ChannelSide, providers: Callable[[], Iterable[NodeId]]) -> None:
+        self.live: dict[bytes, Reservation] = {}
+        self._node, self._channels, self._providers = node, channels, providers
+        self._offered: dict[bytes, Reservation] = {}
+        self._replies: dict[bytes, dict[NodeId, Reply | None]] = {}
+        self._news = asyncio.Event()
+        self._alarm = node.alarm("reservations", self._tick)
+        node.keep("reservations' rows", lambda key, turn: None, self._restore)
+        node.read(Reply, self._replied)
+        node.read(MachinesKept, self._kept)
+
+    def _restore(self, turn: Turn) -> None:
+        self.live = {key: one for key, one in self._saved().items() if one.stage != "ended"}
+        self._alarm.set(self._node.now() if self.live else None)
+
+    def _saved(self) -> dict[bytes, Reservation]:
+        return {key: unpack(row, Reservation) for key, row in self._node.ports.store.scan(ROWS)}
+
+    def uses(self, channel: bytes) -> bool:
+        return any(one.channel == channel for one in self.live.values())
+
+    def provider_of(self, core: JobCore) -> NodeId | None:
+        """Who keeps the machines that this job names."""
+        for one in self.live.values():
+            channel = self._channels.machines.live.get(one.channel or b"")
+            is_own = channel is not None and channel.opened.payer == core.requester
+            if is_own and one.stage == "kept" and core.buy and core.buy.hold == one.offer.hold:
+                return one.offer.provider
+        return None
+
+    # Asking
+
+    async def offer(self, wish: ReservationWish) -> ReservationView:
+        """The cheapest offer. It holds for a minute. Raises ReservationInPast, AboveCapacity or NoDeal."""
+        node, now_ms = self._node, self._node.ports.clock.now_ms()
+        hold = Hold("reserved", Millis(wish.from_ms or now_ms), Millis(wish.until_ms), wish.machines)
+        reserving.require_bookable(hold, now_ms)
+        wanted = Wanted(wish.capabilities, (), wish.memory_bytes, Fuel(0), Millis(0))
+        dates = Millis(now_ms + int(1000 * ASKS * ASK_AGAIN_S)), Millis(now_ms + OFFER_HOLDS_MS)
+        parties, nonce = (node.network, node.node_id, node.node_id), node.ports.entropy.draw(32)
+        ask = Ask(*parties, "reserved", hold, wanted, 1, 1, ANY_PRICE, *dates, nonce)
+        replies = await self._asked(ask)
+        offers = {body_digest("offer", r.offer.body): decode(r.offer.body, Offer) for r in replies if r.offer}
+        fitting = [key for key, one in offers.items() if one.hold == hold and one.prices.per_minute_micro]
+        if not fitting:
+            raise _no_offer(hold, [reply.refusal for reply in replies])
+        key = min(fitting, key=lambda key: (offers[key].prices.per_minute_micro, key))
+        self._offered = dict(list(self._offered.items())[1 - OFFERED_MAX :]) | {key: Reservation(offers[key])}
+        return self._view(key, self._offered[key])
+
+    async def _asked(self, ask: Ask) -> list[Reply]:
+        others = [one for one in self._providers() if one != self._node.node_id]
+        replies = self._replies[value_digest(ask)] = dict.fromkeys(others[:BIDS_MAX])
+
+        def send(turn: Turn) -> None:
+            for provider in (provider for provider, reply in replies.items() if reply is None):
+                turn.send(provider, ask, after_save=False)
+
+        try:
+            for _ in range(ASKS):
+                self._node.put(send)
+                await self._until(lambda: None not in replies.values(), ASK_AGAIN_S)
+        finally:
+            del self._replies[value_digest(ask)]
+        return [reply for reply in replies.values() if reply]
+
+    async def _until(self, holds: Callable[[], bool], seconds: float) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while not holds():
+                    self._news.clear()
+                    await self._news.wait()
+
+    def _replied(self, letter: Letter, turn: Turn) -> None:
+        reply = decode(letter.body, Reply)
+        if self._replies.get(reply.ask, {}).get(letter.sender, reply) is not None:
+            return
+        if reply.offer is not None:
+            self._node.postbox.verify(reply.offer)
+            offer = decode(reply.offer.body, Offer)
+            if (reply.offer.signer, offer.provider, offer.answers) != (letter.sender, letter.sender, reply.ask):
+                return
+        self._replies[reply.ask][letter.sender] = reply
+        self._news.set()
+
+    # The user
+
+    async def book(self, key: Digest, channel: Digest) -> ReservationView:
+        """Returns once the provider keeps the machines. The same order again changes nothing."""
+        await in_turn(self._node.put, lambda turn: self._begin(key, channel, turn))
+        await self._until(lambda: key not in self.live or self.live[key].stage == "kept", 2 * BOOKING_MS / 1000)
+        await in_turn(self._node.put, lambda turn: None)  # so that the answer is on disk
+        one = self._saved()[key]
+        if one.stage != "kept":
+            raise _no_offer(one.offer.hold, [one.why_ended])
+        return self._view(key, one)
+
+    def _begin(self, key: Digest, channel: Digest, turn: Turn) -> None:
+        if self._node.ports.store.load(ROWS, key) or key in self.live:
+            return
+        self._node.require_room()
+        one, own = self._offered.get(key), self._channels.machines.live.get(channel)
+        if one is None:
+            raise UnknownReservation(f"no offer {key.hex()[:12]}", field="reservation", fix="ask for a new offer")
+        total_micro = reserving.total_micro(one.offer.hold, one.offer.prices.per_minute_micro)
+        is_new = own and own.stage == "open" and not own.paid_micro and not self.uses(channel)
+        if not (own and is_new and own.opened.payee == one.offer.provider and own.left_micro >= total_micro):
+            limit = f"a new channel of {total_micro:,} micro-credits to {one.offer.provider.hex()[:12]}"
+            raise InvalidField(channel.hex()[:12], field="channel", limit=limit, fix="open one")
+        self._save(key, replace(one, stage="booking", channel=channel, since_ms=self._node.now()), turn)
+        self._alarm.set(self._node.now())
+
+    async def end(self, name: str) -> ReservationView:
+        """What is paid stays paid."""
+        found = [key for key in self._saved() if key.hex().startswith(name)]
+        if len(found) != 1:
+            what = f"{len(found)} reservations begin with {name[:64]!a}"
+            raise UnknownReservation(what, field="reservation", fix="quorate reservation list")
+        await in_turn(self._node.put, lambda turn: self._end(found[0], "you ended it", turn))
+        return self._view(found[0], self._saved()[found[0]])
+
+    def listing(self) -> ReservationList:
+        views = (self._view(key, one) for key, one in self._saved().items())
+        return ReservationList(tuple(sorted(views, key=lambda view: (view.from_ms, view.reservation))))
+
+    def _view(self, key: bytes, one: Reservation) -> ReservationView:
+        offer, member = one.offer, self._node.members.get(one.offer.provider)
+        return ReservationView(
+            reservation=key.hex(),
+            stage=one.stage,
+            provider=offer.provider.hex(),
+            provider_name=member.name if member else "",
+            from_ms=offer.hold.from_ms,
+            until_ms=offer.hold.until_ms,
+            machines=offer.hold.machines,
+            minute_micro=offer.prices.per_minute_micro,
+            total_micro=reserving.total_micro(offer.hold, offer.prices.per_minute_micro),
+            paid_micro=one.paid_micro,
+            why_ended=one.why_ended,
+        )
+
+    # Keeping and paying
+
+    def _save(self, key: bytes, one: Reservation, turn: Turn) -> None:
+        turn.save(ROWS, key, pack(one))
+        if one.stage == "ended":
+            turn.drop(self.live, key)
+            self._node.calendar.use([(ROWS, key)], ENDED_DAYS)
+        else:
+            turn.put(self.live, key, one)
+        self._news.set()
+
+    def _end(self, key: bytes, why: str, turn: Turn) -> None:
+        if (one := self.live.get(key)) and one.channel:
+            self._save(key, replace(one, stage="ended", why_ended=why), turn)
+            self._channels.machines.step(one.channel, Close(), turn)
+
+    def _tick(self, name: bytes, turn: Turn) -> None:
+        node = self._node
+        for key, one in list(self.live.items()):
+            if why := self._why_over(one):
+                self._end(key, why, turn)
+            elif one.channel:
+                turn.send(one.offer.provider, KeepMachines(Digest(key), one.channel), after_save=True)
+        is_booking = any(one.stage == "booking" for one in self.live.values())
+        self._alarm.set(Millis(node.now() + (BOOK_AGAIN_MS if is_booking else KEEP_AGAIN_MS)) if self.live else None)
+
+    def _why_over(self, one: Reservation) -> str:
+        now_ms, hold = self._node.ports.clock.now_ms(), one.offer.hold
+        channel = self._channels.machines.live.get(one.channel or b"")
+        paid_until_ms = reserving.paid_until_ms(hold, one.paid_micro // one.all_machines_micro)
+        if one.stage == "booking" and self._node.now() > one.since_ms + BOOKING_MS:
+            return "the provider did not answer"
+        if one.stage == "kept" and now_ms >= paid_until_ms:
+            return "its time is over" if paid_until_ms == hold.until_ms else "the two nodes did not reach each other"
+        return "its channel was closed" if channel is None or channel.stage != "open" else ""
+
+    def _kept(self, letter: Letter, turn: Turn) -> None:
+        said = decode(letter.body, MachinesKept)
+        key, one = said.offer, self.live.get(said.offer)
+        if one is None or one.channel is None or letter.sender != one.offer.provider:
+            return
+        if why := self._why_over(one) or "".join(filter(str.isprintable, said.refusal)):
+            self._end(key, why, turn)
+            return
+        paid_micro = self._channels.machines.live[one.channel].paid_micro
+        due_micro = one.all_machines_micro * reserving.due_minutes(one.offer.hold, self._node.ports.clock.now_ms())
+        if due_micro > paid_micro:
+            self._channels.machines.step(one.channel, Pay(key, due_micro - paid_micro), turn)
+            self._save(key, replace(one, paid_micro=due_micro), turn)
+        elif said.paid_micro < paid_micro:
+            self._channels.machines.step(one.channel, AskVoucher(self._node.network, one.channel), turn)
+        elif one.stage == "booking":
+            self._save(key, replace(one, stage="kept"), turn)
+
+
+def _no_offer(hold: Hold, refusals: list[str]) -> Exception:
+    if free := reserving.free_in(refusals):
+        return reserving.above_capacity(hold.machines, max(free))
+    said = f"; one says: {refusals[0][:120]!a}" if refusals else ""
+    return NoDeal(f"no provider keeps such machines{said}", field="buy", fix="try again, or name another time")
