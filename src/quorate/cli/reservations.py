@@ -1,0 +1,136 @@
+"""`quorate reservation`: machines that are kept for the user."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.foreground import with_client
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.options import whole_number
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.model.holding import ReservationView
+
+app = App(
+    name="reservation",
+    help="Have machines kept for you. Jobs use them with --buy reserved.",
+    help_epilogue=epilogue("quorate reservation add --from 18:00 --until 20:00 --machines 2", *WORLD),
+)
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate reservation add --until +30m\nquorate reservation add --from 18:00 --until 20:00 --machines 2",
+        errors.ReservationInPast,
+        errors.AboveCapacity,
+        errors.NoDeal,
+        errors.UnaffordableJob,
+        errors.TooFewCredits,
+        *WORLD,
+    )
+)
+def add(
+    *,
+    until: str,
+    from_: Annotated[str, Parameter(name="--from")] = "",
+    machines: int = 1,
+    budget: Annotated[int, Parameter(converter=whole_number)] = 0,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Reserve machines at the cheapest provider. Every minute is paid, used or not.
+
+    Parameters
+    ----------
+    until
+        When it ends, such as 20:00, or +2h after its beginning.
+    from_
+        When it begins, such as 18:00 or +2h (default: now).
+    machines
+        How many jobs can run at once.
+    budget
+        The most that all minutes may cost, in micro-credits (default 100,000,000).
+    """
+    from quorate.cli.buying import moment_of
+    from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
+
+    now = datetime.now().astimezone()
+    start = moment_of(from_, "from", now) if from_ else None
+    times_ms = [int(at.timestamp() * 1000) if at else 0 for at in (moment_of(until, "until", start or now), start)]
+
+    async def work(client: Client) -> int:
+        view = await client.reservations.add(times_ms[0], times_ms[1], machines, budget or BUDGET_DEFAULT_MICRO)
+        if output.json:
+            render.say_json(view)
+        else:
+            for name, text in reserved_lines(view, is_new=True):
+                render.say_field(name, text)
+        return 0
+
+    return with_client(work)
+
+
+@app.command(name="list", help_epilogue=epilogue("quorate reservation list", *WORLD))
+def listing(*, output: OutputOptions = PLAIN) -> int:
+    """Show your reservations, and what is paid for them."""
+
+    async def work(client: Client) -> int:
+        views = await client.reservations.list()
+        if output.json:
+            render.say_json({"reservations": views})
+        elif not views:
+            render.say("no reservations")
+        else:
+            rows = [
+                (render.short(one.reservation), _what(one), f"{one.paid_micro:,} of {one.total_micro:,}", _state(one))
+                for one in views
+            ]
+            render.say_table(("id", "what", "paid", "state"), rows)
+        return 0
+
+    return with_client(work)
+
+
+@app.command(help_epilogue=epilogue("quorate reservation end 91ab", errors.UnknownReservation, *WORLD))
+def end(reservation: str, /, *, output: OutputOptions = PLAIN) -> int:
+    """End a reservation early. The ten minutes that are paid ahead stay paid.
+
+    Parameters
+    ----------
+    reservation
+        Its id, or the beginning of it.
+    """
+
+    async def work(client: Client) -> int:
+        view = await client.reservations.end(reservation)
+        if output.json:
+            render.say_json(view)
+        else:
+            back = view.total_micro - view.paid_micro
+            render.say(f"ended; {render.money(view.paid_micro)} are paid, and {back:,} come back from its channel")
+        return 0
+
+    return with_client(work)
+
+
+def reserved_lines(view: ReservationView, is_new: bool) -> list[tuple[str, str]]:
+    name = render.short(view.reservation)
+    lines = [("reserved", f"{_what(view)}; quorate reservation end {name} ends it early")]
+    paid = f"opened with {render.money(view.total_micro)}; it pays every minute, used or not, ten minutes ahead"
+    return [*lines, ("channel", paid)] if is_new else lines
+
+
+def _what(view: ReservationView) -> str:
+    start, end = (datetime.fromtimestamp(at / 1000, UTC).astimezone() for at in (view.from_ms, view.until_ms))
+    provider = view.provider_name or render.short(view.provider)
+    return f"{render.plural(view.machines, 'machine')} at {provider}, {start.day} {start:%b %H:%M} to {end:%H:%M}"
+
+
+def _state(view: ReservationView) -> str:
+    return f"ended: {view.why_ended}" if view.why_ended else view.stage
