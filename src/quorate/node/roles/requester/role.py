@@ -35,8 +35,8 @@ from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
 from quorate.model.effects import Effect, Fetch, FindOffers, Keep, Post, Send
 from quorate.model.enclave import MemberEvidence
-from quorate.model.evidence import Proven, Signed
 from quorate.model.holding import Stopping
+from quorate.model.evidence import Hello, Proven, Signed
 from quorate.model.leaving import Obligations
 from quorate.model.live import LogPart, Pulse
 from quorate.model.offer import Offer
@@ -52,6 +52,7 @@ from quorate.node.roles.requester.challenges import EvidenceDesk
 from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
 from quorate.node.roles.requester.experience import OwnExperience
+from quorate.node.roles.requester.finder import Finder
 from quorate.node.roles.requester.history import JobHistory, listing
 from quorate.node.roles.requester.lending import Lending
 from quorate.node.roles.requester.live import LiveJobs
@@ -74,7 +75,7 @@ class Requester(Role):
     name = "requester"
     gives_way = True
 
-    def __init__(self, node: Shell, device_class: str = "Gateway", home: Path | None = None) -> None:
+    def __init__(self, node: Shell, device_class: str = "Gateway", home: Path | None = None, region: str = "") -> None:
         self.node = node
         self.device_class = device_class
         self.home = home
@@ -92,6 +93,7 @@ class Requester(Role):
         self.experience = OwnExperience(node)
         self.trade.experience = self.experience.score
         self.offers = Offers(node, self.trade)
+        self.finder = Finder(node, self.trade, self.offers, region)
         self.contracts = ContractDesk(node)
         self.waiting = Waiting()
         self.chronicle = Chronicle(node)
@@ -126,6 +128,10 @@ class Requester(Role):
 
     def restore(self, turn: Turn) -> None:
         self.offers.restore()
+        self.finder.look_soon()
+
+    def members_changed(self, turn: Turn) -> None:
+        self.offers.ask_soon()
         self.experience.restore()
 
     def lends(self, peer: NodeId, digest: Digest) -> bool:
@@ -135,6 +141,7 @@ class Requester(Role):
         # A validator that has not noticed a restart of this node does not greet it.
         if peer == self.node.ports.chain.address or peer in self.node.lineage.newest.accounts:
             self.offers.ask_soon()
+        self.finder.look_soon()
         for job_id in list(self.jobs.live):
             self.node.attempt(job_id, partial(self.jobs.step, job_id, Returned(peer)), turn)
 
@@ -165,6 +172,7 @@ class Requester(Role):
 
     def letters(self) -> Mapping[type[Value], LetterReader]:
         return {
+            Hello: self.finder.greeted,
             Offer: self.offers.heard,
             Standing: self.offers.standing,
             ContractHead: self.contracts.answered_head,
@@ -265,6 +273,8 @@ class Requester(Role):
 
     def _match(self, job_id: JobId, turn: Turn) -> None:
         state = self.jobs.live[job_id]
+        if self.finder.is_looking(state.value.core):
+            return
         if state.value.core.buy:
             market = self.trade.market_for(state, self.jobs.live.values(), self.node.ports.clock.now_ms())
             self.jobs.step(job_id, self.asks.match(*market, turn), turn)
@@ -336,4 +346,5 @@ class Requester(Role):
         # After a restart, the agreement is signed again. Its body is the same, so it stays the same agreement.
         signed = turn.drop(self._agreements, job_id) or self.node.postbox.sign([state.terms])[0]
         self.node.kept.keep((*proven.checkpoints, signed))
+        self.offers.follow(entry.provider for entry in (event.panel.roster.entries if event.panel else ()))
         self.jobs.step(job_id, Opened(event, proven, signed), turn)
