@@ -27,6 +27,7 @@ from quorate.model.access_views import TenantInvitationOrder, TenantOrder, Token
 from quorate.model.admission_views import InvitationOrder, RemovalOrder
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.friends import FriendOrder, Repayment
+from quorate.model.holding import ReservationOrder, ReservationWish
 from quorate.model.money import MoneyOrder
 from quorate.model.submission import Await, JobIds
 from quorate.model.ticket import TicketTerms
@@ -143,6 +144,8 @@ ROWS = {
     **dict.fromkeys(("listing", "changes", "counts", "providers", "held_data"), plain("jobs:read")),
     **dict.fromkeys(("status", "events", "explain", "timeline"), of_job("jobs:read")),
     **dict.fromkeys(("live", "result", "receipt", "job_secrets"), of_job("results:read")),
+    "own_machine": plain("jobs:read"),
+    "spot_checked": of_job("jobs:submit")._replace(own="InvalidField", owner="InvalidField"),
     "cancel": of_job("jobs:cancel"),
     "get_blob": Row("results:read", lambda scene: {"digest": scene.blob}, "UnknownBlob"),
     "has_blob": Row("results:read", lambda scene: {"digest": scene.blob}, "no"),
@@ -188,6 +191,10 @@ ROWS = {
     "redeem_ticket": Row("public"),
     "ticket_terms": plain("signed-in"),
     "set_ticket_terms": Row("owner", lambda scene: TicketTerms()),
+    "reservations": plain("owner"),
+    "reservation_offer": Row("owner", lambda scene: ReservationWish(1), owner="ReservationInPast"),
+    "reserve": Row("owner", lambda scene: ReservationOrder("00" * 32, "00" * 32), owner="UnknownReservation"),
+    "end_reservation": Row("owner", lambda scene: {"reservation": "00"}, owner="UnknownReservation"),
     "friends": plain("node:operate"),
     "add_friend": Row("node:operate", lambda scene: FriendOrder("p00", vouch=True)),
     "remove_friend": Row("node:operate", lambda scene: {"node": "p01"}, *["UnknownFriend"] * 4),

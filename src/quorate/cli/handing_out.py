@@ -8,6 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from msgspec.structs import replace
+
 from quorate import errors
 from quorate.cli import render, summary
 from quorate.cli.answers import operators_line, print_result
@@ -18,10 +20,12 @@ from quorate.client.models.results import ModelResult
 from quorate.client.models.split_results import SplitResult
 from quorate.client.result_files import SavedFile, save_files
 from quorate.client.split.wording import privacy_line
-from quorate.client.wording.ends import RunTerms, limit_reached, program_error
+from quorate.client.wording.ends import RunTerms, limit_reached, program_error, stopped
 from quorate.doors.problems import exit_code
 from quorate.model.media import is_of_media
+from quorate.model.trap import RunStatus
 from quorate.privacy.tiers import tier_called
+from quorate.verify.methods import method_named
 
 if TYPE_CHECKING:
     from quorate.cli.live_log import LiveLog
@@ -76,11 +80,17 @@ async def hand_out(
             render.note(operators_line(found.operators, "computed"))
         print_result(found, output)
         return 0
+    if found.status == RunStatus.STOPPED:
+        raise stopped(view.job)
+    if found.earlier:
+        view = replace(view, paid_micro=found.paid_micro)
     parts = found.elements()
     log = await client.logs(view.job) if view.program_failed else b""
     error = bad_end(view, client.genesis.caps.limits, parts, log)
     facts: dict[str, Any] = {}
-    check_line = ""
+    check_line = found.check_line
+    if isinstance(found, ModelResult) or method_named(view.proof).is_checked_by_owner:
+        facts |= {"checked": found.is_checked, "doubted": found.is_doubted}
     if found.simulated:
         facts["simulated"] = found.simulated
         if not (ran or output.json):
@@ -88,7 +98,6 @@ async def hand_out(
     if isinstance(found, ModelResult):
         parts, shown = shown_model(parts[0], found.labels, where)
         facts |= shown
-        facts["checked"], check_line = found.is_checked, found.check_line
     if isinstance(found, SplitResult):
         facts |= {"split": found.terms, "epsilon_left_milli": found.left_milli}
     plaintext = stdout_of(parts)

@@ -19,6 +19,7 @@ from quorate.client.drafting.files import Named
 from quorate.client.grants import BlockingGranting
 from quorate.client.keyring import USER
 from quorate.client.live import Live
+from quorate.client.reservations import BlockingReservations
 from quorate.client.results import Result
 from quorate.client.sealing import Parties
 from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted
@@ -126,6 +127,10 @@ class Quorate:
 
     def run(self, draft: Draft, attempts: int = ATTEMPTS, submitted: OnSubmitted | None = None) -> Result:
         return self._run(self._client.run(draft, attempts, submitted))
+
+    @property
+    def reservations(self) -> BlockingReservations:
+        return BlockingReservations(self._client.reservations, self._run)
 
     def resumed(self, draft: Draft, job: str) -> Draft:
         return self._run(self._client.resumed(draft, job))

@@ -40,11 +40,13 @@ from quorate.client.membership import MemberVerbs
 from quorate.client.models.results import model_result
 from quorate.client.models.split_results import split_result
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
+from quorate.client.reservations import Reservations
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
-from quorate.client.resuming import is_stoppable, last_leg, resumed
+from quorate.client.resuming import is_stoppable, resumed, run_legs
 from quorate.client.sealing import Parties
 from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted, attempted
 from quorate.client.sessions.reading import OwnSessions
+from quorate.client.spot import SpotChecks
 from quorate.client.submitting import ProposerTools, Submitter
 from quorate.client.tickets.trading import Tickets
 from quorate.client.watching import Watching
@@ -103,14 +105,16 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
     notary = Notary(keyring.identity(), genesis, secrets.token_bytes)
     courier = courier_for(folder, user)
     try:
-        node = await _node_behind(courier, genesis)
+        node, runs_jobs = await _node_behind(courier, genesis)
     except BaseException:
         await courier.close()
         raise
-    return Client(Parties(notary.network, notary.identity.node_id, node), notary, keyring, courier, folder)
+    client = Client(Parties(notary.network, notary.identity.node_id, node), notary, keyring, courier, folder)
+    client.placer.may_ask = runs_jobs and not courier.signs_in
+    return client
 
 
-async def _node_behind(courier: Courier, genesis: Genesis) -> NodeId:
+async def _node_behind(courier: Courier, genesis: Genesis) -> tuple[NodeId, bool]:
     overview: NetworkView | NodeView
     try:
         overview = await courier.ask(verbs.network, None)
@@ -120,7 +124,7 @@ async def _node_behind(courier: Courier, genesis: Genesis) -> NodeId:
         raise PolicyRefused(
             "the node serves another network", field="network", fix="restart the network under this QUORATE_HOME"
         )
-    return NodeId(digest_named(overview.node, "node"))
+    return NodeId(digest_named(overview.node, "node")), isinstance(overview, NetworkView) and overview.runs_jobs
 
 
 class Client(FriendVerbs, MemberVerbs, Watching):
@@ -138,10 +142,13 @@ class Client(FriendVerbs, MemberVerbs, Watching):
         self._data = DataSets(notary.identity, keyring, courier, secrets.token_bytes)
         self._submitter = Submitter(parties, notary, keyring, courier, self._draw)
         self._submitter.home = home or self._submitter.home
+        self.placer = self._submitter.placer
+        self._spot = SpotChecks(self, notary.identity, courier, self.placer, self._submitter.keys)
         self.access = Access(courier, parties.requester, self.send)
         self.grants = Granting(parties, notary.identity, courier, self._submitter.keys, self._draw)
         self.proposer = ProposerTools(notary, keyring, courier, self._submitter, self._draw)
         self.tickets = Tickets(notary, keyring, courier, self._draw)
+        self.reservations = Reservations(courier, self.channels, lambda: time.time_ns() // 1_000_000)
         self.shares = OwnSessions(parties.network, keyring, courier, self._submitter.keys)
 
     async def __aenter__(self) -> Self:
@@ -158,21 +165,14 @@ class Client(FriendVerbs, MemberVerbs, Watching):
     async def submit(self, draft: Draft, key: str = "") -> str:
         """Seals, signs and sends the job. Returns its id once the node no longer needs this client to run it. The same
         `key` always gives the same job."""
-        return (await self._submitter.submit(draft, key)).hex()
+        return (await self._submitter.submit(await self.reservations.for_job(draft, key), key)).hex()
 
     async def run(self, draft: Draft, attempts: int = ATTEMPTS, submitted: OnSubmitted | None = None) -> Result:
         """Submits and waits. After a failed session it tries again with fresh shares: see `sessions/attempts.py`. A
         stoppable job goes on after each stop: see `resuming.py`."""
-        if not is_stoppable(draft):
-            return await attempted(self, draft, attempts, submitted)
-
-        async def leg(following: Draft) -> str:
-            job = await self.submit(following)
-            if submitted:
-                submitted(job, ())
-            return job
-
-        return await self.wait(await last_leg(self, draft, await leg(draft), leg))
+        if is_stoppable(draft):
+            return await run_legs(self, draft, submitted)
+        return await attempted(self, draft, attempts, submitted)
 
     async def resumed(self, draft: Draft, job: str) -> Draft:
         """What is left of `draft` after its `job` was stopped. Raises InvalidField."""
@@ -191,6 +191,7 @@ class Client(FriendVerbs, MemberVerbs, Watching):
 
     async def submit_many(self, drafts: Sequence[Draft]) -> tuple[str, ...]:
         """Submits many jobs in batches, which is faster. If a job cannot be matched, its state says so."""
+        drafts = [await self.reservations.for_job(draft) for draft in drafts]
         return tuple(job.hex() for job in await self._submitter.submit_many(drafts))
 
     async def knows(self, key: str, draft: Draft) -> bool:
@@ -297,13 +298,11 @@ class Client(FriendVerbs, MemberVerbs, Watching):
         return await self._result(await self.status(job), ())
 
     async def _result(self, view: JobView, ready: Sequence[Ready]) -> Result:
-        """The result, joined with those of the stopped jobs that it continues."""
-        found, earlier = await self._own_result(view, ready), list[Result]()
-        while job := self._keyring.earlier_leg(_id(earlier[0].job if earlier else view.job)):
-            earlier.insert(0, await self._own_result(await self.status(job), ()))
-        return found.after(tuple(earlier)) if earlier else found
+        found = await self._spot.checked(view, await self._opened(view, ready))
+        earlier = self._keyring.earlier_legs(_id(view.job))
+        return found.after(tuple([await self._opened(await self.status(job), ()) for job in earlier]))
 
-    async def _own_result(self, view: JobView, ready: Sequence[Ready]) -> Result:
+    async def _opened(self, view: JobView, ready: Sequence[Ready]) -> Result:
         """Opens and checks the result. Fetches it from the node unless it is in `ready`."""
         if ready:
             found = decode(ready[0].result, Outcome)
@@ -466,11 +465,13 @@ class Client(FriendVerbs, MemberVerbs, Watching):
     async def quote(self, draft: Draft, colluders_per_mille: int = COLLUDERS_PER_MILLE) -> Quote:
         """The price, who can read what, and the odds of a wrong result if that share of the operators colludes. The
         input is not sent."""
+        (draft,) = await self.placer.placed([draft])
         return await self._submitter.quote(draft, colluders_per_mille)
 
     async def fit(self, draft: Draft) -> Fitted:
         """Fits what the draft leaves open to this network: see `client/drafting/defaults.py`. Raises CohortTooLarge."""
-        if draft.left_open or draft.choices:
+        (draft,) = await self.placer.placed([draft])
+        if not draft.is_here and (draft.left_open or draft.choices):
             draft = within_caps(await self._submitter.within_quota(draft), self.genesis.caps.limits)
             quotes = [(each, await self.quote(least_demanding(each))) for each in draft.variants]
             best, offers = best_offered([(each, quote.offers) for each, quote in quotes])

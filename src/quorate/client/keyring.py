@@ -237,10 +237,12 @@ class Keyring:
     def save_earlier_leg(self, job: JobId, earlier: str) -> None:
         write_secret(self._folder / "legs" / job.hex(), earlier.encode())
 
-    def earlier_leg(self, job: JobId) -> str:
-        """The stopped job that `job` continues, or nothing."""
-        path = self._folder / "legs" / job.hex()
-        return read_secret(path).decode() if path.exists() else ""
+    def earlier_legs(self, job: JobId) -> list[str]:
+        """The stopped jobs that `job` continues, the oldest first."""
+        legs = [job.hex()]
+        while (path := self._folder / "legs" / legs[0]).exists():
+            legs.insert(0, read_secret(path).decode())
+        return legs[:-1]
 
     def save_plan(self, job: JobId, kept: KeptPlan) -> None:
         write_secret(self._folder / "plans" / job.hex(), msgspec.msgpack.encode(kept), KEPT_BYTES_MAX)

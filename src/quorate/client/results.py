@@ -26,6 +26,7 @@ from quorate.errors import (
     QuorateError,
     UnknownBlob,
     WrongKey,
+    WrongResult,
 )
 from quorate.model.call import CallOutcome
 from quorate.model.codec import decode
@@ -49,6 +50,12 @@ class Result:
     earlier: tuple[Result, ...] = ()
     """The stopped jobs that this one continues. Output, files and price include theirs."""
     _own: Result | None = None
+    is_checked = False
+    """Whether a second run has confirmed it (proof spot). `check_line` says it in words."""
+    is_doubted = False
+    """Whether its provider has been found wrong since its last right answer."""
+    check_line = ""
+    checks_itself = False
 
     def __init__(self, outcome: Outcome, opened: Output | ArrayOutcome | QuorateError) -> None:
         self.outcome = outcome
@@ -69,6 +76,8 @@ class Result:
 
     def after(self, earlier: tuple[Result, ...]) -> Result:
         """This result joined with those of the jobs that it continues, the oldest first."""
+        if not earlier:
+            return self
         try:
             opened = self._any_output()
             for leg in reversed(earlier):
@@ -78,6 +87,11 @@ class Result:
             whole = Result(self.outcome, fault)
         whole.earlier, whole._own = earlier, self
         return whole
+
+    @property
+    def is_wrong(self) -> bool:
+        """Whether a second run has refuted it. To read it then raises WrongResult."""
+        return isinstance(self._opened, WrongResult)
 
     @property
     def simulated(self) -> tuple[str, ...]:

@@ -14,9 +14,11 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import Fitted
 from quorate.client.elements import Element, packed, with_workspace
 from quorate.client.results import Result
-from quorate.errors import CohortTooLarge, InvalidField, JobStopped, MatchTimeout, UnaffordableJob
+from quorate.client.sessions.attempts import OnSubmitted
+from quorate.errors import CohortTooLarge, InvalidField, JobStopped, MatchTimeout, NoDeal, UnaffordableJob
 from quorate.model.buying import STOPPABLE
 from quorate.model.codec import decode
 from quorate.model.output import ArrayInput
@@ -27,13 +29,18 @@ from quorate.model.workspace import NO_WORKSPACE, RUN_INPUT, RunFile, RunInput
 FRESH_STARTS_MAX = 5
 """How often in a row a job starts again after it was stopped without a new save."""
 ROOM_TRIES, ROOM_PAUSE_S = 60, 5
-"""How long a stopped job waits for a provider with a free machine."""
+"""How often a stopped job looks for a provider with a free machine."""
 Leg = Callable[[Draft], Awaitable[str]]
+Wait = Callable[[str], Awaitable[Result]]
 OnStop = Callable[[str, int | None], None]
 """Hears of each stop: the job, and what it was paid. None if it had saved nothing."""
 
 
 class RunsLegs(Protocol):
+    async def fit(self, draft: Draft) -> Fitted: ...
+
+    async def submit(self, draft: Draft) -> str: ...
+
     async def wait(self, job: str) -> Result: ...
 
 
@@ -41,13 +48,34 @@ def is_stoppable(draft: Draft) -> bool:
     return draft.buy is not None and draft.buy.hold == STOPPABLE
 
 
-async def last_leg(client: RunsLegs, draft: Draft, job: str, leg: Leg, stopped: OnStop | None = None) -> str:
+async def run_legs(client: RunsLegs, draft: Draft, submitted: OnSubmitted | None) -> Result:
+    """`Client.run` for a stoppable job."""
+
+    async def leg(following: Draft) -> str:
+        job = await client.submit(following if following is draft else (await client.fit(following)).draft)
+        if submitted:
+            submitted(job, ())
+        return job
+
+    return await client.wait(await last_leg(draft, await leg(draft), client.wait, leg))
+
+
+async def last_leg(draft: Draft, job: str, wait: Wait, leg: Leg, stopped: OnStop | None = None) -> str:
     """Waits for `job`, and lets `leg` start the next job after each stop. All legs share the budget of `draft`. Returns
     the job that was not stopped. Raises JobStopped, and the errors of `wait`."""
-    fresh_starts, following = 0, draft
+    fresh_starts, tries, following = 0, ROOM_TRIES, draft
     while True:
         try:
-            result = await client.wait(job)
+            job = job or await leg(following)
+            result = await wait(job)
+        except (CohortTooLarge, MatchTimeout, NoDeal, UnaffordableJob) as fault:
+            if not (fresh_starts or following.continues):
+                raise
+            if not tries or isinstance(fault, UnaffordableJob):
+                raise _given_up(f"and cannot go on: {fault.message.partition('; fix')[0]}", following) from None
+            job, tries = "", tries - 1
+            await asyncio.sleep(ROOM_PAUSE_S)
+            continue
         except JobStopped:
             paid_micro, fresh_starts = None, fresh_starts + 1
             if fresh_starts == FRESH_STARTS_MAX:
@@ -60,18 +88,7 @@ async def last_leg(client: RunsLegs, draft: Draft, job: str, leg: Leg, stopped: 
             following = dataclasses.replace(continued(following, result.own), budget_micro=budget_micro)
         if stopped:
             stopped(job, paid_micro)
-        job = await _when_there_is_room(leg, following)
-
-
-async def _when_there_is_room(leg: Leg, draft: Draft) -> str:
-    for _ in range(ROOM_TRIES):
-        try:
-            return await leg(draft)
-        except (CohortTooLarge, MatchTimeout):
-            await asyncio.sleep(ROOM_PAUSE_S)
-        except UnaffordableJob as fault:
-            raise _given_up(f"and cannot go on: {fault.message}", draft) from None
-    raise _given_up(f"and no provider had room for {ROOM_TRIES * ROOM_PAUSE_S} s", draft)
+        job, tries = "", ROOM_TRIES
 
 
 def _given_up(why: str, draft: Draft) -> JobStopped:

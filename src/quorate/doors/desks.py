@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.doors.verbs.table import ACCESS, EVERY_NODE, FRIENDS, GRANTS, ISSUER, LEAVING, PURSE, REGISTRY, TENANTS, Desks
+from quorate.doors.verbs.table import ACCESS, EVERY_NODE, FRIENDS, GRANTS, ISSUER, LEAVING, PURSE, REGISTRY, RESERVATIONS, TENANTS, Desks
 from quorate.node.access.desk import TenantDesk
 from quorate.node.access.gate import Gatekeeper
 from quorate.node.access.grants import GrantBook
@@ -21,8 +21,11 @@ def desks_of(node: Shell) -> Desks:
     desks: dict[str, object] = {role.name: role for role in node.roles}
     purse, gate = Purse(node), Gatekeeper(node)
     registry = Registry(node, gate)
+    friends: Friends = getattr(desks.get("provider"), "friends", None) or Friends(node)
     for role in node.roles:
         if isinstance(role, Requester):
+            desks[RESERVATIONS] = role.reservations
+            role.friends, friends.on_tab = friends.own_debts, role.offers.follow
             desks[GRANTS] = grants = GrantBook(node, registry)
             desks[role.name] = jobs = JobDesk(role, grants.sealed)
             jobs.data.granted = grants.data_spaces
@@ -34,7 +37,7 @@ def desks_of(node: Shell) -> Desks:
         ACCESS: gate,
         REGISTRY: registry,
         PURSE: purse,
-        FRIENDS: getattr(desks.get("provider"), "friends", None) or Friends(node),
+        FRIENDS: friends,
         LEAVING: LeavingDesk(node, purse),
         **desks,
     }

@@ -31,7 +31,7 @@ class Arrays:
 
     def __init__(self, engine: Engine, slots: int) -> None:
         self._engine = engine
-        self._lanes = BATCHES_PER_SLOT * max(1, slots)
+        self.slots = max(1, slots)
         self._under_way: dict[bytes, _Array] = {}
 
     async def run(self, task: Task, clock_ms: int, slots: int = 0) -> Execution:
@@ -43,7 +43,7 @@ class Arrays:
             raise InvalidField("an array with this id is already running", field="id")
         array = self._under_way[task.id] = _Array(self._engine, task, clock_ms)
         try:
-            return await array.run(slots or self._lanes)
+            return await array.run(slots or BATCHES_PER_SLOT * self.slots)
         finally:
             del self._under_way[task.id]
 

@@ -20,6 +20,7 @@ from quorate.errors import (
 )
 from quorate.execute.kinds import kind_of
 from quorate.market.matching import term_ms
+from quorate.jobs.holding import require_holdable
 from quorate.model.demands import OWN_SEQUENCER, operators_named
 from quorate.model.identity import POST_QUANTUM
 from quorate.model.job import NO_PRIORITY, Job, JobCore
@@ -119,6 +120,10 @@ def require_honoured(core: JobCore) -> None:
     operators_named(core.demands.operators)
     _require_way_to_buy(core)
     kind.require_options(core)
+    if method_of(core.proof).is_checked_by_owner and (core.privacy or not kind.compared(core.program)):
+        why = f"has privacy {','.join(core.privacy)}" if core.privacy else f"is a {kind.word} that {kind.differs}"
+        fix = "choose another proof" if core.privacy else kind.instead_of_votes
+        raise ContradictoryOptions(f"{core.proof.method} runs a job again, but this one {why}", field="proof", fix=fix)
     if method_of(core.proof).places > 1 and not kind.is_repeatable(core.program):
         raise ContradictoryOptions(
             f"{core.proof.method} compares providers, but a {kind.word} {kind.differs}, so honest ones may disagree",
@@ -133,6 +138,7 @@ def _require_way_to_buy(core: JobCore) -> None:
         return
     if core.call or not method_of(core.proof).is_bought:
         raise ContradictoryOptions("the job does not choose its providers", field="buy", fix="leave it out")
+    require_holdable(core)
     if core.buy.answer_ms >= core.timeouts.match_ms:
         said, limit = (
             f"{core.timeouts.match_ms} ms",

@@ -19,7 +19,7 @@ from quorate.model.dispute import AskCase, AskExhibits, CaseNews, Refuted
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
 from quorate.model.evidence import Hello, Proven
 from quorate.model.friends import Tab, Vouched
-from quorate.model.holding import Stopping
+from quorate.model.holding import KeepMachines, MachinesKept, Stopping
 from quorate.model.leaving import AskObligations, Goodbye, Obligations
 from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, WindowsOpened
 from quorate.model.live import AskLog, LogPart, Pulse
@@ -84,6 +84,8 @@ _PLAIN: tuple[type[Value], ...] = (
     Standing,
     Started,
     Stopping,
+    KeepMachines,
+    MachinesKept,
     Tab,
     TicketNews,
     Vouched,

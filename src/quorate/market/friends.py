@@ -26,6 +26,10 @@ class FriendRule(msgspec.Struct, frozen=True):
     credit_micro: int
     vouch: bool = False
 
+    @property
+    def gives(self) -> bool:
+        return self.free or self.credit_micro > 0
+
 
 class Debt(msgspec.Struct, frozen=True):
     """What a node owes, since when, and who has vouched for it. After a default, nobody can vouch for it again."""
@@ -54,7 +58,7 @@ class Favour(NamedTuple):
 def guarantor_of(circle: Circle, node: NodeId) -> NodeId | None:
     """The friend on whose credit a stranger may buy. It stays the same one while the stranger owes something."""
     debt = circle.debts.get(node, Debt())
-    if node in circle.rules or debt.has_defaulted:
+    if (node in circle.rules and circle.rules[node].gives) or debt.has_defaulted:
         return None
     able = [one for one, rule in circle.rules.items() if rule.credit_micro and node in circle.vouched.get(one, ())]
     if debt.owed_micro:
@@ -65,7 +69,7 @@ def guarantor_of(circle: Circle, node: NodeId) -> NodeId | None:
 def favour_of(circle: Circle, node: NodeId, under_way: Mapping[NodeId, int]) -> Favour | None:
     """None for a stranger. `under_way` has the most that the running jobs of each node can still cost."""
     rule, guarantor = circle.rules.get(node), guarantor_of(circle, node)
-    if rule is not None:
+    if rule is not None and rule.gives:
         return Favour(rule.free, _left(circle, node, under_way))
     if guarantor is None:
         return None

@@ -15,7 +15,7 @@ from quorate.errors import AboveCapacity, InvalidField, ReservationInPast
 from quorate.market.pricing import MEGA_FUEL
 from quorate.model.buying import MACHINES_MAX, Hold
 from quorate.model.claim import FUEL_PER_CPU_MS
-from quorate.model.offer import Offer, Prices, prices_of
+from quorate.model.offer import Offer, Prices
 from quorate.model.units import DAY_MS, MicroCredits
 
 STOPPABLE_PER_MILLE = 400
@@ -81,19 +81,26 @@ def paid_until_ms(hold: Hold, paid_minutes: int) -> int:
     return min(hold.until_ms, hold.from_ms + paid_minutes * MINUTE_MS)
 
 
-def stoppable_prices(standing: Prices) -> Prices:
-    return Prices(*(MicroCredits(-(-one * STOPPABLE_PER_MILLE // 1000)) for one in astuple(standing)))
+def stoppable(standing: Offer) -> Offer:
+    return _at_share(standing, STOPPABLE_PER_MILLE)
+
+
+def for_nothing(standing: Offer) -> Offer:
+    return _at_share(standing, 0)
+
+
+def _at_share(standing: Offer, per_mille: int) -> Offer:
+    def lowered(prices: Prices) -> Prices:
+        return Prices(*(MicroCredits(-(-one * per_mille // 1000)) for one in astuple(prices)))
+
+    functions = tuple(replace(one, prices=lowered(one.prices)) for one in standing.functions)
+    return replace(standing, prices=lowered(standing.prices), functions=functions)
 
 
 def minute_micro(standing: Prices) -> int:
     """The price of one reserved machine for a minute. It is never 0, which marks the jobs inside a reservation."""
     busy_micro = standing.per_mega_fuel_micro * FUEL_PER_CPU_MS * MINUTE_MS // MEGA_FUEL
     return max(1, busy_micro * RESERVED_PER_MILLE // 1000)
-
-
-def for_nothing(standing: Offer) -> Offer:
-    functions = tuple(replace(one, prices=prices_of()) for one in standing.functions)
-    return replace(standing, prices=prices_of(), functions=functions)
 
 
 def free_in(refusals: Iterable[str]) -> list[int]:

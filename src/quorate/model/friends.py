@@ -13,7 +13,7 @@ FRIENDS_MAX = 64
 
 
 class Tab(Value, frozen=True, tag="tab"):
-    """A provider tells a node with credit what it owes there. The node answers with `Vouched`."""
+    """A provider tells a node that it is a friend, and what it owes there. The node answers with `Vouched`."""
 
     owed_micro: Micro
 

@@ -32,7 +32,9 @@ class Friends:
         self.circle = Circle()
         self.under_way: Callable[[], Mapping[NodeId, int]] = dict
         self._node = node
-        self._own_debts: dict[NodeId, int] = {}
+        self.own_debts: dict[NodeId, int] = {}
+        """Who has said that this node is its friend, and what this node owes there."""
+        self.on_tab: Callable[[list[NodeId]], None] = lambda nodes: None
         self._telling = node.alarm("friends", self._tell)
         node.keep("friends' rows", lambda key, turn: None, self._restore)
         node.read(Tab, self._tab)
@@ -53,7 +55,9 @@ class Friends:
 
     def _tell(self, key: bytes, turn: Turn) -> None:
         self.change(friends.with_defaults(self.circle, self._node.ports.clock.now_ms()), turn)
-        debtors = {*self.circle.debts, *(node for node, rule in self.circle.rules.items() if rule.credit_micro)}
+        circle = self.circle
+        named = {*circle.rules, *(node for nodes in circle.vouched.values() for node in nodes)}
+        debtors = {*circle.debts, *(node for node in named if friends.favour_of(circle, node, {}))}
         for node in sorted(debtors):
             self.send_tab(node, turn)
         self._telling.set(Millis(self._node.now() + TELL_EVERY_MS) if debtors else None)
@@ -63,8 +67,9 @@ class Friends:
         turn.send(node, Tab(owed_micro=MicroCredits(owed_micro)), after_save=True)
 
     def _tab(self, letter: Letter, turn: Turn) -> None:
-        if letter.sender in self._own_debts or len(self._own_debts) < CREDITORS_MAX:
-            self._own_debts[letter.sender] = decode(letter.body, Tab).owed_micro
+        if letter.sender in self.own_debts or len(self.own_debts) < CREDITORS_MAX:
+            self.own_debts[letter.sender] = decode(letter.body, Tab).owed_micro
+        self.on_tab([letter.sender])
         self._send_vouched(letter.sender, turn)
 
     def _send_vouched(self, creditor: NodeId, turn: Turn) -> None:
@@ -72,9 +77,13 @@ class Friends:
         turn.send(creditor, Vouched(nodes=nodes), after_save=True)
 
     def _vouched(self, letter: Letter, turn: Turn) -> None:
-        if letter.sender in self.circle.rules:
+        if (rule := self.circle.rules.get(letter.sender)) and rule.credit_micro:
             vouched = self.circle.vouched | {letter.sender: decode(letter.body, Vouched).nodes}
+            is_new = vouched != self.circle.vouched
             self.change(replace(self.circle, vouched=vouched), turn)
+            for node in vouched[letter.sender] if is_new else ():
+                if friends.guarantor_of(self.circle, node):
+                    self.send_tab(node, turn)
 
     # The operator
 
@@ -126,7 +135,7 @@ class Friends:
             self._tell(b"", turn)
             for node in sorted(debtors - set(self.circle.debts)):
                 self.send_tab(node, turn)
-            for creditor in sorted(self._own_debts):
+            for creditor in sorted(self.own_debts):
                 self._send_vouched(creditor, turn)
 
         await in_turn(self._node.put, change)
@@ -145,7 +154,7 @@ class Friends:
     def listing(self) -> FriendList:
         circle, under_way = self.circle, self.under_way()
         vouched = (node for nodes in circle.vouched.values() for node in nodes if friends.guarantor_of(circle, node))
-        creditors = (node for node, owed_micro in self._own_debts.items() if owed_micro)
+        creditors = (node for node, owed_micro in self.own_debts.items() if owed_micro)
         views = (self._view(node, under_way) for node in {*circle.rules, *circle.debts, *vouched, *creditors})
         return FriendList(tuple(sorted(views, key=lambda view: (view.name, view.node))))
 
@@ -165,7 +174,7 @@ class Friends:
             owes_micro=debt.owed_micro,
             left_micro=favour.left_micro if favour else 0,
             defaulted=debt.has_defaulted,
-            you_owe_micro=self._own_debts.get(node, 0),
+            you_owe_micro=self.own_debts.get(node, 0),
         )
 
     def _name_of(self, node: NodeId) -> str:

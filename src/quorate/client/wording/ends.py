@@ -39,8 +39,15 @@ class RunTerms(Protocol):
     def output_bytes_max(self) -> int: ...
 
 
-def failed(view: JobView, caps: JobLimits) -> errors.JobFailed | None:
+def stopped(job: str) -> errors.JobStopped:
+    fix = f"run it again with --resume {short(job)}"
+    return errors.JobStopped("the provider has stopped the job, and it has saved", field="job", fix=fix)
+
+
+def failed(view: JobView, caps: JobLimits) -> errors.JobError | None:
     """The error of a job whose program failed, as its members agreed; None for any other job."""
+    if view.outcome == "stopped":
+        return stopped(view.job)
     return program_error(view, caps, view.outcome) if view.program_failed else None
 
 

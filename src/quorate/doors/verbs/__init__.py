@@ -8,7 +8,7 @@ Routes, the API document and the client's requests are made from that.
 package, so it imports the node for annotations only. Each subject has a file, which must be imported here.
 """
 
-from quorate.doors.verbs import access, friends, grants, owning, tickets
+from quorate.doors.verbs import access, friends, reservations, grants, owning, tickets
 from quorate.doors.verbs.admission import (
     invitation_named,
     invitations,
@@ -33,16 +33,19 @@ from quorate.doors.verbs.data_sets import (
 from quorate.doors.verbs.jobs import (
     JobName,
     LogPlace,
+    SpotFinding,
     cancel,
     draws,
     evidence,
     explain,
     job_secrets,
     live,
+    own_machine,
     quote,
     receipt,
     require_job_id,
     result,
+    spot_checked,
     status,
     submit,
     wait,
@@ -94,6 +97,7 @@ __all__ = [
     "NamedChunk",
     "Newest",
     "Scope",
+    "SpotFinding",
     "Verb",
     "access",
     "account",
@@ -136,6 +140,7 @@ __all__ = [
     "network",
     "node_state",
     "open_account",
+    "own_machine",
     "owning",
     "problems",
     "providers",
@@ -147,10 +152,12 @@ __all__ = [
     "release_data",
     "remove_member",
     "require_job_id",
+    "reservations",
     "restore",
     "result",
     "resume",
     "revoke_invitation",
+    "spot_checked",
     "status",
     "submit",
     "tickets",

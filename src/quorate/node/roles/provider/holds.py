@@ -10,12 +10,14 @@ from msgspec.structs import replace
 
 from quorate.execute.arrays import Arrays
 from quorate.execute.engine import Execution, Saves, Task
+from quorate.jobs.member.lease import LeaseState
 from quorate.market.slots import SlotUser, free_for, moves
-from quorate.model.buying import Hold
+from quorate.model.buying import FIRM, Hold
 from quorate.model.holding import NOTICE_MS, STOPPED_UNSAVED, StopCause, Stopping
 from quorate.model.job import JobCore
 from quorate.model.trap import RunStatus
 from quorate.node.shell import Shell
+from quorate.verify.methods import method_of
 
 LOOK_S = 0.5
 CANCELLED = Execution(status=RunStatus.CANCELLED)
@@ -28,36 +30,39 @@ class NoSlot(Exception):
 class Holds:
     """`kept` has the reservations of this provider, each for as long as it is paid."""
 
-    def __init__(self, node: Shell, arrays: Arrays, slots: Callable[[], int]) -> None:
+    def __init__(self, node: Shell, arrays: Arrays) -> None:
         self.kept: Callable[[], Mapping[bytes, Hold]] = dict
-        self._node, self.arrays, self._slots = node, arrays, slots
+        self.reservation_of: Callable[[LeaseState], bytes] = lambda state: b""
+        self._node, self._arrays = node, arrays
         self._jobs: dict[bytes, SlotUser] = {}
         self._waiting: dict[bytes, asyncio.Future[str | None]] = {}
         self._notices: dict[bytes, asyncio.Future[StopCause]] = {}
         self._is_looking = False
 
     def free_for(self, wanted: Hold) -> int:
-        return free_for(self._slots(), self.kept(), list(self._jobs.values()), wanted, self._node.ports.clock.now_ms())
+        return free_for(self._arrays.slots, self.kept(), list(self._jobs.values()), wanted, self._node.ports.clock.now_ms())
 
     def takes_stoppable(self) -> bool:
         """Whether one more stoppable job would start, now or after other stoppable ones."""
         others = [job for job in self._jobs.values() if not job.is_stoppable]
         jobs, now_ms = [*others, SlotUser(b"", True, b"", 1, 0)], self._node.ports.clock.now_ms()
-        return b"" in moves(self._slots(), self.kept(), jobs, now_ms, drains=not self._node.service.takes_work).start
+        return b"" in moves(self._arrays.slots, self.kept(), jobs, now_ms, drains=not self._node.service.takes_work).start
 
-    async def run(self, task: Task, core: JobCore, reservation: bytes = b"") -> Execution:
+    async def run(self, task: Task, state: LeaseState) -> Execution:
         """Like `Engine.run`. A stopped run ends with its last save. Raises NoSlot."""
-        key, is_stoppable = task.id, core.buy is not None and core.buy.hold.kind == "stoppable"
-        job = SlotUser(key, is_stoppable, reservation, core.elements, core.run_ms_most)
+        key, core = task.id, state.job.core
+        kind = core.buy.hold.kind if core.buy else FIRM.kind
+        reservation = (self.reservation_of(state) or b"over") if kind == "reserved" else b""
+        job = SlotUser(key, kind == "stoppable", reservation, core.elements, core.run_ms_most)
         try:
             if job.is_firm and not self.kept():
-                self._begin(job, min(core.elements, self._slots()))
+                self._begin(job, min(core.elements, self._arrays.slots))
                 self._deal()
-                return await self.arrays.run(task, job.run_ms)
+                return await self._arrays.run(task, job.run_ms)
             if not await self._wait_for_slots(job):
                 return CANCELLED
             if job.is_firm:
-                return await self.arrays.run(task, job.run_ms, self._jobs[key].slots)
+                return await self._arrays.run(task, job.run_ms, self._jobs[key].slots)
             return await self._run_until_stopped(task, core)
         finally:
             for table in (self._jobs, self._waiting, self._notices):
@@ -102,7 +107,7 @@ class Holds:
             return  # only firm jobs run, and the pool orders them
         node = self._node
         jobs, now_ms = list(self._jobs.values()), node.ports.clock.now_ms()
-        found = moves(self._slots(), self.kept(), jobs, now_ms, drains=not node.service.takes_work)
+        found = moves(self._arrays.slots, self.kept(), jobs, now_ms, drains=not node.service.takes_work)
         for key, slots in found.start.items():
             self._begin(self._jobs[key], slots)
             self._answer(key, "")
@@ -115,8 +120,10 @@ class Holds:
     async def _run_until_stopped(self, task: Task, core: JobCore) -> Execution:
         key, saves, saved = task.id, Saves(), asyncio.Event()
         stopper = asyncio.create_task(self._stop(key, core, saves, saved))
+        if method_of(core.proof).places == 1:  # a save that went to another member would be a copied vote
+            task = replace(task, saves=saves)
         try:
-            execution = await self.arrays.run(replace(task, saves=saves), core.run_ms_most, self._jobs[key].slots)
+            execution = await self._arrays.run(task, core.run_ms_most, self._jobs[key].slots)
         finally:
             stopper.cancel()
         if execution.status is not RunStatus.CANCELLED or not saves.has_notice:
@@ -131,7 +138,7 @@ class Holds:
         self._node.put(lambda turn: turn.send(core.node, notice, after_save=False))
         saves.on_save = saved.set
         saves.give_notice()
-        if self.arrays.is_running(key):
+        if self._arrays.is_running(key):
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(saved.wait(), NOTICE_MS / 1000)
-        await self.arrays.cancel(key)
+        await self._arrays.cancel(key)

@@ -68,15 +68,14 @@ from quorate.node.roles.provider.answers import Answers
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.checking import refusal_of
 from quorate.node.roles.provider.enclave import EnclaveHost
-from quorate.node.roles.provider.favours import Favours
 from quorate.node.roles.provider.held import HeldBlobs
-from quorate.node.roles.provider.holds import Holds
 from quorate.node.roles.provider.prices import OwnPrices
 from quorate.node.roles.provider.promise import Promise
 from quorate.node.roles.provider.pulses import Pulses
 from quorate.node.roles.provider.runs import Ended, Runs, named
 from quorate.node.roles.provider.sessions import WithSessions
 from quorate.node.roles.provider.stages import LeaseSpans
+from quorate.node.roles.provider.ways import Ways
 from quorate.node.rows import pack
 from quorate.node.shell import Shell
 from quorate.node.telemetry.meters import by_stage
@@ -134,8 +133,8 @@ class Provider(Role):
         self.prices = OwnPrices(node, self._busy, lambda prices, turn: self.promise.offer_prices(prices, turn))
         self.answers = Answers(node, self._seller, lambda offer: self.promise.has_made(offer))
         self.briefs = Briefs()
-        self.favours = Favours(node, self.leases.live, lambda: self.promise.offer)
-        self.friends = self.favours.friends
+        self.ways = Ways(self)
+        self.friends = self.ways.favours.friends
         self.pulses = Pulses(
             node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: key in self.runs.fetching
         )
@@ -153,8 +152,9 @@ class Provider(Role):
             self.engine = WithSessions(self.engine, self._parties, self.node.ports, measured)
         self.promise = Promise(self.node, self.prices.open(measured), self._installed(measured))
         arrays = Arrays(self.engine, self.promise.offer.slots)
-        self.runs = Runs(self.node, self.held, Holds(self.node, arrays, lambda: self.promise.offer.slots), self._seal_key, self._tell)
+        self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)
         self.runs.enclave = self.enclave
+        self.ways.open()
 
     def restore(self, turn: Turn) -> None:
         self.promise.begin(turn)
@@ -381,7 +381,7 @@ class Provider(Role):
         refusal = refusal or refusal_of(state, self.promise.offer, node.lineage, node.postbox, now_ms)
         if not refusal and not (self.promise.is_in(state.context.roster) or self.answers.is_in(state.context.roster)):
             refusal = "its offer is from before a restore, or of a lost store"
-        refusal = refusal or self.favours.take(state)
+        refusal = refusal or self.ways.refusal(state)
         if refusal:
             node.complaints.tell(logging.INFO, state.node.hex()[:8], f"assignment refused: {refusal}", kind=refusal)
         else:
@@ -434,7 +434,7 @@ class Provider(Role):
             turn.blobs.extend(blob for blob in blobs if blob)
             self.leases.step(key, event, turn)
             if (after := self.leases.live.get(key)) is not None:
-                self.favours.ran(after, turn)
+                self.ways.favours.ran(after, turn)
             if after is not None and after.body is not None and after.job.core.call:
                 # The lease does not name the new state, which may be the head long before this node hears of it.
                 self.node.calendar.hold(key, map(blob_digest, blobs))

@@ -13,6 +13,7 @@ from weakref import WeakValueDictionary
 from quorate.crypto.wrapping import SealKey
 from quorate.enclave.orders import RunSealed
 from quorate.errors import BadCommitment, BadSeal, MalformedBytes, TooLarge, UserError
+from quorate.execute.arrays import Arrays
 from quorate.execute.engine import Glimpse, Module
 from quorate.execute.kind import Guest, ProgramKind, guest_of
 from quorate.execute.kinds import kind_of
@@ -61,11 +62,12 @@ class Runs:
         self,
         node: Shell,
         held: HeldBlobs,
-        holds: Holds,
+        arrays: Arrays,
         seal_key: SealKey,
         tell: Callable[[bytes, lease.LeaseEvent], None],
     ) -> None:
-        self.holds, self.arrays = holds, holds.arrays
+        self.arrays = arrays
+        self.holds = Holds(node, arrays)
         self.enclave: EnclaveHost | None = None
         self.fetching: set[bytes] = set()
         self._data = MemberData(node)
@@ -119,7 +121,7 @@ class Runs:
         self._tellings[key] = loop.call_later(step_s + STARTED_AFTER_S, self._tell_started, key)
         try:
             task = kind.task(key, job.core, guest)
-            execution = await self.holds.run(task, job.core)
+            execution = await self.holds.run(task, state)
             after = kind.left_behind(guest, execution)
         except (UserError, MalformedBytes) as fault:
             return Ended(lease.Unopenable(named(fault)))

@@ -18,17 +18,21 @@ from msgspec.structs import replace
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import InvalidField, NoDeal, UnknownReservation
 from quorate.mail.postbox import Letter
-from quorate.market import reserving
+from quorate.market import finding, reserving
+from quorate.market.book import Listing
 from quorate.market.channel import Close, Pay
 from quorate.model.ask import BIDS_MAX, Ask, Reply, Wanted
-from quorate.model.buying import ANY_PRICE, Hold
+from quorate.model.buying import Hold
 from quorate.model.channel import AskVoucher
 from quorate.model.codec import decode
 from quorate.model.holding import KeepMachines, MachinesKept, ReservationList, ReservationView, ReservationWish
 from quorate.model.job import JobCore
 from quorate.model.offer import Offer
-from quorate.model.units import Digest, Fuel, Millis, NodeId
+from quorate.model.units import Digest, Fuel, MicroCredits, Millis, NodeId
 from quorate.node.channels import ChannelSide
+from quorate.node.roles.requester.finder import Finder
+from quorate.node.roles.requester.offers import Offers
+from quorate.node.roles.requester.trade import Trade
 from quorate.node.rows import pack, unpack
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn, in_turn
@@ -56,11 +60,11 @@ class Reservation(msgspec.Struct, frozen=True):
 
 
 class Reservations:
-    """`providers` gives those that can be asked now."""
+    """`live` has those that have not ended."""
 
-    def __init__(self, node: Shell, channels: ChannelSide, providers: Callable[[], Iterable[NodeId]]) -> None:
+    def __init__(self, node: Shell, channels: ChannelSide, trade: Trade, finder: Finder, offers: Offers) -> None:
         self.live: dict[bytes, Reservation] = {}
-        self._node, self._channels, self._providers = node, channels, providers
+        self._node, self._channels, self._trade, self._finder, self._offers = node, channels, trade, finder, offers
         self._offered: dict[bytes, Reservation] = {}
         self._replies: dict[bytes, dict[NodeId, Reply | None]] = {}
         self._news = asyncio.Event()
@@ -98,8 +102,10 @@ class Reservations:
         wanted = Wanted(wish.capabilities, (), wish.memory_bytes, Fuel(0), Millis(0))
         dates = Millis(now_ms + int(1000 * ASKS * ASK_AGAIN_S)), Millis(now_ms + OFFER_HOLDS_MS)
         parties, nonce = (node.network, node.node_id, node.node_id), node.ports.entropy.draw(32)
-        ask = Ask(*parties, "reserved", hold, wanted, 1, 1, ANY_PRICE, *dates, nonce)
-        replies = await self._asked(ask)
+        ask = Ask(*parties, "reserved", hold, wanted, 1, 1, MicroCredits(0), *dates, nonce)
+        sought = finding.Wanted(finding.ANY, (), wish.capabilities)
+        await self._finder.survey(sought)
+        replies = await self._asked(ask, self._trade.offering(sought, now_ms))
         offers = {body_digest("offer", r.offer.body): decode(r.offer.body, Offer) for r in replies if r.offer}
         fitting = [key for key, one in offers.items() if one.hold == hold and one.prices.per_minute_micro]
         if not fitting:
@@ -108,8 +114,8 @@ class Reservations:
         self._offered = dict(list(self._offered.items())[1 - OFFERED_MAX :]) | {key: Reservation(offers[key])}
         return self._view(key, self._offered[key])
 
-    async def _asked(self, ask: Ask) -> list[Reply]:
-        others = [one for one in self._providers() if one != self._node.node_id]
+    async def _asked(self, ask: Ask, listings: Iterable[Listing]) -> list[Reply]:
+        others = [one.offer.provider for one in listings if one.offer.provider != self._node.node_id]
         replies = self._replies[value_digest(ask)] = dict.fromkeys(others[:BIDS_MAX])
 
         def send(turn: Turn) -> None:
@@ -221,6 +227,7 @@ class Reservations:
             if why := self._why_over(one):
                 self._end(key, why, turn)
             elif one.channel:
+                self._offers.follow([one.offer.provider])
                 turn.send(one.offer.provider, KeepMachines(Digest(key), one.channel), after_save=True)
         is_booking = any(one.stage == "booking" for one in self.live.values())
         self._alarm.set(Millis(node.now() + (BOOK_AGAIN_MS if is_booking else KEEP_AGAIN_MS)) if self.live else None)

@@ -11,6 +11,7 @@ from quorate.crypto.digests import digest
 from quorate.errors import NoNetwork
 from quorate.jobs.admission import require_honoured
 from quorate.jobs.explain import removal_note
+from quorate.jobs.holding import as_held
 from quorate.jobs.quote import quoted
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
 from quorate.market.book import Book, Listing
@@ -186,7 +187,7 @@ class Trade:
         check_caps(job, self._genesis)
         require_honoured(job.core)
         asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
-        listings = self._live(now_ms)
+        listings = as_held(job.core, self._live(now_ms))
         found = match(asked, listings, self._weights(jobs, now_ms))
         offers = {listing.offer.provider: listing.offer for listing in listings}
         return quoted(asked, found, offers, request.colluders_per_mille, request.program)
