@@ -71,8 +71,8 @@ class JobDesk:
         return self._node.ports.blobs
 
     def require_room(self) -> None:
-        """Raises DiskFull while the node or the ledger takes no new work."""
-        self._node.require_room()
+        """Raises DiskFull while the node or the ledger takes no new work. Work for a channel needs no ledger."""
+        self._node.require_room(ledger=not self._requester.paying.machines.live)
 
     # Submission
 
@@ -83,10 +83,11 @@ class JobDesk:
             self._node.disk.require_room()  # such jobs need no ledger
         else:
             self._require_true_clock()
-            self.require_room()
+            self._node.require_room(ledger=False)
         for bundle in submission.bundles:
             self._node.postbox.directory.add(bundle)
         jobs = await self._all_admitted(submission)
+        self._requester.paying.require_ledger(self._new(submission.orders))
         self.data.require_whole(use for job in jobs for use in job.core.data)
         if submission.blobs:
             await self.blobs.put_many(submission.blobs)
@@ -114,6 +115,10 @@ class JobDesk:
         self._node.stamps.bring(submission.stamps, self.node_id)
         self._node.kept.keep(order.job for order in submission.orders)
         return jobs
+
+    def _new(self, orders: Iterable[Order]) -> Iterable[JobCore]:
+        unknown = (order.job.body for order in orders if not self._jobs.knows(body_digest("job", order.job.body)))
+        return (core for body in unknown if not _is_here(core := job_of(body).core))
 
     def _require_true_clock(self) -> None:
         """Raises ClockSkew if the clocks of this node and the ledger differ too much. Jobs and agreements have dates,
