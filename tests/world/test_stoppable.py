@@ -28,7 +28,9 @@ async def story_of(world: World, job: str) -> str:
 def test_a_stopped_job_pays_for_its_fuel_and_goes_on_at_the_next_provider() -> None:
     async def story(world: World) -> None:
         client, legs, began_ms = world.customers[0], [], now_ms(world)
-        running = asyncio.ensure_future(client.run(job_of(b"long 100 saves", "stoppable"), 1, lambda j, _: legs.append(j)))
+        running = asyncio.ensure_future(
+            client.run(job_of(b"long 100 saves", "stoppable"), 1, lambda j, _: legs.append(j))
+        )
         await asyncio.sleep(60)
         first = busy(world)
         await fill(world, first, SLOTS - 1, 90)

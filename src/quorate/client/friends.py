@@ -25,7 +25,9 @@ class FriendVerbs:
         self, node: str, *, free: bool = False, credit_micro: int = 0, vouch: bool = False
     ) -> tuple[FriendView, ...]:
         """Writes the rule for the node with this name or id; `FriendOrder` explains it. Raises UnknownAccount."""
-        return (await self._courier.ask(verbs.add_friend, FriendOrder(_checked(node), free, credit_micro, vouch))).friends
+        return (
+            await self._courier.ask(verbs.add_friend, FriendOrder(_checked(node), free, credit_micro, vouch))
+        ).friends
 
     async def remove_friend(self, node: str) -> tuple[FriendView, ...]:
         """Raises UnknownFriend."""

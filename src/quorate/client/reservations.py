@@ -83,7 +83,9 @@ class Reservations:
             fix = "first: quorate reservation add; then leave out --until"
             raise ContradictoryOptions("each try would reserve machines anew", field="key", fix=fix)
         needs = draft.program.capabilities, draft.limits.memory_bytes
-        view = known or await self._add(ReservationWish(buy.until_ms, buy.from_ms, buy.machines, *needs), draft.budget_micro)
+        view = known or await self._add(
+            ReservationWish(buy.until_ms, buy.from_ms, buy.machines, *needs), draft.budget_micro
+        )
         if told:
             told(view, known is None)
         await asyncio.sleep(max(0, max(view.from_ms, buy.from_ms) - self._now_ms()) / 1000)

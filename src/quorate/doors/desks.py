@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from quorate.doors.verbs.table import FRIENDS, RESERVATIONS
 from quorate.doors.verbs.table import (
     ACCESS,
     CHANNELS,
     EVERY_NODE,
+    FRIENDS,
     GRANTS,
     ISSUER,
     LEAVING,
     PURSE,
     REGISTRY,
+    RESERVATIONS,
     TENANTS,
     Desks,
 )
@@ -19,8 +20,8 @@ from quorate.node.access.desk import TenantDesk
 from quorate.node.access.gate import Gatekeeper
 from quorate.node.access.grants import GrantBook
 from quorate.node.access.registry import Registry
-from quorate.node.friends import Friends
 from quorate.node.channel_desk import ChannelDesk
+from quorate.node.friends import Friends
 from quorate.node.issuer import Issuer
 from quorate.node.leaving import LeavingDesk
 from quorate.node.purse import Purse

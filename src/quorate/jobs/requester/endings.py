@@ -16,8 +16,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from quorate.jobs.events import Received, Settled, TransactionRefused
-from quorate.jobs.requester import stops
-from quorate.jobs.requester import vouchers
+from quorate.jobs.requester import stops, vouchers
 from quorate.jobs.requester.clocks import JOINT_PATIENCE_MS, STOP_SILENCE_MS, phase_deadline, running_clock
 from quorate.jobs.requester.state import (
     GOODBYE,

@@ -22,8 +22,7 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
-from quorate.jobs.requester import attesting, endings, goodbyes, here, rounds, stops
-from quorate.jobs.requester import attesting, endings, goodbyes, here, rounds, vouchers
+from quorate.jobs.requester import attesting, endings, goodbyes, here, rounds, stops, vouchers
 from quorate.jobs.requester.clocks import phase_deadline
 from quorate.jobs.requester.state import (
     CancelAsked,

@@ -77,7 +77,9 @@ class Bookings:
     def of(self, node: NodeId, requester: NodeId, hold: Hold) -> bytes:
         """The paid booking on which such a job may run, or nothing."""
         self.kept()
-        fitting = (key for key, one in self._bookings.items() if (node, requester, hold) == (one.node, one.requester, one.hold))
+        fitting = (
+            key for key, one in self._bookings.items() if (node, requester, hold) == (one.node, one.requester, one.hold)
+        )
         return next((key for key in fitting if self._paid_micro(self._bookings[key])), b"")
 
     def _paid_micro(self, booking: Booking) -> int:

@@ -40,13 +40,17 @@ class Holds:
         self._is_looking = False
 
     def free_for(self, wanted: Hold) -> int:
-        return free_for(self._arrays.slots, self.kept(), list(self._jobs.values()), wanted, self._node.ports.clock.now_ms())
+        return free_for(
+            self._arrays.slots, self.kept(), list(self._jobs.values()), wanted, self._node.ports.clock.now_ms()
+        )
 
     def takes_stoppable(self) -> bool:
         """Whether one more stoppable job would start, now or after other stoppable ones."""
         others = [job for job in self._jobs.values() if not job.is_stoppable]
         jobs, now_ms = [*others, SlotUser(b"", True, b"", 1, 0)], self._node.ports.clock.now_ms()
-        return b"" in moves(self._arrays.slots, self.kept(), jobs, now_ms, drains=not self._node.service.takes_work).start
+        return (
+            b"" in moves(self._arrays.slots, self.kept(), jobs, now_ms, drains=not self._node.service.takes_work).start
+        )
 
     async def run(self, task: Task, state: LeaseState) -> Execution:
         """Like `Engine.run`. A stopped run ends with its last save. Raises NoSlot."""

@@ -22,7 +22,9 @@ class Ways:
     def __init__(self, role: Provider) -> None:
         self._role = role
         self.favours = Favours(role.node, role.leases.live, lambda: role.promise.offer)
-        self.bookings = Bookings(role.node, role.earning, role.answers.given, lambda hold: role.runs.holds.free_for(hold))
+        self.bookings = Bookings(
+            role.node, role.earning, role.answers.given, lambda hold: role.runs.holds.free_for(hold)
+        )
         role.answers.rules |= {"stoppable": self._stoppable, "reserved": self._reserved, "friend": self._friend}
 
     def open(self) -> None:

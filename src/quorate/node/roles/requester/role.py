@@ -35,8 +35,8 @@ from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
 from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop
 from quorate.model.enclave import MemberEvidence
-from quorate.model.holding import Stopping
 from quorate.model.evidence import Hello, Proven, Signed
+from quorate.model.holding import Stopping
 from quorate.model.leaving import Obligations
 from quorate.model.live import LogPart, Pulse
 from quorate.model.offer import DeviceClass, Offer
@@ -60,9 +60,9 @@ from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.offers import Offers
 from quorate.node.roles.requester.parcels import Parcels
 from quorate.node.roles.requester.paying import Paying
-from quorate.node.roles.requester.spot import SpotMarks
 from quorate.node.roles.requester.reservations import Reservations
 from quorate.node.roles.requester.sellers import sellers
+from quorate.node.roles.requester.spot import SpotMarks
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.waiting import Waiting
 from quorate.node.shell import Shell
@@ -311,9 +311,13 @@ class Requester(Role):
         if self.finder.is_looking(state.value.core):
             return
         if state.value.core.buy:
-            wish, listings, scores = self.trade.market_for(state, self.jobs.live.values(), self.node.ports.clock.now_ms())
+            wish, listings, scores = self.trade.market_for(
+                state, self.jobs.live.values(), self.node.ports.clock.now_ms()
+            )
             asked = sellers(state.value.core, listings, self.reservations, self.friends)
-            self.jobs.step(job_id, self.asks.match(wish, asked, scores, turn) if isinstance(asked, tuple) else asked, turn)
+            self.jobs.step(
+                job_id, self.asks.match(wish, asked, scores, turn) if isinstance(asked, tuple) else asked, turn
+            )
             return
         call = state.value.core.call
         panel = self.contracts.panel_prices(call.contract) if call else ()
