@@ -13,7 +13,7 @@ from quorate.errors import QuorateError
 from quorate.model.reach import NO_PROVIDERS
 
 if TYPE_CHECKING:
-    from quorate.model.views import Explanation, Member, OfferLine, Quote, Risk, TierLine
+    from quorate.model.views import Explanation, Member, OfferLine, Quote, Risk, TierLine, WayLine
 
 SAID = {
     "nothing": "asked, no word yet",
@@ -70,6 +70,7 @@ def print_short_quote(found: Quote) -> None:
         render.say_field("price", "free: it runs here, unless you say --away or ask for a proof")
         render.say_field("who sees", " ".join(found.who_sees))
         return
+    _print_ways(found.ways)
     for name, text in _price_rows(found):
         if name in ("price", "elements", "cohort", "bytes", "rounds"):
             render.say_field(name, text)
@@ -88,6 +89,7 @@ def print_quote(found: Quote) -> None:
     if found.is_here:
         print_short_quote(found)
         return
+    _print_ways(found.ways)
     if not found.error:
         for name, text in _price_rows(found):
             render.say_field(name, text)
@@ -117,6 +119,22 @@ def print_quote(found: Quote) -> None:
 def _print_checks(found: Quote) -> None:
     for place, line in enumerate(found.checks):
         render.say_field("" if place else "checks", line)
+
+
+def _print_ways(ways: tuple[WayLine, ...]) -> None:
+    rows = [
+        (
+            row.way,
+            f"{'~' * row.is_estimate}{row.least_micro:,}"
+            + f" to {row.most_micro:,}" * (row.most_micro > row.least_micro),
+            f"within {render.duration(row.starts_in_ms)}" if row.starts_in_ms else "now",
+            row.note,
+        )
+        for row in ways
+    ]
+    if rows:
+        render.say_table(("way", "price", "starts", "note"), rows)
+        render.say("")
 
 
 def print_tiers(title: str, cells: Mapping[str, str]) -> None:
@@ -200,7 +218,8 @@ def _outcomes(risk: Risk) -> list[tuple[str, str]]:
 def _print_risk(risk: Risk) -> None:
     render.title(f"If {_colluding(risk)}")
     render.say_table(("outcome", "odds"), _outcomes(risk))
-    render.say("These odds assume that every operator is equally likely to be drawn, and that colluders vote together.")
+    chance = "colluders win the auction" if risk.by_price else "every operator is equally likely to be drawn"
+    render.say(f"These odds assume that {chance}, and that colluders vote together.")
 
 
 def _print_offers(offers: tuple[OfferLine, ...]) -> None:

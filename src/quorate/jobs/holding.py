@@ -6,8 +6,10 @@ from collections.abc import Sequence
 
 from quorate.errors import ContradictoryOptions
 from quorate.market.book import Listing
-from quorate.market.reserving import for_nothing, stoppable
+from quorate.market.reserving import STOPPABLE_PER_MILLE, for_nothing, minute_micro, stoppable
 from quorate.model.job import JobCore
+from quorate.model.offer import prices_of
+from quorate.model.views import OfferLine, WayLine
 from quorate.verify.methods import method_of
 
 
@@ -25,6 +27,19 @@ def require_holdable(core: JobCore) -> None:
     if way == "reserved" and method.places > 1:
         what = f"{core.proof.method} needs {method.places} operators, and reserved machines belong to one"
         raise ContradictoryOptions(what, field="proof", fix="--proof trust, or leave out --buy reserved")
+
+
+def held_lines(core: JobCore, offers: Sequence[OfferLine]) -> tuple[WayLine, ...]:
+    """The lines of a quote's table. `offers` have the standing prices."""
+    if core.privacy or core.program.function or not offers:
+        return ()
+    runs = min(one.least_micro for one in offers), max(one.most_micro for one in offers)
+    least, most = (-(-amount * STOPPABLE_PER_MILLE // 1000) for amount in runs)
+    minutes = sorted(minute_micro(prices_of(mega_fuel=one.per_mega_fuel_micro)) for one in offers)
+    return (
+        WayLine("stoppable", least, most, True, 0, "one provider; may stop after 30 s notice, goes on from its save"),
+        WayLine("reserved", minutes[0], minutes[-1], False, 0, "for each minute of one machine, used or not"),
+    )
 
 
 def as_held(core: JobCore, listings: Sequence[Listing]) -> Sequence[Listing]:

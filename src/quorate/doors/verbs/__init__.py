@@ -65,6 +65,7 @@ from quorate.doors.verbs.operating import (
     restore,
 )
 from quorate.doors.verbs.overview import genesis, ledger_state, network, node_state, problems
+from quorate.doors.verbs.prices import own_price, set_price
 from quorate.doors.verbs.table import EVERY_NODE, OWNER, VERBS, Caller, Scope, Verb, digest_named
 from quorate.doors.verbs.watching import (
     EventPlace,
@@ -146,6 +147,7 @@ __all__ = [
     "open_account",
     "open_channel",
     "own_machine",
+    "own_price",
     "owning",
     "problems",
     "providers",
@@ -163,6 +165,7 @@ __all__ = [
     "result",
     "resume",
     "revoke_invitation",
+    "set_price",
     "spot_checked",
     "status",
     "submit",

@@ -1,6 +1,6 @@
 """Hands out the save of a stoppable guest: its `/resume`, with the output and the files that it had at that moment.
 
-A guest saves by closing `/resume` after writing it. So a save is never half written, and the next run repeats no output.
+A guest saves by closing `/resume` after writing it. So no save is half written, and the next run repeats no output.
 """
 
 from __future__ import annotations

@@ -188,7 +188,7 @@ class FileTree:
             return
         self._filled = True
         saved = next((file for file in self._sent if file.path == RESUME_FILE), None)
-        self.resume = FileInode(saved and HeldContent(saved.content))
+        self.resume = FileInode(HeldContent(saved.content) if saved else None)
         for name in SYSTEM_FOLDERS:
             self._place(name, self.resume if name == b"resume" else FolderInode(), fixed=name in (b"dev", b"usr"))
         for name, stream in DEVICES.items():

@@ -16,6 +16,7 @@ from quorate.model.buying import FIRM, Hold
 from quorate.model.holding import NOTICE_MS, STOPPED_UNSAVED, StopCause, Stopping
 from quorate.model.job import JobCore
 from quorate.model.trap import RunStatus
+from quorate.model.units import Digest
 from quorate.node.shell import Shell
 from quorate.verify.methods import method_of
 
@@ -138,7 +139,7 @@ class Holds:
         return replace(execution, status=RunStatus.STOPPED, **kept)
 
     async def _stop(self, key: bytes, core: JobCore, saves: Saves, saved: asyncio.Event) -> None:
-        notice = Stopping(agreement=key, cause=await asyncio.shield(self._notices[key]), notice_ms=NOTICE_MS)
+        notice = Stopping(agreement=Digest(key), cause=await asyncio.shield(self._notices[key]), notice_ms=NOTICE_MS)
         self._node.put(lambda turn: turn.send(core.node, notice, after_save=False))
         saves.on_save = saved.set
         saves.give_notice()

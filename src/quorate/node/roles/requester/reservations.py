@@ -21,7 +21,7 @@ from quorate.mail.postbox import Letter
 from quorate.market import finding, reserving
 from quorate.market.book import Listing
 from quorate.market.channel import Close, Pay
-from quorate.model.ask import BIDS_MAX, Ask, Reply, Wanted
+from quorate.model.ask import BIDS_MAX, Ask, AskedWork, AskReply
 from quorate.model.buying import Hold
 from quorate.model.channel import AskVoucher
 from quorate.model.codec import decode
@@ -66,11 +66,11 @@ class Reservations:
         self.live: dict[bytes, Reservation] = {}
         self._node, self._channels, self._trade, self._finder, self._offers = node, channels, trade, finder, offers
         self._offered: dict[bytes, Reservation] = {}
-        self._replies: dict[bytes, dict[NodeId, Reply | None]] = {}
+        self._replies: dict[bytes, dict[NodeId, AskReply | None]] = {}
         self._news = asyncio.Event()
         self._alarm = node.alarm("reservations", self._tick)
         node.keep("reservations' rows", lambda key, turn: None, self._restore)
-        node.read(Reply, self._replied)
+        node.read(AskReply, self._replied)
         node.read(MachinesKept, self._kept)
 
     def _restore(self, turn: Turn) -> None:
@@ -99,7 +99,7 @@ class Reservations:
         node, now_ms = self._node, self._node.ports.clock.now_ms()
         hold = Hold("reserved", Millis(wish.from_ms or now_ms), Millis(wish.until_ms), wish.machines)
         reserving.require_bookable(hold, now_ms)
-        wanted = Wanted(wish.capabilities, (), wish.memory_bytes, Fuel(0), Millis(0))
+        wanted = AskedWork(wish.capabilities, (), wish.memory_bytes, Fuel(0), Millis(0))
         dates = Millis(now_ms + int(1000 * ASKS * ASK_AGAIN_S)), Millis(now_ms + OFFER_HOLDS_MS)
         parties, nonce = (node.network, node.node_id, node.node_id), node.ports.entropy.draw(32)
         ask = Ask(*parties, "reserved", hold, wanted, 1, 1, MicroCredits(0), *dates, nonce)
@@ -114,7 +114,7 @@ class Reservations:
         self._offered = dict(list(self._offered.items())[1 - OFFERED_MAX :]) | {key: Reservation(offers[key])}
         return self._view(key, self._offered[key])
 
-    async def _asked(self, ask: Ask, listings: Iterable[Listing]) -> list[Reply]:
+    async def _asked(self, ask: Ask, listings: Iterable[Listing]) -> list[AskReply]:
         others = [one.offer.provider for one in listings if one.offer.provider != self._node.node_id]
         replies = self._replies[value_digest(ask)] = dict.fromkeys(others[:BIDS_MAX])
 
@@ -138,7 +138,7 @@ class Reservations:
                     await self._news.wait()
 
     def _replied(self, letter: Letter, turn: Turn) -> None:
-        reply = decode(letter.body, Reply)
+        reply = decode(letter.body, AskReply)
         if self._replies.get(reply.ask, {}).get(letter.sender, reply) is not None:
             return
         if reply.offer is not None:
