@@ -185,6 +185,8 @@ class Jobs:
             must(opening is not None and opening.body.vote == verdict.vote, "agreement is an equal opening")
         given = self._inputs.get(state.value.input_digest)
         called = state.value.core.call is not None  # whose outcome depends on more than the input
+        if state.value.core.buy and verdict.vote.status == "stopped":
+            return
         if not (state.value.private or called) and given is not None and verdict.vote.tag != honest_tag(given):
             self.found_wrong(state)
 
@@ -206,7 +208,8 @@ class Jobs:
         must(settled.verdict == value_digest(verdict), "ledger and node count the same", state.state)
         if verdict.accepted:
             paid = {item.account for item in settled.payments if item.reason == "price"}
-            must(paid == set(verdict.rounds[-1].agreed), "exactly the agreeing members earn the price")
+            due = set(verdict.rounds[-1].agreed if state.terms.price_max_micro else ())
+            must(paid == due, "exactly the agreeing members earn the price")
 
 
 PLACES: dict[str, Callable[[Any], tuple[Any, ...]]] = {

@@ -23,11 +23,11 @@ async def balance(world: World, name: str = "") -> int:
 
 def test_machines_are_kept_and_every_minute_is_paid_once_across_restarts() -> None:
     async def story(world: World) -> None:
-        client, before, start_ms = world.customers[0], await balance(world), now_ms(world) + 2 * MINUTE_MS
+        client, before, start_ms = world.customers[0], await balance(world), now_ms(world) + 4 * MINUTE_MS
         stoppable = await client.submit(job_of(b"long 500 saves", "stoppable"))
         await client.reservations.add(start_ms + 13 * MINUTE_MS, start_ms, SLOTS)
         with pytest.raises(JobRejected, match="its machines are reserved"):
-            await client.wait((await fill(world, "p00", 1, 200))[0])
+            await client.wait((await fill(world, "p00", 1, 400))[0])
         assert (await client.wait(*await fill(world, "p00", 1, 5))).ok, "a short job still fits before it"
         stopped = await client.wait(stoppable)
         assert (stopped.status, now_ms(world) < start_ms) == ("stopped", True)

@@ -42,7 +42,7 @@ def test_a_stopped_job_pays_for_its_fuel_and_goes_on_at_the_next_provider() -> N
         assert "gave 30 s of notice: firm or reserved work needs the machine" in await story_of(world, legs[0])
         assert [leg.paid_micro for leg in (*result.earlier, result.own)] in ([42, 43], [43, 42]), "40 % of 100 + 3"
         assert (await client.result(legs[1])).decrypt() == result.decrypt()
-        assert check(await client.receipt(legs[0]), world.town.network).outcome == "valid"
+        assert check(await client.receipt(legs[0]), network=world.town.network).outcome == "valid"
 
     play(story, providers=2)
 

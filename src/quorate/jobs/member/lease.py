@@ -213,6 +213,8 @@ def _paid(state: LeaseState) -> bool:
     if state.settlement is None:
         return False
     ruled = decode(state.settlement.event, Settlement)
+    if not state.terms.price_max_micro:  # a settlement lists no payment of 0
+        return ruled.accepted and state.close is not None
     return any(paid.account == state.order.member and paid.reason == "price" for paid in ruled.payments)
 
 
