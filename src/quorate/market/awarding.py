@@ -146,7 +146,7 @@ def _advice(ask: Ask, lost: Sequence[Removal]) -> str:
     if rules & {"late bid", "silent"}:
         return "raise --bid-seconds, or leave --buy out"
     if ask.way == "friend":
-        return "your friend's operator runs: quorate friend add YOUR-NODE --free"
+        return "ask your friend for more, or first for: quorate friend add YOUR-NODE"
     if ask.price_micro and rules & {"declined", "price"}:
         return "raise --price, lower the limits of the job, or leave --buy out"
     return "lower --batch" if ask.jobs > 1 and not rules else "try again, or leave --buy out"

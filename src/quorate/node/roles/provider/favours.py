@@ -46,7 +46,8 @@ class Favours:
         if favour is None:
             return "its operator has not named your node as a friend"
         if not favour.is_free and most_micro > favour.left_micro:
-            return f"your credit there has {favour.left_micro:,} left, and the job may cost {most_micro:,}: lower its --budget"
+            left = f"your credit there has {favour.left_micro:,} left"
+            return f"{left}, and the job may cost {most_micro:,}: lower its --budget"
         return ""
 
     def take(self, state: LeaseState) -> str:
