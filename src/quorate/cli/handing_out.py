@@ -8,6 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from msgspec.structs import replace
+
 from quorate import errors
 from quorate.cli import render, summary
 from quorate.cli.answers import operators_line, print_result
@@ -18,9 +20,10 @@ from quorate.client.models.results import ModelResult
 from quorate.client.models.split_results import SplitResult
 from quorate.client.result_files import SavedFile, save_files
 from quorate.client.split.wording import privacy_line
-from quorate.client.wording.ends import RunTerms, limit_reached, program_error
+from quorate.client.wording.ends import RunTerms, limit_reached, program_error, stopped
 from quorate.doors.problems import exit_code
 from quorate.model.media import is_of_media
+from quorate.model.trap import RunStatus
 from quorate.privacy.tiers import tier_called
 from quorate.verify.methods import method_named
 
@@ -77,6 +80,10 @@ async def hand_out(
             render.note(operators_line(found.operators, "computed"))
         print_result(found, output)
         return 0
+    if found.status == RunStatus.STOPPED:
+        raise stopped(view.job)
+    if found.earlier:
+        view = replace(view, paid_micro=found.paid_micro)
     parts = found.elements()
     log = await client.logs(view.job) if view.program_failed else b""
     error = bad_end(view, client.genesis.caps.limits, parts, log)

@@ -36,7 +36,7 @@ PROOF_HELP = (
 )
 OPERATORS_HELP = "Only these operators may get the job, such as acme,north,uni. quorate network members lists them."
 FOR_SHARES = ("secret", "places", "range", "categories", "decimal")
-FOR_BUYING = ("buy", "price", "bid_seconds", "batch", "from_", "until", "machines")
+FOR_BUYING = ("buy", "price", "bid_seconds", "batch", "from_", "until", "machines", "resume")
 FOR_SPLIT = ("cut", "epsilon", "samples")
 OPTION_OF_FIELD = {
     "memory_bytes": "--memory-mib",
@@ -198,9 +198,11 @@ class JobOptions(TableOptions):
     from_: Annotated[str | None, Parameter(name="--from", group=BUYING)] = None
     """When a reservation begins, such as 18:00 or +2h (default: now)."""
     until: Annotated[str | None, Parameter(group=BUYING)] = None
-    """When a reservation ends, such as 20:00, or +2h after its beginning."""
+    """When a reservation ends, such as 20:00, or +2h after its beginning (default: use the one that you have)."""
     machines: Annotated[int | None, Parameter(group=BUYING)] = None
     """How many machines a reservation keeps (default 1)."""
+    resume: Annotated[str | None, Parameter(group=BUYING)] = None
+    """Go on from what this stopped job has saved. Give the same program, files and input as before."""
 
     dependency: Annotated[tuple[Path, ...], Parameter(group=MODULES)] = ()
     """A module that the program imports functions from, as blake3:DIGEST. Repeat it for each module, up to 16."""

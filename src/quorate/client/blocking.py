@@ -20,6 +20,7 @@ from quorate.client.drafting.files import Named
 from quorate.client.grants import BlockingGranting
 from quorate.client.keyring import USER
 from quorate.client.live import Live
+from quorate.client.reservations import BlockingReservations
 from quorate.client.results import Result
 from quorate.client.sealing import Parties
 from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted
@@ -36,6 +37,7 @@ from quorate.model.admission_views import (
 from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
+from quorate.model.friends import FriendView
 from quorate.model.leaving import DepartureView, ServiceView
 from quorate.model.money import AccountView
 from quorate.model.network import Genesis
@@ -131,6 +133,13 @@ class Quorate:
 
     def run(self, draft: Draft, attempts: int = ATTEMPTS, submitted: OnSubmitted | None = None) -> Result:
         return self._run(self._client.run(draft, attempts, submitted))
+
+    @property
+    def reservations(self) -> BlockingReservations:
+        return BlockingReservations(self._client.reservations, self._run)
+
+    def resumed(self, draft: Draft, job: str) -> Draft:
+        return self._run(self._client.resumed(draft, job))
 
     def operators_of(self, job: str) -> tuple[str, ...]:
         return self._client.operators_of(job)
@@ -228,6 +237,20 @@ class Quorate:
 
     def revoke_invitation(self, invitation: str) -> InvitationView:
         return self._run(self._client.revoke_invitation(invitation))
+
+    def friends(self) -> tuple[FriendView, ...]:
+        return self._run(self._client.friends())
+
+    def add_friend(
+        self, node: str, *, free: bool = False, credit_micro: int = 0, vouch: bool = False
+    ) -> tuple[FriendView, ...]:
+        return self._run(self._client.add_friend(node, free=free, credit_micro=credit_micro, vouch=vouch))
+
+    def remove_friend(self, node: str) -> tuple[FriendView, ...]:
+        return self._run(self._client.remove_friend(node))
+
+    def note_repayment(self, node: str, amount_micro: int) -> tuple[FriendView, ...]:
+        return self._run(self._client.note_repayment(node, amount_micro))
 
     def drain(self) -> ServiceView:
         return self._run(self._client.drain())

@@ -33,6 +33,7 @@ from quorate.client.drafting.defaults import TRUST, Fitted, best_offered, least_
 from quorate.client.drafting.files import Named
 from quorate.client.drafting.programs import outline_of
 from quorate.client.draws import Notary
+from quorate.client.friends import FriendVerbs
 from quorate.client.grants import Granting
 from quorate.client.keyring import USER, Keyring, keyring_of
 from quorate.client.live import Live, LiveReader
@@ -40,7 +41,9 @@ from quorate.client.membership import MemberVerbs
 from quorate.client.models.results import model_result
 from quorate.client.models.split_results import split_result
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
+from quorate.client.reservations import Reservations
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
+from quorate.client.resuming import is_stoppable, resumed, run_legs
 from quorate.client.sealing import Parties
 from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted, attempted
 from quorate.client.sessions.reading import OwnSessions
@@ -125,7 +128,7 @@ async def _node_behind(courier: Courier, genesis: Genesis) -> tuple[NodeId, bool
     return NodeId(digest_named(overview.node, "node")), isinstance(overview, NetworkView) and overview.runs_jobs
 
 
-class Client(MemberVerbs, Watching):
+class Client(FriendVerbs, MemberVerbs, Watching):
     """One user at one node. Name a job by its id in hexadecimal, or by the beginning of it."""
 
     def __init__(
@@ -147,6 +150,7 @@ class Client(MemberVerbs, Watching):
         self.proposer = ProposerTools(notary, keyring, courier, self._submitter, self._draw)
         self.tickets = Tickets(notary, keyring, courier, self._draw)
         self.channels = Channels(parties, notary, courier, self._draw, lambda: time.time_ns() // 1_000_000)
+        self.reservations = Reservations(courier, self.channels, lambda: time.time_ns() // 1_000_000)
         self.shares = OwnSessions(parties.network, keyring, courier, self._submitter.keys)
 
     async def __aenter__(self) -> Self:
@@ -163,11 +167,18 @@ class Client(MemberVerbs, Watching):
     async def submit(self, draft: Draft, key: str = "") -> str:
         """Seals, signs and sends the job. Returns its id once the node no longer needs this client to run it. The same
         `key` always gives the same job."""
-        return (await self._submitter.submit(draft, key)).hex()
+        return (await self._submitter.submit(await self.reservations.for_job(draft, key), key)).hex()
 
     async def run(self, draft: Draft, attempts: int = ATTEMPTS, submitted: OnSubmitted | None = None) -> Result:
-        """Submits and waits. After a failed session it tries again with fresh shares: see `sessions/attempts.py`."""
+        """Submits and waits. After a failed session it tries again with fresh shares: see `sessions/attempts.py`. A
+        stoppable job goes on after each stop: see `resuming.py`."""
+        if is_stoppable(draft):
+            return await run_legs(self, draft, submitted)
         return await attempted(self, draft, attempts, submitted)
+
+    async def resumed(self, draft: Draft, job: str) -> Draft:
+        """What is left of `draft` after its `job` was stopped. Raises InvalidField."""
+        return resumed(draft, await self.result(job))
 
     def operators_of(self, job: str) -> tuple[str, ...]:
         """Who got the shares of a job, by the draw that this client has checked. Empty for other jobs."""
@@ -182,6 +193,7 @@ class Client(MemberVerbs, Watching):
 
     async def submit_many(self, drafts: Sequence[Draft]) -> tuple[str, ...]:
         """Submits many jobs in batches, which is faster. If a job cannot be matched, its state says so."""
+        drafts = [await self.reservations.for_job(draft) for draft in drafts]
         return tuple(job.hex() for job in await self._submitter.submit_many(drafts))
 
     async def knows(self, key: str, draft: Draft) -> bool:
@@ -288,7 +300,9 @@ class Client(MemberVerbs, Watching):
         return await self._result(await self.status(job), ())
 
     async def _result(self, view: JobView, ready: Sequence[Ready]) -> Result:
-        return await self._spot.checked(view, await self._opened(view, ready))
+        found = await self._spot.checked(view, await self._opened(view, ready))
+        earlier = self._keyring.earlier_legs(_id(view.job))
+        return found.after(tuple([await self._opened(await self.status(job), ()) for job in earlier]))
 
     async def _opened(self, view: JobView, ready: Sequence[Ready]) -> Result:
         """Opens and checks the result. Fetches it from the node unless it is in `ready`."""

@@ -6,11 +6,13 @@ from quorate.doors.verbs.table import (
     ACCESS,
     CHANNELS,
     EVERY_NODE,
+    FRIENDS,
     GRANTS,
     ISSUER,
     LEAVING,
     PURSE,
     REGISTRY,
+    RESERVATIONS,
     TENANTS,
     Desks,
 )
@@ -19,6 +21,7 @@ from quorate.node.access.gate import Gatekeeper
 from quorate.node.access.grants import GrantBook
 from quorate.node.access.registry import Registry
 from quorate.node.channel_desk import ChannelDesk
+from quorate.node.friends import Friends
 from quorate.node.issuer import Issuer
 from quorate.node.leaving import LeavingDesk
 from quorate.node.purse import Purse
@@ -32,8 +35,11 @@ def desks_of(node: Shell) -> Desks:
     desks: dict[str, object] = {role.name: role for role in node.roles}
     purse, gate = Purse(node), Gatekeeper(node)
     registry = Registry(node, gate)
+    friends: Friends = getattr(desks.get("provider"), "friends", None) or Friends(node)
     for role in node.roles:
         if isinstance(role, Requester):
+            desks[RESERVATIONS] = role.reservations
+            role.friends, friends.on_tab = friends.own_debts, role.offers.follow
             desks[GRANTS] = grants = GrantBook(node, registry)
             desks[role.name] = jobs = JobDesk(role, grants.sealed)
             jobs.data.granted = grants.data_spaces
@@ -46,6 +52,7 @@ def desks_of(node: Shell) -> Desks:
         ACCESS: gate,
         REGISTRY: registry,
         PURSE: purse,
+        FRIENDS: friends,
         CHANNELS: channels,
         LEAVING: LeavingDesk(node, purse, channels),
         **desks,

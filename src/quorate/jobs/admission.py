@@ -19,6 +19,7 @@ from quorate.errors import (
     PolicyRefused,
 )
 from quorate.execute.kinds import kind_of
+from quorate.jobs.holding import require_holdable
 from quorate.market.matching import term_ms
 from quorate.model.demands import OWN_SEQUENCER, operators_named
 from quorate.model.identity import POST_QUANTUM
@@ -140,6 +141,7 @@ def _require_way_to_buy(core: JobCore) -> None:
         return
     if core.call or not method_of(core.proof).is_bought:
         raise ContradictoryOptions("the job does not choose its providers", field="buy", fix="leave it out")
+    require_holdable(core)
     if core.buy.answer_ms >= core.timeouts.match_ms:
         said, limit = (
             f"{core.timeouts.match_ms} ms",

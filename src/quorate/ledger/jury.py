@@ -26,11 +26,13 @@ from quorate.market.juries import copy_fault, jury_proof, without_wishes
 from quorate.market.majority import dear_above
 from quorate.market.pricing import price_at_most
 from quorate.model.agreement import Agreement, PanelMembers, Roster
+from quorate.model.buying import FIRM
 from quorate.model.codec import decode
 from quorate.model.dispute import JOB_BYTES_MAX, Case, CaseNews, Dispute
 from quorate.model.job import Job, JobCore
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer
+from quorate.model.trap import RunStatus
 from quorate.model.units import COHORT_MAX, JobId, Millis, NodeId
 
 PRIVATE, INEXACT, LONG = "private", "inexact", "long"
@@ -75,6 +77,8 @@ def docket_of(state: State, now: int, key: JobId) -> Docket:
     escrow = _disputable(state, now, key)
     job, dispute = decode(escrow.job, Job), _dispute_of(escrow)
     assert escrow.settlement is not None
+    may_stop = job.core.buy is not None and job.core.buy.hold.kind != FIRM.kind
+    refuse_if(may_stop and dispute.status == RunStatus.STOPPED, Status.NOT_DISPUTABLE, INEXACT)
     proof = jury_proof(state.genesis, escrow.agreement.proof.replicas, len(dispute.members))
     most = min(COHORT_MAX, state.genesis.caps.replicas)
     if proof is None:

@@ -32,7 +32,7 @@ def unanswerable(ask: Ask, standing: Offer, now_ms: int) -> str:
     wanted = ask.wanted
     if ask.closes_ms + CLOCK_SKEW_MS_MAX < now_ms or ask.holds_until_ms <= now_ms:
         return "the ask is over"
-    if ask.holds_until_ms > max(now_ms, ask.hold.until_ms) + 2 * HOUR_MS:
+    if ask.holds_until_ms > now_ms + 2 * HOUR_MS:
         return "an offer holds for two hours at most"
     if ask.hold.kind != (ask.way if ask.way in ("stoppable", "reserved") else FIRM.kind):
         return f"buy {ask.way} has no hold {ask.hold.kind}"

@@ -170,6 +170,8 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def fault(self) -> tuple[str, str]:
         """The name of the job's error and its reason. Both are empty if nothing went wrong."""
+        if self.accepted and self.accepted.status == "stopped":
+            return "JobStopped", "its provider has stopped it, and it has saved"
         if self.accepted and self.state == "failed":
             return "JobFailed", f"the program ended with {self.accepted.status.replace('_', ' ')}"
         return self.error, self.detail

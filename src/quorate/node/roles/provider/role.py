@@ -77,6 +77,7 @@ from quorate.node.roles.provider.pulses import Pulses
 from quorate.node.roles.provider.runs import Ended, Runs, named
 from quorate.node.roles.provider.sessions import WithSessions
 from quorate.node.roles.provider.stages import LeaseSpans
+from quorate.node.roles.provider.ways import Ways
 from quorate.node.rows import pack
 from quorate.node.shell import Shell
 from quorate.node.telemetry.meters import by_stage
@@ -136,6 +137,8 @@ class Provider(Role):
         self.prices = OwnPrices(node, self._busy, lambda prices, turn: self.promise.offer_prices(prices, turn))
         self.answers = Answers(node, self._seller, lambda offer: self.promise.has_made(offer))
         self.briefs = Briefs()
+        self.ways = Ways(self)
+        self.friends = self.ways.favours.friends
         self.pulses = Pulses(
             node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: key in self.runs.fetching
         )
@@ -155,6 +158,7 @@ class Provider(Role):
         arrays = Arrays(self.engine, self.promise.offer.slots)
         self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)
         self.runs.enclave = self.enclave
+        self.ways.open()
 
     def restore(self, turn: Turn) -> None:
         self.promise.begin(turn)
@@ -398,7 +402,7 @@ class Provider(Role):
         refusal = refusal or refusal_of(state, self.promise.offer, node.lineage, node.postbox, now_ms)
         if not refusal and not (self.promise.is_in(state.context.roster) or self.answers.is_in(state.context.roster)):
             refusal = "its offer is from before a restore, or of a lost store"
-        refusal = refusal or self.earning.refusal(state, turn)
+        refusal = refusal or self.earning.refusal(state, turn) or self.ways.refusal(state)
         if refusal:
             node.complaints.tell(logging.INFO, state.node.hex()[:8], f"assignment refused: {refusal}", kind=refusal)
         else:
@@ -452,7 +456,8 @@ class Provider(Role):
         def ran(turn: Turn) -> None:
             turn.blobs.extend(blob for blob in blobs if blob)
             self.leases.step(key, event, turn)
-            after = self.leases.live.get(key)
+            if (after := self.leases.live.get(key)) is not None:
+                self.ways.favours.ran(after, turn)
             if after is not None and after.body is not None and after.job.core.call:
                 # The lease does not name the new state, which may be the head long before this node hears of it.
                 self.node.calendar.hold(key, map(blob_digest, blobs))

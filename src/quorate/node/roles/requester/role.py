@@ -7,7 +7,7 @@ for comes through `desk.py`.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -36,6 +36,7 @@ from quorate.model.codec import Value, decode, noun
 from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop
 from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Hello, Proven, Signed
+from quorate.model.holding import Stopping
 from quorate.model.leaving import Obligations
 from quorate.model.live import LogPart, Pulse
 from quorate.model.offer import DeviceClass, Offer
@@ -60,6 +61,8 @@ from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.offers import Offers
 from quorate.node.roles.requester.parcels import Parcels
 from quorate.node.roles.requester.paying import Paying
+from quorate.node.roles.requester.reservations import Reservations
+from quorate.node.roles.requester.sellers import sellers
 from quorate.node.roles.requester.spot import SpotMarks
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.waiting import Waiting
@@ -69,7 +72,7 @@ from quorate.node.turn import Turn
 
 log = logging.getLogger("quorate.node")
 
-FROM_MEMBERS: tuple[type[Value], ...] = (Ack, Started, Commit, Opening, Delivery, CancelAck)
+FROM_MEMBERS: tuple[type[Value], ...] = (Ack, Started, Stopping, Commit, Opening, Delivery, CancelAck)
 
 
 class Requester(Role):
@@ -111,6 +114,9 @@ class Requester(Role):
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self.here = OwnWorkers(node, self.jobs, device_class)
         self.marks = SpotMarks(node, self.experience)
+        self.reservations = Reservations(node, self.paying, self.trade, self.finder, self.offers)
+        self.paying.is_taken = self.reservations.uses
+        self.friends: Collection[NodeId] = ()
         self.challenges = EvidenceDesk(node, self.jobs.live)
         self._lending = Lending(self.jobs.live, node.calendar, node.now())
         self.history = JobHistory(self.jobs, node.ports.store)
@@ -306,8 +312,13 @@ class Requester(Role):
         if self.finder.is_looking(state.value.core):
             return
         if state.value.core.buy:
-            market = self.trade.market_for(state, self.jobs.live.values(), self.node.ports.clock.now_ms())
-            self.jobs.step(job_id, self.asks.match(*market, turn), turn)
+            wish, listings, scores = self.trade.market_for(
+                state, self.jobs.live.values(), self.node.ports.clock.now_ms()
+            )
+            asked = sellers(state.value.core, listings, self.reservations, self.friends)
+            self.jobs.step(
+                job_id, self.asks.match(wish, asked, scores, turn) if isinstance(asked, tuple) else asked, turn
+            )
             return
         call = state.value.core.call
         panel = self.contracts.panel_prices(call.contract) if call else ()
