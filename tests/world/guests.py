@@ -8,6 +8,7 @@ writes their digest.
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -23,6 +24,7 @@ from quorate.model.dataset import block_count
 from quorate.model.output import Output
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest
+from quorate.model.workspace import RESUME_FILE, RunFile
 
 PROGRAM = Path(__file__).parents[2] / "examples" / "guests" / "reverse.wasm"
 SLOTS = 4
@@ -60,6 +62,17 @@ def _exit_code(status: RunStatus) -> int:
 
 def _written(status: RunStatus, given: bytes) -> bytes:
     return output(given) if status == RunStatus.SUCCESS else b""
+
+
+def _saved_ms(task: Task) -> int:
+    return sum(int(file.content) for file in task.workspace.files if file.path == RESUME_FILE)
+
+
+def _save(task: Task, began_s: float) -> None:
+    """A guest whose input ends with `saves` does so at its notice, and needs only the rest of its time afterwards."""
+    done_ms = _saved_ms(task) + int(1000 * (asyncio.get_running_loop().time() - began_s))
+    files = (RunFile(RESUME_FILE, b"%d" % done_ms),)
+    task.saves.keep(RunEnd(RunStatus.STOPPED, FUEL_USED, b"so far ", files=files))
 
 
 async def _data_digest(task: Task) -> bytes:
@@ -127,7 +140,9 @@ class Guests:
                 del self._running[task.id], self._began[task.id]
 
     async def _in_slot(self, task: Task, stopped: asyncio.Event) -> Execution:
-        took_ms, limit_ms = self._takes_ms(task), task.limits.run_ms
+        took_ms, limit_ms = self._takes_ms(task) - _saved_ms(task), task.limits.run_ms
+        if task.saves is not None and task.stdin.endswith(b"saves"):
+            task.saves.on_notice = partial(_save, task, asyncio.get_running_loop().time())
         try:
             await asyncio.wait_for(stopped.wait(), min(took_ms, limit_ms) / 1000)
             return self.ended(RunStatus.CANCELLED)

@@ -26,6 +26,8 @@ from quorate.model.access import JoinTenant, SignInOrder
 from quorate.model.access_views import TenantInvitationOrder, TenantOrder, TokenOrder
 from quorate.model.admission_views import InvitationOrder, RemovalOrder
 from quorate.model.enclave import EvidenceOrder
+from quorate.model.friends import FriendOrder, Repayment
+from quorate.model.holding import ReservationOrder, ReservationWish
 from quorate.model.money import MoneyOrder
 from quorate.model.submission import Await, JobIds
 from quorate.model.ticket import TicketTerms
@@ -195,6 +197,14 @@ ROWS = {
     "redeem_ticket": Row("public"),
     "ticket_terms": plain("signed-in"),
     "set_ticket_terms": Row("owner", lambda scene: TicketTerms()),
+    "reservations": plain("owner"),
+    "reservation_offer": Row("owner", lambda scene: ReservationWish(1), owner="ReservationInPast"),
+    "reserve": Row("owner", lambda scene: ReservationOrder("00" * 32, "00" * 32), owner="UnknownReservation"),
+    "end_reservation": Row("owner", lambda scene: {"reservation": "00"}, owner="UnknownReservation"),
+    "friends": plain("node:operate"),
+    "add_friend": Row("node:operate", lambda scene: FriendOrder("p00", vouch=True)),
+    "remove_friend": Row("node:operate", lambda scene: {"node": "p01"}, *["UnknownFriend"] * 4),
+    "note_repayment": Row("node:operate", lambda scene: Repayment("p01", 1), *["InvalidField"] * 4),
     "metrics": plain("metrics:read"),
     "invite": Row("node:operate", lambda scene: InvitationOrder()),
     "revoke_invitation": Row("node:operate", lambda scene: {"invitation": scene.invitation.id}),

@@ -18,6 +18,8 @@ from quorate.model.codec import Value, noun, noun_in
 from quorate.model.dispute import AskCase, AskExhibits, CaseNews, Refuted
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
 from quorate.model.evidence import Hello, Proven
+from quorate.model.friends import Tab, Vouched
+from quorate.model.holding import KeepMachines, MachinesKept, Stopping
 from quorate.model.leaving import AskObligations, Goodbye, Obligations
 from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, WindowsOpened
 from quorate.model.live import AskLog, LogPart, Pulse
@@ -43,6 +45,7 @@ _LETTERS: tuple[type[Value], ...] = (
     RoundAbort,
     RoundClose,
     Started,
+    Stopping,
     Voucher,
 )
 VALUES: dict[str, type[Value]] = {noun(kind): kind for kind in _LETTERS}
@@ -83,7 +86,12 @@ _PLAIN: tuple[type[Value], ...] = (
     AskReply,
     Standing,
     Started,
+    Stopping,
+    KeepMachines,
+    MachinesKept,
+    Tab,
     TicketNews,
+    Vouched,
     AskHandovers,
     Handover,
     ValidatorPulse,

@@ -89,7 +89,9 @@ def _counting(request: MatchRequest, asking: AskState) -> tuple[list[Listing], l
             continue
         offer = decode(one.offer.body, Offer)
         cost = job_price_at_most(prices_for(request.job.core, offer), request.job)
-        if most and cost > most:
+        if asking.ask.way in ("friend", "reserved") and (cost or offer.prices.attempt_micro):
+            lost.append(Removal(one.provider, "price", f"asks money for a job that buys {asking.ask.way}"))
+        elif most and cost > most:
             lost.append(Removal(one.provider, "price", f"asks {cost:,} micro-credits a run, the limit is {most:,}"))
         else:
             listings.append(
@@ -134,7 +136,8 @@ def _no_deal(asking: AskState, offers: int, lost: Sequence[Removal]) -> NoMatch:
     needs = "the job needs" if ask.jobs == 1 else f"each of {ask.jobs} jobs needs"
     rules = ", ".join(f"{count} {rule}" for rule, count in sorted(Counter(one.rule for one in lost).items()))
     said = next((f" (one {one.sentence})" for one in lost if one.rule == "declined"), "")
-    detail = f"{needs} {ask.places} operator(s); {offers} of {len(asking.bidders)} providers made an offer that counts"
+    needs += f" {ask.places} operator{'s' * (ask.places > 1)}"
+    detail = f"{needs}; {offers} of {len(asking.bidders)} providers made an offer that counts"
     return NoMatch("NoDeal", f"{detail}{'; ' if lost else ''}{rules}{said}; fix: {_advice(ask, lost)}", tuple(lost))
 
 
@@ -142,6 +145,8 @@ def _advice(ask: Ask, lost: Sequence[Removal]) -> str:
     rules = {one.rule for one in lost}
     if rules & {"late bid", "silent"}:
         return "raise --bid-seconds, or leave --buy out"
+    if ask.way == "friend":
+        return "ask your friend for more, or first for: quorate friend add YOUR-NODE"
     if ask.price_micro and rules & {"declined", "price"}:
         return "raise --price, lower the limits of the job, or leave --buy out"
     return "lower --batch" if ask.jobs > 1 and not rules else "try again, or leave --buy out"

@@ -79,7 +79,7 @@ def scores(*, recompute: bool = False, of: Owner = "", output: OutputOptions = P
     """
     from quorate.client.client import aconnect
 
-    return show_scores(lambda: aconnect(user=_folder(of)), output, recompute=recompute)
+    return show_scores(lambda: aconnect(user=folder_of(of)), output, recompute=recompute)
 
 
 @stake.command(help_epilogue=epilogue("quorate stake add 100000", errors.TooFewCredits, *WORLD))
@@ -111,7 +111,7 @@ def _done(
     from quorate.client.client import aconnect
 
     async def asked() -> AccountView:
-        async with await aconnect(user=_folder(of)) as client:
+        async with await aconnect(user=folder_of(of)) as client:
             if headline:
                 foreground.on_interruption("interrupted; quorate account shows whether the money has moved")
             return await ask(client)
@@ -146,7 +146,7 @@ def _say_record(view: AccountView) -> None:
         render.say(f"{moved.amount_micro:<+9,} {job:<14} {moved.line}")
 
 
-def _folder(of: str) -> str:
+def folder_of(of: str) -> str:
     from quorate.client.keyring import USER
     from quorate.node.config import home_folder
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Literal, Unpack
 import msgspec
 
 from quorate.client.draft import Draft, ResourceLimits, SplitEnds
-from quorate.client.drafting.buying import BuyTerms, buy_of
+from quorate.client.drafting.buying import BuyTerms, buy_of, is_of_one
 from quorate.client.drafting.calls import Called, called
 from quorate.client.drafting.defaults import (
     BUDGET_DEFAULT_MICRO,
@@ -248,7 +248,7 @@ class Builder:
         bandwidth_bytes_per_s: int | None = None,
         gpu_units: int | None = None,
     ) -> Builder:
-        """The least that a provider's machine must have. Offers are matched with it; nothing is reserved for the
+        """What a provider's machine must have, and the most that the job gets of it. Nothing is reserved for the
         run."""
         given = {"cpu_cores": cpu_cores, "storage_bytes": storage_bytes, "gpu_units": gpu_units}
         self._rest["resources"] = asked({**given, "bandwidth_bytes_per_s": bandwidth_bytes_per_s})
@@ -385,6 +385,8 @@ class Builder:
         if self._module is None:
             raise InvalidField("missing", field="wasm", fix="give a module: .wasm(bytes or path)")
         self._refuse_unused()
+        if is_of_one(self._rest.get("buy")) and self._replicas is None:
+            self._method = self._method or TRUST.method
         given = self._input or Given(False, b"", 1, False)
         limits, rest = self._limited(given.elements), dict(self._rest)
         _check_media(given.items, rest.get("input_media", ""), rest.get("output_media", ""))

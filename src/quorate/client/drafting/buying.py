@@ -23,11 +23,11 @@ TERMS: dict[str, tuple[str, ...]] = {
     "negotiate": ("price_micro", "answer_ms"),
     "auction": ("price_micro", "answer_ms", "jobs"),
     "stoppable": ("price_micro", "answer_ms"),
-    "reserved": ("price_micro", "answer_ms", "from_ms", "until_ms", "machines"),
+    "reserved": ("answer_ms", "from_ms", "until_ms", "machines"),
     "friend": ("answer_ms",),
 }
 """The terms that each way has."""
-NEEDED = {"negotiate": "price_micro", "reserved": "until_ms"}
+NEEDED = {"negotiate": "price_micro"}
 MOST = {"answer_ms": HOUR_MS, "jobs": BATCH_JOBS_MAX, "machines": MACHINES_MAX}
 
 
@@ -50,6 +50,11 @@ def buy_of(way: str, terms: BuyTerms) -> Buy | None:
         until_ms=Millis(amounts.get("until_ms", 0)),
         machines=amounts.get("machines", 1 if "machines" in TERMS[way] else 0),
     )
+
+
+def is_of_one(buy: Buy | None) -> bool:
+    """Whether one provider runs the job unless the user names a proof. In a quorum, no save could go on."""
+    return buy is not None and buy.way in ("friend", "reserved", "stoppable")
 
 
 def _checked(way: str, name: str, amount: object) -> int:

@@ -59,6 +59,7 @@ from quorate.model.transaction import (
     Settle,
 )
 from quorate.model.units import Digest, Millis, NodeId
+from quorate.node.bandwidth import bandwidth_of
 from quorate.node.complaints import ends_node
 from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after, hold_until_newer_head
@@ -76,6 +77,7 @@ from quorate.node.roles.provider.pulses import Pulses
 from quorate.node.roles.provider.runs import Ended, Runs, named
 from quorate.node.roles.provider.sessions import WithSessions
 from quorate.node.roles.provider.stages import LeaseSpans
+from quorate.node.roles.provider.ways import Ways
 from quorate.node.rows import pack
 from quorate.node.shell import Shell
 from quorate.node.telemetry.meters import by_stage
@@ -135,6 +137,8 @@ class Provider(Role):
         self.prices = OwnPrices(node, self._busy, lambda prices, turn: self.promise.offer_prices(prices, turn))
         self.answers = Answers(node, self._seller, lambda offer: self.promise.has_made(offer))
         self.briefs = Briefs()
+        self.ways = Ways(self)
+        self.friends = self.ways.favours.friends
         self.pulses = Pulses(
             node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: key in self.runs.fetching
         )
@@ -154,6 +158,7 @@ class Provider(Role):
         arrays = Arrays(self.engine, self.promise.offer.slots)
         self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)
         self.runs.enclave = self.enclave
+        self.ways.open()
 
     def restore(self, turn: Turn) -> None:
         self.promise.begin(turn)
@@ -397,7 +402,7 @@ class Provider(Role):
         refusal = refusal or refusal_of(state, self.promise.offer, node.lineage, node.postbox, now_ms)
         if not refusal and not (self.promise.is_in(state.context.roster) or self.answers.is_in(state.context.roster)):
             refusal = "its offer is from before a restore, or of a lost store"
-        refusal = refusal or self.earning.refusal(state, turn)
+        refusal = refusal or self.earning.refusal(state, turn) or self.ways.refusal(state)
         if refusal:
             node.complaints.tell(logging.INFO, state.node.hex()[:8], f"assignment refused: {refusal}", kind=refusal)
         else:
@@ -415,7 +420,9 @@ class Provider(Role):
             self.leases.step(key, lease.Fetched(()), turn)
 
     async def _bring(self, key: bytes, digests: tuple[Digest, ...], sources: tuple[NodeId, ...]) -> None:
-        missing = await self.node.fetcher.bring(digests, sources, self.node.peers(), lambda: key in self.leases.live)
+        live = self.leases.live
+        cap = bandwidth_of(live[key].job.core.resources.bandwidth_bytes_per_s if key in live else 0)
+        missing = await self.node.fetcher.bring(digests, sources, self.node.peers(), lambda: key in live, cap=cap)
         self._tell(key, lease.Fetched(missing))
 
     def _tell(self, key: bytes, event: LeaseEvent) -> None:
@@ -449,7 +456,8 @@ class Provider(Role):
         def ran(turn: Turn) -> None:
             turn.blobs.extend(blob for blob in blobs if blob)
             self.leases.step(key, event, turn)
-            after = self.leases.live.get(key)
+            if (after := self.leases.live.get(key)) is not None:
+                self.ways.favours.ran(after, turn)
             if after is not None and after.body is not None and after.job.core.effective_call:
                 # A jury needs the arguments even if the caller hides them. They may have come only into memory.
                 turn.blobs.extend(filter(None, [self.held.in_memory(after.job.input_digest)]))

@@ -132,7 +132,7 @@ class Asks:
             places=method_of(core.proof).places,
             price_micro=buy.price_micro,
             closes_ms=Millis(closes_ms),
-            holds_until_ms=Millis(max(closes_ms + holds_ms, buy.until_ms)),
+            holds_until_ms=Millis(closes_ms + holds_ms),
             nonce=node.ports.entropy.draw(32),
         )
         if ask.is_sealed:  # so that an auction never costs more than the standing prices could
