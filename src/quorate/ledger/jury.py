@@ -35,7 +35,7 @@ from quorate.model.offer import Offer
 from quorate.model.trap import RunStatus
 from quorate.model.units import COHORT_MAX, JobId, Millis, NodeId
 
-PRIVATE, INEXACT, LONG = "private", "inexact", "long"
+PRIVATE, INEXACT, STOPPABLE, LONG = "private", "inexact", "stoppable", "long"
 """Why no jury can judge a job. Escrows and answers have these words."""
 
 
@@ -51,6 +51,8 @@ def beyond_juries(core: JobCore, body: bytes) -> str:
     """Why no jury could ever judge this job, or an empty text."""
     if core.privacy_level != "public" or core.privacy:
         return PRIVATE
+    if core.buy and core.buy.hold.kind == "stoppable":
+        return STOPPABLE
     try:
         is_exact = kind_of(core.program).is_judged
     except InvalidField:

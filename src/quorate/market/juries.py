@@ -20,7 +20,7 @@ OWN_FIELDS = frozenset(
     {"requester", "node", "proof", "budget_micro", "buy", "timeouts", "expires_ms", "nonce", "disputes"}
     | {"resources", "regions", "demands"}
 )
-"""The fields of a job that no guest can see. A jury copies all others, also those that are added later."""
+"""The fields that the job of a jury need not copy. It copies all others, also those that are added later."""
 
 
 def jury_proof(genesis: Genesis, replicas: int, agreed: int) -> Proof | None:
@@ -33,15 +33,19 @@ def jury_proof(genesis: Genesis, replicas: int, agreed: int) -> Proof | None:
 
 
 def without_wishes(core: JobCore) -> JobCore:
-    """The job without its demands on members, because nobody may choose a jury."""
-    return msgspec.structs.replace(core, resources=PLAIN, regions=(), demands=NO_DEMANDS, buy=None)
+    """The job without its demands on members, because nobody may choose a jury. Its storage stays: a guest that writes
+    more ends in a trap."""
+    resources = msgspec.structs.replace(PLAIN, storage_bytes=core.resources.storage_bytes)
+    return msgspec.structs.replace(core, resources=resources, regions=(), demands=NO_DEMANDS, buy=None)
 
 
 def copy_fault(copy: Job, first: Job) -> str:
     """The first field in which the job of a jury is no true copy of `first`, or an empty text. The copy may have more
     time, because a run that is too slow is no vote."""
     core = copy.core
-    if wish := demand_on_members(core.regions, core.resources, core.demands):
+    if core.resources != without_wishes(first.core).resources:
+        return "resources"
+    if wish := demand_on_members(core.regions, PLAIN, core.demands):
         return wish
     if core.buy is not None or not {OWN_SEQUENCER}.issuperset(core.demands.allow):
         return "buy" if core.buy else "allow"

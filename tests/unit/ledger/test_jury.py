@@ -13,13 +13,16 @@ from tests.support.values import NO_DEMANDS, TRUST, made, quorum
 
 from quorate.execute.kinds import agreed_engine
 from quorate.ledger.invariants import check
-from quorate.ledger.jury import news_of
+from quorate.ledger.jury import beyond_juries, news_of
 from quorate.ledger.panels import is_due
 from quorate.ledger.state import RETAIN_MS, with_account
+from quorate.market.juries import without_wishes
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import decode
+from quorate.model.buying import Buy
+from quorate.model.codec import decode, encode
 from quorate.model.dispute import Refuted
 from quorate.model.program import Program
+from quorate.model.resources import PLAIN
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Equivocation, Expire, WithdrawOffer
 from quorate.model.units import HOUR_MS, NodeId
@@ -126,6 +129,7 @@ def test_asking_again_gets_the_same_jurors_and_the_next_for_one_that_left() -> N
         ({"program": made(Program, kind="wasm", digest=b"\x09" * 32, size_bytes=100)}, "program"),
         ({"demands": msgspec.structs.replace(NO_DEMANDS, shunned=("honest",))}, "operators"),
         ({"regions": ("ours",)}, "regions"),
+        ({"resources": msgspec.structs.replace(PLAIN, storage_bytes=1)}, "resources"),
         ({"proof": quorum(3, 2)}, "proof"),
         ({"proof": TRUST}, "proof"),
     ],
@@ -174,6 +178,15 @@ def test_what_no_jury_can_judge_is_named() -> None:
         deal = Deal(world, terms, decode(reply.events[0].event, EscrowOpened))
         decided(deal, "any")
         assert answer(deal) == ("not_disputable", why)
+
+
+def test_a_jury_has_the_same_cap_on_storage_and_judges_no_job_that_may_be_stopped() -> None:
+    """Both decide how a run ends. Without these rules, a requester could have an honest member refuted."""
+    world = town()
+    capped = world.job(resources=msgspec.structs.replace(PLAIN, storage_bytes=4_096, cpu_cores=2))
+    assert without_wishes(capped.core).resources == msgspec.structs.replace(PLAIN, storage_bytes=4_096)
+    stoppable = world.job(proof=TRUST, buy=made(Buy, way="stoppable"))
+    assert [beyond_juries(job.core, encode(job)) for job in (capped, stoppable)] == ["", "stoppable"]
 
 
 def test_a_refuted_call_keeps_its_effect_and_loses_its_panel() -> None:
