@@ -21,9 +21,11 @@ def test_a_job_is_free_only_while_the_operator_says_so() -> None:
         with pytest.raises(NoDeal, match=r"has not named your node as a friend.*quorate friend add"):
             await anna.run(JOB)
         await host.add_friend("node0", free=True)
+        before, job = (await anna.account()).balance_micro, await anna.submit(job_of(b"long 5", "friend"))
+        await asyncio.sleep(1)
         await restart(world, "p00")
-        before, result = (await anna.account()).balance_micro, await anna.run(JOB)
-        assert (result.decrypt(), result.paid_micro, (await anna.account()).balance_micro) == (b"cba", 0, before)
+        result = await anna.wait(job)
+        assert (result.decrypt(), result.paid_micro, (await anna.account()).balance_micro) == (b"5 gnol", 0, before)
         assert (await anna.run(job_of(b"abc"))).paid_micro, "a job that does not ask as a friend is paid"
         with pytest.raises(NoDeal):
             await stranger.run(JOB)

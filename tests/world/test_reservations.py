@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from tests.support.long_mode import full_run_only
 from tests.world.guests import SLOTS
 from tests.world.holding import at_work, fill, job_of, now_ms
 from tests.world.tenants import restart
@@ -33,9 +34,12 @@ def test_machines_are_kept_and_every_minute_is_paid_once_across_restarts() -> No
         assert (stopped.status, now_ms(world) < start_ms) == ("stopped", True)
         inside = await client.run(job_of(b"abc", "reserved"))
         assert (inside.decrypt(), inside.paid_micro, now_ms(world) >= start_ms) == (b"cba", 0, True)
+        running = await client.submit(job_of(b"long 30", "reserved"))
         for name in ("p00", "node0"):
+            await asyncio.sleep(1)
             await restart(world, name)
             await asyncio.sleep(70)
+        assert (await client.wait(running)).ok
         with pytest.raises(NoDeal, match="no machine to spare"):
             await client.run(job_of(b"abc", "stoppable"))
         last = await client.run(job_of(b"long 900 saves", "reserved", run_ms=20 * MINUTE_MS))
@@ -72,6 +76,7 @@ def test_an_early_end_costs_the_ten_minutes_that_are_paid_ahead_and_frees_the_ma
     play(story, providers=1)
 
 
+@full_run_only
 @pytest.mark.parametrize("away", ["p00", "node0"])
 def test_nothing_more_is_paid_or_kept_once_a_side_is_gone(away: str) -> None:
     async def story(world: World) -> None:

@@ -26,19 +26,19 @@ class FriendVerbs:
     ) -> tuple[FriendView, ...]:
         """Writes the rule for the node with this name or id; `FriendOrder` explains it. Raises UnknownAccount."""
         return (
-            await self._courier.ask(verbs.add_friend, FriendOrder(_checked(node), free, credit_micro, vouch))
+            await self._courier.ask(verbs.add_friend, FriendOrder(node_named(node), free, credit_micro, vouch))
         ).friends
 
     async def remove_friend(self, node: str) -> tuple[FriendView, ...]:
         """Raises UnknownFriend."""
-        return (await self._courier.ask(verbs.remove_friend, verbs.FriendName(_checked(node)))).friends
+        return (await self._courier.ask(verbs.remove_friend, verbs.FriendName(node_named(node)))).friends
 
     async def note_repayment(self, node: str, amount_micro: int) -> tuple[FriendView, ...]:
         """Lowers the debt of a node. No money moves."""
-        return (await self._courier.ask(verbs.note_repayment, Repayment(_checked(node), amount_micro))).friends
+        return (await self._courier.ask(verbs.note_repayment, Repayment(node_named(node), amount_micro))).friends
 
 
-def _checked(node: str) -> str:
+def node_named(node: str) -> str:
     if not _NAME.fullmatch(node):
         raise InvalidField(ascii(node[:40]), field="node", fix="give a name or an id from quorate network members")
     return node

@@ -29,7 +29,8 @@ class Friends:
     """Every node has one. `under_way` says what the running jobs of each node on credit can still cost."""
 
     def __init__(self, node: Shell) -> None:
-        self.circle = Circle()
+        row = node.ports.store.load(*ROW)  # now, because restored leases are checked against it
+        self.circle = unpack(row, Circle) if row else Circle()
         self.under_way: Callable[[], Mapping[NodeId, int]] = dict
         self._node = node
         self.own_debts: dict[NodeId, int] = {}
@@ -41,8 +42,7 @@ class Friends:
         node.read(Vouched, self._vouched)
 
     def _restore(self, turn: Turn) -> None:
-        if row := self._node.ports.store.load(*ROW):
-            self.circle = unpack(row, Circle)
+        if self.circle != Circle():
             self._telling.set(Millis(self._node.now() + FIRST_TELLING_MS))
 
     def change(self, circle: Circle, turn: Turn) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated, TypeVar
 
 from cyclopts import App, Parameter
 
@@ -10,15 +10,14 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.machines.money import Amount, folder_of
+from quorate.cli.machines.money import Amount
 from quorate.cli.options import whole_number
+from quorate.client.friends import node_named
+from quorate.doors.verbs import Verb
+from quorate.doors.verbs import friends as verbs
+from quorate.model.friends import FriendList, FriendOrder, FriendView, Repayment
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from quorate.client.client import Client
-    from quorate.model.friends import FriendView
-
+Question = TypeVar("Question")
 NodeName = Annotated[str, Parameter(help="A name or an id from `quorate network members`.")]
 Whose = Annotated[str, Parameter(help="In a local network: whose friends, such as provider-1 (default: your node).")]
 
@@ -59,35 +58,29 @@ def add(
     vouch
         It may use a tenth of your own credit at others. What it has not paid after 30 days, you owe.
     """
-    return _shown(of, output, lambda client: client.add_friend(node, free=free, credit_micro=credit, vouch=vouch))
+    return _shown(of, output, verbs.add_friend, FriendOrder(node_named(node), free, credit, vouch))
 
 
 @app.command(name="list", help_epilogue=epilogue("quorate friend list", *WORLD))
 def listing(*, of: Whose = "", output: OutputOptions = PLAIN) -> int:
     """Show your friends, their friends, and who owes what."""
-    return _shown(of, output, lambda client: client.friends())
+    return _shown(of, output, verbs.friends, None)
 
 
 @app.command(help_epilogue=epilogue("quorate friend remove anna", errors.UnknownFriend, errors.UnknownAccount, *WORLD))
 def remove(node: NodeName, /, *, of: Whose = "", output: OutputOptions = PLAIN) -> int:
     """End the rule for a friend. Its debt stays."""
-    return _shown(of, output, lambda client: client.remove_friend(node))
+    return _shown(of, output, verbs.remove_friend, verbs.FriendName(node_named(node)))
 
 
 @app.command(help_epilogue=epilogue("quorate friend paid ben 5000", errors.InvalidField, errors.UnknownAccount, *WORLD))
 def paid(node: NodeName, amount: Amount, /, *, of: Whose = "", output: OutputOptions = PLAIN) -> int:
     """Note that a friend has paid back, for example with `quorate account send`."""
-    return _shown(of, output, lambda client: client.note_repayment(node, amount))
+    return _shown(of, output, verbs.note_repayment, Repayment(node_named(node), amount))
 
 
-def _shown(of: str, output: OutputOptions, ask: Callable[[Client], Awaitable[tuple[FriendView, ...]]]) -> int:
-    from quorate.client.client import aconnect
-
-    async def asked() -> tuple[FriendView, ...]:
-        async with await aconnect(user=folder_of(of)) as client:
-            return await ask(client)
-
-    views = foreground.run(asked)
+def _shown(of: str, output: OutputOptions, verb: Verb[Question, FriendList], question: Question) -> int:
+    views = foreground.ask(verb, question, process=of).friends
     if output.json:
         render.say_json({"friends": views})
     elif not views:

@@ -26,6 +26,8 @@ async def show(asking: Asking) -> Page:
         "may_operate": may_operate,
         "is_owner": caller is None or caller.via == "socket",
         "backups": backups or (),
+        "friends": await if_allowed(client.friends()) if may_operate else None,
+        "reservations": await if_allowed(client.reservations.list()) if "requester" in node.roles else None,
         "price": await if_allowed(client.price()) if may_operate and "provider" in node.roles else None,
     }
     if "requester" not in node.roles:

@@ -49,12 +49,8 @@ class Bookings:
         free_for: Callable[[Hold], int],
     ) -> None:
         self._node, self._channels, self._given, self._free_for = node, channels, given, free_for
-        self._bookings: dict[bytes, Booking] = {}
-        node.keep("bookings", lambda key, turn: None, self._restore)
+        self._bookings = {key: unpack(row, Booking) for key, row in node.ports.store.scan(ROWS)}
         node.read(KeepMachines, self._asked_to_keep)
-
-    def _restore(self, turn: Turn) -> None:
-        self._bookings = {key: unpack(row, Booking) for key, row in self._node.ports.store.scan(ROWS)}
 
     def kept(self) -> dict[bytes, Hold]:
         """A booking that has run out is forgotten at once. A late payment must not bring it back, because the machines

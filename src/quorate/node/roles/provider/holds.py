@@ -75,8 +75,11 @@ class Holds:
             self._deal()
 
     def cancel(self, key: bytes) -> None:
-        """Ends the wait of a job that has no slot yet."""
-        self._answer(key, None)
+        """Ends the wait of a job, also of one that has got its slot and not noticed it yet."""
+        if key in self._waiting:
+            self._answer(key, None)
+            self._waiting[key] = asyncio.get_running_loop().create_future()
+            self._answer(key, None)
 
     def _answer(self, key: bytes, refusal: str | None) -> None:
         if (waiting := self._waiting.get(key)) is not None and not waiting.done():
@@ -94,8 +97,8 @@ class Holds:
         if not self._is_looking:
             self._is_looking = True
             self._node.spawn(self._look())
-        refusal = await self._waiting[job.key]
-        del self._waiting[job.key]
+        await self._waiting[job.key]
+        refusal = self._waiting.pop(job.key).result()
         if refusal:
             raise NoSlot(refusal)
         return refusal is not None

@@ -63,8 +63,8 @@ class Reservations:
     """`live` has those that have not ended."""
 
     def __init__(self, node: Shell, channels: ChannelSide, trade: Trade, finder: Finder, offers: Offers) -> None:
-        self.live: dict[bytes, Reservation] = {}
         self._node, self._channels, self._trade, self._finder, self._offers = node, channels, trade, finder, offers
+        self.live = {key: one for key, one in self._saved().items() if one.stage != "ended"}
         self._offered: dict[bytes, Reservation] = {}
         self._replies: dict[bytes, dict[NodeId, AskReply | None]] = {}
         self._news = asyncio.Event()
@@ -74,7 +74,6 @@ class Reservations:
         node.read(MachinesKept, self._kept)
 
     def _restore(self, turn: Turn) -> None:
-        self.live = {key: one for key, one in self._saved().items() if one.stage != "ended"}
         self._alarm.set(self._node.now() if self.live else None)
 
     def _saved(self) -> dict[bytes, Reservation]:
