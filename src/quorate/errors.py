@@ -21,6 +21,9 @@
     │   ├── MissingPackage        a script needs a package that the runtime lacks and that cannot travel along
     │   ├── BadContract           a contract's bytes are refused: `fault` names why, `at` the place in its code
     │   ├── CompileError          a contract, Go or Rust does not compile: names file, line and column
+    │   ├── NoSuchFunction        no installed package has this function, or no provider sells it
+    │   ├── BrokenFunction        a function fails while it loads, or starts a second thread
+    │   ├── InexactFunction       a vote on a function whose results differ between machines
     │   ├── NotAModel             the file is no ONNX model that onnxruntime can load
     │   ├── UnsupportedOperator   a model has an operator that providers lack: names it
     │   ├── ExternalWeights       a model has weights in other files
@@ -219,6 +222,18 @@ class BadContract(UserError):
 
 
 class CompileError(UserError):
+    pass
+
+
+class NoSuchFunction(UserError):
+    pass
+
+
+class BrokenFunction(UserError):
+    pass
+
+
+class InexactFunction(UserError):
     pass
 
 

@@ -9,7 +9,8 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from functools import cache
 from typing import TypeVar
 
-from quorate.execute.models.workers import ModelWorker, WarmWorkers, WorkerKey, require_packages
+from quorate.execute.models.workers import ModelWorker, require_packages
+from quorate.execute.residents.workers import WarmWorkers, WorkerKey
 from quorate.execute.pool.placement import PoolSettings
 from quorate.model.units import MIB
 
@@ -34,7 +35,7 @@ def with_worker(digest: bytes, memory_bytes: int, work: Callable[[ModelWorker], 
     answer: Future[_T] = Future()
 
     def serve() -> None:
-        worker = workers.take(WorkerKey(b"", digest, max(MEMORY_BYTES, memory_bytes)))
+        worker = workers.take(ModelWorker, WorkerKey(b"", digest, max(MEMORY_BYTES, memory_bytes)))
         answer.add_done_callback(lambda _: worker.kill() if answer.cancelled() else None)
         try:
             found = work(worker)

@@ -18,7 +18,8 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import ContradictoryOptions, InvalidField, NotAModel, TooLarge
 from quorate.execute.models.outline import ModelOutline
 from quorate.execute.models.task import MODEL, InputForm, InputRead, ReadInput
-from quorate.execute.models.workers import LOAD_S, ModelWorker, WorkerStopped, require_packages
+from quorate.execute.models.workers import ModelWorker, require_packages
+from quorate.execute.residents.workers import LOAD_S, WorkerStopped
 from quorate.execute.wasm.guard import DEFAULT as GUARD
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.program import Program

@@ -100,11 +100,10 @@ def _refused(outcome: Outcome, kept: KeptModel, wrong: str) -> ModelResult:
 
 async def _run_again(kept: KeptModel, model: bytes) -> Execution:
     from quorate.client.model_worker import with_worker
-    from quorate.execute.models.engine import execution_of
 
     limits = Limits(run_ms=kept.limits.run_ms, output_bytes=kept.limits.output_bytes)
     task = Task(id=b"", module=model, digest=kept.digest, stdin=kept.tensors, limits=limits)
-    running = with_worker(kept.digest, kept.limits.memory_bytes, lambda worker: execution_of(worker, task))
+    running = with_worker(kept.digest, kept.limits.memory_bytes, lambda worker: worker.execution_of(task))
     own = await asyncio.wrap_future(running)
     if own.status not in (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT, RunStatus.OUTPUT_LIMIT):
         raise JobFailed(own.status.replace("_", " "))

@@ -48,12 +48,14 @@ async def _through_tail(returned: bytes, kept: KeptSplit, own: OwnSplits) -> byt
     from quorate.client.model_worker import with_worker
     from quorate.execute.models.numpy_arrays import packed_arrays
     from quorate.execute.models.split.tails import tail_input
-    from quorate.execute.models.task import ModelEnded, RunModel
-    from quorate.execute.models.workers import ModelWorker, WorkerStopped
+    from quorate.execute.models.task import RunModel
+    from quorate.execute.residents.process import ResidentEnded
+    from quorate.execute.models.workers import ModelWorker
+    from quorate.execute.residents.workers import WorkerStopped
 
     order = RunModel(packed_arrays(tail_input(arrays, kept.needs)), Tensors.size_max)
 
-    def work(worker: ModelWorker) -> ModelEnded:
+    def work(worker: ModelWorker) -> ResidentEnded:
         if worker.outline is None:
             worker.loaded(own.tail(kept.tail))
         try:

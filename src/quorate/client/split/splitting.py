@@ -33,7 +33,8 @@ from quorate.execute.frames import Frame
 from quorate.execute.models.outline import ModelOutline
 from quorate.execute.models.split import orders
 from quorate.execute.models.task import InputRead, ReadInput
-from quorate.execute.models.workers import ModelWorker, WorkerStopped
+from quorate.execute.models.workers import ModelWorker
+from quorate.execute.residents.workers import WorkerStopped
 from quorate.model.codec import encode
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.program import Program

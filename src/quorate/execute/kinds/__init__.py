@@ -9,6 +9,7 @@ from quorate.errors import InvalidField
 from quorate.execute.kind import ProgramKind
 from quorate.execute.kinds.container import ContainerKind
 from quorate.execute.kinds.contract import BytecodeContractKind, WasmContractKind
+from quorate.execute.kinds.function import FunctionKind
 from quorate.execute.kinds.model import ModelKind
 from quorate.execute.kinds.plan import PlanKind
 from quorate.execute.kinds.runtime import RuntimeKind
@@ -25,6 +26,7 @@ KINDS: tuple[ProgramKind, ...] = (
     ContainerKind(),
     PlanKind(),
     ModelKind(),
+    FunctionKind(),
 )
 _ON_ANY_ENGINE = frozenset(kind.word for kind in KINDS if kind.any_engine)
 

@@ -17,9 +17,9 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import QuorateError
 from quorate.execute import jail
 from quorate.execute.engine import Limits
-from quorate.execute.models.engine import execution_of
 from quorate.execute.models.task import ModelTask
-from quorate.execute.models.workers import PACKAGES, ModelWorker, WorkerKey, require_packages
+from quorate.execute.models.workers import PACKAGES, ModelWorker, require_packages
+from quorate.execute.residents.workers import WorkerKey
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.shelf import cache_folder
 from quorate.model.codec import encode
@@ -60,7 +60,7 @@ def _probed(settings: PoolSettings) -> str:
     task = ModelTask(id=b"", module=SQUARE, digest=blob_digest(SQUARE), stdin=_matrix("x", 1, 2, 3, 4), limits=Limits())
     worker = ModelWorker(WorkerKey(b"", task.digest, task.limits.memory_bytes), settings)
     try:
-        ran = execution_of(worker, task)
+        ran = worker.execution_of(task)
     finally:
         worker.end()
     return "" if ran.output == _matrix("y", 7, 10, 15, 22) else f"a known model gave a wrong result ({ran.status})"
@@ -73,7 +73,8 @@ def _matrix(name: str, *numbers: int) -> bytes:
 def _circumstances(settings: PoolSettings) -> bytes:
     """All that the test depends on. A package gets a new time when it is installed again."""
     origins = [spec.origin for spec in map(find_spec, PACKAGES) if spec and spec.origin]
-    files = [sys.executable, *origins, jail.__file__, *sorted(map(str, Path(__file__).parent.glob("*.py")))]
+    own = (path for folder in ("models", "residents") for path in Path(__file__).parents[1].glob(f"{folder}/*.py"))
+    files = [sys.executable, *origins, jail.__file__, *sorted(map(str, own))]
     changed = [(file, os.stat(file).st_mtime_ns) for file in files]
     boot = Path("/proc/sys/kernel/random/boot_id").read_text()
     return blob_digest(repr((boot, os.geteuid(), jail.layers(), settings.minimum, changed)).encode()).hex().encode()

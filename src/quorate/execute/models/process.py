@@ -19,16 +19,8 @@ import msgspec
 from quorate.errors import MalformedBytes, QuorateError, TooLarge, UserError, WrongTensor
 from quorate.execute import frames, jail
 from quorate.execute.models.split.orders import SplitOrder
-from quorate.execute.models.task import (
-    EXIT_NO_MEMORY,
-    WARM_S,
-    LoadModel,
-    ModelEnded,
-    ModelLoaded,
-    ModelSetup,
-    ReadInput,
-    RunModel,
-)
+from quorate.execute.models.task import LoadModel, ModelLoaded, ReadInput, RunModel
+from quorate.execute.residents.process import ResidentEnded, ResidentSetup, ToParent, live, locked_in
 from quorate.model.codec import decode
 from quorate.model.tensors import Tensors
 from quorate.model.trap import RunStatus
@@ -37,27 +29,8 @@ from quorate.model.units import KIB
 if TYPE_CHECKING:
     from quorate.execute.models.onnxruntime_session import ModelSession
 
-_ORDERS = msgspec.msgpack.Decoder(ModelSetup | LoadModel | ReadInput | RunModel | SplitOrder)
 
-
-class _ToParent:
-    def __init__(self) -> None:
-        self._source, self._sink = os.fdopen(0, "rb", closefd=False), os.fdopen(0, "wb", closefd=False)
-
-    def read(self) -> Any:
-        signal.setitimer(signal.ITIMER_REAL, 1.1 * WARM_S)  # its signal ends the process
-        size = int.from_bytes(self._source.read(frames.PREFIX_BYTES), "little")
-        signal.setitimer(signal.ITIMER_REAL, 0)
-        if not size:
-            os._exit(0)
-        return _ORDERS.decode(self._source.read(size))
-
-    def say(self, message: frames.Frame) -> None:
-        self._sink.write(frames.encode(message))
-        self._sink.flush()
-
-
-def _ran(session: ModelSession, order: RunModel) -> ModelEnded:
+def _ran(session: ModelSession, order: RunModel) -> ResidentEnded:
     from quorate.execute.models.numpy_arrays import arrays_of, packed_arrays
 
     try:
@@ -65,31 +38,23 @@ def _ran(session: ModelSession, order: RunModel) -> ModelEnded:
         session.outline.require_inputs(given.tensors)
         output = packed_arrays(session.run(arrays_of(given)))
     except TooLarge:
-        return ModelEnded(RunStatus.OUTPUT_LIMIT)
+        return ResidentEnded(RunStatus.OUTPUT_LIMIT)
     except (WrongTensor, MalformedBytes) as fault:
         log = f"quorate: the program cannot use its input: {fault.message}\n"
-        return ModelEnded(RunStatus.NONZERO_EXIT, log=log.encode())
+        return ResidentEnded(RunStatus.NONZERO_EXIT, log=log.encode())
     if len(output) > order.output_bytes:
-        return ModelEnded(RunStatus.OUTPUT_LIMIT)
-    return ModelEnded(RunStatus.SUCCESS, output)
+        return ResidentEnded(RunStatus.OUTPUT_LIMIT)
+    return ResidentEnded(RunStatus.SUCCESS, output)
 
 
-def _locked_in(setup: ModelSetup) -> tuple[str, ...]:
-    with contextlib.suppress(OSError):  # If the machine runs out of memory, the kernel ends this process first.
-        Path("/proc/self/oom_score_adj").write_bytes(b"1000")
-    libraries_bytes = KIB * int(re.findall(r"VmData:\s+(\d+)", Path("/proc/self/status").read_text())[0])
-    data_bytes = libraries_bytes + setup.memory_bytes
-    return jail.apply(jail.JailPolicy(data_bytes=data_bytes, parent=setup.parent, niceness=setup.niceness))
-
-
-def _serve(parent: _ToParent) -> None:
+def _serve(parent: ToParent) -> None:
     setup = parent.read()
     try:
         from quorate.execute.models.inputs import input_read
         from quorate.execute.models.onnxruntime_session import VERSION, ModelSession
         from quorate.execute.models.split.serving import Splitter
 
-        parent.say(frames.WorkerReady(_locked_in(setup), VERSION, ""))
+        parent.say(frames.WorkerReady(locked_in(setup), VERSION, ""))
     except (ImportError, QuorateError) as fault:
         return parent.say(frames.Unfit(str(fault)))
     billed_ns, splitter = time.process_time_ns(), Splitter()
@@ -105,21 +70,12 @@ def _serve(parent: _ToParent) -> None:
                 parent.say(splitter.answer(order))
             else:
                 ended, before_ns, billed_ns = _ran(session, order), billed_ns, time.process_time_ns()
-                cpu_ms, peak = 1 + (billed_ns - before_ns) // 10**6, resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-                parent.say(msgspec.structs.replace(ended, cpu_ms=cpu_ms, memory_peak_bytes=KIB * peak))
+                parent.say(ended.measured(billed_ns - before_ns))
                 del ended
         except UserError as fault:
             parent.say(frames.refusal_of(0, fault, fault.field))
         del order
 
 
-def main() -> None:
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # The parent handles an interrupt at the terminal.
-    try:
-        _serve(_ToParent())
-    except MemoryError:
-        os._exit(EXIT_NO_MEMORY)
-
-
 if __name__ == "__main__":
-    main()
+    live(_serve, ResidentSetup | LoadModel | ReadInput | RunModel | SplitOrder)

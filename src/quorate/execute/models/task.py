@@ -12,9 +12,6 @@ from quorate.model.trap import RunStatus
 MODEL = "model"
 RUNS_MODELS = "model:pure"
 """The capability in an offer."""
-EXIT_NO_MEMORY = 66
-WARM_S = 600
-"""How long an idle worker may be used again. Soon after that it ends by itself."""
 InputForm: TypeAlias = Literal["tensors", "text", "file"]
 
 
@@ -22,16 +19,8 @@ class ModelTask(Task, frozen=True, kw_only=True):
     """`module` is the ONNX file. `stdin` and the output are `Tensors`."""
 
 
-class ModelSetup(Frame, frozen=True):
-    """The first message: how the worker jails itself. It may take `memory_bytes` beside its libraries."""
-
-    parent: int
-    memory_bytes: int
-    niceness: int
-
-
 class LoadModel(Frame, frozen=True):
-    """The second message. A worker has one model in its life."""
+    """It follows the setup. A worker has one model in its life."""
 
     model: bytes
 
@@ -58,13 +47,3 @@ class InputRead(Frame, frozen=True):
 class RunModel(Frame, frozen=True):
     tensors: bytes
     output_bytes: int
-
-
-class ModelEnded(Frame, frozen=True):
-    """`cpu_ms` counts from the end of the last run, so the first run pays for loading the model."""
-
-    status: RunStatus
-    output: bytes = b""
-    log: bytes = b""
-    cpu_ms: int = 0
-    memory_peak_bytes: int = 0

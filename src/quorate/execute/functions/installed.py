@@ -1,0 +1,43 @@
+"""Finds the functions of the installed packages. It imports none of them."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from quorate.errors import BrokenFunction, NoSuchFunction
+from quorate.execute.functions.task import NAME
+
+GROUP = "quorate.functions"
+
+
+class InstalledFunction(NamedTuple):
+    """`target` is `module:Class`. `root` is the folder into which the package is installed."""
+
+    name: str
+    package: str
+    target: str
+    root: str
+
+
+def installed_functions() -> list[InstalledFunction]:
+    from importlib.metadata import entry_points  # slow, and only few commands need it
+
+    return sorted(
+        InstalledFunction(one.name, f"{one.dist.name} {one.dist.version}", one.value, str(one.dist.locate_file("")))
+        for one in entry_points(group=GROUP)
+        if one.dist and NAME.fullmatch(one.name)
+    )
+
+
+def installed_function(name: str) -> InstalledFunction:
+    """Raises NoSuchFunction, or BrokenFunction if two packages claim the name."""
+    every = installed_functions()
+    found = [one for one in every if one.name == name]
+    if not found:
+        limit = ", ".join(sorted({one.name for one in every})[:8])
+        fix = f"pip install a package with this entry point in {GROUP}"
+        raise NoSuchFunction(f"no installed package has {name}", field="function", limit=limit, fix=fix)
+    if len(found) > 1:
+        both = f"{found[0].package} and {found[1].package} both have {name}"
+        raise BrokenFunction(both, field="function", limit="one package", fix="uninstall one of them")
+    return found[0]

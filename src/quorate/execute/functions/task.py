@@ -1,0 +1,62 @@
+"""The name and the task of a function, and the messages between its worker and the process that has started it."""
+
+from __future__ import annotations
+
+import re
+
+from quorate.crypto.digests import blob_digest
+from quorate.errors import InvalidField
+from quorate.execute.engine import Task
+from quorate.execute.frames import Frame
+from quorate.model.program import FUNCTION, Program
+
+NAME = re.compile(r"[a-z][a-z0-9_-]{0,39}")
+
+
+def function_program(name: str) -> Program:
+    """The program that calls a function. Its bytes are the name, so its digest is the function's id."""
+    if not NAME.fullmatch(name):
+        limit = "1 to 40 small letters, digits, - and _, with a letter first"
+        raise InvalidField(repr(name[:60]), field="function", limit=limit, fix="quorate function list shows names")
+    return Program(
+        kind=FUNCTION,
+        digest=blob_digest(name.encode()),
+        size_bytes=len(name),
+        profile="pure",
+        entry=name,
+        wasm_tier="none",
+        dependencies=(),
+        given=(),
+    )
+
+
+class FunctionTask(Task, frozen=True, kw_only=True):
+    """`entry` is the name. With a `build`, a worker that has loaded another one refuses the task."""
+
+    build: bytes = b""
+
+
+class LoadFunction(Frame, frozen=True):
+    """The first message, before the jail stands. `target` is `module:Class`, and `root` the folder of its package."""
+
+    target: str
+    root: str
+
+
+class FunctionLoaded(Frame, frozen=True):
+    build: bytes
+    exact: bool
+
+
+class LoadFailed(Frame, frozen=True):
+    """`reason` continues "the function ..."."""
+
+    reason: str
+    fix: str
+
+
+class CallFunction(Frame, frozen=True):
+    data: bytes
+    arguments: tuple[str, ...]
+    files: dict[str, bytes]
+    output_bytes: int

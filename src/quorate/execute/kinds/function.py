@@ -1,0 +1,55 @@
+"""Functions: the program is only a name. Providers have installed its code, and `execute/functions/` runs it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+import msgspec
+
+from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.execute.engine import PURE, Task
+from quorate.execute.functions.task import FunctionTask, function_program
+from quorate.execute.kind import Guest, KnownProgram, ProgramKind
+from quorate.model.job import JobCore
+from quorate.model.program import FUNCTION, REPEATABLE, Program
+
+NAMED = "The program is a function that its provider has installed. Name and build are that provider's word."
+METERED = (
+    "A function is billed by what its provider reports: seconds, bytes, and processor time as fuel. No instruction is "
+    "counted. The limits of the job bound the bill."
+)
+
+
+class FunctionKind(ProgramKind):
+    word = FUNCTION
+    suffix = ".txt"
+    profiles = (PURE, REPEATABLE)
+    other_engines = "Nobody has voted on the result, so the provider could use any build of the function."
+    caveats = (NAMED, METERED)
+    differs = "that is not exact gives results that depend on the machine"
+    instead_of_votes = "--proof spot; for an exact function, the profile repeatable"
+
+    def self_tests(self) -> tuple[KnownProgram, ...]:
+        """None for the pool: a provider loads each function that it sells."""
+        return ()
+
+    def admit(self, core: JobCore) -> None:
+        self.require_options(core)
+
+    def require_options(self, core: JobCore) -> None:
+        program = core.program
+        if program != msgspec.structs.replace(function_program(program.entry), profile=program.profile):
+            fix = "give the name as its bytes and its entry, and no tier, dependency or given"
+            raise InvalidField(f"it is not that of function {program.entry}", field="program", fix=fix)
+        if core.is_array:
+            raise ContradictoryOptions("a function has one input", field="array", fix="send many with --dir")
+
+    def is_repeatable(self, program: Program) -> bool:
+        return program.profile == REPEATABLE
+
+    def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
+        return f"no provider sells function {program.entry}; fix: quorate function add {program.entry} at a provider"
+
+    def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
+        self.require_options(core)  # the requester's node may have left this out
+        return FunctionTask(**msgspec.structs.asdict(super().task(key, core, guest)))
