@@ -1,6 +1,6 @@
 """Train the model of the function `classify`, and write it: `python scripts/train_classifier.py`.
 
-The model is naive Bayes over runs of letters. It learns from `languages.txt` beside this file, which was written for it.
+The model is naive Bayes over runs of letters. It learns from `languages.txt` beside this file, written for it.
 Its weights are rounded to whole numbers, so that every machine writes the same file.
 """
 
@@ -38,7 +38,9 @@ def trained() -> bytes:
         [helper.make_tensor_value_info("odds", TensorProto.FLOAT, ["texts", len(LANGUAGES)])],
         [numpy_helper.from_array(surprise, "surprise"), numpy_helper.from_array(scale, "scale")],
     )
-    return bytes(helper.make_model(graph, ir_version=9, opset_imports=[helper.make_opsetid("", 17)]).SerializeToString())
+    return bytes(
+        helper.make_model(graph, ir_version=9, opset_imports=[helper.make_opsetid("", 17)]).SerializeToString()
+    )
 
 
 if __name__ == "__main__":

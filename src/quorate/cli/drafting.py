@@ -24,7 +24,7 @@ from quorate.cli.usage import WrongUsage
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits
-from quorate.client.drafting.run import RunRequest, builder_of, is_model
+from quorate.client.drafting.run import RunRequest, builder_of, is_function, is_model
 from quorate.client.drafting.sources import content_of
 from quorate.client.elements import lines_of
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
@@ -76,6 +76,8 @@ def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> 
         builder.operators(*operators)
     has_model = is_model(request.program)  # --one-in is then the client's own check
     _give_proof(builder, dataclasses.replace(options, one_in=None) if has_model else options, has_model)
+    if options.profile and is_function(request.program):
+        raise ContradictoryOptions("a function has no use for it", field="profile", fix="leave it out")
     return dataclasses.replace(_in_profile(builder.build(), options.profile), name=Path(request.program).name)
 
 
@@ -153,10 +155,10 @@ def _command(options: JobOptions, words: Sequence[str]) -> tuple[Path | str, Seq
     if options.container:
         return options.container, words
     if options.wasm is not None:
-        return options.wasm, words
+        return options.wasm.absolute() if is_function(options.wasm) else options.wasm, words
     if not words:
         raise WrongUsage("PROGRAM: missing", "run")
-    return Path(words[0]), words[1:]
+    return words[0], words[1:]
 
 
 def _named_by_command(options: JobOptions, command: Sequence[str]) -> list[str]:

@@ -12,6 +12,7 @@ from quorate import errors
 from quorate.cli import render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
+from quorate.client.wording.rates import rates
 
 if TYPE_CHECKING:
     from quorate.model.offer import FunctionOffer
@@ -76,7 +77,7 @@ def add(
     if output.json:
         render.say_json(_plain(function))
     else:
-        render.say(f"{name} is for sale: {render.prices(function.prices)}; {'' if function.exact else 'not '}exact")
+        render.say(f"{name} is for sale: {rates(function.prices)}; {'' if function.exact else 'not '}exact")
     return 0
 
 
@@ -92,7 +93,7 @@ def list_functions(*, output: OutputOptions = PLAIN) -> int:
         found = [{"name": name, "package": package, "sold": one and _plain(one)} for name, package, one in rows]
         render.say_json({"functions": found})
         return 0
-    shown = [(name, package, render.prices(one.prices) if one else "not for sale") for name, package, one in rows]
+    shown = [(name, package, rates(one.prices) if one else "not for sale") for name, package, one in rows]
     render.say_table(("function", "package", "micro-credits"), shown)
     return 0
 
@@ -137,17 +138,14 @@ def _wait_for_offers(name: str, function: FunctionOffer | None) -> None:
     from quorate.node.config import home_folder
     from quorate.node.home import is_local
 
-    if not is_local(home_folder()):
+    if not is_local(str(home_folder())):
         return
-    draft = least_demanding(Builder().function(name).public_input(b"").everyday(AskedLimits()).build())
-    until, wanted = time.monotonic() + OFFERED_WITHIN_S, _rates(function.prices) if function else None
+    draft = least_demanding(Builder().function(name).everyday(AskedLimits()).build().variants[0])
+    until, wanted = time.monotonic() + OFFERED_WITHIN_S, rates(function.prices) if function else None
     with contextlib.suppress(errors.QuorateError), connect() as client:
         providers = client.network().standing_offers
-        while [_rates(line) for line in client.quote(draft).offers] != ([wanted] * providers if function else []):
+        while [rates(line) for line in client.quote(draft).offers] != ([wanted] * providers if function else []):
             if time.monotonic() > until:
-                return render.note("not all providers have followed yet; quorate localnet logs may say why")
+                render.note("not all providers have followed yet; their logs may say why")
+                return
             time.sleep(0.1)
-
-
-def _rates(prices: Any) -> tuple[int, ...]:
-    return prices.base_micro, prices.per_minute_micro, prices.per_mebibyte_micro, prices.per_mega_fuel_micro

@@ -29,7 +29,10 @@ if TYPE_CHECKING:
 SETTLING_S = 2.0
 """How long a result waits for its payment, so that the last line can name the price."""
 
-PROGRAM_HELP = "A .py, .wasm, .wat, .go, .rs or .onnx file, then its arguments. Those that begin with - go behind --."
+PROGRAM_HELP = (
+    "A .py, .wasm, .wat, .go, .rs or .onnx file, or a function that providers sell. Then its arguments; those that "
+    "begin with - go behind --."
+)
 HERE_HELP = "Run it on this machine, in the same runtime and jail. That needs no network and costs nothing."
 KEY_HELP = "Your own name for this submission: the same key again is the same job, never a second one."
 ProgramWords = Annotated[str, Parameter(name="PROGRAM", group=WHAT, help=PROGRAM_HELP)]
@@ -40,6 +43,8 @@ REFUSALS = (
     *FILES,
     *ASKED,
     *PAID,
+    errors.NoSuchFunction,
+    errors.InexactFunction,
     errors.ReadableActivations,
     errors.BudgetSpent,
     errors.NoCrowd,
@@ -51,6 +56,7 @@ RUN_PAGE = epilogue(
     "quorate run sales.py --file sales.csv\nquorate run words.wasm < book.txt > counts.txt\n"
     "quorate run main.go --dir notes --out results\nquorate run train.py --hours 6 -- --epochs 20\n"
     "quorate run --container tool.tar -- tool in.svg\nquorate run classifier.onnx --input photo.npy\n"
+    'quorate run search "river AND flood" --dir reports\n'
     "quorate run risk.py --privacy shares --file clients.csv --arg weights=0.2,-0.5",
     *REFUSALS,
     errors.IdempotencyConflict,

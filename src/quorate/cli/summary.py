@@ -62,7 +62,7 @@ def sent_line(draft: Draft) -> str:
     count = f"{replicas} or {places}" if places > replicas else str(replicas)
     providers = "the provider that runs it" if places == 1 else f"the {count} providers that run it"
     line = f"{_contents(draft)}{_data_sets(draft)}; {draft.tier.words.note.format(providers=providers)}"
-    if "proof" in draft.left_open and replicas < QUORUM.replicas:
+    if draft.seeks_quorum and replicas < QUORUM.replicas:
         return f"{line}; only {replicas} providers fit, so all {replicas} must agree"
     return line
 

@@ -121,6 +121,7 @@ app.command(
 app.command("quorate.cli.access.token:app", name="token", help="Let a program without a key use the node.")
 app.command("quorate.cli.compute:app", name="compute", help="The verbs of jobs once more: compute run is run.")
 app.command("quorate.cli.runtime:app", name="runtime", help="Install Python for the providers of this machine.")
+app.command("quorate.cli.function:app", name="function", help="Sell functions of installed Python packages.")
 app.command(
     "quorate.cli.shares.commands:app",
     name="shares",

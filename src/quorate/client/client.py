@@ -30,6 +30,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.calls import check_born_with
 from quorate.client.drafting.defaults import TRUST, Fitted, best_offered, least_demanding, within_caps, within_offers
 from quorate.client.drafting.files import Named
+from quorate.client.drafting.functions import as_sold
 from quorate.client.drafting.programs import outline_of
 from quorate.client.draws import Notary
 from quorate.client.grants import Granting
@@ -451,6 +452,7 @@ class Client(MemberVerbs, Watching):
             draft = within_caps(await self._submitter.within_quota(draft), self.genesis.caps.limits)
             quotes = [(each, await self.quote(least_demanding(each))) for each in draft.variants]
             best, offers = best_offered([(each, quote.offers) for each, quote in quotes])
+            best = as_sold(best, offers, quotes[0][1].removed) if best.program.function else best
             draft = within_offers(best, offers, quotes[0][1].removed)
         return Fitted(draft, await self.quote(draft))
 

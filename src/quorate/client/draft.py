@@ -83,7 +83,8 @@ class ModelTerms(msgspec.Struct, frozen=True):
 class Draft:
     """A job before it is sealed. `dependencies` are the modules that the program lists, in its order. `input` holds the
     packed inputs if there are several `elements`. A private input has all three `protections`, or the draft is
-    refused. `left_open` names the limits, and maybe the proof, that `Client.fit` may lower. `choices` are
+    refused. `left_open` names the limits, and maybe the proof, that `Client.fit` may lower. With `profile`,
+    it may also give up the vote on a function that is not exact. `choices` are
     programs with their bytes that do the same work, the best first: it takes one that providers have."""
 
     program: Program
@@ -131,6 +132,11 @@ class Draft:
     @property
     def tier(self) -> Tier:
         return tier_named("private" if self.private else "public", self.privacy)
+
+    @property
+    def seeks_quorum(self) -> bool:
+        """Whether `Client.fit` chooses the size of a quorum."""
+        return "proof" in self.left_open and kind_of(self.program).is_repeatable(self.program)
 
     @property
     def variants(self) -> list[Draft]:

@@ -21,13 +21,16 @@ from quorate.execute.arrays import Arrays
 from quorate.execute.containers.engine import Containers, WithContainers
 from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import Engine, Execution, Module, RunEnd, Task
+from quorate.execute.functions.task import FunctionTask
+from quorate.execute.functions.worker import FunctionWorker
 from quorate.execute.kind import guest_of
 from quorate.execute.kinds import kind_of
-from quorate.execute.models.engine import WithModels
 from quorate.execute.models.task import ModelTask
+from quorate.execute.models.workers import ModelWorker
 from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.slots import slots_default
+from quorate.execute.residents.engine import WithResidents
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.model.network import LIMITS_MAX
@@ -101,8 +104,8 @@ def _engine(task: Task, slots: int, stack: AsyncExitStack) -> Engine:
     memory = max(task.limits.memory_bytes, PoolSettings().memory_bytes_max)
     settings = PoolSettings(slots=slots, memory_bytes_max=memory, niceness=0)
     pool = WorkerPool(settings, installed=RuntimeShelf().files)
-    if isinstance(task, ModelTask):
-        return WithModels(pool, settings)
+    if isinstance(task, ModelTask | FunctionTask):
+        return WithResidents(pool, settings, ModelWorker, FunctionWorker)
     if not isinstance(task, ContainerTask):
         return pool
     return WithContainers(pool, Containers(Path(stack.enter_context(TemporaryDirectory())) / "roots", slots))

@@ -10,8 +10,8 @@ from functools import cache
 from typing import TypeVar
 
 from quorate.execute.models.workers import ModelWorker, require_packages
-from quorate.execute.residents.workers import WarmWorkers, WorkerKey
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.residents.workers import WarmWorkers, WorkerKey
 from quorate.model.units import MIB
 
 MEMORY_BYTES = 1024 * MIB

@@ -26,6 +26,7 @@ from quorate.client.keyring import KeptModel, KeptPlaces, KeptPlan, Keyring, own
 from quorate.client.models.split_files import OwnSplits
 from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
 from quorate.crypto.digests import KEY_BYTES
+from quorate.crypto.sealing import sealed_bytes
 from quorate.doors import verbs
 from quorate.doors.problems import error_named
 from quorate.doors.verbs import JobName, NamedBlob
@@ -170,8 +171,10 @@ class Submitter:
         draft.tier.public.require_options(core)
         if draft.split and draft.split.terms.epsilon_milli:
             self.splits.affordable(draft.split.model, draft.split.terms.epsilon_milli)
+        sent_bytes = sealed_bytes(len(draft.input)) if draft.private else len(draft.input)
+        billed_bytes = sent_bytes if draft.program.function else 0
         shown = draft.module if draft.tier.is_joint else b""
-        return await self._courier.ask(verbs.quote, QuoteRequest(core, shown, colluders_per_mille))
+        return await self._courier.ask(verbs.quote, QuoteRequest(core, shown, billed_bytes, colluders_per_mille))
 
     async def within_quota(self, draft: Draft) -> Draft:
         """The usual budget may be more than a tenant can spend in a day. It then becomes a quarter of that."""

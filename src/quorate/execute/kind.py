@@ -49,6 +49,8 @@ class Guest(NamedTuple):
     arguments: tuple[str, ...] = ()
     blocks: BlockSource | None = None
     trio: Trio | None = None
+    engine: str = ""
+    """What the agreement names, if all members must have the same."""
 
 
 def guest_of(core: JobCore, plaintext: bytes, modules: tuple[Module, ...], blobs: dict[str, bytes]) -> Guest:

@@ -107,6 +107,7 @@ def _unmatched(found: NoMatch, common: Mapping[str, Any]) -> Quote:
 
 
 def _line(core: JobCore, entry: RosterEntry, offer: Offer, meter: Meter) -> OfferLine:
+    called = offer.function_for(core.program)
     return OfferLine(
         provider=offer.provider.hex(),
         operator=entry.operator,
@@ -116,6 +117,7 @@ def _line(core: JobCore, entry: RosterEntry, offer: Offer, meter: Meter) -> Offe
         per_mega_fuel_micro=offer.prices.per_mega_fuel_micro,
         per_minute_micro=offer.prices.per_minute_micro,
         per_mebibyte_micro=offer.prices.per_mebibyte_micro,
+        is_exact=called is None or called.exact,
         least_micro=price_least(offer.prices, core, meter),
         most_micro=price_at_most(offer.prices, core.fuel_most, meter),
         attempt_micro=offer.prices.attempt_micro,

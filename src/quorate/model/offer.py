@@ -67,6 +67,11 @@ class FunctionOffer(Part, frozen=True):
     prices: Prices
 
 
+def build_engine(build: bytes) -> str:
+    """How an agreement names the build of a function."""
+    return f"build {build.hex()[:48]}"
+
+
 class TierPrice(Part, frozen=True):
     """A word of `privacy` that the provider serves. Such a job costs `per_mille` thousandths of its prices."""
 
@@ -133,7 +138,7 @@ class Offer(Value, frozen=True, tag="offer"):
         together. Where nobody votes, any build will do."""
         if (function := self.function_for(program)) is None:
             return self.engine
-        return f"build {function.build.hex()[:48]}" if program.profile == REPEATABLE else ""
+        return build_engine(function.build) if program.profile == REPEATABLE else ""
 
     @property
     def simulated_parts(self) -> tuple[str, ...]:

@@ -142,9 +142,11 @@ class Wraps(Value, frozen=True, tag="wraps"):
 
 class QuoteRequest(Value, frozen=True, tag="quote_request"):
     """The core of a job, in which keys and nonce may be zero, and the expected share of colluders in thousandths.
-    `program` is the plan of members that compute together, and empty for other jobs."""
+    `program` is the plan of members that compute together, and empty for other jobs. `input_bytes` is the size of the
+    input as it will be sent. Only the price of a function depends on it; for other jobs it may be 0."""
 
     size_max = 13 * MIB
     core: JobCore
     program: ShownProgram
+    input_bytes: Count
     colluders_per_mille: Annotated[int, msgspec.Meta(ge=0, le=1000)]

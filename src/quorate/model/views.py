@@ -195,7 +195,8 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True):
 
 class OfferLine(msgspec.Struct, frozen=True):
     """One offer of the roster: its prices for a run and for each 10^6 of fuel begun, the least and the most that a run
-    costs there, and its fee for an attempt. Minutes and mebibytes are billed for a function only."""
+    costs there, and its fee for an attempt. Minutes and mebibytes are billed for a function only. `is_exact`
+    is false if the provider says that the results of the function differ between machines."""
 
     provider: str
     operator: str
@@ -205,6 +206,7 @@ class OfferLine(msgspec.Struct, frozen=True):
     per_mega_fuel_micro: int
     per_minute_micro: int
     per_mebibyte_micro: int
+    is_exact: bool
     least_micro: int
     most_micro: int
     attempt_micro: int

@@ -7,6 +7,7 @@ from typing import Literal
 
 import msgspec
 
+from quorate.model.offer import Prices
 from quorate.model.units import Micro, Small
 from quorate.model.views import JobView
 
@@ -100,6 +101,16 @@ class Counts(msgspec.Struct, frozen=True, kw_only=True):
     escrow_micro: Micro
 
 
+class FunctionView(msgspec.Struct, frozen=True):
+    """A function that a provider sells. `id` and `build` are hexadecimal."""
+
+    name: str
+    id: str
+    build: str
+    exact: bool
+    prices: Prices
+
+
 class ProviderView(msgspec.Struct, frozen=True, kw_only=True):
     """A provider as this node sees it. `why` says why it is not ready, and continues "it ...". `busy` counts only the
     caller's jobs. `reputation` is 0 to 10,000. The fields from `region` on are of its newest offer, if there is one."""
@@ -117,6 +128,7 @@ class ProviderView(msgspec.Struct, frozen=True, kw_only=True):
     base_micro: Micro
     per_mega_fuel_micro: Micro
     attempt_micro: Micro
+    functions: tuple[FunctionView, ...]
     privacy: tuple[str, ...]
     capabilities: tuple[str, ...]
     simulated: tuple[str, ...]

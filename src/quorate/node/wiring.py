@@ -33,13 +33,15 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import ContradictoryOptions, InvalidField, UnreadableFile
 from quorate.execute.containers.engine import Containers, WithContainers
 from quorate.execute.engine import FULL, Engine
-from quorate.execute.models.engine import WithModels
+from quorate.execute.functions.worker import FunctionWorker
 from quorate.execute.models.probe import lack_of_models, note_of_self_test
 from quorate.execute.models.task import RUNS_MODELS
+from quorate.execute.models.workers import ModelWorker
 from quorate.execute.parties.task import RUNS_PLANS
 from quorate.execute.parties.workers import JailedParties
 from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.residents.engine import WithResidents
 from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.consensus import Voter
@@ -52,6 +54,7 @@ from quorate.node.config import BUCKET_KEY, NodeConfig, load_genesis
 from quorate.node.role import Role
 from quorate.node.roles.authority.role import AuthorityRole, Office
 from quorate.node.roles.ledger.pace import USUAL_PACE
+from quorate.node.roles.provider.functions import FunctionShelf, SoldFunctions
 from quorate.node.roles.provider.memory import memory_for_a_guest
 from quorate.node.roles.provider.role import Duty, Provider
 from quorate.node.roles.provider.selftest import measured_offer
@@ -128,7 +131,10 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
     pool = WorkerPool(settings, artefacts, runtimes.files)
     enclave = _enclave(config, node, settings, runtimes) if config.sim_enclave else None
     containers = Containers(config.folder / "containers", config.slots)
-    engine = WithModels(WithContainers(pool, containers) if config.containers else pool, settings)
+    engine = WithResidents(
+        WithContainers(pool, containers) if config.containers else pool, settings, ModelWorker, FunctionWorker
+    )
+    sold = SoldFunctions(FunctionShelf(Path(config.home)), settings)
 
     async def measure(started: Engine) -> Offer:
         now_ms = node.ports.clock.now_ms()
@@ -140,7 +146,7 @@ def _provider(config: NodeConfig, node: Shell) -> Provider:
             offer, capabilities=shown, tiers=tier_prices((*shown, RUNS_PLANS, SIM_ENCLAVE), config.tier_per_mille)
         )
 
-    return Provider(node, Duty(engine, seal_key, measure, runtimes, JailedParties(settings), enclave))
+    return Provider(node, Duty(engine, seal_key, measure, runtimes, JailedParties(settings), enclave, sold))
 
 
 def _enclave(config: NodeConfig, node: Shell, settings: PoolSettings, runtimes: RuntimeShelf) -> Launcher | None:

@@ -66,7 +66,7 @@ export class Client {
     const blank = (size: number) => new Uint8Array(open.privacy_level === "private" ? size : 0);
     const core = { ...open, nonce: new Uint8Array(32), result_key: blank(1216), ownership_key: blank(32) };
     return this.door.ask("quote", {
-      body: { type: "quote_request", core, program: blank(0), colluders_per_mille: colludersPerMille },
+      body: { type: "quote_request", core, program: blank(0), input_bytes: 0n, colluders_per_mille: colludersPerMille },
     });
   }
 

@@ -10,7 +10,7 @@ Longer than 500 lines because `Builder` has one short method for each part of a 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Literal, Unpack
 
 import msgspec
@@ -19,6 +19,7 @@ from quorate.client.draft import Draft, ResourceLimits, SplitEnds
 from quorate.client.drafting.buying import BuyTerms, buy_of
 from quorate.client.drafting.calls import Called, called
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, TRUST, AskedLimits
+from quorate.client.drafting.functions import USUAL_LIMITS, voted_on
 from quorate.client.drafting.programs import check_use, linked, outline_of, program_of
 from quorate.client.drafting.sources import Source, content_of, module_of
 from quorate.client.elements import Given, packed, with_workspace
@@ -29,6 +30,7 @@ from quorate.errors import (
     InvalidField,
     PolicyRefused,
 )
+from quorate.execute.functions.task import function_program
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.linking import import_name
 from quorate.model import job as model
@@ -40,7 +42,7 @@ from quorate.model.resources import PLAIN, asked
 from quorate.model.tensors import TENSORS
 from quorate.model.transaction import ContractHead
 from quorate.model.units import MIB, Digest, MicroCredits, Millis
-from quorate.model.workspace import RUN_INPUT, Workspace
+from quorate.model.workspace import RUN_INPUT, RunFile, Workspace
 from quorate.privacy.tiers import tier_named
 from quorate.verify.methods import chosen, method_of, require_options
 
@@ -140,6 +142,19 @@ class Builder:
         self._rest["model"], self._usual = start.terms, start.limits
         self.program(start.program, start.model).media(input=TENSORS, output=TENSORS)
         return self.public_input(start.tensors) if public else self.private_input(start.tensors).with_ownership_proof()
+
+    def function(
+        self, name: str, *arguments: str, data: bytes = b"", files: Mapping[str, bytes] = {}, public: bool = False
+    ) -> Builder:
+        """Calls a function that providers sell. Arguments, `data` and `files` are sealed unless they are `public`."""
+        sent = tuple(RunFile(path, content) for path, content in sorted(files.items()))
+        self.function_named(name).arguments(*arguments).workspace(Workspace(name, (), sent, ()))
+        return self.public_input(data) if public else self.private_input(data).with_ownership_proof()
+
+    def function_named(self, name: str) -> Builder:
+        """A function, without its input."""
+        self._usual = USUAL_LIMITS
+        return self.any_program((function_program(name), name.encode()))
 
     def ends(self, ends: SplitEnds) -> Builder:
         """Makes the model the middle of a larger one. `quorate.Split` calls it."""
@@ -383,7 +398,7 @@ class Builder:
             else chosen(self._named_method(), self._replicas, self._threshold, self._one_in)
         )
         return Draft(
-            program=program,
+            program=voted_on(program) if program.function and method_of(proof).places > 1 else program,
             module=self._module,
             dependencies=tuple(self._dependencies[digest] for digest in program.dependencies),
             input=content,
@@ -401,6 +416,8 @@ class Builder:
 
     def _named_method(self) -> ProofMethod | None:
         """By default, a single provider runs a program on which providers cannot vote."""
+        if self._program is not None and self._program.function and self._asked and self._replicas is None:
+            return self._method  # only the offers say whether providers can vote on it
         differs = self._program is not None and not kind_of(self._program).is_repeatable(self._program)
         return self._method or (TRUST.method if differs and self._replicas in (None, 1) else None)
 
@@ -410,7 +427,8 @@ class Builder:
         limits = set(AskedLimits.__struct_fields__) - set(self._asked.named)
         by_hand = self._limits is not None or self._tier != "none"
         usual = self._named_method() in (None, QUORUM.method) and self._replicas is None and not self._threshold
-        return frozenset((*(() if by_hand else limits), *(("proof",) if usual else ())))
+        unsure = ("profile",) if usual and self._method is None and self._program and self._program.function else ()
+        return frozenset((*(() if by_hand else limits), *(("proof",) if usual else ()), *unsure))
 
     def _wasm_program(self, module: bytes, given: Given, arguments: tuple[str, ...]) -> Program:
         outline = outline_of(module, "module")

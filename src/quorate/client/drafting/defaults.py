@@ -105,14 +105,14 @@ def best_offered(variants: Sequence[tuple[Draft, Sequence[OfferLine]]]) -> tuple
 def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[str] = ()) -> Draft:
     """The draft for these offers. One small provider lowers nothing: the job then runs without it. Raises
     CohortTooLarge if the proof was left open and there are too few for a quorum. `removed` is from the quote."""
-    needed = SMALL_QUORUM.replicas if "proof" in draft.left_open else method_of(draft.proof).places
+    needed = SMALL_QUORUM.replicas if draft.seeks_quorum else method_of(draft.proof).places
     if offers:
         offers = _fairly_priced(draft, _covering(least_demanding(draft), offers) or offers)
         draft = _sized(draft, offers, _enough(needed, offers))
         offers = _covering(draft, offers)
     if not offers:
         return draft  # its own quote says why nobody fits
-    if "proof" in draft.left_open:
+    if draft.seeks_quorum:
         fix = "add providers (quorate network invite), or say --proof trust: nobody checks the result then"
         away = out_of_reach(sum(line.startswith(f"rule {UNREACHABLE} ") for line in removed))
         draft = dataclasses.replace(draft, proof=usual_quorum(_operators(offers), f"the job{away}", fix))
@@ -168,9 +168,15 @@ def _sized(draft: Draft, offers: Sequence[OfferLine], operators: int) -> Draft:
     return _lowered(draft, memory_bytes=memory, fuel=fuel)
 
 
+def _beside_fuel(offer: OfferLine) -> int:
+    """The line is of a quote for the least fuel. A function may also cost its minutes and bytes."""
+    is_metered = offer.per_minute_micro or offer.per_mebibyte_micro
+    return offer.most_micro - offer.per_mega_fuel_micro if is_metered else offer.base_micro
+
+
 def _fuel_bought(draft: Draft, offers: Sequence[OfferLine]) -> int:
     """The fuel for each run that the budget buys at the highest prices, rounded down to two digits."""
-    fixed = max(offer.base_micro for offer in offers) + ROUNDS_MAX * max(offer.attempt_micro for offer in offers)
+    fixed = max(map(_beside_fuel, offers)) + ROUNDS_MAX * max(offer.attempt_micro for offer in offers)
     rate = max(offer.per_mega_fuel_micro for offer in offers)
     if not rate:
         return AMOUNT_MAX

@@ -17,11 +17,20 @@ from quorate.verify.methods import DEFAULT_IF_RESULTS_DIFFER, chosen, method_of
 
 USUAL_LIMITS = ResourceLimits(memory_bytes=256 * MIB, output_bytes=16 * MIB, **AskedLimits().of_model().named)
 """The time is short, as for a model: it bounds what a provider can charge."""
+OUTPUT_PER_INPUT = 4
 
 
 def voted_on(program: Program) -> Program:
     """Only providers with one exact build fit it."""
     return msgspec.structs.replace(program, profile=REPEATABLE)
+
+
+def _with_usual_output(draft: Draft) -> Draft:
+    """A provider that sells by the byte can fill the limit of the output, so an open limit follows the input."""
+    if "output_bytes" not in draft.left_open:
+        return draft
+    most = min(draft.limits.output_bytes, MIB * (1 + OUTPUT_PER_INPUT * len(draft.input) // MIB))
+    return dataclasses.replace(draft, limits=msgspec.structs.replace(draft.limits, output_bytes=most))
 
 
 def as_sold(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[str]) -> Draft:
@@ -33,13 +42,14 @@ def as_sold(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[str]) -
             fix = f"name a file, or let a provider run quorate function add {name}"
             raise NoSuchFunction(f"{name} is no file here, and no provider sells it", field="function", fix=fix)
         return draft  # its own quote says why nobody fits
+    draft = _with_usual_output(draft)
     operators = {offer.operator for offer in offers}
     is_exact = 2 * len({offer.operator for offer in offers if offer.is_exact}) > len(operators)
     if method_of(draft.proof).places == 1 and "proof" not in draft.left_open:
         return draft
     if is_exact:
         return dataclasses.replace(draft, program=voted_on(draft.program))
-    if "proof" not in draft.left_open or draft.is_vote_named:
+    if "profile" not in draft.left_open:
         raise InexactFunction(
             f"{draft.proof.method} compares providers, but the results of {name} differ between machines",
             field="proof",

@@ -23,6 +23,7 @@ from quorate.client.drafting.sources import module_of
 from quorate.client.drafting.toolchains import built
 from quorate.client.keyring import keyring_of
 from quorate.errors import ContradictoryOptions, InvalidField, NotWasm
+from quorate.execute.functions.task import NAME
 from quorate.model.dataset import DataSet
 from quorate.model.workspace import RunFile, Workspace
 from quorate.node.config import home_folder
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
     from quorate.client.drafting.models import ModelStart
 
 SLOW_BUILD_S = 3
+PYTHONS = ("python", "python3")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -96,6 +98,12 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
 
 def is_model(program: str | os.PathLike[str]) -> bool:
     return Path(program).suffix == MODEL_SUFFIX
+
+
+def is_function(program: str | os.PathLike[str]) -> bool:
+    """A plain word that names no file here. `./word` is always a file."""
+    name = os.fspath(program)
+    return bool(NAME.fullmatch(name)) and name not in PYTHONS and not os.path.lexists(name)
 
 
 def companions_of(request: RunRequest) -> dict[str, bytes]:
@@ -174,7 +182,17 @@ def _container(request: RunRequest) -> tuple[RunRequest, Runnable]:
 
 def _runnable(request: RunRequest) -> Runnable:
     path = Path(request.program)
+    if is_function(request.program):
+        return _function(request)
     return (_from_source if os.path.isdir(path) else BY_SUFFIX.get(path.suffix, _module))(request)
+
+
+def _function(request: RunRequest) -> Runnable:
+    for name, given in (("env", request.environment), ("without", request.without)):
+        if given:
+            raise ContradictoryOptions("a function has no use for it", field=name, fix="leave it out")
+    name = os.fspath(request.program)
+    return Runnable(Builder().function_named(name), name)
 
 
 def _from_source(request: RunRequest) -> Runnable:
@@ -190,7 +208,7 @@ def _from_source(request: RunRequest) -> Runnable:
 
 def _module(request: RunRequest) -> Runnable:
     path = Path(request.program)
-    if str(path) in ("python", "python3") and not path.exists():
+    if str(path) in PYTHONS and not path.exists():
         raise InvalidField(f"{path} is no file", field="program", fix="leave this word out, and name the script first")
     module = module_of(path, "program")
     if path.suffix not in BY_SUFFIX and not module.startswith(b"\0asm"):

@@ -49,8 +49,8 @@ async def _through_tail(returned: bytes, kept: KeptSplit, own: OwnSplits) -> byt
     from quorate.execute.models.numpy_arrays import packed_arrays
     from quorate.execute.models.split.tails import tail_input
     from quorate.execute.models.task import RunModel
-    from quorate.execute.residents.process import ResidentEnded
     from quorate.execute.models.workers import ModelWorker
+    from quorate.execute.residents.process import ResidentEnded
     from quorate.execute.residents.workers import WorkerStopped
 
     order = RunModel(packed_arrays(tail_input(arrays, kept.needs)), Tensors.size_max)
@@ -59,9 +59,9 @@ async def _through_tail(returned: bytes, kept: KeptSplit, own: OwnSplits) -> byt
         if worker.outline is None:
             worker.loaded(own.tail(kept.tail))
         try:
-            ended: ModelEnded = worker.ask(order, ModelEnded, TAIL_S)
+            ended: ResidentEnded = worker.ask(order, ResidentEnded, TAIL_S)
         except WorkerStopped as stop:
-            return ModelEnded(stop.status)
+            return ResidentEnded(stop.status)
         return ended
 
     ended = await asyncio.wrap_future(with_worker(kept.tail, 0, work))

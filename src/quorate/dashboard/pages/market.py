@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from statistics import median_low
 
+from quorate.client.wording.rates import rates
 from quorate.client.wording.units import age, money, plural, short
 from quorate.dashboard.page import Asking, Care, Headline, Page
 from quorate.market.pricing import price
@@ -33,7 +34,9 @@ async def prices(asking: Asking) -> Page:
         ]
         for one in ready
     }
-    return Page("prices", headline, {"offers": ready, "median": median, "runs": runs, "fuels": FUELS, "counts": counts})
+    sold = [(function, one, rates(function.prices)) for one in ready for function in one.functions]
+    facts = {"offers": ready, "median": median, "runs": runs, "fuels": FUELS, "counts": counts}
+    return Page("prices", headline, facts | {"sold": sorted(sold, key=lambda row: row[0].name)})
 
 
 def offers(listed: ProviderList) -> list[ProviderView]:

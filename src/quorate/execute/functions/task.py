@@ -31,9 +31,9 @@ def function_program(name: str) -> Program:
 
 
 class FunctionTask(Task, frozen=True, kw_only=True):
-    """`entry` is the name. With a `build`, a worker that has loaded another one refuses the task."""
+    """`entry` is the name. If `engine` names a build, a worker with another one refuses the task."""
 
-    build: bytes = b""
+    engine: str = ""
 
 
 class LoadFunction(Frame, frozen=True):

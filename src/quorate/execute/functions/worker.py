@@ -1,4 +1,4 @@
-"""The resident that has a function. It meters each call with the clock of its own process, not that of the jail."""
+"""The resident that has a function. The parent meters each call, so no code in the jail can change the seconds."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from quorate.execute.functions.task import CallFunction, FunctionLoaded, Functio
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.residents.process import ResidentEnded
 from quorate.execute.residents.workers import LOAD_S, Resident, WorkerKey, WorkerStopped
+from quorate.model.offer import build_engine
 from quorate.model.trap import RunStatus
 from quorate.model.workspace import files_bytes
 
@@ -45,7 +46,7 @@ class FunctionWorker(Resident):
 
     def execution_of(self, task: Task) -> Execution:
         assert isinstance(task, FunctionTask)
-        if task.build not in (b"", self.loaded(task.entry).build):
+        if task.engine not in ("", build_engine(self.loaded(task.entry).build)):
             self.end()
             raise BrokenFunction(f"the files of {task.entry} have changed", field="build", fix="add it again")
         files = {file.path: file.content for file in task.workspace.files}

@@ -52,4 +52,4 @@ class FunctionKind(ProgramKind):
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         self.require_options(core)  # the requester's node may have left this out
-        return FunctionTask(**msgspec.structs.asdict(super().task(key, core, guest)))
+        return FunctionTask(**msgspec.structs.asdict(super().task(key, core, guest)), engine=guest.engine)

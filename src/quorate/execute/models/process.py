@@ -5,26 +5,17 @@ It loads its libraries, and then locks itself in. So a model, its input and its 
 
 from __future__ import annotations
 
-import contextlib
-import os
-import re
-import resource
-import signal
 import time
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
-
-import msgspec
+from typing import TYPE_CHECKING
 
 from quorate.errors import MalformedBytes, QuorateError, TooLarge, UserError, WrongTensor
-from quorate.execute import frames, jail
+from quorate.execute import frames
 from quorate.execute.models.split.orders import SplitOrder
 from quorate.execute.models.task import LoadModel, ModelLoaded, ReadInput, RunModel
 from quorate.execute.residents.process import ResidentEnded, ResidentSetup, ToParent, live, locked_in
 from quorate.model.codec import decode
 from quorate.model.tensors import Tensors
 from quorate.model.trap import RunStatus
-from quorate.model.units import KIB
 
 if TYPE_CHECKING:
     from quorate.execute.models.onnxruntime_session import ModelSession

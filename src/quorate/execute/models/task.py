@@ -7,7 +7,6 @@ from typing import Literal, TypeAlias
 from quorate.execute.engine import Task
 from quorate.execute.frames import Frame
 from quorate.execute.models.outline import ModelOutline
-from quorate.model.trap import RunStatus
 
 MODEL = "model"
 RUNS_MODELS = "model:pure"

@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import msgspec
 
-from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, UnsupportedMachine
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
-from quorate.execute.residents.workers import Resident, WarmWorkers, WorkerKey
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.slots import slots_default
+from quorate.execute.residents.workers import Resident, WarmWorkers, WorkerKey
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.trap import RunStatus
 

@@ -5,7 +5,7 @@ Each job sets its own phase clocks. The limits for peers are the same for all jo
 
 from __future__ import annotations
 
-from quorate.jobs.requester.state import JobState
+from quorate.jobs.requester.state import JobState, Slot
 from quorate.model.units import Millis
 
 PROBE_MS = 2_000
@@ -39,6 +39,8 @@ STOP_PROBE_MS = 400
 STOP_SILENCE_MS = 1_500
 """A member that sends nothing for this long after an order to stop is not waited for. If its guest still runs, its next
 pulse gets the order again."""
+METER_TOLERANCE_MS = 1_000
+"""How much longer than this node a member may have measured a call."""
 
 ADVICE = {
     "MatchTimeout": "raise match_ms; quorate quote --details shows who could run it",
@@ -93,6 +95,13 @@ def patience_ends(state: JobState) -> Millis:
         return _round_deadline(state)
     patience_ms = max(PATIENCE_MS, enough_ms - state.stage_ms)
     return Millis(min(enough_ms + patience_ms, _round_deadline(state)))
+
+
+def overstates_time(slot: Slot) -> bool:
+    """Whether the member claims more seconds than have passed here since it was asked. Its own word about its start
+    does not count."""
+    passed_ms = (slot.committed_ms or slot.opened_ms) - slot.asked_ms
+    return slot.opening is not None and 1000 * (slot.opening.body.seconds - 1) > max(0, passed_ms) + METER_TOLERANCE_MS
 
 
 def open_grace_ms(state: JobState) -> int:

@@ -60,7 +60,7 @@ def start(state: JobState, now: Millis) -> JobStep:
     cohort, width = reserves.next_cohort(state)
     if not cohort:
         return endings.reject(state, now)
-    slots = tuple(Slot(member=member, assigned_ms=now, probed_ms=now, heard_ms=now) for member in cohort)
+    slots = tuple(Slot(member=member, asked_ms=now, assigned_ms=now, probed_ms=now, heard_ms=now) for member in cohort)
     current = Round(number=len(state.rounds) + 1, width=width, drawn=len(slots), slots=slots)
     state = replace(state, stage="round", stage_ms=now, rounds=(*state.rounds, current), decided_ms=Millis(0))
     state = note(state, now, f"round {current.number}: drawn {', '.join(member.hex()[:8] for member in cohort)}")
@@ -246,7 +246,7 @@ def _fill(state: JobState, now: Millis) -> JobStep:
     if state.terms.is_joint and not any(slot.commit for slot in current.live):
         return endings.break_off(state, now)
     spare = reserves.spare(state)[: current.width - len(current.live)]
-    fresh = tuple(Slot(member=member, assigned_ms=now, probed_ms=now, heard_ms=now) for member in spare)
+    fresh = tuple(Slot(member=member, asked_ms=now, assigned_ms=now, probed_ms=now, heard_ms=now) for member in spare)
     if fresh:
         state = with_round(state, msgspec.structs.replace(current, slots=(*current.slots, *fresh)))
         state = note(state, now, f"replaced by {', '.join(slot.member.hex()[:8] for slot in fresh)}")

@@ -45,6 +45,8 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
     assigned_ms: Millis
     probed_ms: Millis
     heard_ms: Millis
+    asked_ms: Millis = Millis(0)
+    """As `assigned_ms`, but it stays when the clocks start again."""
     ack: Signed | None = None
     started_ms: Millis = Millis(0)
     commit: Signed | None = None

@@ -44,7 +44,7 @@ STORE, CONFIG, GENESIS = "node/store.db", "node/config.json", "network.cbor"
 _NAME = r"\w[\w.-]{0,79}"
 _USER = rf"client/(as/{_NAME}/)?(tickets/{_NAME}/)?"
 KEPT = re.compile(
-    r"network\.cbor|authority\.pem|artefact\.key|enclaves\.toml|node/store\.db"
+    r"network\.cbor|authority\.pem|artefact\.key|enclaves\.toml|node/store\.db|functions/[a-z][a-z0-9_-]{0,39}"
     r"|(node|validator)/((config|addresses)\.json|tls\.pem|(identity|seal|tls|bucket|consensus|draw)\.key)"
     r"|node/blobs/[0-9a-f]{2}/[0-9a-f]{62,64}|node/data/[0-9a-f]{64}/[0-9]{1,12}"
     rf"|{_USER}((identity|vault|vault-[0-9]+|ticket|order)\.key|door\.json|shown|redeemed|closed)"
@@ -99,7 +99,7 @@ def write_backup(home: Path, target: Path) -> Backup:
 
 
 def _files(home: Path, store: Path) -> Iterator[tuple[str, Path]]:
-    for pattern in ("*", "node/*", "node/blobs/*/*", "node/data/*/*", "client/**/*", "validator/*"):
+    for pattern in ("*", "functions/*", "node/*", "node/blobs/*/*", "node/data/*/*", "client/**/*", "validator/*"):
         for path in home.glob(pattern):
             if KEPT.fullmatch(name := path.relative_to(home).as_posix()) and (name != STORE or store.exists()):
                 yield name, store if name == STORE else path

@@ -77,7 +77,6 @@ class PaddedMember(SealedMember):
             fuel_used=limits.fuel,
             memory_peak_bytes=limits.memory_bytes,
             cpu_ms=limits.run_ms,
-            metered_ms=limits.run_ms if execution.metered_ms else 0,
             in_bytes=job.input_bytes,
             output=result,
             files=(),

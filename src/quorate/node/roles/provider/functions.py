@@ -18,7 +18,7 @@ from quorate.execute.functions.task import NAME, function_program
 from quorate.execute.functions.worker import probed
 from quorate.execute.pool.placement import PoolSettings
 from quorate.model.offer import FUNCTIONS_MAX, FunctionOffer, Prices
-from quorate.model.units import AMOUNT_MAX
+from quorate.model.units import AMOUNT_MAX, Digest
 
 log = logging.getLogger("quorate.node")
 
@@ -31,7 +31,7 @@ def tested_function(name: str, prices: Prices, settings: PoolSettings) -> Functi
     """It blocks. Raises NoSuchFunction, BrokenFunction or UnsupportedMachine."""
     program = function_program(name)
     loaded = probed(name, settings)
-    return FunctionOffer(name, program.digest, loaded.build, loaded.exact, prices)
+    return FunctionOffer(name, program.digest, Digest(loaded.build), loaded.exact, prices)
 
 
 class FunctionShelf:
@@ -69,7 +69,9 @@ class FunctionShelf:
         found = []
         for path in sorted(self._folder.glob("*")):
             with contextlib.suppress(OSError, msgspec.MsgspecError, UnicodeDecodeError):
-                found += [msgspec.json.decode(path.read_bytes(), type=FunctionOffer)] if NAME.fullmatch(path.name) else []
+                found += (
+                    [msgspec.json.decode(path.read_bytes(), type=FunctionOffer)] if NAME.fullmatch(path.name) else []
+                )
         return tuple(found[:FUNCTIONS_MAX])
 
 
@@ -90,9 +92,9 @@ class SoldFunctions:
         for sale in self._listed:
             key = sale, tuple(one for one in installed if one.name == sale.name)
             try:
-                self._tested[key] = before.get(key) or await asyncio.to_thread(
-                    tested_function, sale.name, sale.prices, self._settings
-                )
+                if key not in before:
+                    before[key] = await asyncio.to_thread(tested_function, sale.name, sale.prices, self._settings)
+                self._tested[key] = before[key]
             except (QuorateError, OSError) as fault:
                 log.error("function %s is not offered: %s", sale.name, fault)
         return tuple(self._tested.values())

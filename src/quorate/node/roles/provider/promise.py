@@ -17,7 +17,8 @@ from quorate.model.agreement import Roster
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
 from quorate.model.evidence import Signed
-from quorate.model.offer import Offer
+from quorate.model.offer import FunctionOffer, Offer
+from quorate.model.program import FUNCTION
 from quorate.model.transaction import Answer, AskOffer, PostOffer, WithdrawOffer
 from quorate.model.units import DIGEST_BYTES, Millis, NodeId
 from quorate.model.views import NO_STAKE
@@ -38,6 +39,7 @@ def _able_to(offer: Offer, capabilities: tuple[str, ...]) -> Offer:
     """The offer with these capabilities, and without the privacy tiers and the enclave that need others."""
     tiers = tuple(price for price in offer.tiers if price in tier_prices(capabilities, price.per_mille))
     enclave = offer.enclave if offer.enclave and offer.enclave.family in capabilities else None
+    capabilities += tuple(f"{FUNCTION}:{function.name}" for function in offer.functions)
     return msgspec.structs.replace(offer, capabilities=capabilities, tiers=tiers, enclave=enclave)
 
 
@@ -123,6 +125,14 @@ class Promise:
         self.runtimes = runtimes
         self.offer = _able_to(self.offer, self._measured + runtimes)
         self.renew(turn)
+
+    def offer_functions(self, functions: tuple[FunctionOffer, ...], turn: Turn) -> None:
+        """Makes a new offer instead of the old one, which may name other prices or builds."""
+        if functions != self.offer.functions:
+            self.withdraw(self.offer.issued_ms, turn)
+            offer = msgspec.structs.replace(self.offer, functions=functions)
+            self.offer = _able_to(offer, self._measured + self.runtimes)
+            self.renew(turn)
 
     def reconsider(self, turn: Turn) -> None:
         if self._is_off:

@@ -66,6 +66,7 @@ from quorate.node.roles.provider.ageing import LEASE_AGEING
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.checking import refusal_of
 from quorate.node.roles.provider.enclave import EnclaveHost
+from quorate.node.roles.provider.functions import SoldFunctions
 from quorate.node.roles.provider.held import HeldBlobs
 from quorate.node.roles.provider.promise import Promise
 from quorate.node.roles.provider.pulses import Pulses
@@ -109,6 +110,7 @@ class Duty(NamedTuple):
     runtimes: RuntimeShelf | None = None
     parties: PartyWorkers | None = None
     enclave: Launcher | None = None
+    functions: SoldFunctions | None = None
 
 
 class Provider(Role):
@@ -118,7 +120,7 @@ class Provider(Role):
 
     def __init__(self, node: Shell, duty: Duty) -> None:
         self.node = node
-        self.engine, self._seal_key, self._measure, self._runtimes, self._parties, launcher = duty
+        self.engine, self._seal_key, self._measure, self._runtimes, self._parties, launcher, self._sold = duty
         self.enclave = EnclaveHost(node, launcher) if launcher else None
         self.promise: Promise
         self.runs: Runs
@@ -142,6 +144,8 @@ class Provider(Role):
             measured = msgspec.structs.replace(measured, enclave=self.enclave.launcher.offer)
         if self._parties is not None:
             self.engine = WithSessions(self.engine, self._parties, self.node.ports, measured)
+        if self._sold is not None:
+            measured = msgspec.structs.replace(measured, functions=await self._sold.survey())
         self.promise = Promise(self.node, measured, self._installed(measured))
         arrays = Arrays(self.engine, self.promise.offer.slots)
         self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)
@@ -153,6 +157,8 @@ class Provider(Role):
             self.node.spawn(self.enclave.serve())
         if self._runtimes is not None:
             self.node.spawn(self._watch_runtimes())
+        if self._sold is not None:
+            self.node.spawn(self._sold.watch(lambda sold: self.node.put(partial(self.promise.offer_functions, sold))))
 
     def _installed(self, offer: Offer) -> tuple[str, ...]:
         plans: tuple[str, ...] = (RUNS_PLANS,) if self._parties and not self._parties.lack else ()

@@ -99,7 +99,7 @@ class Runs:
         place = Place(self._node.node_id, state.agreement_id, self._seal_key, state.number, modules[0].code)
         try:
             opened = tier.open(job, place, state.order.wrap, blob)
-            guest = guest_of(job.core, opened.plaintext, modules, further)
+            guest = guest_of(job.core, opened.plaintext, modules, further)._replace(engine=state.terms.engine)
             if opened.seeds:
                 guest = guest._replace(trio=Trio(state.agreement_id, state.members, state.number, opened.seeds))
             if job.core.data or guest.workspace.data:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from quorate.jobs.requester.clocks import overstates_time
 from quorate.jobs.requester.state import JobState
 from quorate.market.experience import Experience, Lesson
 from quorate.model.units import NodeId
@@ -55,7 +56,7 @@ class OwnExperience:
         for past in state.rounds:
             for slot in past.slots:
                 if slot.member in last.agreed:
-                    self.learn_of(state, slot.member, "good", turn)
+                    self.learn_of(state, slot.member, "failed" if overstates_time(slot) else "good", turn)
                 elif slot.member in last.dissented:
                     self.learn_of(state, slot.member, "wrong", turn)
                 elif past is state.current or not slot.opening:

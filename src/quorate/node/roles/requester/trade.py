@@ -207,7 +207,7 @@ def _as_if(request: QuoteRequest) -> Job:
     return Job(
         core=request.core,
         input_digest=Digest(bytes(32)),
-        input_bytes=0,
+        input_bytes=request.input_bytes,
         parts=(),
         pedersen=filled,
         salted=filled,

@@ -20,7 +20,16 @@ from quorate.model.codec import decode
 from quorate.model.offer import Offer, prices_of
 from quorate.model.units import JobId, MicroCredits, NodeId
 from quorate.model.views import JobView
-from quorate.model.watch_views import Counts, JobChange, Period, PlaceView, ProviderList, ProviderView, Timeline
+from quorate.model.watch_views import (
+    Counts,
+    FunctionView,
+    JobChange,
+    Period,
+    PlaceView,
+    ProviderList,
+    ProviderView,
+    Timeline,
+)
 from quorate.node.roles.requester.counting import counted
 from quorate.node.roles.requester.feed import EVERY_JOB, FEED_DAYS
 from quorate.node.roles.requester.history import Accounts
@@ -196,6 +205,10 @@ class WatchDesk:
             base_micro=prices.base_micro,
             per_mega_fuel_micro=prices.per_mega_fuel_micro,
             attempt_micro=prices.attempt_micro,
+            functions=tuple(
+                FunctionView(one.name, one.id.hex(), one.build.hex(), one.exact, one.prices)
+                for one in (offer.functions if offer else ())
+            ),
             privacy=("sealed", *(tier.name for tier in offer.tiers)) if offer else (),
             capabilities=offer.capabilities if offer else (),
             simulated=offer.simulated_parts if offer else (),
