@@ -40,6 +40,7 @@ PROCESSES = (  # begun in this order, so that no long file is left for the end
     "tests/unit/execute/test_prepare.py",
     "tests/unit/execute/test_models.py",
     "tests/unit/client/test_models.py",
+    "tests/unit/execute/test_functions.py",
     "tests/unit/execute/test_arrays.py",
     "tests/unit/execute/test_feeding.py",
     "tests/unit/execute/test_determinism.py",

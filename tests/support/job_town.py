@@ -483,6 +483,7 @@ class Play:
             log_bytes=len(log),
             memory_bucket_bytes=MIB,
             cpu_bucket_ms=1,
+            seconds=7 if self.job.core.program.function else 0,
             in_bucket_bytes=1,
             out_bucket_bytes=1,
             isolation=("landlock", "rlimits", "seccomp"),

@@ -13,7 +13,7 @@ from msgspec import to_builtins
 from msgspec.structs import replace
 from tests.support import enclave_forgeries
 from tests.support.forced import forced, posted
-from tests.support.job_town import Stream, Town
+from tests.support.job_town import LIMITS, Stream, Town
 from tests.support.owner_forgeries import OwnersForge
 from tests.support.published_receipts import Specimen
 from tests.support.receipt_forge import Forge, altered, usual_receipts
@@ -29,19 +29,21 @@ from tests.world.test_validators import private_job, seated
 from tests.world.world import World, play
 
 from quorate import Job
+from quorate.client.drafting.functions import voted_on
 from quorate.cohort.selection import panel_order
 from quorate.crypto import edwards25519 as curve
 from quorate.crypto.batch import _size_and_root, sign_bodies
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import _statement
 from quorate.errors import QuorateError
+from quorate.execute.functions.task import function_program
 from quorate.language.assembler import assemble
 from quorate.model.codec import decode, encode
 from quorate.model.dataset import DataUse
 from quorate.model.demands import ProofMethod
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
-from quorate.model.offer import ON_RAY, TierPrice
+from quorate.model.offer import ON_RAY, FunctionOffer, TierPrice, prices_of
 from quorate.model.outcome import Receipt
 from quorate.model.resources import asked
 from quorate.model.split import READABLE, SplitTerms, split_lines
@@ -91,6 +93,7 @@ def specimens() -> Iterator[Specimen]:
         of_the_table,
         of_other_settlers,
         of_other_jobs,
+        of_functions,
         of_splits,
         of_validators,
         of_calls,
@@ -188,6 +191,16 @@ def of_other_jobs() -> Iterator[Specimen]:
     own, other = (town.stamps[signed.stamp].signature for signed in (receipt.job, receipt.agreement))
     for name, signature in (("ed25519", own[:64] + other[64:]), ("ml_dsa", other[:64] + own[64:])):
         yield Specimen(f"only_{name}_holds", _restamped(Forge(town), receipt, signature), STEP["signatures"], "hybrid")
+
+
+def of_functions() -> Iterator[Specimen]:
+    """Members claim 7 seconds. The limit of one job is below that."""
+    program = function_program("search")
+    sold = FunctionOffer("search", program.digest, b"b" * 32, True, prices_of(3, minute=50, mebibyte=10**6))
+    town = Town(providers=3, offer={"capabilities": program.capabilities, "functions": (sold,)})
+    voted = town.job(quorum(3), program=voted_on(program), limits=replace(LIMITS, run_ms=9_000))
+    yield Specimen("function", town.receipt(town.run(voted)))
+    yield Specimen("function_at_its_limit", town.receipt(town.run(town.job(TRUST, private=True, program=program))))
 
 
 def of_splits() -> Iterator[Specimen]:

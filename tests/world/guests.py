@@ -18,6 +18,7 @@ from tests.world.weather import Weather
 
 from quorate.crypto.sealing import public_result_tag
 from quorate.execute.engine import CONTRACT, Batch, Execution, Glimpse, RunEnd, Tail, Task
+from quorate.execute.functions.task import FunctionTask
 from quorate.model.codec import encode
 from quorate.model.dataset import block_count
 from quorate.model.output import Output
@@ -76,6 +77,7 @@ class Guests:
 
     def __init__(self, name: str, weather: Weather, dice: Random) -> None:
         self.name = name
+        self.meter_error_ms = 0
         self._weather = weather
         self._dice = dice
         self._slots = asyncio.Semaphore(SLOTS)
@@ -140,7 +142,8 @@ class Guests:
         said = self._batch(task) if isinstance(task, Batch) else self._single(task)
         if task.workspace.data:
             said = msgspec.structs.replace(said, output=await _data_digest(task))
-        return msgspec.structs.replace(said, wall_ms=took_ms, cpu_ms=took_ms)
+        metered_ms = took_ms + self.meter_error_ms if isinstance(task, FunctionTask) else 0
+        return msgspec.structs.replace(said, wall_ms=took_ms, cpu_ms=took_ms, metered_ms=metered_ms)
 
     def _takes_ms(self, task: Task) -> int:
         weather, limit_ms = self._weather, task.limits.run_ms

@@ -18,6 +18,7 @@ const (
 	BadSignature         Kind = "BadSignature"
 	BadTable             Kind = "BadTable"
 	BrokenFamily         Kind = "BrokenFamily"
+	BrokenFunction       Kind = "BrokenFunction"
 	BudgetSpent          Kind = "BudgetSpent"
 	ClockSkew            Kind = "ClockSkew"
 	CohortTooLarge       Kind = "CohortTooLarge"
@@ -35,6 +36,7 @@ const (
 	ForbiddenImport      Kind = "ForbiddenImport"
 	ForeignChain         Kind = "ForeignChain"
 	IdempotencyConflict  Kind = "IdempotencyConflict"
+	InexactFunction      Kind = "InexactFunction"
 	Interrupted          Kind = "Interrupted"
 	InvalidField         Kind = "InvalidField"
 	InvitationRefused    Kind = "InvitationRefused"
@@ -63,8 +65,10 @@ const (
 	NetworkRunning       Kind = "NetworkRunning"
 	NoAttestedMachine    Kind = "NoAttestedMachine"
 	NoCrowd              Kind = "NoCrowd"
+	NoDeal               Kind = "NoDeal"
 	NoEvidence           Kind = "NoEvidence"
 	NoNetwork            Kind = "NoNetwork"
+	NoSuchFunction       Kind = "NoSuchFunction"
 	NoTicket             Kind = "NoTicket"
 	NotAMember           Kind = "NotAMember"
 	NotAModel            Kind = "NotAModel"
@@ -75,6 +79,7 @@ const (
 	NotServing           Kind = "NotServing"
 	NotSignedIn          Kind = "NotSignedIn"
 	NotWasm              Kind = "NotWasm"
+	OfferRefused         Kind = "OfferRefused"
 	OldFirmware          Kind = "OldFirmware"
 	OtherKey             Kind = "OtherKey"
 	OtherMeasurement     Kind = "OtherMeasurement"
@@ -154,6 +159,7 @@ var families = map[Kind]Kind{
 	BadSignature:         PeerError,
 	BadTable:             UserError,
 	BrokenFamily:         EvidenceRefused,
+	BrokenFunction:       UserError,
 	BudgetSpent:          UserError,
 	ClockSkew:            WorldError,
 	CohortTooLarge:       UserError,
@@ -171,6 +177,7 @@ var families = map[Kind]Kind{
 	ForbiddenImport:      UserError,
 	ForeignChain:         EvidenceRefused,
 	IdempotencyConflict:  UserError,
+	InexactFunction:      UserError,
 	Interrupted:          WorldError,
 	InvalidField:         UserError,
 	InvitationRefused:    UserError,
@@ -199,8 +206,10 @@ var families = map[Kind]Kind{
 	NetworkRunning:       WorldError,
 	NoAttestedMachine:    UserError,
 	NoCrowd:              UserError,
+	NoDeal:               UserError,
 	NoEvidence:           JobFailed,
 	NoNetwork:            WorldError,
+	NoSuchFunction:       UserError,
 	NoTicket:             UserError,
 	NotAMember:           UserError,
 	NotAModel:            UserError,
@@ -211,6 +220,7 @@ var families = map[Kind]Kind{
 	NotServing:           WorldError,
 	NotSignedIn:          UserError,
 	NotWasm:              UserError,
+	OfferRefused:         UserError,
 	OldFirmware:          EvidenceRefused,
 	OtherKey:             EvidenceRefused,
 	OtherMeasurement:     EvidenceRefused,

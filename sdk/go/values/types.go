@@ -8,6 +8,19 @@ type Digest [32]byte
 // Value is a type that stands alone.
 type Value interface{ ValueNoun() string }
 
+// Ledger event: `account` has missed more hours than its promise of uptime allows. `reputation` has one entry for each
+// of them. `burnt_micro` came from its stake.
+type Absent struct {
+	Network    Digest            `json:"network"`
+	Account    Digest            `json:"account"`
+	BurntMicro int64             `json:"burnt_micro"`
+	Reputation []ReputationEvent `json:"reputation"`
+	Height     int64             `json:"height"`
+	TimeMs     int64             `json:"time_ms"`
+}
+
+func (Absent) ValueNoun() string { return "absent" }
+
 // The job ids in the order of the submission, and the draws that are known already. The jobs are saved when the client
 // gets this answer.
 type Accepted struct {
@@ -63,7 +76,8 @@ func (Ack) ValueNoun() string { return "ack" }
 // fixes the choice of a re-run before any claim is made (R13). `engine` is empty if each member may run another one
 // (`execute.kinds`). `roster` is the digest of the roster. For a contract call it is the contract's id, and the ledger
 // names the members. A delivery has the `results` of so many agreeing members. With `by_neighbourhood`, the draw takes
-// one member of each neighbourhood. If it is `attested`, each claim names the evidence of an enclave.
+// one member of each neighbourhood. If it is `attested`, each claim names the evidence of an enclave. `channel` pays
+// for the job, and the roster has only its payee. It is empty if an escrow pays.
 type Agreement struct {
 	Network         Digest      `json:"network"`
 	Job             Digest      `json:"job"`
@@ -83,6 +97,7 @@ type Agreement struct {
 	Engine          string      `json:"engine"`
 	LedgerTrust     LedgerTrust `json:"ledger_trust"`
 	AuditCommitment Digest      `json:"audit_commitment"`
+	Channel         []byte      `json:"channel"`
 	SettleByMs      int64       `json:"settle_by_ms"`
 }
 
@@ -125,18 +140,18 @@ func (ArrayOutcome) ValueNoun() string { return "array_outcome" }
 // operators. A run may cost at most `price_micro`; 0 names no price. Answers and bids must arrive by `closes_ms`, and
 // the offers must be valid until `holds_until_ms`.
 type Ask struct {
-	Network      Digest `json:"network"`
-	Node         Digest `json:"node"`
-	Requester    Digest `json:"requester"`
-	Way          string `json:"way"`
-	Hold         Hold   `json:"hold"`
-	Wanted       Wanted `json:"wanted"`
-	Jobs         int64  `json:"jobs"`
-	Places       int64  `json:"places"`
-	PriceMicro   int64  `json:"price_micro"`
-	ClosesMs     int64  `json:"closes_ms"`
-	HoldsUntilMs int64  `json:"holds_until_ms"`
-	Nonce        Digest `json:"nonce"`
+	Network      Digest    `json:"network"`
+	Node         Digest    `json:"node"`
+	Requester    Digest    `json:"requester"`
+	Way          string    `json:"way"`
+	Hold         Hold      `json:"hold"`
+	Wanted       AskedWork `json:"wanted"`
+	Jobs         int64     `json:"jobs"`
+	Places       int64     `json:"places"`
+	PriceMicro   int64     `json:"price_micro"`
+	ClosesMs     int64     `json:"closes_ms"`
+	HoldsUntilMs int64     `json:"holds_until_ms"`
+	Nonce        Digest    `json:"nonce"`
 }
 
 func (Ask) ValueNoun() string { return "ask" }
@@ -151,6 +166,26 @@ type AskAccount struct {
 }
 
 func (AskAccount) ValueNoun() string { return "ask_account" }
+
+// A node asks the ledger whether a job can be disputed.
+type AskCase struct {
+	Network Digest `json:"network"`
+	Job     Digest `json:"job"`
+}
+
+func (AskCase) ValueNoun() string { return "ask_case" }
+
+// A node asks the ledger about a channel. A validator below `height` stays silent. With `proof`, the proof of the
+// opening comes too.
+type AskChannel struct {
+	Network Digest `json:"network"`
+	Channel Digest `json:"channel"`
+	Height  int64  `json:"height"`
+	Proof   bool   `json:"proof"`
+	AskedMs int64  `json:"asked_ms"`
+}
+
+func (AskChannel) ValueNoun() string { return "ask_channel" }
 
 // A node asks for the head of a contract and for balances. `accounts` has the short ids that contracts use.
 type AskContract struct {
@@ -168,6 +203,14 @@ type AskEngine struct {
 }
 
 func (AskEngine) ValueNoun() string { return "ask_engine" }
+
+// A node tells the node of a public job that it is about to download the program and the input, for a jury.
+type AskExhibits struct {
+	Network Digest `json:"network"`
+	Job     Digest `json:"job"`
+}
+
+func (AskExhibits) ValueNoun() string { return "ask_exhibits" }
 
 // A node asks a validator for the handovers after `era`.
 type AskHandovers struct {
@@ -202,7 +245,7 @@ type AskObligations struct {
 
 func (AskObligations) ValueNoun() string { return "ask_obligations" }
 
-// A node asks a provider for an offer that is valid on the ledger but never reached the node.
+// A node asks a provider for an offer of which it has only the digest.
 type AskOffer struct {
 	Network Digest `json:"network"`
 	Offer   Digest `json:"offer"`
@@ -210,9 +253,21 @@ type AskOffer struct {
 
 func (AskOffer) ValueNoun() string { return "ask_offer" }
 
-// A node asks for all valid offers and the reputation of their providers.
+// A provider's signed offer for an ask, or else its `refusal`. In an auction, `salt` opens the bid.
+type AskReply struct {
+	Network Digest  `json:"network"`
+	Ask     Digest  `json:"ask"`
+	Offer   *Signed `json:"offer"`
+	Salt    []byte  `json:"salt"`
+	Refusal string  `json:"refusal"`
+}
+
+func (AskReply) ValueNoun() string { return "ask_reply" }
+
+// A node asks for the valid offers and the reputation of the `providers` that it names.
 type AskStanding struct {
-	Network Digest `json:"network"`
+	Network   Digest   `json:"network"`
+	Providers []Digest `json:"providers"`
 }
 
 func (AskStanding) ValueNoun() string { return "ask_standing" }
@@ -226,6 +281,24 @@ type AskTickets struct {
 }
 
 func (AskTickets) ValueNoun() string { return "ask_tickets" }
+
+// A payee that has earned more than its highest voucher asks the payer's node to repeat the sum.
+type AskVoucher struct {
+	Network Digest `json:"network"`
+	Channel Digest `json:"channel"`
+}
+
+func (AskVoucher) ValueNoun() string { return "ask_voucher" }
+
+// What an ask tells about its jobs: nothing of program or input but the `capabilities` that they need. `fuel` and
+// `run_ms` are the most that one job can be billed for.
+type AskedWork struct {
+	Capabilities []string `json:"capabilities"`
+	Privacy      []string `json:"privacy"`
+	MemoryBytes  int64    `json:"memory_bytes"`
+	Fuel         int64    `json:"fuel"`
+	RunMs        int64    `json:"run_ms"`
+}
 
 // Signed by the requester's node. `cohort` is a salted digest of the members that were drawn for the round. `wrap` is
 // the wrapped input key, and empty for a public job.
@@ -313,13 +386,15 @@ type BlockEntry struct {
 
 func (BlockEntry) ValueNoun() string { return "block_entry" }
 
-// Everything that a member needs to check its assignment: the signed job and agreement, the proof of the escrow, the
-// roster, and the nodes that have the blobs.
+// Everything that a member needs to check its assignment: the signed job and agreement, the proof of the escrow, and
+// the roster. If a channel pays, `escrow` proves its opening, and `offer` is the one in the roster: the member works
+// out its pay from it.
 type Brief struct {
 	Job       Signed `json:"job"`
 	Agreement Signed `json:"agreement"`
 	Escrow    Proven `json:"escrow"`
 	Roster    Roster `json:"roster"`
+	Offer     *Offer `json:"offer"`
 }
 
 func (Brief) ValueNoun() string { return "brief" }
@@ -446,6 +521,79 @@ type Caps struct {
 	InputBytes   int64     `json:"input_bytes"`
 	ProgramBytes int64     `json:"program_bytes"`
 	Replicas     int64     `json:"replicas"`
+}
+
+// A job that can be disputed until `until_ms`, and the terms of its jury. `job` is its body. `holders` should have its
+// program and its input. No possible juror asks for more than the two prices.
+type Case struct {
+	Job             []byte   `json:"job"`
+	Dispute         Dispute  `json:"dispute"`
+	Proof           Proof    `json:"proof"`
+	Engine          string   `json:"engine"`
+	PriceMaxMicro   int64    `json:"price_max_micro"`
+	AttemptMaxMicro int64    `json:"attempt_max_micro"`
+	Holders         []Digest `json:"holders"`
+	UntilMs         int64    `json:"until_ms"`
+}
+
+// The ledger's answer. Without a `case`, `status` and `detail` say why it would refuse a jury.
+type CaseNews struct {
+	Network Digest `json:"network"`
+	Job     Digest `json:"job"`
+	Status  string `json:"status"`
+	Detail  string `json:"detail"`
+	Case    *Case  `json:"case"`
+}
+
+func (CaseNews) ValueNoun() string { return "case_news" }
+
+// Ledger event: the payee got `amount_micro`, and has `drawn_micro` in all. `ends_ms` is the end of the payer's
+// window, or 0. If the channel has `ended`, the payer got `refund_micro` back.
+type ChannelDrawn struct {
+	Network     Digest `json:"network"`
+	Channel     Digest `json:"channel"`
+	Payer       Digest `json:"payer"`
+	Node        Digest `json:"node"`
+	Payee       Digest `json:"payee"`
+	AmountMicro int64  `json:"amount_micro"`
+	DrawnMicro  int64  `json:"drawn_micro"`
+	EndsMs      int64  `json:"ends_ms"`
+	Ended       bool   `json:"ended"`
+	RefundMicro int64  `json:"refund_micro"`
+	Height      int64  `json:"height"`
+	TimeMs      int64  `json:"time_ms"`
+}
+
+func (ChannelDrawn) ValueNoun() string { return "channel_drawn" }
+
+// The ledger's answer, which repeats `asked_ms`. `standing` is missing if it has no such channel, or no more.
+type ChannelNews struct {
+	Network  Digest           `json:"network"`
+	Channel  Digest           `json:"channel"`
+	Standing *ChannelStanding `json:"standing"`
+	AskedMs  int64            `json:"asked_ms"`
+}
+
+func (ChannelNews) ValueNoun() string { return "channel_news" }
+
+// Ledger event: the channel holds `amount_micro` of `payer` for `payee`.
+type ChannelOpened struct {
+	Network     Digest `json:"network"`
+	Channel     Digest `json:"channel"`
+	Payer       Digest `json:"payer"`
+	Node        Digest `json:"node"`
+	Payee       Digest `json:"payee"`
+	AmountMicro int64  `json:"amount_micro"`
+	Height      int64  `json:"height"`
+	TimeMs      int64  `json:"time_ms"`
+}
+
+func (ChannelOpened) ValueNoun() string { return "channel_opened" }
+
+// What has happened to an open channel, as in `ChannelDrawn`.
+type ChannelStanding struct {
+	DrawnMicro int64 `json:"drawn_micro"`
+	EndsMs     int64 `json:"ends_ms"`
 }
 
 // The state of the ledger after `height` blocks: the log has `size` events and the Merkle root `root`, and `state` is
@@ -758,6 +906,19 @@ type DeskTerms struct {
 
 func (DeskTerms) ValueNoun() string { return "desk_terms" }
 
+// What the job of a jury disputes. The ledger opens its escrow only if all of this is true. `members` agreed on the
+// result with this `status` and `tag`. A contract sees `sender` as its caller. The `harmed` get what is left of the
+// bonds when the jury is paid.
+type Dispute struct {
+	Job       Digest   `json:"job"`
+	Agreement Digest   `json:"agreement"`
+	Sender    Digest   `json:"sender"`
+	Status    string   `json:"status"`
+	Tag       Digest   `json:"tag"`
+	Members   []Digest `json:"members"`
+	Harmed    []Digest `json:"harmed"`
+}
+
 // The evidence that shows who was drawn for one job. The agreement names its roster by digest, and the roster names
 // its offers.
 type Draw struct {
@@ -765,6 +926,18 @@ type Draw struct {
 	Agreement Signed `json:"agreement"`
 	Escrow    Proven `json:"escrow"`
 }
+
+// Pays the payee what `voucher` adds to earlier draws. Anyone may send it. `then` says what follows. `stay`: nothing.
+// `close` by the payee: the channel ends. `close` by the payer or its node: a window opens for higher vouchers. `end`:
+// the channel ends, if that window is over. At the end, the payer gets the rest.
+type DrawChannel struct {
+	Network Digest  `json:"network"`
+	Channel Digest  `json:"channel"`
+	Voucher *Signed `json:"voucher"`
+	Then    string  `json:"then"`
+}
+
+func (DrawChannel) ValueNoun() string { return "draw_channel" }
 
 // Asks the ledger to draw a new panel for a contract. `after_ms` is the time of the panel that it replaces, or 0 for
 // the first one.
@@ -797,6 +970,12 @@ type Draws struct {
 }
 
 func (Draws) ValueNoun() string { return "draws" }
+
+// What the machine with this `name` has earned in all.
+type Earnings struct {
+	Name        string `json:"name"`
+	EarnedMicro int64  `json:"earned_micro"`
+}
 
 // How one element ended, what it wrote to standard output (or returned), and its new or changed files.
 type ElementOutcome struct {
@@ -978,27 +1157,29 @@ func (Gathering) ValueNoun() string { return "gathering" }
 // are deployed, and 0 makes that free. `draw_blocks` says which block gives the beacon of an escrow: 0 the one with
 // its transaction, 1 the next one. `epoch_ms` is the length of an epoch for contracts. `seed` makes each genesis
 // unique. `term_ms_max` is the longest term of an agreement; stake takes a day longer to come back. With `hubs`, nodes
-// talk through some public nodes, and not each with each.
+// talk through some public nodes, and not each with each. After a payer has closed a channel, the payee has
+// `channel_window_ms` to show a higher voucher.
 type Genesis struct {
-	Version        int64            `json:"version"`
-	Name           string           `json:"name"`
-	Ledger         []KeyBundle      `json:"ledger"`
-	Validators     []SeatKeys       `json:"validators"`
-	Suites         []string         `json:"suites"`
-	Caps           Caps             `json:"caps"`
-	Windows        Windows          `json:"windows"`
-	BondMicro      int64            `json:"bond_micro"`
-	KibibyteMicro  int64            `json:"kibibyte_micro"`
-	Threshold      [2]int64         `json:"threshold"`
-	ReputationGate int64            `json:"reputation_gate"`
-	DrawBlocks     int64            `json:"draw_blocks"`
-	Accounts       []GenesisAccount `json:"accounts"`
-	Joining        Joining          `json:"joining"`
-	Hubs           bool             `json:"hubs"`
-	TermMsMax      int64            `json:"term_ms_max"`
-	EpochMs        int64            `json:"epoch_ms"`
-	CreatedMs      int64            `json:"created_ms"`
-	Seed           Digest           `json:"seed"`
+	Version         int64            `json:"version"`
+	Name            string           `json:"name"`
+	Ledger          []KeyBundle      `json:"ledger"`
+	Validators      []SeatKeys       `json:"validators"`
+	Suites          []string         `json:"suites"`
+	Caps            Caps             `json:"caps"`
+	Windows         Windows          `json:"windows"`
+	BondMicro       int64            `json:"bond_micro"`
+	KibibyteMicro   int64            `json:"kibibyte_micro"`
+	Threshold       [2]int64         `json:"threshold"`
+	ReputationGate  int64            `json:"reputation_gate"`
+	DrawBlocks      int64            `json:"draw_blocks"`
+	Accounts        []GenesisAccount `json:"accounts"`
+	Joining         Joining          `json:"joining"`
+	Hubs            bool             `json:"hubs"`
+	TermMsMax       int64            `json:"term_ms_max"`
+	ChannelWindowMs int64            `json:"channel_window_ms"`
+	EpochMs         int64            `json:"epoch_ms"`
+	CreatedMs       int64            `json:"created_ms"`
+	Seed            Digest           `json:"seed"`
 }
 
 func (Genesis) ValueNoun() string { return "genesis" }
@@ -1097,18 +1278,25 @@ type Hold struct {
 }
 
 // The money of one account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving` comes
-// in addition to `stake_micro`, the earliest first.
+// in addition to `stake_micro`, the earliest first. `channels_micro` is what its channels still hold. `reputation` is
+// the score of its operator. `movements` has the newest first. `machines` are the providers of its operator that have
+// earned most.
 type Holdings struct {
-	Account      Digest         `json:"account"`
-	Name         string         `json:"name"`
-	Role         string         `json:"role"`
-	Operator     string         `json:"operator"`
-	Removed      bool           `json:"removed"`
-	Reputation   int64          `json:"reputation"`
-	BalanceMicro int64          `json:"balance_micro"`
-	StakeMicro   int64          `json:"stake_micro"`
-	LentMicro    int64          `json:"lent_micro"`
-	Leaving      []LeavingStake `json:"leaving"`
+	Account       Digest         `json:"account"`
+	Name          string         `json:"name"`
+	Role          string         `json:"role"`
+	Operator      string         `json:"operator"`
+	Removed       bool           `json:"removed"`
+	Reputation    int64          `json:"reputation"`
+	BalanceMicro  int64          `json:"balance_micro"`
+	StakeMicro    int64          `json:"stake_micro"`
+	LentMicro     int64          `json:"lent_micro"`
+	ChannelsMicro int64          `json:"channels_micro"`
+	Leaving       []LeavingStake `json:"leaving"`
+	EarnedMicro   int64          `json:"earned_micro"`
+	Uptime        Uptime         `json:"uptime"`
+	Movements     []Movement     `json:"movements"`
+	Machines      []Earnings     `json:"machines"`
 }
 
 // The input of one place, where each member gets another: its sealed blob, the salted commitment to the plain bytes,
@@ -1142,14 +1330,15 @@ func (Job) ValueNoun() string { return "job" }
 // cycle: it signs the agreement, the assignments and the closing of rounds. The keys are empty for a public job.
 // `elements` is 1 for an ordinary job. If it is higher, the input is an `ArrayInput`. With a `call`, the program is a
 // deployed contract and the input is a `CallArguments`; such a job is always public. The guest's clock begins at
-// `started_ms`. `data` names the data sets of the sealed input, in their order. Without `buy`, the job buys at the
-// standing prices.
+// `started_ms`. `data` names the data sets of the sealed input, in their order. A job that `disputes` another one is a
+// copy of it, for a jury. Without `buy`, the job buys at the standing prices.
 type JobCore struct {
 	Network           Digest        `json:"network"`
 	Requester         Digest        `json:"requester"`
 	Node              Digest        `json:"node"`
 	Program           Program       `json:"program"`
 	Call              *ContractCall `json:"call"`
+	Disputes          *Dispute      `json:"disputes"`
 	Arguments         []string      `json:"arguments"`
 	InputMedia        string        `json:"input_media"`
 	OutputMedia       string        `json:"output_media"`
@@ -1400,7 +1589,7 @@ type MemberWrap struct {
 	Sealed []byte `json:"sealed"`
 }
 
-// A signed `transfer`, `deposit`, `take_stake` or `buy_ticket`, with the stamp and keys of its signer.
+// A signed `transfer`, `deposit`, `take_stake`, `open_channel` or `buy_ticket`, with the stamp and keys of its signer.
 type MoneyOrder struct {
 	Transaction Signed    `json:"transaction"`
 	Stamp       Stamp     `json:"stamp"`
@@ -1408,6 +1597,17 @@ type MoneyOrder struct {
 }
 
 func (MoneyOrder) ValueNoun() string { return "money_order" }
+
+// Money that came to an account or left it, from its balance or its stake. `why` is a word of `WHY`. `job` and
+// `other`, the account on the other side, may be empty. `count` is the size of a jury, or a number of hours.
+type Movement struct {
+	AmountMicro int64  `json:"amount_micro"`
+	Why         string `json:"why"`
+	Job         []byte `json:"job"`
+	Other       []byte `json:"other"`
+	Count       int64  `json:"count"`
+	TimeMs      int64  `json:"time_ms"`
+}
 
 // An open agreement in which the node has to act. `may_cancel`: it made the agreement and has not ended it.
 // `sealed_opening`: it is a member whose bond is at stake, and has not shown this opening yet. It may do so after
@@ -1420,12 +1620,14 @@ type Obligation struct {
 }
 
 // The ledger's answer. `agreements` counts the open ones that the node has made or was drawn for. `due` has some of
-// them. `offered_ms` is the time of the newest offer of the node that is not withdrawn, or 0.
+// them. `offered_ms` is the time of the newest offer of the node that is not withdrawn, or 0. `channels` has some of
+// those whose vouchers the node signs or gets.
 type Obligations struct {
 	Network    Digest       `json:"network"`
 	Nonce      Digest       `json:"nonce"`
 	OfferedMs  int64        `json:"offered_ms"`
 	Agreements int64        `json:"agreements"`
+	Channels   []Digest     `json:"channels"`
 	Due        []Obligation `json:"due"`
 }
 
@@ -1437,9 +1639,10 @@ func (Obligations) ValueNoun() string { return "obligations" }
 // storage, the speed of one guest (`fuel_per_s`) and the bandwidth were measured at the start, and the operator may
 // have lowered them. The bandwidth is that of the machine, not of its line to a peer. With a `device_profile`, the
 // machine holds itself to the memory and speed of a small board; it is not that board. The self-test looks for no GPU,
-// so `gpu_units` is 0. The offer does not name the operator, because the ledger does. `answers` is the digest of an
-// `Ask`, and empty in a standing offer. An offer that answers one serves only that ask, and at most `slots` of its
-// jobs. Each of the `functions` is also a capability, such as `function:search`.
+// so `gpu_units` is 0. The offer does not name the operator, because the ledger does. The provider promises to post an
+// offer in `uptime_per_mille` of all hours; 0 promises nothing. `answers` is the digest of an `Ask`, and empty in a
+// standing offer. An offer that answers one serves only that ask, and at most `slots` of its jobs. Each of the
+// `functions` is also a capability, such as `function:search`.
 type Offer struct {
 	Network            Digest          `json:"network"`
 	Provider           Digest          `json:"provider"`
@@ -1463,6 +1666,7 @@ type Offer struct {
 	DeviceProfile      string          `json:"device_profile"`
 	GpuUnits           int64           `json:"gpu_units"`
 	Slots              int64           `json:"slots"`
+	UptimePerMille     int64           `json:"uptime_per_mille"`
 	Answers            []byte          `json:"answers"`
 	Hold               Hold            `json:"hold"`
 	IssuedMs           int64           `json:"issued_ms"`
@@ -1470,6 +1674,18 @@ type Offer struct {
 }
 
 func (Offer) ValueNoun() string { return "offer" }
+
+// Puts free money of the signer aside for `payee`. Only `node` may sign its vouchers. It expires like a transfer.
+type OpenChannel struct {
+	Network     Digest `json:"network"`
+	Node        Digest `json:"node"`
+	Payee       Digest `json:"payee"`
+	AmountMicro int64  `json:"amount_micro"`
+	ExpiresMs   int64  `json:"expires_ms"`
+	Nonce       Digest `json:"nonce"`
+}
+
+func (OpenChannel) ValueNoun() string { return "open_channel" }
 
 // Opens the escrow of an agreement. The requester's node signs the transaction, and so the agreement in it. It also
 // has the job as the requester signed it, and the roster, unless the ledger knows it. `offers` are those of the roster
@@ -1786,10 +2002,12 @@ type Pulse struct {
 func (Pulse) ValueNoun() string { return "pulse" }
 
 // The core of a job, in which keys and nonce may be zero, and the expected share of colluders in thousandths.
-// `program` is the plan of members that compute together, and empty for other jobs.
+// `program` is the plan of members that compute together, and empty for other jobs. `input_bytes` is the size of the
+// input as it will be sent. Only the price of a function depends on it; for other jobs it may be 0.
 type QuoteRequest struct {
 	Core              JobCore `json:"core"`
 	Program           []byte  `json:"program"`
+	InputBytes        int64   `json:"input_bytes"`
 	ColludersPerMille int64   `json:"colluders_per_mille"`
 }
 
@@ -1800,7 +2018,8 @@ func (QuoteRequest) ValueNoun() string { return "quote_request" }
 // `outcome` is the agreed output of a contract call. It is empty for other jobs, or if the node has no copy.
 // `handovers` lead from the genesis to the validators that signed its checkpoints. `program` is the plan of members
 // that compute together, and empty for other jobs. For a job in enclaves, `evidence` has that for the wrap of each
-// assignment, and then that for each opening.
+// assignment, and then that for each opening. If a channel paid, `escrow` proves its opening, and `voucher` stands in
+// place of the settlement.
 type Receipt struct {
 	Simulated  []string         `json:"simulated"`
 	Trust      []string         `json:"trust"`
@@ -1818,6 +2037,7 @@ type Receipt struct {
 	Verdict    Verdict          `json:"verdict"`
 	Outcome    []byte           `json:"outcome"`
 	Settlement *Proven          `json:"settlement"`
+	Voucher    *Signed          `json:"voucher"`
 	Bundles    []KeyBundle      `json:"bundles"`
 	Stamps     []Stamp          `json:"stamps"`
 }
@@ -1847,6 +2067,21 @@ type Redemption struct {
 }
 
 func (Redemption) ValueNoun() string { return "redemption" }
+
+// Ledger event: the job `jury`, with `jurors` members, had another result than `job`. The `members` that had agreed on
+// that one lost `lost_micro` together. The settlement of the jury has the payments.
+type Refuted struct {
+	Network   Digest   `json:"network"`
+	Job       Digest   `json:"job"`
+	Jury      Digest   `json:"jury"`
+	Jurors    int64    `json:"jurors"`
+	Members   []Digest `json:"members"`
+	LostMicro int64    `json:"lost_micro"`
+	Height    int64    `json:"height"`
+	TimeMs    int64    `json:"time_ms"`
+}
+
+func (Refuted) ValueNoun() string { return "refuted" }
 
 // Registers a key bundle as an account. `role` is provider, requester, node or validator. If the authority signs, the
 // account becomes a member with a unique `name`. `operator` runs it, and `neighbourhood` names the operators who may
@@ -1916,19 +2151,8 @@ type Renewed struct {
 
 func (Renewed) ValueNoun() string { return "renewed" }
 
-// A provider's signed offer for an ask, or else its `refusal`. In an auction, `salt` opens the bid.
-type Reply struct {
-	Network Digest  `json:"network"`
-	Ask     Digest  `json:"ask"`
-	Offer   *Signed `json:"offer"`
-	Salt    []byte  `json:"salt"`
-	Refusal string  `json:"refusal"`
-}
-
-func (Reply) ValueNoun() string { return "reply" }
-
-// `kind` is agreed, attempted, dissented, withheld or equivocated. Only agreed, withheld and equivocated change the
-// score.
+// `kind` says what the account did. All but attempted and dissented change the score of its operator. `absent` stands
+// for one hour.
 type ReputationEvent struct {
 	Account Digest `json:"account"`
 	Kind    string `json:"kind"`
@@ -2353,6 +2577,13 @@ type TransferCredits struct {
 
 func (TransferCredits) ValueNoun() string { return "transfer" }
 
+// What a provider has promised. Of the `hours` with a block since then, it has missed `missed_hours`.
+type Uptime struct {
+	PromisedPerMille int64 `json:"promised_per_mille"`
+	Hours            int64 `json:"hours"`
+	MissedHours      int64 `json:"missed_hours"`
+}
+
 // A validator tells a node its era, and whether it waits for blocks in vain.
 type ValidatorPulse struct {
 	Era     int64 `json:"era"`
@@ -2412,15 +2643,19 @@ type Vote struct {
 	FuelBucket int64  `json:"fuel_bucket"`
 }
 
-// What an ask tells about its jobs: nothing of program or input but the `capabilities` that they need. `fuel` and
-// `run_ms` are the most that one job can be billed for.
-type Wanted struct {
-	Capabilities []string `json:"capabilities"`
-	Privacy      []string `json:"privacy"`
-	MemoryBytes  int64    `json:"memory_bytes"`
-	Fuel         int64    `json:"fuel"`
-	RunMs        int64    `json:"run_ms"`
+// Signed by the payer's node: `paid_micro` of the channel belong to the payee, in all. The sum only grows, so the
+// highest voucher is the newest. `part_micro` of it pay for `agreement`, which is empty if the voucher only repeats
+// the sum. With `last`, the node asks the payee to end the channel. The ledger reads only the sum.
+type Voucher struct {
+	Network   Digest `json:"network"`
+	Channel   Digest `json:"channel"`
+	PaidMicro int64  `json:"paid_micro"`
+	Agreement []byte `json:"agreement"`
+	PartMicro int64  `json:"part_micro"`
+	Last      bool   `json:"last"`
 }
+
+func (Voucher) ValueNoun() string { return "voucher" }
 
 // The ledger has registered the newcomer, and this is what it needs to begin. `connect` has the addresses of the
 // founder's processes on the mesh.
@@ -2539,18 +2774,25 @@ type AccessPage struct {
 }
 
 // The money of an account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving` comes
-// in addition to `stake_micro`. `reputation` is of 10,000.
+// in addition to `stake_micro`. `channels_micro` is what its channels still hold. `reputation` is the score of its
+// operator, of 10,000. `movements` has the newest first. `machines` says what the providers of its operator have
+// earned.
 type AccountView struct {
-	Account      string        `json:"account"`
-	Name         string        `json:"name"`
-	Role         string        `json:"role"`
-	Operator     string        `json:"operator"`
-	Removed      bool          `json:"removed"`
-	Reputation   int64         `json:"reputation"`
-	BalanceMicro int64         `json:"balance_micro"`
-	StakeMicro   int64         `json:"stake_micro"`
-	LentMicro    int64         `json:"lent_micro"`
-	Leaving      []LeavingView `json:"leaving"`
+	Account       string         `json:"account"`
+	Name          string         `json:"name"`
+	Role          string         `json:"role"`
+	Operator      string         `json:"operator"`
+	Removed       bool           `json:"removed"`
+	Reputation    int64          `json:"reputation"`
+	BalanceMicro  int64          `json:"balance_micro"`
+	StakeMicro    int64          `json:"stake_micro"`
+	LentMicro     int64          `json:"lent_micro"`
+	ChannelsMicro int64          `json:"channels_micro"`
+	Leaving       []LeavingView  `json:"leaving"`
+	EarnedMicro   int64          `json:"earned_micro"`
+	Uptime        Uptime         `json:"uptime"`
+	Movements     []MovementView `json:"movements"`
+	Machines      []Earnings     `json:"machines"`
 }
 
 // A backup at `path` on the machine of the node. A restore also needs the files `kept_apart`.
@@ -2612,6 +2854,15 @@ type Explanation struct {
 	Removed     []RemovedNode `json:"removed"`
 	Members     []Member      `json:"members"`
 	Notes       []NoteView    `json:"notes"`
+}
+
+// A function that a provider sells. `id` and `build` are hexadecimal.
+type FunctionView struct {
+	Name   string `json:"name"`
+	ID     string `json:"id"`
+	Build  string `json:"build"`
+	Exact  bool   `json:"exact"`
+	Prices Prices `json:"prices"`
 }
 
 // A grant that holds now. `owner` and `to` begin with `did:quorate:`.
@@ -2789,6 +3040,17 @@ type MemberView struct {
 	JoinedMs      int64  `json:"joined_ms"`
 }
 
+// Money that came or went. `why` is one word, and `line` says it for people. `job` and `other`, the account on the
+// other side, may be empty.
+type MovementView struct {
+	AmountMicro int64  `json:"amount_micro"`
+	Why         string `json:"why"`
+	Line        string `json:"line"`
+	Job         string `json:"job"`
+	Other       string `json:"other"`
+	TimeMs      int64  `json:"time_ms"`
+}
+
 // The network as one node sees it. `lacks` says why the node takes no new work, or is empty. `clocks_off_ms` has the
 // peers whose clocks differ too much from the node's.
 type NetworkView struct {
@@ -2856,7 +3118,8 @@ type NoteView struct {
 }
 
 // One offer of the roster: its prices for a run and for each 10^6 of fuel begun, the least and the most that a run
-// costs there, and its fee for an attempt. Minutes and mebibytes are billed for a function only.
+// costs there, and its fee for an attempt. Minutes and mebibytes are billed for a function only. `is_exact` is false
+// if the provider says that the results of the function differ between machines.
 type OfferLine struct {
 	Provider         string   `json:"provider"`
 	Operator         string   `json:"operator"`
@@ -2866,6 +3129,7 @@ type OfferLine struct {
 	PerMegaFuelMicro int64    `json:"per_mega_fuel_micro"`
 	PerMinuteMicro   int64    `json:"per_minute_micro"`
 	PerMebibyteMicro int64    `json:"per_mebibyte_micro"`
+	IsExact          bool     `json:"is_exact"`
 	LeastMicro       int64    `json:"least_micro"`
 	MostMicro        int64    `json:"most_micro"`
 	AttemptMicro     int64    `json:"attempt_micro"`
@@ -2938,22 +3202,23 @@ type ProviderList struct {
 // A provider as this node sees it. `why` says why it is not ready, and continues "it ...". `busy` counts only the
 // caller's jobs. `reputation` is 0 to 10,000. The fields from `region` on are of its newest offer, if there is one.
 type ProviderView struct {
-	Node             string   `json:"node"`
-	Name             string   `json:"name"`
-	Operator         string   `json:"operator"`
-	State            string   `json:"state"`
-	Why              string   `json:"why"`
-	AbsentSinceMs    int64    `json:"absent_since_ms"`
-	Busy             int64    `json:"busy"`
-	Reputation       int64    `json:"reputation"`
-	Region           string   `json:"region"`
-	Slots            int64    `json:"slots"`
-	BaseMicro        int64    `json:"base_micro"`
-	PerMegaFuelMicro int64    `json:"per_mega_fuel_micro"`
-	AttemptMicro     int64    `json:"attempt_micro"`
-	Privacy          []string `json:"privacy"`
-	Capabilities     []string `json:"capabilities"`
-	Simulated        []string `json:"simulated"`
+	Node             string         `json:"node"`
+	Name             string         `json:"name"`
+	Operator         string         `json:"operator"`
+	State            string         `json:"state"`
+	Why              string         `json:"why"`
+	AbsentSinceMs    int64          `json:"absent_since_ms"`
+	Busy             int64          `json:"busy"`
+	Reputation       int64          `json:"reputation"`
+	Region           string         `json:"region"`
+	Slots            int64          `json:"slots"`
+	BaseMicro        int64          `json:"base_micro"`
+	PerMegaFuelMicro int64          `json:"per_mega_fuel_micro"`
+	AttemptMicro     int64          `json:"attempt_micro"`
+	Functions        []FunctionView `json:"functions"`
+	Privacy          []string       `json:"privacy"`
+	Capabilities     []string       `json:"capabilities"`
+	Simulated        []string       `json:"simulated"`
 }
 
 // What a tenant uses. Until a job is settled, it counts with its highest price.
@@ -3189,6 +3454,7 @@ type ValidatorView struct {
 
 // Nouns makes an empty value of each noun.
 var Nouns = map[string]func() Value{
+	"absent":            func() Value { return new(Absent) },
 	"accepted":          func() Value { return new(Accepted) },
 	"grant":             func() Value { return new(AccessGrant) },
 	"account_news":      func() Value { return new(AccountNews) },
@@ -3200,15 +3466,20 @@ var Nouns = map[string]func() Value{
 	"array_outcome":     func() Value { return new(ArrayOutcome) },
 	"ask":               func() Value { return new(Ask) },
 	"ask_account":       func() Value { return new(AskAccount) },
+	"ask_case":          func() Value { return new(AskCase) },
+	"ask_channel":       func() Value { return new(AskChannel) },
 	"ask_contract":      func() Value { return new(AskContract) },
 	"ask_engine":        func() Value { return new(AskEngine) },
+	"ask_exhibits":      func() Value { return new(AskExhibits) },
 	"ask_handovers":     func() Value { return new(AskHandovers) },
 	"ask_log":           func() Value { return new(AskLog) },
 	"ask_members":       func() Value { return new(AskMembers) },
 	"ask_obligations":   func() Value { return new(AskObligations) },
 	"ask_offer":         func() Value { return new(AskOffer) },
+	"ask_reply":         func() Value { return new(AskReply) },
 	"ask_standing":      func() Value { return new(AskStanding) },
 	"ask_tickets":       func() Value { return new(AskTickets) },
+	"ask_voucher":       func() Value { return new(AskVoucher) },
 	"assignment":        func() Value { return new(Assignment) },
 	"attestation":       func() Value { return new(Attestation) },
 	"await":             func() Value { return new(Await) },
@@ -3225,6 +3496,10 @@ var Nouns = map[string]func() Value{
 	"cancel":            func() Value { return new(Cancel) },
 	"cancel_ack":        func() Value { return new(CancelAck) },
 	"cancel_order":      func() Value { return new(CancelOrder) },
+	"case_news":         func() Value { return new(CaseNews) },
+	"channel_drawn":     func() Value { return new(ChannelDrawn) },
+	"channel_news":      func() Value { return new(ChannelNews) },
+	"channel_opened":    func() Value { return new(ChannelOpened) },
 	"checkpoint":        func() Value { return new(Checkpoint) },
 	"chunk_list":        func() Value { return new(ChunkList) },
 	"claim_body":        func() Value { return new(ClaimBody) },
@@ -3245,6 +3520,7 @@ var Nouns = map[string]func() Value{
 	"desk_refusal":      func() Value { return new(DeskRefusal) },
 	"desk_request":      func() Value { return new(DeskRequest) },
 	"desk_terms":        func() Value { return new(DeskTerms) },
+	"draw_channel":      func() Value { return new(DrawChannel) },
 	"draw_panel":        func() Value { return new(DrawPanel) },
 	"draw_shares":       func() Value { return new(DrawShares) },
 	"draws":             func() Value { return new(Draws) },
@@ -3288,6 +3564,7 @@ var Nouns = map[string]func() Value{
 	"money_order":       func() Value { return new(MoneyOrder) },
 	"obligations":       func() Value { return new(Obligations) },
 	"offer":             func() Value { return new(Offer) },
+	"open_channel":      func() Value { return new(OpenChannel) },
 	"open_escrow":       func() Value { return new(OpenEscrow) },
 	"opening":           func() Value { return new(Opening) },
 	"outcome":           func() Value { return new(Outcome) },
@@ -3309,13 +3586,13 @@ var Nouns = map[string]func() Value{
 	"receipt":           func() Value { return new(Receipt) },
 	"redeem_ticket":     func() Value { return new(RedeemTicket) },
 	"redemption":        func() Value { return new(Redemption) },
+	"refuted":           func() Value { return new(Refuted) },
 	"register":          func() Value { return new(Register) },
 	"registered":        func() Value { return new(Registered) },
 	"remove":            func() Value { return new(Remove) },
 	"removed":           func() Value { return new(Removed) },
 	"renew_request":     func() Value { return new(RenewRequest) },
 	"renewed":           func() Value { return new(Renewed) },
-	"reply":             func() Value { return new(Reply) },
 	"roster":            func() Value { return new(Roster) },
 	"round_abort":       func() Value { return new(RoundAbort) },
 	"round_close":       func() Value { return new(RoundClose) },
@@ -3347,6 +3624,7 @@ var Nouns = map[string]func() Value{
 	"validator_set":     func() Value { return new(ValidatorSet) },
 	"validator_slashed": func() Value { return new(ValidatorSlashed) },
 	"verdict":           func() Value { return new(Verdict) },
+	"voucher":           func() Value { return new(Voucher) },
 	"welcome":           func() Value { return new(Welcome) },
 	"windows_opened":    func() Value { return new(WindowsOpened) },
 	"withdraw_offer":    func() Value { return new(WithdrawOffer) },

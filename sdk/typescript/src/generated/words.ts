@@ -249,6 +249,20 @@ export const WORDS = {
     "The program is a model. It is not sealed: your node and the providers that are asked can keep its weights.",
     "A model is billed by the processor time that its provider reports."
    ]
+  },
+  {
+   "word": "function",
+   "profiles": [
+    "pure",
+    "repeatable"
+   ],
+   "any_engine": false,
+   "runs_in_enclave": false,
+   "other_engines": "Nobody has voted on the result, so the provider could use any build of the function.",
+   "caveats": [
+    "The program is a function that its provider has installed. Name and build are that provider's word.",
+    "A function is billed by what its provider reports: seconds, bytes, and processor time as fuel. No instruction is counted. The limits of the job bound the bill."
+   ]
   }
  ],
  "plan_cost": {

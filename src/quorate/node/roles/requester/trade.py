@@ -182,7 +182,7 @@ class Trade:
     ) -> Quote:
         """The quote for a job: price, odds and who sees what, if it were matched now. Raises AboveCap if the job
         exceeds a cap of the network."""
-        job = _as_if(request.core)
+        job = _as_if(request.core, request.input_bytes)
         check_caps(job, self._genesis)
         require_honoured(job.core)
         asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
@@ -249,13 +249,13 @@ class Trade:
         return loads
 
 
-def _as_if(core: JobCore) -> Job:
+def _as_if(core: JobCore, input_bytes: int = 0) -> Job:
     """A job with this core and without an input. That is enough for a quote."""
     filled = bytes(32) if core.result_key else b""
     return Job(
         core=core,
         input_digest=Digest(bytes(32)),
-        input_bytes=request.input_bytes,
+        input_bytes=input_bytes,
         parts=(),
         pedersen=filled,
         salted=filled,

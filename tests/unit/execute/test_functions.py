@@ -1,0 +1,216 @@
+"""Functions in real jailed workers: the three that come with Quorate, and those of a stranger's package."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import runpy
+from collections.abc import AsyncIterator
+from importlib.util import find_spec
+from pathlib import Path
+
+import pytest
+from tests.support.long_mode import full_run_only
+from tests.support.repository import ROOT
+
+from quorate.cli.drafting import draft_of
+from quorate.cli.options import JobOptions
+from quorate.client.here import arun_here
+from quorate.errors import BrokenFunction, ContradictoryOptions, InvalidField, NoSuchFunction
+from quorate.execute.engine import Execution, Limits
+from quorate.execute.functions.task import FunctionTask, function_program
+from quorate.execute.functions.worker import FunctionWorker, probed
+from quorate.execute.pool.isolate import WorkerPool
+from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.residents.engine import WithResidents
+from quorate.model.offer import build_engine, prices_of
+from quorate.model.workspace import RunFile, Workspace
+from quorate.node.roles.provider.functions import FunctionShelf, SoldFunctions
+from quorate_functions.classify import MODEL
+
+SETTINGS = PoolSettings(slots=2, warm=0)
+PACKAGE = """
+import json, os, socket, threading, time
+
+class Gullible:
+    exact = True
+    def load(self):
+        self.seen = []
+    def call(self, data, arguments, files):
+        return eval(data) if arguments == ("do",) else self.seen.append(data) or b" ".join(self.seen)
+
+class Threads(Gullible):
+    def load(self):
+        threading.Thread(target=time.sleep, args=(60,), daemon=True).start()
+
+class Raises(Gullible):
+    def load(self):
+        import absent_library
+
+class Crashes(Gullible):
+    def load(self):
+        os.abort()
+
+class Vague:
+    pass
+"""
+needs_models = pytest.mark.skipif(not find_spec("onnxruntime"), reason="install the extra `models`")
+
+
+@pytest.fixture(autouse=True)
+def package(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The files that pip leaves of a package with entry points."""
+    about = tmp_path / "site" / "strange-1.0.dist-info"
+    about.mkdir(parents=True)
+    (about / "METADATA").write_text("Metadata-Version: 2.1\nName: strange\nVersion: 1.0\n")
+    points = (f"{name.lower()} = strange:{name}\n" for name in ("Gullible", "Threads", "Raises", "Crashes", "Vague"))
+    (about / "entry_points.txt").write_text("[quorate.functions]\n" + "".join(points))
+    (about.parent / "strange.py").write_text(PACKAGE)
+    monkeypatch.syspath_prepend(about.parent)
+    return about.parent / "strange.py"
+
+
+@pytest.fixture
+async def engine() -> AsyncIterator[WithResidents]:
+    engine = WithResidents(WorkerPool(SETTINGS), SETTINGS, FunctionWorker)
+    yield engine
+    await engine.close()
+
+
+def task(name: str, *arguments: str, data: bytes = b"", files: dict[str, bytes] = {}, **more: object) -> FunctionTask:  # noqa: B006
+    workspace = Workspace(name, (), tuple(RunFile(*file) for file in sorted(files.items())), ())
+    usual = {"requester": b"ada", "limits": Limits(fuel=10**12, run_ms=300_000), "workspace": workspace}
+    digest = function_program(name).digest
+    return FunctionTask(id=b"t", module=b"", digest=digest, entry=name, args=arguments, stdin=data, **usual | more)
+
+
+def said(ran: Execution) -> str:
+    return (ran.output or ran.log).decode()
+
+
+async def test_search_finds_what_the_query_says(engine: WithResidents) -> None:
+    files = {"a": b"Spring\nThe River rose.\nflood", "b": b"river", "c": b"floods of the river, river", "d": b"\xff\0"}
+    found = await engine.run(task("search", "river AND flood*", files=files))
+    assert said(found) == "c:1: floods of the river, river\na:2: The River rose.\n"
+    assert {"seccomp", "rlimits"} <= set(found.layers)
+    assert said(await engine.run(task("search", "b NOT c", data=b"a\nb c\nb"))) == "input:3: b\n"
+    for query in ("river AND", "(" * 5_000 + "river" + ")" * 5_000):
+        refused = await engine.run(task("search", query, files=files))
+        assert (refused.status, "the query is wrong or too deep" in said(refused)) == ("nonzero_exit", True)
+
+
+@needs_models
+async def test_matmul_multiplies_as_numpy_does(engine: WithResidents) -> None:
+    import numpy
+
+    matrix, written = numpy.random.default_rng(1).random((200, 200)), io.BytesIO()
+    numpy.save(written, matrix)
+    square = await engine.run(task("matmul", "m", "m", files={"m": written.getvalue()}))
+    assert numpy.allclose(numpy.load(io.BytesIO(square.output)), matrix @ matrix)
+    assert said(await engine.run(task("matmul", data=b"[[[1, 2], [3, 4]], [[1], [1]]]"))) == "[[3.0], [7.0]]\n"
+    assert "2 columns meets one with 1 rows" in said(await engine.run(task("matmul", "[[1, 2]]", "[[1]]")))
+    assert (await engine.run(task("matmul", data=b"[" * 100_000))).status == "native_stack_overflow"
+
+
+@needs_models
+async def test_classify_knows_the_language_of_sentences_that_it_has_not_learned(engine: WithResidents) -> None:
+    sentences = {
+        "dutch": "Mijn zus heeft gisteren een nieuwe fiets gekocht",
+        "english": "My sister bought a new bicycle yesterday",
+        "french": "Ma soeur a acheté un nouveau vélo hier",
+        "german": "Meine Schwester hat gestern ein neues Fahrrad gekauft",
+        "italian": "Mia sorella ha comprato una bicicletta nuova ieri",
+        "spanish": "Mi hermana compró ayer una bicicleta nueva",
+        "unknown": "42",
+    }
+    lines = said(await engine.run(task("classify", *sentences.values()))).splitlines()
+    assert [line.split()[0] for line in lines] == list(sentences)
+    assert runpy.run_path(str(ROOT / "scripts" / "train_classifier.py"))["trained"]() == MODEL.read_bytes()
+
+
+@pytest.mark.parametrize(
+    ("deed", "trap"),
+    [
+        ("json.loads('[' * 10**6)", "native_stack_overflow"),
+        ("bytearray(1 << 30)", "memory_limit"),
+        ("all(iter(lambda: 1, 0))", "out_of_fuel"),
+        ("open('/etc/passwd').read()", "not_given"),
+        ("socket.socket()", "not_given"),
+        pytest.param("os.fork()", "not_given", marks=full_run_only),
+        pytest.param("{}[0]", "uncaught_exception", marks=full_run_only),
+        pytest.param("os.abort()", "worker_death", marks=full_run_only),
+    ],
+)
+async def test_a_hostile_call_ends_in_a_named_trap_and_takes_its_worker_along(
+    engine: WithResidents, deed: str, trap: str
+) -> None:
+    limits = Limits(fuel=10**9 if trap == "out_of_fuel" else 10**12, run_ms=300_000)
+    assert (await engine.run(task("gullible", "do", data=deed.encode(), limits=limits))).status == trap
+    assert not engine.workers.idle
+
+
+async def test_the_node_goes_on_while_a_call_hangs_and_the_meter_follows_the_wall(engine: WithResidents) -> None:
+    running = asyncio.create_task(engine.run(task("gullible", "do", data=b"time.sleep(999)")))
+    while not engine.is_running(b"t"):
+        await asyncio.sleep(0.01)
+    assert await engine.cancel(b"t")
+    assert (await running).status == "cancelled"
+    slept = await engine.run(task("gullible", "do", data=b"time.sleep(0.3) or b''"))
+    assert slept.metered_ms >= 300 > slept.cpu_ms
+    late = await engine.run(task("gullible", "do", data=b"time.sleep(999)", limits=Limits(run_ms=50)))
+    assert late.status == "wall_clock"
+
+
+async def test_the_next_buyer_finds_nothing_of_the_last_one(engine: WithResidents) -> None:
+    await engine.run(task("gullible", data=b"secret"))
+    assert said(await engine.run(task("gullible", data=b"again"))) == "secret again"
+    (first,) = engine.workers.idle
+    assert said(await engine.run(task("gullible", data=b"mine", requester=b"bob"))) == "mine"
+    assert first.process.poll() is not None
+
+
+@pytest.mark.parametrize(
+    ("name", "error", "words"),
+    [
+        ("absent", NoSuchFunction, "no installed package has absent; limit: .*gullible"),
+        ("../x", InvalidField, "small letters"),
+        ("threads", BrokenFunction, "has 2 threads after load, and the jail takes 1"),
+        ("raises", BrokenFunction, "failed while it loaded: ModuleNotFoundError.*absent_library"),
+        ("crashes", BrokenFunction, "crashed while it loaded; fix: mend the package strange 1.0"),
+        ("vague", BrokenFunction, "lacks `exact` or `call`"),
+    ],
+)
+def test_a_function_that_cannot_run_is_not_sold(name: str, error: type[Exception], words: str, tmp_path: Path) -> None:
+    with pytest.raises(error, match=words):
+        FunctionShelf(tmp_path).add(name, prices_of(1))
+    assert FunctionShelf(tmp_path).listed() == ()
+
+
+async def test_a_running_provider_follows_its_shelf(tmp_path: Path) -> None:
+    shelf, offered = FunctionShelf(tmp_path), asyncio.Queue[tuple[object, ...]]()
+    watching = asyncio.create_task(SoldFunctions(shelf, SETTINGS).watch(offered.put_nowait))
+    added = shelf.add("gullible", prices_of(minute=30))
+    assert await offered.get() == (added,)
+    assert (shelf.remove("gullible"), shelf.remove("gullible")) == (True, False)
+    assert await offered.get() == ()
+    watching.cancel()
+    with pytest.raises(InvalidField, match=r"^per_minute_micro: -1"):
+        shelf.add("gullible", prices_of(minute=-1))
+
+
+async def test_a_changed_package_does_not_vote_as_the_agreed_build(engine: WithResidents, package: Path) -> None:
+    agreed = build_engine(probed("gullible", SETTINGS).build)
+    assert said(await engine.run(task("gullible", data=b"a", engine=agreed))) == "a"
+    package.write_text(PACKAGE + "# changed")
+    with pytest.raises(BrokenFunction, match="files of gullible have changed"):
+        await engine.run(task("gullible", engine=agreed, requester=b"bob"))
+
+
+async def test_a_word_that_is_no_file_names_a_function(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("notes").write_text("a secret river")
+    draft = draft_of(JobOptions(input=Path("notes")), ("search", "river"))
+    assert (draft.private, draft.arguments) == (True, ())
+    assert (await arun_here(draft)).elements[0].written == b"input:1: a secret river\n"
+    with pytest.raises(ContradictoryOptions, match=r"^env: a function"):
+        draft_of(JobOptions(input=Path("notes"), env=("A=b",)), ("search",))
