@@ -327,6 +327,10 @@ class WideBottleneck(UserError):
     pass
 
 
+class CannotRunHere(UserError):
+    pass
+
+
 class ConsumerTooSmall(UserError):
     pass
 

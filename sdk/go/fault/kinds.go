@@ -20,6 +20,7 @@ const (
 	BrokenFamily         Kind = "BrokenFamily"
 	BrokenFunction       Kind = "BrokenFunction"
 	BudgetSpent          Kind = "BudgetSpent"
+	CannotRunHere        Kind = "CannotRunHere"
 	ClockSkew            Kind = "ClockSkew"
 	CohortTooLarge       Kind = "CohortTooLarge"
 	CompileError         Kind = "CompileError"
@@ -161,6 +162,7 @@ var families = map[Kind]Kind{
 	BrokenFamily:         EvidenceRefused,
 	BrokenFunction:       UserError,
 	BudgetSpent:          UserError,
+	CannotRunHere:        UserError,
 	ClockSkew:            WorldError,
 	CohortTooLarge:       UserError,
 	CompileError:         UserError,

@@ -1754,6 +1754,17 @@ type Output struct {
 
 func (Output) ValueNoun() string { return "output" }
 
+// `offer` is what the node's self-test has shown, with the key for which the input of a job is wrapped. It is missing
+// if the node runs no jobs for this caller. `busy` jobs run or wait there, and one takes about `usual_ms`.
+type OwnMachine struct {
+	DeviceClass string `json:"device_class"`
+	Offer       *Offer `json:"offer"`
+	Busy        int64  `json:"busy"`
+	UsualMs     int64  `json:"usual_ms"`
+}
+
+func (OwnMachine) ValueNoun() string { return "own_machine" }
+
 // The wrap of an assignment in such a job: that of the proposer, and one for each consent. The wrap of an owner that
 // has dropped out is empty.
 type OwnerKeys struct {
@@ -2930,7 +2941,8 @@ type JobList struct {
 // a word of `quorate.model.trap`. The four fields from `fuel_max` on are the limits of one run of the program.
 // `agreed` members stand behind the result, and `setbacks` says of each other member of that round what went wrong.
 // `privacy` names the tier. `private` means that each member reads the sealed input, so a job on shares is not
-// private: there, any two operators together could read it.
+// private: there, any two operators together could read it. `operator` is named if one provider has made the result.
+// `check` is what spot checks have found.
 type JobView struct {
 	Job            string      `json:"job"`
 	State          string      `json:"state"`
@@ -2967,6 +2979,8 @@ type JobView struct {
 	Name           string      `json:"name"`
 	Requester      string      `json:"requester"`
 	Split          *SplitTerms `json:"split"`
+	Operator       string      `json:"operator"`
+	Check          string      `json:"check"`
 }
 
 // Stake that can be slashed until `due_ms`, and is free from then on.
@@ -3064,6 +3078,7 @@ type NetworkView struct {
 	LedgerHeight   int64            `json:"ledger_height"`
 	Lacks          string           `json:"lacks"`
 	ClocksOffMs    map[string]int64 `json:"clocks_off_ms"`
+	RunsJobs       bool             `json:"runs_jobs"`
 }
 
 // `line` is what a newcomer pastes. It has the secret, which the node does not keep.
@@ -3240,7 +3255,7 @@ type Quotas struct {
 }
 
 // `error` is empty if the job could be matched now. Otherwise amounts and odds are missing, and `needed_micro` may say
-// which budget would be enough.
+// which budget would be enough. `is_here`: the user's own node runs the job. `checks` describes spot checks.
 type Quote struct {
 	Error         string        `json:"error"`
 	Detail        string        `json:"detail"`
@@ -3265,6 +3280,8 @@ type Quote struct {
 	Sentences     []string      `json:"sentences"`
 	Removed       []string      `json:"removed"`
 	Session       *SessionQuote `json:"session"`
+	IsHere        bool          `json:"is_here"`
+	Checks        []string      `json:"checks"`
 }
 
 // A result that is sent along with the state of its job: the canonical bytes of its `outcome` value, and its first
@@ -3569,6 +3586,7 @@ var Nouns = map[string]func() Value{
 	"opening":           func() Value { return new(Opening) },
 	"outcome":           func() Value { return new(Outcome) },
 	"output":            func() Value { return new(Output) },
+	"own_machine":       func() Value { return new(OwnMachine) },
 	"owner_keys":        func() Value { return new(OwnerKeys) },
 	"proposal":          func() Value { return new(OwnersProposal) },
 	"panel_drawn":       func() Value { return new(PanelDrawn) },

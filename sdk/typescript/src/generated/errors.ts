@@ -21,6 +21,7 @@ export class BadSignature extends PeerError { override name = "BadSignature"; }
 export class BadTable extends UserError { override name = "BadTable"; }
 export class BrokenFunction extends UserError { override name = "BrokenFunction"; }
 export class BudgetSpent extends UserError { override name = "BudgetSpent"; }
+export class CannotRunHere extends UserError { override name = "CannotRunHere"; }
 export class ClockSkew extends WorldError { override name = "ClockSkew"; }
 export class CohortTooLarge extends UserError { override name = "CohortTooLarge"; }
 export class CompileError extends UserError { override name = "CompileError"; }

@@ -1940,6 +1940,18 @@ export interface Output {
 }
 
 /**
+ * `offer` is what the node's self-test has shown, with the key for which the input of a job is wrapped. It is missing
+ * if the node runs no jobs for this caller. `busy` jobs run or wait there, and one takes about `usual_ms`.
+ */
+export interface OwnMachine {
+  readonly type: "own_machine";
+  readonly device_class: "Backbone" | "Community" | "Gateway" | "Inference" | "Minimal";
+  readonly offer: Offer | null;
+  readonly busy: bigint;
+  readonly usual_ms: bigint;
+}
+
+/**
  * The wrap of an assignment in such a job: that of the proposer, and one for each consent. The wrap of an owner that
  * has dropped out is empty.
  */
@@ -3275,7 +3287,8 @@ export interface JobList {
  * a word of `quorate.model.trap`. The four fields from `fuel_max` on are the limits of one run of the program.
  * `agreed` members stand behind the result, and `setbacks` says of each other member of that round what went wrong.
  * `privacy` names the tier. `private` means that each member reads the sealed input, so a job on shares is not
- * private: there, any two operators together could read it.
+ * private: there, any two operators together could read it. `operator` is named if one provider has made the result.
+ * `check` is what spot checks have found.
  */
 export interface JobView {
   readonly job: string;
@@ -3313,6 +3326,8 @@ export interface JobView {
   readonly name: string;
   readonly requester: string;
   readonly split: SplitTerms | null;
+  readonly operator: string;
+  readonly check: "" | "doubted" | "right" | "wrong";
 }
 
 /**
@@ -3430,6 +3445,7 @@ export interface NetworkView {
   readonly ledger_height: bigint;
   readonly lacks: string;
   readonly clocks_off_ms: Readonly<Record<string, bigint>>;
+  readonly runs_jobs: boolean;
 }
 
 /**
@@ -3633,7 +3649,7 @@ export interface Quotas {
 
 /**
  * `error` is empty if the job could be matched now. Otherwise amounts and odds are missing, and `needed_micro` may say
- * which budget would be enough.
+ * which budget would be enough. `is_here`: the user's own node runs the job. `checks` describes spot checks.
  */
 export interface Quote {
   readonly error: string;
@@ -3659,6 +3675,8 @@ export interface Quote {
   readonly sentences: ReadonlyArray<string>;
   readonly removed: ReadonlyArray<string>;
   readonly session: SessionQuote | null;
+  readonly is_here: boolean;
+  readonly checks: ReadonlyArray<string>;
 }
 
 /**
@@ -4005,6 +4023,7 @@ export interface Nouns {
   opening: Opening;
   outcome: Outcome;
   output: Output;
+  own_machine: OwnMachine;
   owner_keys: OwnerKeys;
   proposal: OwnersProposal;
   panel_drawn: PanelDrawn;
@@ -4210,6 +4229,10 @@ export interface Verbs {
    */
   granted_data: { takes: { name: string }; gives: GrantOrder };
   /**
+   * What this node can run itself, and how busy it is. A job with proof `own` runs there; any other is bought.
+   */
+  own_machine: { takes: {  }; gives: OwnMachine };
+  /**
    * The invitations, in the order in which they expire. Each stays for at least 30 days after that.
    */
   invitations: { takes: {  }; gives: ReadonlyArray<InvitationView> };
@@ -4237,6 +4260,10 @@ export interface Verbs {
    * Cancels a job. The answer comes when its program no longer runs anywhere.
    */
   cancel: { takes: { job: string }; gives: JobView };
+  /**
+   * Tells what a spot check has found. A wrong result puts the operator's unchecked ones in doubt.
+   */
+  spot_checked: { takes: { job: string; right?: boolean }; gives: void };
   /**
    * The state of a job at each change, until the job is settled.
    */
