@@ -9,7 +9,7 @@ import msgspec
 
 from quorate.model.buying import Hold
 from quorate.model.codec import Part, Value
-from quorate.model.program import REPEATABLE, Program
+from quorate.model.program import FUNCTION, REPEATABLE, Program
 from quorate.model.units import Count, FuelAmount, Hash, KeyBytes, Measurement, Micro, MicroCredits, Ms, Node, Word
 
 DeviceClass = Literal["Minimal", "Community", "Gateway", "Backbone", "Inference"]
@@ -65,6 +65,10 @@ class FunctionOffer(Part, frozen=True):
     build: Hash
     exact: bool
     prices: Prices
+
+    @property
+    def capability(self) -> str:
+        return f"{FUNCTION}:{self.name}"
 
 
 def build_engine(build: bytes) -> str:

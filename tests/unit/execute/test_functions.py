@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import io
 import runpy
+import struct
 from collections.abc import AsyncIterator
 from importlib.util import find_spec
 from pathlib import Path
@@ -15,15 +16,18 @@ from tests.support.repository import ROOT
 
 from quorate.cli.drafting import draft_of
 from quorate.cli.options import JobOptions
+from quorate.client.drafting.functions import voted_on
 from quorate.client.here import arun_here
 from quorate.errors import BrokenFunction, ContradictoryOptions, InvalidField, NoSuchFunction
 from quorate.execute.engine import Execution, Limits
 from quorate.execute.functions.task import FunctionTask, function_program
 from quorate.execute.functions.worker import FunctionWorker, probed
+from quorate.execute.kinds import kind_of
 from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.residents.engine import WithResidents
 from quorate.model.offer import build_engine, prices_of
+from quorate.model.output import ElementOutcome
 from quorate.model.workspace import RunFile, Workspace
 from quorate.node.roles.provider.functions import FunctionShelf, SoldFunctions
 from quorate_functions.classify import MODEL
@@ -204,6 +208,30 @@ async def test_a_changed_package_does_not_vote_as_the_agreed_build(engine: WithR
     package.write_text(PACKAGE + "# changed")
     with pytest.raises(BrokenFunction, match="files of gullible have changed"):
         await engine.run(task("gullible", engine=agreed, requester=b"bob"))
+
+
+def npy(*numbers: float) -> bytes:
+    return b"\x93NUMPY\x01\x00v\x00{'descr': '<f8', 'shape': (2,), }\n" + struct.pack("<2d", *numbers)
+
+
+@pytest.mark.parametrize(
+    ("given", "known", "is_same"),
+    [
+        (b"[[0.30000000000000004, 1e-17]]", b"[[0.3, -2.5e-17]]", True),
+        (b"[[0.3, 7.0]]", b"[[0.3, 7.1]]", False),
+        (b"german 0.99 a", b"german 1.00 a", True),
+        (b"dutch 0.99 a", b"german 0.99 a", False),
+        (b"a:100001", b"a:100000", False),
+        (npy(1, 2.0001), npy(1, 2), True),
+        (npy(1, 2.1), npy(1, 2), False),
+        (npy(1, float("nan")), npy(1, 2), False),
+        (npy(1, 2)[:-1], npy(1, 2), False),
+    ],
+)
+def test_a_spot_check_forgives_last_digits_only(given: bytes, known: bytes, is_same: bool) -> None:
+    program, runs = function_program("f"), [ElementOutcome("success", 0, output, ()) for output in (given, known)]
+    assert (not kind_of(program).difference(program, *runs)) == is_same
+    assert kind_of(program).difference(voted_on(program), *runs)
 
 
 async def test_a_word_that_is_no_file_names_a_function(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

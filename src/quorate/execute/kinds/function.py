@@ -8,9 +8,11 @@ import msgspec
 
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.engine import PURE, Task
+from quorate.execute.functions.likeness import are_alike
 from quorate.execute.functions.task import FunctionTask, function_program
 from quorate.execute.kind import Guest, KnownProgram, ProgramKind
 from quorate.model.job import JobCore
+from quorate.model.output import ElementOutcome
 from quorate.model.program import FUNCTION, REPEATABLE, Program
 
 NAMED = "The program is a function that its provider has installed. Name and build are that provider's word."
@@ -46,6 +48,14 @@ class FunctionKind(ProgramKind):
 
     def is_repeatable(self, program: Program) -> bool:
         return program.profile == REPEATABLE
+
+    def compared(self, program: Program) -> str:
+        return "exit code and output; floats in a text or a .npy may be off by a thousandth of the largest"
+
+    def difference(self, program: Program, given: ElementOutcome, known: ElementOutcome) -> str:
+        if not self.is_repeatable(program) and are_alike(given.stdout, known.stdout):
+            given = msgspec.structs.replace(given, stdout=known.stdout)
+        return super().difference(program, given, known)
 
     def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
         return f"no provider sells function {program.entry}; fix: quorate function add {program.entry} at a provider"

@@ -79,6 +79,7 @@ class SoldFunctions:
     """Those of the shelf that load on this machine now."""
 
     def __init__(self, shelf: FunctionShelf, settings: PoolSettings) -> None:
+        self.offered: tuple[FunctionOffer, ...] = ()
         self._shelf = shelf
         self._settings = settings
         self._listed: tuple[FunctionOffer, ...] = ()
@@ -97,7 +98,8 @@ class SoldFunctions:
                 self._tested[key] = before[key]
             except (QuorateError, OSError) as fault:
                 log.error("function %s is not offered: %s", sale.name, fault)
-        return tuple(self._tested.values())
+        self.offered = tuple(self._tested.values())
+        return self.offered
 
     async def watch(self, sell: Callable[[tuple[FunctionOffer, ...]], None]) -> None:
         """The operator adds and removes functions while the provider runs."""

@@ -17,7 +17,6 @@ from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
 from quorate.model.evidence import Signed
 from quorate.model.offer import FunctionOffer, Offer, Prices
-from quorate.model.program import FUNCTION
 from quorate.model.transaction import Answer, AskOffer, PostOffer, WithdrawOffer
 from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
 from quorate.model.views import NO_STAKE
@@ -40,7 +39,7 @@ def _able_to(offer: Offer, capabilities: tuple[str, ...]) -> Offer:
     """The offer with these capabilities, and without the privacy tiers and the enclave that need others."""
     tiers = tuple(price for price in offer.tiers if price in tier_prices(capabilities, price.per_mille))
     enclave = offer.enclave if offer.enclave and offer.enclave.family in capabilities else None
-    capabilities += tuple(f"{FUNCTION}:{function.name}" for function in offer.functions)
+    capabilities += tuple(function.capability for function in offer.functions)
     return msgspec.structs.replace(offer, capabilities=capabilities, tiers=tiers, enclave=enclave)
 
 

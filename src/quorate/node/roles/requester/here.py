@@ -55,6 +55,9 @@ class OwnWorkers:
             await self.duty.engine.start()
             offer = await self.duty.measure(self.duty.engine)
             self._own = offer, Arrays(self.duty.engine, offer.slots)
+            if self.duty.functions is not None:
+                await self.duty.functions.survey()
+                self._node.spawn(self.duty.functions.watch(lambda sold: None))
 
     async def close(self) -> None:
         if self.duty is not None:
@@ -97,7 +100,9 @@ class OwnWorkers:
             return None
         offer, shelf = self._own[0], self.duty.runtimes
         installed = shelf.capabilities(offer.memory_bytes_max) if shelf else ()
-        return msgspec.structs.replace(offer, capabilities=offer.capabilities + installed)
+        functions = self.duty.functions.offered if self.duty.functions else ()
+        installed += tuple(function.capability for function in functions)
+        return msgspec.structs.replace(offer, capabilities=offer.capabilities + installed, functions=functions)
 
     # Runs
 
