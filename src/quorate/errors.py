@@ -411,6 +411,14 @@ class TooFewCredits(UserError):
     pass
 
 
+class UnknownChannel(UserError):
+    pass
+
+
+class TooManyChannels(UserError):
+    pass
+
+
 class StakeLocked(UserError):
     """The stake is lent, or it backs an offer."""
 
@@ -585,6 +593,10 @@ class MalformedBytes(PeerError):
 
 class BadSignature(PeerError):
     pass
+
+
+class BadVoucher(PeerError):
+    """The ledger would not honour the voucher."""
 
 
 class BadCommitment(PeerError):

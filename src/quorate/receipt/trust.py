@@ -19,6 +19,7 @@ from quorate.model.resources import PLAIN
 from quorate.model.split import split_lines
 from quorate.model.validators import ValidatorSet
 from quorate.privacy.tiers import tier_of
+from quorate.receipt.channel import CHOSEN, VOUCHED
 from quorate.receipt.enclaves import root_lines
 from quorate.receipt.exam import Exam, short
 from quorate.receipt.session import session_lines
@@ -31,6 +32,10 @@ OPERATORS = (
 WEIGHTS = (
     "The requester's node chose the offers in the roster and their weights in the draw, from published reputation and "
     "from the load that it saw."
+)
+AUCTION = (
+    "The requester's node held an auction, and this receipt does not show the bids that lost. The price chose the "
+    "members, not chance: whoever bids least gets a place."
 )
 TLS = (
     "Connections between nodes use classical TLS 1.3. Only signed and sealed messages are protected against quantum "
@@ -95,7 +100,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         *root_lines(exam),
         words.dispute,
         OPERATORS,
-        WEIGHTS,
+        *((CHOSEN, VOUCHED) if exam.agreement.channel else (AUCTION if core.buy and core.buy.is_auction else WEIGHTS,)),
         _engine(exam),
         _jail(exam),
         clusters(exam.offers.values()),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 import pytest
-from tests.support.ledger_world import BOND, World, seeded
+from tests.support.ledger_world import BOND, World
 from tests.support.seal_keys import SOME_SEAL_KEY
 from tests.support.values import made
 
@@ -13,10 +13,9 @@ from quorate.errors import InvalidField
 from quorate.ledger.invariants import check
 from quorate.ledger.reputation import moved
 from quorate.ledger.state import RETAIN_MS, genesis_state
-from quorate.model.network import SCORE_AT_START
 from quorate.model.codec import decode
 from quorate.model.ledger_events import Registered
-from quorate.model.settlement import ReputationEvent
+from quorate.model.network import SCORE_AT_START
 from quorate.model.transaction import DepositStake, PostOffer, Register, TransferCredits, WithdrawOffer
 from quorate.model.units import HOUR_MS
 
