@@ -17,6 +17,7 @@ const (
 	BadSeal              Kind = "BadSeal"
 	BadSignature         Kind = "BadSignature"
 	BadTable             Kind = "BadTable"
+	BadVoucher           Kind = "BadVoucher"
 	BrokenFamily         Kind = "BrokenFamily"
 	BrokenFunction       Kind = "BrokenFunction"
 	BudgetSpent          Kind = "BudgetSpent"
@@ -115,6 +116,7 @@ const (
 	TooFast              Kind = "TooFast"
 	TooFewCredits        Kind = "TooFewCredits"
 	TooLarge             Kind = "TooLarge"
+	TooManyChannels      Kind = "TooManyChannels"
 	TooSlow              Kind = "TooSlow"
 	TransferRefused      Kind = "TransferRefused"
 	TransferTimeout      Kind = "TransferTimeout"
@@ -122,6 +124,7 @@ const (
 	UnknownAccess        Kind = "UnknownAccess"
 	UnknownAccount       Kind = "UnknownAccount"
 	UnknownBlob          Kind = "UnknownBlob"
+	UnknownChannel       Kind = "UnknownChannel"
 	UnknownContract      Kind = "UnknownContract"
 	UnknownData          Kind = "UnknownData"
 	UnknownFunction      Kind = "UnknownFunction"
@@ -159,6 +162,7 @@ var families = map[Kind]Kind{
 	BadSeal:              PeerError,
 	BadSignature:         PeerError,
 	BadTable:             UserError,
+	BadVoucher:           PeerError,
 	BrokenFamily:         EvidenceRefused,
 	BrokenFunction:       UserError,
 	BudgetSpent:          UserError,
@@ -256,6 +260,7 @@ var families = map[Kind]Kind{
 	TooFast:              UserError,
 	TooFewCredits:        UserError,
 	TooLarge:             UserError,
+	TooManyChannels:      UserError,
 	TooSlow:              UserError,
 	TransferRefused:      JobError,
 	TransferTimeout:      JobError,
@@ -263,6 +268,7 @@ var families = map[Kind]Kind{
 	UnknownAccess:        UserError,
 	UnknownAccount:       UserError,
 	UnknownBlob:          UserError,
+	UnknownChannel:       UserError,
 	UnknownContract:      UserError,
 	UnknownData:          UserError,
 	UnknownFunction:      UserError,

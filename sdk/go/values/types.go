@@ -2826,6 +2826,30 @@ type CallerView struct {
 	Used   *QuotaUse `json:"used"`
 }
 
+// The channels that have not ended, the oldest first.
+type ChannelList struct {
+	Channels []ChannelView `json:"channels"`
+}
+
+// A channel as one of its sides knows it. `side` is payer or payee. Vouchers have given `paid_micro` to the payee, and
+// the ledger has paid out `drawn_micro` of that. `left_micro` can still pay for jobs, or went back at the end.
+// `owed_micro` is delivered work without a voucher. After `ends_ms` the payer gets the rest without the payee.
+type ChannelView struct {
+	Channel     string `json:"channel"`
+	Side        string `json:"side"`
+	Stage       string `json:"stage"`
+	Payer       string `json:"payer"`
+	Payee       string `json:"payee"`
+	PayeeName   string `json:"payee_name"`
+	AmountMicro int64  `json:"amount_micro"`
+	PaidMicro   int64  `json:"paid_micro"`
+	DrawnMicro  int64  `json:"drawn_micro"`
+	LeftMicro   int64  `json:"left_micro"`
+	OwedMicro   int64  `json:"owed_micro"`
+	JobsOpen    int64  `json:"jobs_open"`
+	EndsMs      int64  `json:"ends_ms"`
+}
+
 // Whether the node has a chunk with the right digest.
 type ChunkCheck struct {
 	IsSound bool `json:"is_sound"`
@@ -2843,7 +2867,7 @@ type Counts struct {
 }
 
 // A node that has left stays a `member` while it or its user has money. `free_micro` can be sent now. `stake_micro` is
-// their own stake; what is on its way back is free at `due_ms`.
+// their own stake, and what their channels still hold. Stake that is on its way back is free at `due_ms`.
 type DepartureView struct {
 	Member     bool  `json:"member"`
 	FreeMicro  int64 `json:"free_micro"`
@@ -3195,6 +3219,24 @@ type PlaceView struct {
 	PaidMicro   int64    `json:"paid_micro"`
 }
 
+// None leaves a setting as it is.
+type PriceOrder struct {
+	FloorMicro    *int64 `json:"floor_micro"`
+	StandingMicro *int64 `json:"standing_micro"`
+	Auto          *bool  `json:"auto"`
+}
+
+// A run also costs `base_micro`. With `auto`, the price next moves at `moves_ms`. `busy_per_mille` is the share of the
+// slots in use since it last moved; without `auto`, at this moment.
+type PriceView struct {
+	StandingMicro int64 `json:"standing_micro"`
+	FloorMicro    int64 `json:"floor_micro"`
+	BaseMicro     int64 `json:"base_micro"`
+	Auto          bool  `json:"auto"`
+	BusyPerMille  int64 `json:"busy_per_mille"`
+	MovesMs       int64 `json:"moves_ms"`
+}
+
 // Problem details. `title` is the name of the class. `detail` is the message without field, limit and fix.
 type Problem struct {
 	Type        string `json:"type"`
@@ -3282,6 +3324,7 @@ type Quote struct {
 	Session       *SessionQuote `json:"session"`
 	IsHere        bool          `json:"is_here"`
 	Checks        []string      `json:"checks"`
+	Ways          []WayLine     `json:"ways"`
 }
 
 // A result that is sent along with the state of its job: the canonical bytes of its `outcome` value, and its first
@@ -3321,6 +3364,7 @@ type Risk struct {
 	WrongPpb          int64  `json:"wrong_ppb"`
 	StallPpb          int64  `json:"stall_ppb"`
 	Sentence          string `json:"sentence"`
+	ByPrice           bool   `json:"by_price"`
 }
 
 // `service` is serving, drained, recovering or left. `jobs_open` also counts jobs that hold the node in reserve.
@@ -3467,6 +3511,16 @@ type ValidatorView struct {
 	Operator string `json:"operator"`
 	Power    int64  `json:"power"`
 	Reached  bool   `json:"reached"`
+}
+
+// One way to buy a job, by its word for `--buy`. The job starts after `starts_in_ms` at the latest.
+type WayLine struct {
+	Way        string `json:"way"`
+	LeastMicro int64  `json:"least_micro"`
+	MostMicro  int64  `json:"most_micro"`
+	IsEstimate bool   `json:"is_estimate"`
+	StartsInMs int64  `json:"starts_in_ms"`
+	Note       string `json:"note"`
 }
 
 // Nouns makes an empty value of each noun.

@@ -3148,6 +3148,34 @@ export interface CallerView {
 }
 
 /**
+ * The channels that have not ended, the oldest first.
+ */
+export interface ChannelList {
+  readonly channels: ReadonlyArray<ChannelView>;
+}
+
+/**
+ * A channel as one of its sides knows it. `side` is payer or payee. Vouchers have given `paid_micro` to the payee, and
+ * the ledger has paid out `drawn_micro` of that. `left_micro` can still pay for jobs, or went back at the end.
+ * `owed_micro` is delivered work without a voucher. After `ends_ms` the payer gets the rest without the payee.
+ */
+export interface ChannelView {
+  readonly channel: string;
+  readonly side: string;
+  readonly stage: "closing" | "ended" | "open" | "opening";
+  readonly payer: string;
+  readonly payee: string;
+  readonly payee_name: string;
+  readonly amount_micro: bigint;
+  readonly paid_micro: bigint;
+  readonly drawn_micro: bigint;
+  readonly left_micro: bigint;
+  readonly owed_micro: bigint;
+  readonly jobs_open: number;
+  readonly ends_ms: bigint;
+}
+
+/**
  * Whether the node has a chunk with the right digest.
  */
 export interface ChunkCheck {
@@ -3169,7 +3197,7 @@ export interface Counts {
 
 /**
  * A node that has left stays a `member` while it or its user has money. `free_micro` can be sent now. `stake_micro` is
- * their own stake; what is on its way back is free at `due_ms`.
+ * their own stake, and what their channels still hold. Stake that is on its way back is free at `due_ms`.
  */
 export interface DepartureView {
   readonly member: boolean;
@@ -3579,6 +3607,28 @@ export interface PlaceView {
 }
 
 /**
+ * None leaves a setting as it is.
+ */
+export interface PriceOrder {
+  readonly floor_micro: bigint | null;
+  readonly standing_micro: bigint | null;
+  readonly auto: boolean | null;
+}
+
+/**
+ * A run also costs `base_micro`. With `auto`, the price next moves at `moves_ms`. `busy_per_mille` is the share of the
+ * slots in use since it last moved; without `auto`, at this moment.
+ */
+export interface PriceView {
+  readonly standing_micro: bigint;
+  readonly floor_micro: bigint;
+  readonly base_micro: bigint;
+  readonly auto: boolean;
+  readonly busy_per_mille: number;
+  readonly moves_ms: bigint;
+}
+
+/**
  * Problem details. `title` is the name of the class. `detail` is the message without field, limit and fix.
  */
 export interface Problem {
@@ -3677,6 +3727,7 @@ export interface Quote {
   readonly session: SessionQuote | null;
   readonly is_here: boolean;
   readonly checks: ReadonlyArray<string>;
+  readonly ways: ReadonlyArray<WayLine>;
 }
 
 /**
@@ -3726,6 +3777,7 @@ export interface Risk {
   readonly wrong_ppb: number;
   readonly stall_ppb: number;
   readonly sentence: string;
+  readonly by_price: boolean;
 }
 
 /**
@@ -3904,6 +3956,18 @@ export interface ValidatorView {
   readonly operator: string;
   readonly power: bigint;
   readonly reached: boolean;
+}
+
+/**
+ * One way to buy a job, by its word for `--buy`. The job starts after `starts_in_ms` at the latest.
+ */
+export interface WayLine {
+  readonly way: string;
+  readonly least_micro: bigint;
+  readonly most_micro: bigint;
+  readonly is_estimate: boolean;
+  readonly starts_in_ms: bigint;
+  readonly note: string;
 }
 
 /** The values that stand alone, by their nouns. */
@@ -4153,6 +4217,20 @@ export interface Verbs {
    */
   who_calls: { takes: {  }; gives: CallerView };
   /**
+   * The channels that have not ended. The owner also sees those that pay this node.
+   */
+  channels: { takes: {  }; gives: ChannelList };
+  /**
+   * Puts credits aside for one provider, by a signed `open_channel` that names this node. From then on, the channel pays
+   * for the signer's jobs of one provider. The same order again opens nothing.
+   */
+  open_channel: { takes: { body: MoneyOrder }; gives: ChannelView };
+  /**
+   * Closes a channel, after its jobs have ended. The payer gets the rest at once, or at `ends_ms` if the provider does
+   * not answer.
+   */
+  close_channel: { takes: { channel: string }; gives: ChannelView };
+  /**
    * Deploys a signed contract. The answer comes when the ledger has it.
    */
   deploy: { takes: { body: DeployOrder }; gives: ContractHead };
@@ -4321,6 +4399,14 @@ export interface Verbs {
    * Drains a node without jobs, and puts its stake on its way back. Ends its membership if it has no money.
    */
   leave: { takes: {  }; gives: DepartureView };
+  /**
+   * The standing price of this provider and its floor, for a million of fuel.
+   */
+  own_price: { takes: {  }; gives: PriceView };
+  /**
+   * Changes floor, standing price, or whether the price follows the load. Earlier offers stay binding.
+   */
+  set_price: { takes: { body: PriceOrder }; gives: PriceView };
   /**
    * Lets a node take jobs again that was drained, or has left and is still a member.
    */

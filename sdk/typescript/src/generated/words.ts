@@ -5,6 +5,7 @@ export const WORDS = {
  "sentences": {
   "operators": "Operators are named when their nodes are admitted. Nothing proves that two operators are not the same, or that members compute results themselves instead of sharing them.",
   "weights": "The requester's node chose the offers in the roster and their weights in the draw, from published reputation and from the load that it saw.",
+  "auction": "The requester's node held an auction, and this receipt does not show the bids that lost. The price chose the members, not chance: whoever bids least gets a place.",
   "tls": "Connections between nodes use classical TLS 1.3. Only signed and sealed messages are protected against quantum computers.",
   "usage": "The executors report the usage themselves. It is public, rounded up to a power of two. Sizes and timing are visible too.",
   "keeper": "The requester's node made this receipt. It may have left out acknowledgements, the last members that it asked in vain, and openings that it received. Members without an opening look silent.",
