@@ -28,6 +28,7 @@ FORMS = ("model/job.py", "model/contract.py")
 """These say which fields a value must have. A decoder checks that, and it knows no dial."""
 NAMES = {*METHODS, *(kind.word for kind in KINDS), *(word for tier in TIERS for word in (tier.name, tier.level))} - {
     "none",  # many other fields have this word too
+    "function",  # also a kind of grant
     "split",  # also the outcome of a round
 }
 COMPARED = ("proof.method", ".privacy_level", "program.kind", "program.profile", "tier.name", "tier.level", "kind.word")

@@ -34,10 +34,14 @@ def test_the_example_of_the_demo_is_in(names: set[str]) -> None:
     assert {f"quorate/examples/sales/{name}" for name in ("sales.py", "sales.csv")} <= names
 
 
+def test_the_model_of_classify_is_in(names: set[str]) -> None:
+    assert "quorate_functions/languages.onnx" in names
+
+
 def test_licence_and_command_are_in(names: set[str]) -> None:
     assert any(name.endswith(".dist-info/licenses/LICENSE") for name in names)
     assert any(name.endswith(".dist-info/entry_points.txt") for name in names)
 
 
 def test_nothing_else_is_in(names: set[str]) -> None:
-    assert {Path(name).parts[0] for name in names if ".dist-info/" not in name} == {"quorate"}
+    assert {Path(name).parts[0] for name in names if ".dist-info/" not in name} == {"quorate", "quorate_functions"}

@@ -13,7 +13,7 @@ from quorate.model.agreement import Agreement, Roster
 from quorate.model.demands import Demands
 from quorate.model.job import Job, JobCore
 from quorate.model.offer import ON_RAY, TIER_CLASSES, Offer, tiers_of
-from quorate.model.program import REPEATABLE, Program
+from quorate.model.program import Program
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
@@ -85,8 +85,8 @@ def lacks_function(core: JobCore, offer: Offer) -> str:
     program, function = core.program, offer.function_for(core.program)
     if function is None:
         return f"does not offer function {program.function}" if program.function else ""
-    is_voted_on = program.profile == REPEATABLE
-    return f"says that results of {function.name} differ between machines" if is_voted_on and not function.exact else ""
+    is_unfit = program.needs_one_build and not function.exact
+    return f"says that results of {function.name} differ between machines" if is_unfit else ""
 
 
 def _size(core: JobCore, offer: Offer) -> str:

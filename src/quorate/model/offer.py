@@ -9,7 +9,7 @@ import msgspec
 
 from quorate.model.buying import Hold
 from quorate.model.codec import Part, Value
-from quorate.model.program import FUNCTION, REPEATABLE, Program
+from quorate.model.program import FUNCTION, Program
 from quorate.model.units import Count, FuelAmount, Hash, KeyBytes, Measurement, Micro, MicroCredits, Ms, Node, Word
 
 DeviceClass = Literal["Minimal", "Community", "Gateway", "Backbone", "Inference"]
@@ -142,7 +142,7 @@ class Offer(Value, frozen=True, tag="offer"):
         together. Where nobody votes, any build will do."""
         if (function := self.function_for(program)) is None:
             return self.engine
-        return build_engine(function.build) if program.profile == REPEATABLE else ""
+        return build_engine(function.build) if program.needs_one_build else ""
 
     @property
     def simulated_parts(self) -> tuple[str, ...]:

@@ -65,6 +65,11 @@ class Program(Value, frozen=True, tag="program"):
         return self.entry if self.kind == FUNCTION else ""
 
     @property
+    def needs_one_build(self) -> bool:
+        """Whether it is a function on which members vote."""
+        return bool(self.function) and self.profile == REPEATABLE
+
+    @property
     def capabilities(self) -> tuple[str, ...]:
         """The capabilities that an offer needs to run this program."""
         tier = () if self.wasm_tier == "none" else (f"tier:{self.wasm_tier}",)

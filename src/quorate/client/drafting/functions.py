@@ -15,7 +15,7 @@ from quorate.model.units import MIB
 from quorate.model.views import OfferLine
 from quorate.verify.methods import DEFAULT_IF_RESULTS_DIFFER, chosen, method_of
 
-USUAL_LIMITS = ResourceLimits(memory_bytes=256 * MIB, output_bytes=16 * MIB, **AskedLimits().of_model().named)
+USUAL_LIMITS = ResourceLimits(memory_bytes=256 * MIB, **AskedLimits().of_model().named)
 """The time is short, as for a model: it bounds what a provider can charge."""
 OUTPUT_PER_INPUT = 4
 

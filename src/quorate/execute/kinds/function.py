@@ -53,8 +53,8 @@ class FunctionKind(ProgramKind):
         return "exit code and output; floats in a text or a .npy may be off by a thousandth of the largest"
 
     def difference(self, program: Program, given: ElementOutcome, known: ElementOutcome) -> str:
-        if not self.is_repeatable(program) and are_alike(given.stdout, known.stdout):
-            given = msgspec.structs.replace(given, stdout=known.stdout)
+        if not self.is_repeatable(program) and are_alike(given.output, known.output):
+            given = msgspec.structs.replace(given, output=known.output)
         return super().difference(program, given, known)
 
     def how_to_offer(self, program: Program, offered: Collection[str]) -> str:

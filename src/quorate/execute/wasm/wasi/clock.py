@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 
 from quorate.execute.wasm.wasi.abi import U64_MAX, CallRefused, Errno, Right
-from quorate.execute.wasm.wasi.meter import VECTOR_FUEL, Meter
+from quorate.execute.wasm.wasi.meter import VECTOR_FUEL, FuelMeter
 from quorate.execute.wasm.wasi.session import WasiSession
 
 CIVIL, MONOTONIC, PROCESS, THREAD = range(4)
@@ -57,7 +57,7 @@ def _event(session: WasiSession, mark: int, awaited: int, source: int, time_ns: 
     return 0, _EVENT.pack(mark, Errno.OK, awaited, max(1, opened.inode.size - opened.offset))
 
 
-def _now_ns(meter: Meter, clock: int) -> int:
+def _now_ns(meter: FuelMeter, clock: int) -> int:
     if clock == CIVIL:
         return meter.civil_ns
     if clock == MONOTONIC:

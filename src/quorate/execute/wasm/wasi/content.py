@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Protocol, TypeAlias
 
-from quorate.execute.wasm.wasi.meter import Meter
+from quorate.execute.wasm.wasi.meter import FuelMeter
 
 
 class Content(Protocol):
@@ -17,7 +17,7 @@ class Content(Protocol):
         ends the run without a vote: the engine passes a UserError on, and takes any other for a fault of the host."""
 
 
-Mount: TypeAlias = Callable[[Meter], Iterable[tuple[str, Content]]]
+Mount: TypeAlias = Callable[[FuelMeter], Iterable[tuple[str, Content]]]
 """Lists read-only files by their paths, such as `/usr/lib/python.zip`. They never come back with the result. A mount is
 called at most once in a run. Content that is dear to read charges that to the meter."""
 

@@ -11,7 +11,7 @@ from functools import partial
 from typing import NamedTuple, TypeAlias
 
 from quorate.execute.wasm.wasi.content import Content
-from quorate.execute.wasm.wasi.meter import BLOCK_FUEL, BLOCKS_KEPT, Meter
+from quorate.execute.wasm.wasi.meter import BLOCK_FUEL, BLOCKS_KEPT, FuelMeter
 from quorate.model.dataset import BLOCK_BYTES, DataSet
 
 BlockAsker: TypeAlias = Callable[[int, int], bytes]
@@ -37,7 +37,7 @@ class RecentBlocks:
     def __init__(self) -> None:
         self._kept: dict[tuple[int, int], bytes] = {}
 
-    def mount(self, data: Sequence[DataSet], ask: BlockAsker, meter: Meter) -> Iterator[tuple[str, Content]]:
+    def mount(self, data: Sequence[DataSet], ask: BlockAsker, meter: FuelMeter) -> Iterator[tuple[str, Content]]:
         """With `data` and `ask` given, this is a `Mount`."""
         self.forget()
         for place, one in enumerate(data):
@@ -49,7 +49,7 @@ class RecentBlocks:
     def forget(self) -> None:
         self._kept.clear()
 
-    def _block(self, ask: BlockAsker, meter: Meter, place: int, number: int) -> bytes:
+    def _block(self, ask: BlockAsker, meter: FuelMeter, place: int, number: int) -> bytes:
         block = self._kept.pop((place, number), None)
         if block is None:
             meter.pay(BLOCK_FUEL)

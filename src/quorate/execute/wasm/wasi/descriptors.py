@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from quorate.execute.wasm.wasi.abi import APPEND, STDERR, STDIN, STDOUT, CallRefused, Errno, Right
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, StreamInode
-from quorate.execute.wasm.wasi.meter import Meter
+from quorate.execute.wasm.wasi.meter import FuelMeter
 from quorate.execute.wasm.wasi.streams import STREAM_RIGHTS
 
 OPEN_MAX = 1_024
@@ -47,7 +47,7 @@ class OpenFile:
 class OpenFiles:
     """At first these are the three standard streams and the root. A new one gets the lowest free number."""
 
-    def __init__(self, meter: Meter, root: FolderInode) -> None:
+    def __init__(self, meter: FuelMeter, root: FolderInode) -> None:
         self._meter = meter
         self._free: list[int] = []
         self._open = {

@@ -8,7 +8,7 @@ import weakref
 from quorate.execute.wasm.wasi import abi
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno, Right
 from quorate.execute.wasm.wasi.content import Content
-from quorate.execute.wasm.wasi.meter import FIXED_DATE_NS, PIECE_BYTES, Meter
+from quorate.execute.wasm.wasi.meter import FIXED_DATE_NS, PIECE_BYTES, FuelMeter
 
 _STAT = struct.Struct("<8Q")
 _ACCESSED, _ACCESSED_NOW, _MODIFIED, _MODIFIED_NOW = 1, 2, 4, 8
@@ -42,11 +42,11 @@ class Inode:
         if flags & modified:
             self.modified_ns = modified_ns if flags & _MODIFIED else now_ns
 
-    def hold(self, meter: Meter, size: int) -> None:
+    def hold(self, meter: FuelMeter, size: int) -> None:
         meter.hold(size - self.held_bytes)
         self.held_bytes = size
 
-    def free_if_unused(self, meter: Meter) -> None:
+    def free_if_unused(self, meter: FuelMeter) -> None:
         if not self.names and not self.opened:
             self.hold(meter, 0)
 
@@ -106,11 +106,11 @@ class FileInode(Inode):
             return self.original.read(offset, size)
         return bytes(memoryview(self._data)[offset : offset + size])
 
-    def write(self, meter: Meter, offset: int, data: bytes) -> None:
+    def write(self, meter: FuelMeter, offset: int, data: bytes) -> None:
         self.resize(meter, max(self.size, offset + len(data)))
         self._data[offset : offset + len(data)] = data
 
-    def resize(self, meter: Meter, size: int) -> None:
+    def resize(self, meter: FuelMeter, size: int) -> None:
         """Cuts the file, or fills it with zeros. A hole costs as much as written bytes."""
         # A bytearray gives memory back only when it shrinks below a half.
         if not self.held_bytes // 2 <= size <= self.held_bytes:

@@ -57,7 +57,7 @@ class GuestStopped(Exception):
         self.status, self.reason, self.exit_code = status, reason, exit_code
 
 
-class Meter:
+class FuelMeter:
     """`fuel_left` is taken from the engine before each call, and handed back after it."""
 
     def __init__(self, task: Task, memory: GuestMemory) -> None:

@@ -9,7 +9,7 @@ from quorate.execute.wasm.wasi.abi import CallRefused, Errno
 from quorate.execute.wasm.wasi.changes import changed_files
 from quorate.execute.wasm.wasi.content import Mount
 from quorate.execute.wasm.wasi.descriptors import OpenFiles
-from quorate.execute.wasm.wasi.meter import PIECE_BYTES, FuelTank, GuestMemory, GuestStopped, Meter
+from quorate.execute.wasm.wasi.meter import PIECE_BYTES, FuelMeter, FuelTank, GuestMemory, GuestStopped
 from quorate.execute.wasm.wasi.streams import GuestListener, GuestStreams
 from quorate.execute.wasm.wasi.tree import FileTree
 from quorate.model.trap import FAILURES, RunStatus
@@ -35,7 +35,7 @@ class WasiSession:
         listener: GuestListener | None = None,
     ) -> None:
         self.task, self.tank, self._memory = task, tank, memory
-        self.meter = Meter(task, memory)
+        self.meter = FuelMeter(task, memory)
         self.streams = GuestStreams(task, listener)
         self.tree = FileTree(self.meter, task.workspace.files, mounts)
         self.descriptors = OpenFiles(self.meter, self.tree.root)

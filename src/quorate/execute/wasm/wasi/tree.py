@@ -13,7 +13,7 @@ from quorate.errors import InvalidField
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
 from quorate.execute.wasm.wasi.content import HeldContent, Mount
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode, StreamInode
-from quorate.execute.wasm.wasi.meter import ENTRY_BYTES, ENTRY_FUEL, NAME_FUEL, Meter
+from quorate.execute.wasm.wasi.meter import ENTRY_BYTES, ENTRY_FUEL, NAME_FUEL, FuelMeter
 from quorate.execute.wasm.wasi.streams import DEVICES, STREAM_RIGHTS
 from quorate.model.workspace import NAME_BYTES_MAX, RESERVED_NAMES, RunFile
 
@@ -42,7 +42,7 @@ class PathEnd(NamedTuple):
 class FileTree:
     """The tree is filled when the guest first looks at it, so a run without files does not pay for it."""
 
-    def __init__(self, meter: Meter, sent: Sequence[RunFile], mounts: Sequence[Mount]) -> None:
+    def __init__(self, meter: FuelMeter, sent: Sequence[RunFile], mounts: Sequence[Mount]) -> None:
         self._meter = meter
         self._sent, self._mounts = sent, mounts
         self._filled = False
