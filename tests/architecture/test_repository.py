@@ -25,7 +25,7 @@ BYTES_MAX = 2_000_000
 
 def texts() -> list[Path]:
     """Files that people read: those that decode as UTF-8 and hold no NUL."""
-    return [path for path in repository_files() if b"\0" not in path.read_bytes()[:4096]]
+    return [path for path in repository_files() if path.suffix != ".onnx" and b"\0" not in path.read_bytes()[:4096]]
 
 
 def is_banned(path: Path) -> bool:

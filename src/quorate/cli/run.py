@@ -49,6 +49,8 @@ REFUSALS = (
     errors.ReadableActivations,
     errors.BudgetSpent,
     errors.CannotRunHere,
+    errors.ReservationInPast,
+    errors.AboveCapacity,
     errors.NoCrowd,
     errors.NoTicket,
     errors.TicketSpent,
@@ -64,6 +66,7 @@ RUN_PAGE = epilogue(
     errors.IdempotencyConflict,
     errors.NoAttestedMachine,
     errors.NoEvidence,
+    errors.JobStopped,
     *ENDED,
     done="the program ended well; its output is on standard output",
 )
@@ -108,7 +111,12 @@ def run(
         return stand_in(draft, where, output)
 
     async def work(client: Client) -> int:
-        job, _ = await submitted(client, draft, key, output)
+        job, sent = await submitted(client, draft, key, output)
+        if sent.buy and sent.buy.way == "stoppable":
+            from quorate.cli.legs import followed_legs
+
+            last = await followed_legs(client, job, sent, output, finished)
+            return await hand_out(client, last, where, output, ran=True)
         shown = passing_teller(sys.stderr)
         log = LiveLog(("stdout", "stderr") if sys.stdout.isatty() and not where.stdout else ("stderr",), shown.note)
         view = await finished(client, job, output, shown, log)
@@ -134,6 +142,10 @@ def _draft(options: JobOptions, words: tuple[str, ...], key: str, output: Output
         from quorate.cli.split import SplitCall
 
         return SplitCall(options, words).draft(key, output)
+    if options.resume:
+        from quorate.cli.legs import resumed_draft
+
+        return resumed_draft(draft_of(options, words), options.resume)
     return draft_of(options, words)
 
 
@@ -186,6 +198,10 @@ async def submitted(client: Client, draft: Draft, key: str, output: OutputOption
     """The id of the job, and the draft as it was fitted to the network."""
     from quorate.cli.summary import announce
 
+    if draft.buy and draft.buy.way == "reserved":
+        from quorate.cli.legs import on_reserved
+
+        draft = await on_reserved(client, (await fitted_soon(client, draft)).draft, key, output)
     known = bool(key) and await client.knows(key, draft)  # then it does not matter who could run it now
     if not known:
         draft, quoted = await fitted_soon(client, draft)

@@ -234,6 +234,16 @@ class Keyring:
         except MissingKey:
             return ""
 
+    def save_earlier_leg(self, job: JobId, earlier: str) -> None:
+        write_secret(self._folder / "legs" / job.hex(), earlier.encode())
+
+    def earlier_legs(self, job: JobId) -> list[str]:
+        """The stopped jobs that `job` continues, the oldest first."""
+        legs = [job.hex()]
+        while (path := self._folder / "legs" / legs[0]).exists():
+            legs.insert(0, read_secret(path).decode())
+        return legs[:-1]
+
     def save_plan(self, job: JobId, kept: KeptPlan) -> None:
         write_secret(self._folder / "plans" / job.hex(), msgspec.msgpack.encode(kept), KEPT_BYTES_MAX)
 
@@ -306,7 +316,7 @@ class Keyring:
 
     def drop(self, job: JobId) -> None:
         """Deletes the files of a job that was refused before anyone took it."""
-        for folder in ("names", "plans", "models", "splits"):
+        for folder in ("names", "legs", "plans", "models", "splits"):
             (self._folder / folder / job.hex()).unlink(missing_ok=True)
 
     def claim(self, key: str) -> ProcessLock:

@@ -6,11 +6,14 @@ from quorate.doors.verbs.table import (
     ACCESS,
     CHANNELS,
     EVERY_NODE,
+    FRIENDS,
     GRANTS,
     ISSUER,
     LEAVING,
     PURSE,
     REGISTRY,
+    RESERVATIONS,
+    SCORES,
     TENANTS,
     Desks,
 )
@@ -19,11 +22,13 @@ from quorate.node.access.gate import Gatekeeper
 from quorate.node.access.grants import GrantBook
 from quorate.node.access.registry import Registry
 from quorate.node.channel_desk import ChannelDesk
+from quorate.node.friends import Friends
 from quorate.node.issuer import Issuer
 from quorate.node.leaving import LeavingDesk
 from quorate.node.purse import Purse
 from quorate.node.roles.requester.desk import JobDesk
 from quorate.node.roles.requester.role import Requester
+from quorate.node.score_reader import ScoreReader
 from quorate.node.shell import Shell
 
 
@@ -32,8 +37,11 @@ def desks_of(node: Shell) -> Desks:
     desks: dict[str, object] = {role.name: role for role in node.roles}
     purse, gate = Purse(node), Gatekeeper(node)
     registry = Registry(node, gate)
+    friends: Friends = getattr(desks.get("provider"), "friends", None) or Friends(node)
     for role in node.roles:
         if isinstance(role, Requester):
+            desks[RESERVATIONS] = role.reservations
+            role.friends, friends.on_tab = friends.own_debts, role.offers.follow
             desks[GRANTS] = grants = GrantBook(node, registry)
             desks[role.name] = jobs = JobDesk(role, grants.sealed)
             jobs.data.granted = grants.data_spaces
@@ -46,7 +54,9 @@ def desks_of(node: Shell) -> Desks:
         ACCESS: gate,
         REGISTRY: registry,
         PURSE: purse,
+        FRIENDS: friends,
         CHANNELS: channels,
+        SCORES: ScoreReader(node, purse),
         LEAVING: LeavingDesk(node, purse, channels),
         **desks,
     }

@@ -9,6 +9,7 @@ import gc
 import os
 import signal
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 import uvloop
@@ -20,18 +21,20 @@ from quorate.doors.verbs.operating import BACKUPS
 from quorate.doors.verbs.table import REGISTRY
 from quorate.errors import QuorateError
 from quorate.node.config import NodeConfig, load_config
+from quorate.node.shell import Shell
 from quorate.node.site.backup_shelf import BackupShelf
 from quorate.node.site.processes import LastError, leave_error
 from quorate.node.site.staged import take_staged
 from quorate.node.starting import start
 from quorate.node.wiring import build
 
+Change = Callable[[Shell], None]
 LAST_LINES_S = 1
 """How long a node that stops waits until its access log is saved."""
 
 
-async def serve(config: NodeConfig) -> int:
-    """Runs the node until it is asked to stop (0) or fails (1)."""
+async def serve(config: NodeConfig, change: Change | None = None) -> int:
+    """Runs the node until it is asked to stop (0) or fails (1). `change` gets the node before it starts."""
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -39,6 +42,8 @@ async def serve(config: NodeConfig) -> int:
     ristretto.library()  # now, because loading it writes a file, and the disk may be full at the first private job
     take_staged(config.folder)
     node = build(config)
+    if change:
+        change(node)
     # There is almost no cyclic garbage here. Searching for it often would cost more than the jobs themselves.
     gc.freeze()
     gc.set_threshold(50_000, 20, 20)
@@ -72,12 +77,12 @@ def _profiled(config: NodeConfig) -> int:
         profile.dump_stats(Path(os.environ["QUORATE_PROFILE"]) / f"{config.name}.prof")
 
 
-def main() -> None:
+def main(change: Change | None = None) -> None:
     if not __debug__:
         sys.exit("quorate: refuses to run with assertions switched off (-O)")
     try:
         config = load_config(Path(sys.argv[1]))
-        code = _profiled(config) if os.environ.get("QUORATE_PROFILE") else uvloop.run(serve(config))
+        code = _profiled(config) if os.environ.get("QUORATE_PROFILE") else uvloop.run(serve(config, change))
     except QuorateError as fault:
         error = LastError(type(fault).__name__, fault.message, fault.field, fault.limit, fault.fix)
         leave_error(Path(sys.argv[1]).parent, error)

@@ -19,6 +19,7 @@ from quorate.model.resources import PLAIN
 from quorate.model.split import split_lines
 from quorate.model.validators import ValidatorSet
 from quorate.privacy.tiers import tier_of
+from quorate.receipt import jury
 from quorate.receipt.channel import CHOSEN, VOUCHED
 from quorate.receipt.enclaves import root_lines
 from quorate.receipt.exam import Exam, short
@@ -51,8 +52,8 @@ KEEPER = (
 )
 
 RESOURCES = (
-    "Cores, storage, bandwidth and GPUs are what each provider says that it has. Nothing is reserved for the run, and "
-    "nobody measures the bandwidth."
+    "Cores, storage, bandwidth and GPUs are what each provider says that it has measured. They cap the job, and "
+    "nothing is reserved for it. Nobody measures the line to a provider."
 )
 
 
@@ -99,6 +100,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         method_of(exam.agreement.proof).trusted(receipt.verdict),
         *root_lines(exam),
         words.dispute,
+        jury.LEDGER_SAYS if core.disputes else "",
         OPERATORS,
         *((CHOSEN, VOUCHED) if exam.agreement.channel else (AUCTION if core.buy and core.buy.is_auction else WEIGHTS,)),
         _engine(exam),

@@ -11,6 +11,7 @@ import msgspec
 import pytest
 from tests.support.ledger_auditor import Auditor
 from tests.support.ledger_calls import CallDeal, Calls
+from tests.support.ledger_juries import CAPABLE, accusation, votes
 from tests.support.ledger_world import BOND, Claim, Deal, Notes, World
 from tests.support.long_mode import FULL
 
@@ -18,6 +19,7 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.ledger.blocks import next_context, produce
 from quorate.ledger.invariants import check, held_micro
+from quorate.ledger.jury import news_of
 from quorate.ledger.panels import is_due
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value, decode
@@ -31,8 +33,9 @@ from quorate.model.transaction import (
     Expire,
     Settle,
     TransferCredits,
+    WithdrawOffer,
 )
-from quorate.model.units import DAY_MS, Digest
+from quorate.model.units import DAY_MS, HOUR_MS, Digest
 from quorate.verify.methods import method_of
 
 OPERATIONS = 10_000 if FULL else 1_000
@@ -43,21 +46,24 @@ MONTH_MS = 25 * DAY_MS
 class Simulation:
     """Random operations against the ledger and the auditor at once."""
 
-    def __init__(self, seed: int, draw_blocks: int = 0) -> None:
+    def __init__(self, seed: int, draw_blocks: int = 0, fee_per_mille: int = 0) -> None:
         self.random = random.Random(seed)
-        self.world = World(providers=9, signatures=Notes, nodes=3, archived=True, draw_blocks=draw_blocks)
+        self.world = World(
+            providers=9, signatures=Notes, nodes=3, archived=True, draw_blocks=draw_blocks, fee_per_mille=fee_per_mille
+        )
         accounts = self.world.state.accounts
         self.audit = Auditor(
             {key: account.balance_micro for key, account in accounts.items()},
             {key: account.stake_micro for key, account in accounts.items()},
         )
+        self.audit.fee_per_mille = fee_per_mille
         self.supply = self.audit.total()
         self.payers = [self.world.requester, self.world.node, *self.world.extra]
         self.deals: list[Deal] = []
         self.ended: list[Deal] = []
         self.done: list[tuple[Identity, Value]] = []
         self.endings: dict[str, int] = {}
-        self.nonce = self.crashes = self.steps = 0
+        self.rewarded = self.refutations = self.nonce = self.crashes = self.steps = 0
         for who in self.world.providers:
             self.stand(who)
         self.calls = Calls(self.world)
@@ -137,7 +143,7 @@ class Simulation:
         )  # type: ignore[arg-type]
         self.expect(who, value, self.audit.deposit(who.node_id, amount))
 
-    def stand(self, who: Identity) -> None:
+    def stand(self, who: Identity, **promise: int) -> None:
         """Brings a provider's stake up to the bond, then its offer."""
         missing = BOND - self.audit.stake[who.node_id]
         if missing > 0:
@@ -172,7 +178,9 @@ class Simulation:
             attempt=self.random.randint(0, 40),
         )
         region = f"region {self.fresh_nonce().hex()}"
-        self.world.stand(who, prices=prices, region=region, expires_ms=self.world.now + MONTH_MS)
+        self.wait(1)  # an offer of the moment of a withdrawal is withdrawn too
+        until = self.world.now + MONTH_MS
+        self.world.stand(who, prices=prices, region=region, expires_ms=until, capabilities=CAPABLE, **promise)
 
     def renew(self) -> None:
         """Offers that have expired stand anew."""
@@ -343,7 +351,7 @@ class Simulation:
         close = CloseForced(network=self.world.network, agreement=deal.id)
         if number < deal.agreement.rounds:
             self.expect(self.world.sequencer, close, "too_early")
-            self.world.wait(2_001)
+            self.wait(2_001)
             self.expect(self.world.sequencer, close)
         return None
 
@@ -356,14 +364,14 @@ class Simulation:
         for claim in late:
             self.expect(self.world.identities[claim.member], deal.force_commit(claim))
         self.check()
-        self.world.wait(2_001)
+        self.wait(2_001)
         order = {member: place for place, member in enumerate(deal.members)}
         self.tried(deal, sorted([*shown, *late], key=lambda claim: order[claim.member]))
         self.audit.end(deal.id)
         self.expect(self.anyone(), CloseForced(network=self.world.network, agreement=deal.id))
 
     def expire(self, deal: Deal) -> None:
-        self.world.wait(max(0, deal.agreement.settle_by_ms - self.world.now + 1))
+        self.wait(max(0, deal.agreement.settle_by_ms - self.world.now + 1))
         self.audit.end(deal.id)
         self.expect(self.anyone(), Expire(network=self.world.network, agreement=deal.id))
 
@@ -375,19 +383,19 @@ class Simulation:
         self.expect(self.world.identities[claims[0].member], deal.force(claims[0], *more))
         for claim in claims[1:]:
             self.expect(self.world.identities[claim.member], deal.force_commit(claim))
-        self.world.wait(2_001)
+        self.wait(2_001)
         opening = [claim for claim in claims if self.random.random() < 0.8]
         posted = self.random.random() < 0.8
         for claim in opening:
             self.expect(self.world.identities[claim.member], deal.reveal(claim, claim.result if posted else b""))
-        self.world.wait(2_000)
+        self.wait(2_000)
         proof = deal.agreement.proof
         needed = proof.threshold if proof.method == "quorum" else width
         if len(opening) >= needed and posted:
             self.agreed(deal, opening)
         else:
             self.tried(deal, opening)
-            self.world.wait(max(0, deal.agreement.settle_by_ms - self.world.now + 1))
+            self.wait(max(0, deal.agreement.settle_by_ms - self.world.now + 1))
         self.audit.end(deal.id)
         for claim in claims:
             if claim not in opening:
@@ -420,6 +428,54 @@ class Simulation:
         else:
             assert status == "ok"
 
+    def dispute(self) -> None:
+        """A jury judges one of the last jobs or juries. It finds the same result, another one, or none."""
+        world, accuser = self.world, self.world.node.node_id
+        self.renew()
+        cases = [news_of(world.state, world.now, deal.agreement.job).case for deal in self.ended[-6:]]
+        if not any(cases) or self.audit.balance[accuser] < 50_000:
+            return
+        case = self.random.choice([case for case in cases if case])
+        order = accusation(world, case)
+        key, caps = value_digest(order.agreement), (case.price_max_micro, case.attempt_max_micro, BOND)
+        self.expect(world.node, order, self.audit.open(key, accuser, case.proof.replicas, 1, caps))
+        jury = Deal(world, order.agreement, world.state.escrows[key].opened)
+        tags = self.random.choice([["right"], [key.hex()], [key.hex()], [*"abcdefghi"]])
+        claims, before = votes(jury, *tags), self.audit.held[key].amount
+        (self.agreed if len(tags) == 1 else self.tried)(jury, claims)
+        paid = before - self.audit.held[key].amount
+        self.audit.end(key)
+        if len(tags) == 1 and claims[0].opening.body.vote.tag != case.dispute.tag:
+            self.audit.refute(case.dispute.agreement, case.dispute.members, BOND, (accuser, paid))
+            self.audit.held[key].harmed = list(case.dispute.members)
+            self.refutations += 1
+        self.expect(jury.node, jury.settle(claims))
+        self.ended.append(jury)
+
+    def lapse(self) -> None:
+        """A provider promises to be always there, and then misses hours in which the ledger makes blocks."""
+        absent, other = self.random.sample(self.world.providers, 2)
+        self.withdraw(absent)
+        self.stand(absent, uptime_per_mille=1000)
+        for _ in range(hours := self.random.randint(2, 5)):
+            self.wait(HOUR_MS)
+            self.withdraw(other)
+        self.withdraw(absent)
+        self.audit.burn(absent.node_id, max(0, hours - 2) * BOND // 24)
+
+    def withdraw(self, who: Identity) -> None:
+        self.wait(1)
+        assert self.world.status(who, WithdrawOffer(self.world.network, self.world.now)) == "ok"
+
+    def wait(self, ms: int) -> None:
+        """If the network has a fee, a block begins each new hour at once, so that the auditor knows when it pays."""
+        world = self.world
+        world.wait(ms)
+        if self.audit.fee_per_mille and world.now // HOUR_MS > world.state.swept_hour:
+            self.rewarded += self.audit.pot
+            self.audit.reward({key: world.score(key) for key in self.audit.earned})
+            assert world.status(world.node, WithdrawOffer(world.network, world.now)) == "ok"
+
     def nonsense(self) -> None:
         """Forged and mismatched evidence moves nothing."""
         if not self.deals:
@@ -448,18 +504,20 @@ class Simulation:
             (self.call, 8),
             (self.again, 10),
             (self.equivocate, 3),
+            (self.dispute, 8),
+            (self.lapse, 2),
             (self.nonsense, 8),
         ]
         (operation,) = self.random.choices([item for item, _ in operations], [share for _, share in operations])
         operation()
         self.check()
-        self.world.wait(self.random.choice([0, 0, 1_000, 60_000]))
+        self.wait(self.random.choice([0, 0, 1_000, 60_000]))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [1])
 def test_money_is_conserved_over_ten_thousand_operations_with_crashes(seed: int) -> None:
-    simulation = Simulation(seed)
+    simulation = Simulation(seed, fee_per_mille=10)
     while simulation.steps < OPERATIONS:
         simulation.step()
         if simulation.steps % 500 < 3:
@@ -467,6 +525,9 @@ def test_money_is_conserved_over_ten_thousand_operations_with_crashes(seed: int)
     simulation.world.crash()
     check(simulation.world.state)
     assert simulation.crashes >= 3
+    assert simulation.refutations > OPERATIONS // 500
+    assert simulation.audit.burnt
+    assert simulation.rewarded
     assert min(simulation.endings.values()) > OPERATIONS // 200
     assert set(simulation.endings) == {"accept", "split", "cancel", "expire", "force", "applied"}
 

@@ -8,7 +8,7 @@ Routes, the API document and the client's requests are made from that.
 package, so it imports the node for annotations only. Each subject has a file, which must be imported here.
 """
 
-from quorate.doors.verbs import access, grants, owning, tickets
+from quorate.doors.verbs import access, disputes, friends, grants, owning, reservations, tickets
 from quorate.doors.verbs.admission import (
     invitation_named,
     invitations,
@@ -116,11 +116,13 @@ __all__ = [
     "counts",
     "deploy",
     "digest_named",
+    "disputes",
     "drain",
     "draws",
     "events",
     "evidence",
     "explain",
+    "friends",
     "genesis",
     "get_blob",
     "get_block",
@@ -159,6 +161,7 @@ __all__ = [
     "remove_member",
     "require_channel_id",
     "require_job_id",
+    "reservations",
     "restore",
     "result",
     "resume",

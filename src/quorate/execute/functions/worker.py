@@ -15,7 +15,7 @@ from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.residents.process import ResidentEnded
 from quorate.execute.residents.workers import LOAD_S, Resident, WorkerKey, WorkerStopped
 from quorate.model.offer import build_engine
-from quorate.model.trap import RunStatus
+from quorate.model.trap import LATE, RunStatus
 from quorate.model.workspace import files_bytes
 
 ORDERLY = (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT, RunStatus.OUTPUT_LIMIT)
@@ -38,7 +38,7 @@ class FunctionWorker(Resident):
                     raise BrokenFunction(f"{name} {answer.reason}", field="function", fix=answer.fix)
                 self.lock_in()
             except WorkerStopped as stop:
-                how = f"took over {LOAD_S:g} s" if stop.status is RunStatus.WALL_CLOCK else "crashed"
+                how = f"took over {LOAD_S:g} s" if stop.status in LATE else "crashed"
                 fix = f"mend the package {found.package}"
                 raise BrokenFunction(f"{name} {how} while it loaded", field="function", fix=fix) from None
             self._function, self.is_loaded = answer, True

@@ -13,7 +13,7 @@ from quorate.execute.models.outline import ModelOutline
 from quorate.execute.models.task import LoadModel, ModelLoaded, ModelTask, RunModel
 from quorate.execute.residents.process import ResidentEnded
 from quorate.execute.residents.workers import LOAD_S, Resident, WorkerStopped
-from quorate.model.trap import RunStatus
+from quorate.model.trap import LATE, RunStatus
 
 PACKAGES = ("numpy", "onnx", "onnxruntime", "tokenizers")
 
@@ -46,6 +46,6 @@ class ModelWorker(Resident):
             self.loaded(task.module)
             ended = self.ask(RunModel(task.stdin, task.limits.output_bytes), ResidentEnded, task.limits.run_ms / 1000)
         except WorkerStopped as stop:
-            is_loading = stop.status is RunStatus.WALL_CLOCK and self.outline is None
+            is_loading = stop.status in LATE and self.outline is None
             ended = ResidentEnded(RunStatus.COMPILE_CLOCK if is_loading else stop.status, cpu_ms=stop.cpu_ms)
         return self.as_execution(ended, task, began_s)

@@ -60,9 +60,10 @@ class Resident(ABC):
         self.version = ""
         self.used_s = time.monotonic()
         self.setup = ResidentSetup(os.getpid(), key.memory_bytes, settings.niceness)
-        self._minimum = settings.minimum
+        self._settings = settings
         self._ticks_before = 0
         self._socket, self.process = spawn(self.command, dict(settings.environment) | ONE_THREAD)
+        settings.govern(self.process.pid)
 
     @abstractmethod
     def execution_of(self, task: Task) -> Execution:
@@ -93,7 +94,7 @@ class Resident(ABC):
         ready = self.ask(self.setup, frames.WorkerReady | frames.Unfit, LOAD_S)
         if isinstance(ready, frames.Unfit):
             raise UnsupportedMachine(ready.message, field="worker")
-        jail.require(ready.layers, self._minimum)
+        jail.require(ready.layers, self._settings.minimum)
         self.layers, self.version = ready.layers, ready.engine_version
 
     def ask(self, order: frames.Frame, answers: Any, seconds: float) -> Any:
@@ -110,7 +111,7 @@ class Resident(ABC):
             cpu_ms = self.cpu_ms
             self.end()
             gone = RunStatus.MEMORY_LIMIT if self.process.returncode == EXIT_NO_MEMORY else RunStatus.WORKER_DEATH
-            raise WorkerStopped(RunStatus.WALL_CLOCK if isinstance(fault, TimeoutError) else gone, cpu_ms) from None
+            raise WorkerStopped(self._settings.late if isinstance(fault, TimeoutError) else gone, cpu_ms) from None
         self.used_s = time.monotonic()
         if isinstance(answer, frames.RefusedTask):
             raise refusal(answer)

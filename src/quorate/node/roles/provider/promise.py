@@ -31,8 +31,11 @@ WITHDRAWN_PAUSE_MS = 1_000
 """How long to wait if the ledger refuses an offer because a later one was withdrawn. It accepts a new one then."""
 ASKERS_MAX = 64
 """So many of those who asked last get a new offer at once. The others hear of it from the ledger."""
-MADE_MAX = 256
-"""How many of its offers a provider remembers. It makes a few in the longest term of an agreement."""
+MADE_MAX = 2_048
+"""How many of its offers a provider remembers. The longest term of an agreement has 720 hours, and a new price or
+runtime makes one more offer."""
+LOOK_MS = 60_000
+"""How often a provider compares the age of its offer with the wall clock. Timers stand still while a laptop sleeps."""
 
 
 def _able_to(offer: Offer, capabilities: tuple[str, ...]) -> Offer:
@@ -62,9 +65,11 @@ class Promise:
         if node.service.takes_work:  # before the mesh opens, so that whoever sees this node can also find it
             self.publish()
         self.renewal = node.alarm("offer", lambda key, turn: self.renew(turn))
+        self._look = node.alarm("offer age", self._renew_if_old)
 
     def begin(self, turn: Turn) -> None:
         """Posts the offer. Withdraws the offer of an earlier start that this machine can no longer keep."""
+        self._look.set(Millis(self._node.now() + LOOK_MS))
         if not self._node.service.takes_work:
             turn.save("own_offer", b"offer", None)
             turn.save("own_offer", b"made", b"".join(self._made))
@@ -113,6 +118,11 @@ class Promise:
 
     def _age_ms(self) -> int:
         return self._node.ports.clock.now_ms() - self.offer.issued_ms
+
+    def _renew_if_old(self, key: bytes, turn: Turn) -> None:
+        self._look.set(Millis(self._node.now() + LOOK_MS))
+        if self._age_ms() > (self.offer.expires_ms - self.offer.issued_ms) // 2 + LOOK_MS:
+            self.renew(turn)
 
     def renew(self, turn: Turn) -> None:
         """Posts the offer with new dates. Not while the node takes no work: `reconsider` renews it afterwards."""

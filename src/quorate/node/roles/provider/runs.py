@@ -23,9 +23,11 @@ from quorate.jobs.member.lease import LeaseState
 from quorate.model.program import Program
 from quorate.model.units import Digest
 from quorate.mpc.frames import Trio
+from quorate.node.bandwidth import bandwidth_of
 from quorate.node.roles.provider.data import DataUnavailable, MemberData, wanted_set
 from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.held import HeldBlobs
+from quorate.node.roles.provider.holds import Holds, NoSlot
 from quorate.node.shell import Shell
 from quorate.privacy.tier import Place
 from quorate.privacy.tiers import tier_of
@@ -66,6 +68,7 @@ class Runs:
         tell: Callable[[bytes, lease.LeaseEvent], None],
     ) -> None:
         self.arrays = arrays
+        self.holds = Holds(node, arrays)
         self.enclave: EnclaveHost | None = None
         self.fetching: set[bytes] = set()
         self._data = MemberData(node)
@@ -119,11 +122,11 @@ class Runs:
         self._tellings[key] = loop.call_later(step_s + STARTED_AFTER_S, self._tell_started, key)
         try:
             task = kind.task(key, job.core, guest)
-            execution = await self.arrays.run(task, job.core.run_ms_most)
+            execution = await self.holds.run(task, state)
             after = kind.left_behind(guest, execution)
         except (UserError, MalformedBytes) as fault:
             return Ended(lease.Unopenable(named(fault)))
-        except DataUnavailable as fault:
+        except (DataUnavailable, NoSlot) as fault:
             return Ended(lease.Unopenable(str(fault)))
         finally:
             self._tellings.pop(key).cancel()
@@ -159,12 +162,14 @@ class Runs:
         return Glimpse() if self.enclave and key in self.enclave.running else self.arrays.glimpse(key)
 
     async def cancel(self, key: bytes) -> None:
+        self.holds.cancel(key)
         if not await self.arrays.cancel(key) and self.enclave is not None:
             await self.enclave.cancel(key)
 
     async def _with_data(self, key: bytes, state: LeaseState, guest: Guest, is_wanted: Callable[[], bool]) -> Guest:
         """Fetches the guest's data sets. This comes so late because only the opened input has their addresses."""
-        sets = tuple(wanted_set(data, state.node, is_wanted) for data in guest.workspace.data)
+        cap = bandwidth_of(state.job.core.resources.bandwidth_bytes_per_s)
+        sets = tuple(wanted_set(data, state.node, is_wanted, cap) for data in guest.workspace.data)
         if tuple(wanted.use for wanted in sets) != state.job.core.data:
             raise DataUnavailable("the input has other data sets than the job names")
         self._tell(key, lease.Lingering())

@@ -7,7 +7,7 @@ for comes through `desk.py`.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -33,15 +33,18 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
+from quorate.model.dispute import Refuted
 from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop
 from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Hello, Proven, Signed
+from quorate.model.holding import Stopping
 from quorate.model.leaving import Obligations
 from quorate.model.live import LogPart, Pulse
 from quorate.model.offer import DeviceClass, Offer
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer, AskContract, Cancel, ContractHead, Standing
 from quorate.model.units import Digest, JobId, NodeId
+from quorate.node.bandwidth import cap_of_results
 from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after
 from quorate.node.role import LetterReader, Role, RoleCondition
@@ -54,11 +57,14 @@ from quorate.node.roles.requester.experience import OwnExperience
 from quorate.node.roles.requester.finder import Finder
 from quorate.node.roles.requester.here import OwnWorkers
 from quorate.node.roles.requester.history import JobHistory, listing
+from quorate.node.roles.requester.juries import Juries
 from quorate.node.roles.requester.lending import Lending
 from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.offers import Offers
 from quorate.node.roles.requester.parcels import Parcels
 from quorate.node.roles.requester.paying import Paying
+from quorate.node.roles.requester.reservations import Reservations
+from quorate.node.roles.requester.sellers import sellers
 from quorate.node.roles.requester.spot import SpotMarks
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.waiting import Waiting
@@ -68,7 +74,7 @@ from quorate.node.turn import Turn
 
 log = logging.getLogger("quorate.node")
 
-FROM_MEMBERS: tuple[type[Value], ...] = (Ack, Started, Commit, Opening, Delivery, CancelAck)
+FROM_MEMBERS: tuple[type[Value], ...] = (Ack, Started, Stopping, Commit, Opening, Delivery, CancelAck)
 
 
 class Requester(Role):
@@ -110,9 +116,13 @@ class Requester(Role):
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self.here = OwnWorkers(node, self.jobs, device_class)
         self.marks = SpotMarks(node, self.experience)
+        self.reservations = Reservations(node, self.paying, self.trade, self.finder, self.offers)
+        self.paying.is_taken = self.reservations.uses
+        self.friends: Collection[NodeId] = ()
         self.challenges = EvidenceDesk(node, self.jobs.live)
         self._lending = Lending(self.jobs.live, node.calendar, node.now())
         self.history = JobHistory(self.jobs, node.ports.store)
+        self.juries = Juries(node, self.history.get)
         self.by_agreement: dict[bytes, JobId] = {}
         self._agreements: dict[bytes, Signed] = {}
         node.telemetry.read["quorate_jobs_open"] = lambda: by_stage(Stage, self.jobs.live.values())
@@ -141,6 +151,7 @@ class Requester(Role):
 
     def restore(self, turn: Turn) -> None:
         self.offers.restore()
+        self.juries.restore()
         self.experience.restore()
         self.finder.look_soon()
 
@@ -148,7 +159,7 @@ class Requester(Role):
         self.offers.ask_soon()
 
     def lends(self, peer: NodeId, digest: Digest) -> bool:
-        return self._lending.allows(peer, digest)
+        return self._lending.allows(peer, digest) or self.juries.lends(peer, digest)
 
     def end_of_turn(self, turn: Turn) -> None:
         self.paying.end_of_turn(turn)
@@ -197,6 +208,7 @@ class Requester(Role):
             Offer: self.offers.heard,
             Standing: self.offers.standing,
             ContractHead: self.contracts.answered_head,
+            **self.juries.letters(),
             Pulse: self._pulse,
             MemberEvidence: self._evidence,
             LogPart: self._log_part,
@@ -247,7 +259,7 @@ class Requester(Role):
             self.experience.job_ended(state, turn)
             if state.agreement:
                 turn.drop(self.by_agreement, state.agreement_id)
-            if state.value.core.call:
+            if state.value.core.effective_call:
                 turn.after.append(partial(self.contracts.keep_state, state))
         elif state.agreement:
             turn.put(self.by_agreement, state.agreement_id, state.job_id)
@@ -265,7 +277,7 @@ class Requester(Role):
         for effect in effects:
             if isinstance(effect, Send):
                 turn.send(effect.to, effect.value, after_save=effect.after_save)
-            elif isinstance(effect, Post) and self.jobs.live[key].value.core.call:
+            elif isinstance(effect, Post) and self.jobs.live[key].value.core.effective_call:
                 turn.after.append(partial(self._post_call, job_id, effect))
             elif isinstance(effect, Post):
                 self.node.transactions.post(self, key, effect, turn)
@@ -299,14 +311,23 @@ class Requester(Role):
 
     def _match(self, job_id: JobId, turn: Turn) -> None:
         state = self.jobs.live[job_id]
+        if state.value.core.disputes:
+            if found := self.juries.match(state, turn):
+                self.jobs.step(job_id, found, turn)
+            return
         if through := self.paying.match(state):
             self.jobs.step(job_id, through, turn)
             return
         if self.finder.is_looking(state.value.core):
             return
         if state.value.core.buy:
-            market = self.trade.market_for(state, self.jobs.live.values(), self.node.ports.clock.now_ms())
-            self.jobs.step(job_id, self.asks.match(*market, turn), turn)
+            wish, listings, scores = self.trade.market_for(
+                state, self.jobs.live.values(), self.node.ports.clock.now_ms()
+            )
+            asked = sellers(state.value.core, listings, self.reservations, self.friends)
+            self.jobs.step(
+                job_id, self.asks.match(wish, asked, scores, turn) if isinstance(asked, tuple) else asked, turn
+            )
             return
         call = state.value.core.call
         panel = self.contracts.panel_prices(call.contract) if call else ()
@@ -320,7 +341,7 @@ class Requester(Role):
 
     async def _bring(self, job_id: JobId, wish: Fetch) -> None:
         wanted = tuple(digest for digest in wish.digests if digest != EMPTY_BLOB)
-        missing = await self.node.fetcher.bring(wanted, wish.sources)
+        missing = await self.node.fetcher.bring(wanted, wish.sources, cap=cap_of_results(self.jobs.live.get(job_id)))
         self._stored(job_id, tuple(digest for digest in wish.digests if digest not in missing))
 
     async def _bring_for_tenant(self, job_id: JobId, wish: Fetch, kept: set[Digest]) -> None:
@@ -328,7 +349,8 @@ class Requester(Role):
         fetcher, (member,) = self.node.fetcher, wish.sources
         wanted = [digest for digest in wish.digests if digest not in kept]
         known = [digest for digest in wanted if digest in fetcher.under_way or await fetcher.shelf.has(digest)]
-        if await fetcher.bring(wanted, wish.sources) or (job_id, member) in self._proving:
+        cap = cap_of_results(self.jobs.live.get(job_id))
+        if await fetcher.bring(wanted, wish.sources, cap=cap) or (job_id, member) in self._proving:
             return
         self._proving.add((job_id, member))  # a member repeats its delivery while it waits
         try:
@@ -360,6 +382,8 @@ class Requester(Role):
         kind = EVENTS.of(event)
         if kind is EscrowOpened:
             self._escrow_opened(decode(event, EscrowOpened), proven, turn)
+        elif kind is Refuted:
+            self.juries.refuted(event, turn)
         elif kind is Settlement:
             settlement = decode(event, Settlement)
             job_id = self.by_agreement.get(settlement.agreement)
@@ -377,4 +401,5 @@ class Requester(Role):
         signed = turn.drop(self._agreements, job_id) or self.node.postbox.sign([state.terms])[0]
         self.node.kept.keep((*proven.checkpoints, signed))
         self.offers.follow(entry.provider for entry in (event.panel.roster.entries if event.panel else ()))
+        self.offers.keep_for_job(event.panel.roster if event.panel else state.roster)
         self.jobs.step(job_id, Opened(event, proven, signed), turn)

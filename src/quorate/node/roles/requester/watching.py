@@ -115,7 +115,7 @@ class WatchDesk:
             method_of(state.terms.proof) if state.agreement else None,
         )
         return Timeline(
-            job=view_of(state, now_ms),
+            job=self._requester.juries.shown(view_of(state, now_ms)),
             now_ms=now_ms,
             deadline_ms=now_ms + left_ms if left_ms else 0,
             trace=trace_id(state.job_id).hex(),
@@ -202,6 +202,11 @@ class WatchDesk:
             reputation=reputation or 0,
             region=offer.region if offer else "",
             slots=offer.slots if offer else 0,
+            device_profile=offer.device_profile if offer else "",
+            cpu_cores=offer.cpu_cores if offer else 0,
+            storage_bytes=offer.storage_bytes if offer else 0,
+            bandwidth_bytes_per_s=offer.bandwidth_bytes_per_s if offer else 0,
+            fuel_per_s=offer.fuel_per_s if offer else 0,
             base_micro=prices.base_micro,
             per_mega_fuel_micro=prices.per_mega_fuel_micro,
             attempt_micro=prices.attempt_micro,

@@ -1,0 +1,50 @@
+"""Joins a provider with the ways to buy that need more than a price: stoppable, reserved and friend."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from quorate.jobs.member.lease import LeaseState
+from quorate.market.answering import Seller
+from quorate.market.pricing import in_tiers, price_at_most
+from quorate.market.reserving import for_nothing, stoppable
+from quorate.model.ask import Ask
+from quorate.model.offer import Offer
+from quorate.node.roles.provider.bookings import Bookings
+from quorate.node.roles.provider.favours import Favours
+from quorate.node.turn import Turn
+
+if TYPE_CHECKING:
+    from quorate.node.roles.provider.role import Provider
+
+
+class Ways:
+    def __init__(self, role: Provider) -> None:
+        self._role = role
+        self.favours = Favours(role.node, role.leases.live, lambda: role.promise.offer)
+        self.bookings = Bookings(
+            role.node, role.earning, role.answers.given, lambda hold: role.runs.holds.free_for(hold)
+        )
+        role.answers.rules |= {"stoppable": self._stoppable, "reserved": self._reserved, "friend": self._friend}
+
+    def open(self) -> None:
+        """Call it when the provider has its runs."""
+        holds = self._role.runs.holds
+        holds.kept, holds.reservation_of = self.bookings.kept, self.bookings.of_job
+
+    def refusal(self, state: LeaseState) -> str:
+        """Why a checked assignment is not taken, or an empty text."""
+        return self.bookings.refusal(state) or self.favours.take(state)
+
+    def _stoppable(self, ask: Ask, seller: Seller, turn: Turn) -> Offer | str:
+        return stoppable(seller.offer) if self._role.runs.holds.takes_stoppable() else "it has no machine to spare"
+
+    def _reserved(self, ask: Ask, seller: Seller, turn: Turn) -> Offer | str:
+        return self.bookings.answer(ask, seller.offer)
+
+    def _friend(self, ask: Ask, seller: Seller, turn: Turn) -> Offer | str:
+        """The price of a function is checked with the assignment, because an ask does not name its sizes."""
+        offer = seller.offer
+        most_micro = price_at_most(in_tiers(offer.prices, offer, ask.wanted.privacy), ask.wanted.fuel)
+        calls = any(f"function:{one.name}" in ask.wanted.capabilities for one in offer.functions)
+        return self.favours.refusal(ask.node, 0 if calls else most_micro) or for_nothing(offer)
