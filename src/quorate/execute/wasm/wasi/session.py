@@ -9,7 +9,7 @@ from quorate.execute.wasm.wasi.abi import CallRefused, Errno
 from quorate.execute.wasm.wasi.changes import changed_files
 from quorate.execute.wasm.wasi.content import Mount
 from quorate.execute.wasm.wasi.descriptors import OpenFiles
-from quorate.execute.wasm.wasi.meter import PIECE_BYTES, FuelTank, GuestMemory, GuestStopped, FuelMeter
+from quorate.execute.wasm.wasi.meter import PIECE_BYTES, FuelMeter, FuelTank, GuestMemory, GuestStopped
 from quorate.execute.wasm.wasi.saving import SaveTaker
 from quorate.execute.wasm.wasi.streams import GuestListener, GuestStreams
 from quorate.execute.wasm.wasi.tree import FileTree
