@@ -4,7 +4,9 @@ package fault
 
 const (
 	AboveCap             Kind = "AboveCap"
+	AboveCapacity        Kind = "AboveCapacity"
 	AlreadyJoined        Kind = "AlreadyJoined"
+	AlreadyRefuted       Kind = "AlreadyRefuted"
 	AlteredEvidence      Kind = "AlteredEvidence"
 	BadBackup            Kind = "BadBackup"
 	BadCommitment        Kind = "BadCommitment"
@@ -31,6 +33,7 @@ const (
 	DebugEnclave         Kind = "DebugEnclave"
 	DependencyCycle      Kind = "DependencyCycle"
 	DiskFull             Kind = "DiskFull"
+	DisputeTooLate       Kind = "DisputeTooLate"
 	EvidenceRefused      Kind = "EvidenceRefused"
 	ExpiredEvidence      Kind = "ExpiredEvidence"
 	ExternalWeights      Kind = "ExternalWeights"
@@ -46,7 +49,9 @@ const (
 	JobError             Kind = "JobError"
 	JobFailed            Kind = "JobFailed"
 	JobRejected          Kind = "JobRejected"
+	JobStopped           Kind = "JobStopped"
 	JobsUnderWay         Kind = "JobsUnderWay"
+	JuryTooSmall         Kind = "JuryTooSmall"
 	KeysGiven            Kind = "KeysGiven"
 	LedgerHalted         Kind = "LedgerHalted"
 	MalformedBytes       Kind = "MalformedBytes"
@@ -65,6 +70,7 @@ const (
 	MissingTail          Kind = "MissingTail"
 	NameTaken            Kind = "NameTaken"
 	NetworkRunning       Kind = "NetworkRunning"
+	NeverSettled         Kind = "NeverSettled"
 	NoAttestedMachine    Kind = "NoAttestedMachine"
 	NoCrowd              Kind = "NoCrowd"
 	NoDeal               Kind = "NoDeal"
@@ -76,6 +82,7 @@ const (
 	NotAModel            Kind = "NotAModel"
 	NotAllowed           Kind = "NotAllowed"
 	NotAsProposed        Kind = "NotAsProposed"
+	NotDisputable        Kind = "NotDisputable"
 	NotFinished          Kind = "NotFinished"
 	NotOnShares          Kind = "NotOnShares"
 	NotServing           Kind = "NotServing"
@@ -99,6 +106,7 @@ const (
 	QuorateError         Kind = "QuorateError"
 	QuotaReached         Kind = "QuotaReached"
 	ReadableActivations  Kind = "ReadableActivations"
+	ReservationInPast    Kind = "ReservationInPast"
 	ResultGone           Kind = "ResultGone"
 	RevealingPlan        Kind = "RevealingPlan"
 	RevokedEvidence      Kind = "RevokedEvidence"
@@ -127,8 +135,10 @@ const (
 	UnknownChannel       Kind = "UnknownChannel"
 	UnknownContract      Kind = "UnknownContract"
 	UnknownData          Kind = "UnknownData"
+	UnknownFriend        Kind = "UnknownFriend"
 	UnknownFunction      Kind = "UnknownFunction"
 	UnknownJob           Kind = "UnknownJob"
+	UnknownReservation   Kind = "UnknownReservation"
 	UnknownTicketKey     Kind = "UnknownTicketKey"
 	UnlinkedImport       Kind = "UnlinkedImport"
 	UnreadableFile       Kind = "UnreadableFile"
@@ -149,7 +159,9 @@ const (
 
 var families = map[Kind]Kind{
 	AboveCap:             UserError,
+	AboveCapacity:        UserError,
 	AlreadyJoined:        UserError,
+	AlreadyRefuted:       UserError,
 	AlteredEvidence:      EvidenceRefused,
 	BadBackup:            UserError,
 	BadCommitment:        PeerError,
@@ -176,6 +188,7 @@ var families = map[Kind]Kind{
 	DebugEnclave:         EvidenceRefused,
 	DependencyCycle:      UserError,
 	DiskFull:             WorldError,
+	DisputeTooLate:       UserError,
 	EvidenceRefused:      UserError,
 	ExpiredEvidence:      EvidenceRefused,
 	ExternalWeights:      UserError,
@@ -191,7 +204,9 @@ var families = map[Kind]Kind{
 	JobError:             QuorateError,
 	JobFailed:            JobError,
 	JobRejected:          JobError,
+	JobStopped:           JobError,
 	JobsUnderWay:         UserError,
+	JuryTooSmall:         UserError,
 	KeysGiven:            UserError,
 	LedgerHalted:         WorldError,
 	MalformedBytes:       PeerError,
@@ -210,6 +225,7 @@ var families = map[Kind]Kind{
 	MissingTail:          UserError,
 	NameTaken:            UserError,
 	NetworkRunning:       WorldError,
+	NeverSettled:         UserError,
 	NoAttestedMachine:    UserError,
 	NoCrowd:              UserError,
 	NoDeal:               UserError,
@@ -221,6 +237,7 @@ var families = map[Kind]Kind{
 	NotAModel:            UserError,
 	NotAllowed:           UserError,
 	NotAsProposed:        UserError,
+	NotDisputable:        UserError,
 	NotFinished:          UserError,
 	NotOnShares:          UserError,
 	NotServing:           WorldError,
@@ -243,6 +260,7 @@ var families = map[Kind]Kind{
 	PortTaken:            WorldError,
 	QuotaReached:         UserError,
 	ReadableActivations:  UserError,
+	ReservationInPast:    UserError,
 	ResultGone:           UserError,
 	RevealingPlan:        UserError,
 	RevokedEvidence:      EvidenceRefused,
@@ -271,8 +289,10 @@ var families = map[Kind]Kind{
 	UnknownChannel:       UserError,
 	UnknownContract:      UserError,
 	UnknownData:          UserError,
+	UnknownFriend:        UserError,
 	UnknownFunction:      UserError,
 	UnknownJob:           UserError,
+	UnknownReservation:   UserError,
 	UnknownTicketKey:     UserError,
 	UnlinkedImport:       UserError,
 	UnreadableFile:       UserError,

@@ -264,6 +264,15 @@ type AskReply struct {
 
 func (AskReply) ValueNoun() string { return "ask_reply" }
 
+// A node asks for the events that change scores, from the place `start` of the log on.
+type AskScores struct {
+	Network Digest `json:"network"`
+	Start   int64  `json:"start"`
+	Nonce   Digest `json:"nonce"`
+}
+
+func (AskScores) ValueNoun() string { return "ask_scores" }
+
 // A node asks for the valid offers and the reputation of the `providers` that it names.
 type AskStanding struct {
 	Network   Digest   `json:"network"`
@@ -1153,12 +1162,12 @@ func (Gathering) ValueNoun() string { return "gathering" }
 // they are validators, `validators` has their other keys, in the same order; it is empty for a sequencer. `suites` has
 // the accepted signature suites. `threshold` is the fraction of members that must agree if a job names no number, such
 // as (7, 10); the number is rounded up. `reputation_gate` is the lowest reputation, of 10,000, with which a provider
-// may be drawn. `kibibyte_micro` is the price of one KiB that the ledger keeps for ever: contracts pay it when they
-// are deployed, and 0 makes that free. `draw_blocks` says which block gives the beacon of an escrow: 0 the one with
-// its transaction, 1 the next one. `epoch_ms` is the length of an epoch for contracts. `seed` makes each genesis
-// unique. `term_ms_max` is the longest term of an agreement; stake takes a day longer to come back. With `hubs`, nodes
-// talk through some public nodes, and not each with each. After a payer has closed a channel, the payee has
-// `channel_window_ms` to show a higher voucher.
+// may be drawn. Providers give `fee_per_mille` of their pay to a pot for rewards. `kibibyte_micro` is the price of one
+// KiB that the ledger keeps for ever: contracts pay it when they are deployed, and 0 makes that free. `draw_blocks`
+// says which block gives the beacon of an escrow: 0 the one with its transaction, 1 the next one. `epoch_ms` is the
+// length of an epoch for contracts. `seed` makes each genesis unique. `term_ms_max` is the longest term of an
+// agreement; stake takes a day longer to come back. With `hubs`, nodes talk through some public nodes, and not each
+// with each. After a payer has closed a channel, the payee has `channel_window_ms` to show a higher voucher.
 type Genesis struct {
 	Version         int64            `json:"version"`
 	Name            string           `json:"name"`
@@ -1171,6 +1180,7 @@ type Genesis struct {
 	KibibyteMicro   int64            `json:"kibibyte_micro"`
 	Threshold       [2]int64         `json:"threshold"`
 	ReputationGate  int64            `json:"reputation_gate"`
+	FeePerMille     int64            `json:"fee_per_mille"`
 	DrawBlocks      int64            `json:"draw_blocks"`
 	Accounts        []GenesisAccount `json:"accounts"`
 	Joining         Joining          `json:"joining"`
@@ -1489,6 +1499,15 @@ type Joining struct {
 	PuzzleBits           int64  `json:"puzzle_bits"`
 }
 
+// The buyer's node takes an offer of reserved machines, and names the channel that pays for nothing else. It repeats
+// this letter until the end, and pays only while the provider answers.
+type KeepMachines struct {
+	Offer   Digest `json:"offer"`
+	Channel Digest `json:"channel"`
+}
+
+func (KeepMachines) ValueNoun() string { return "keep_machines" }
+
 // All public keys of one identity. A component that the suite does not use is empty. `created_ms` distinguishes a new
 // bundle from an earlier one. The digest of an account's first bundle is its NodeId.
 type KeyBundle struct {
@@ -1561,6 +1580,15 @@ type LogPart struct {
 }
 
 func (LogPart) ValueNoun() string { return "log_part" }
+
+// The provider keeps the machines, unless it gives a `refusal`. It has got `paid_micro` for them.
+type MachinesKept struct {
+	Offer     Digest `json:"offer"`
+	Refusal   string `json:"refusal"`
+	PaidMicro int64  `json:"paid_micro"`
+}
+
+func (MachinesKept) ValueNoun() string { return "machines_kept" }
 
 // Evidence that the enclave of a member holds `key` for one agreement. It answers `nonce`, or it is final. Final
 // evidence has an empty nonce, and vouches for `claim`. That is the member's claim, but for its field `evidence`,
@@ -1714,6 +1742,12 @@ type Opening struct {
 }
 
 func (Opening) ValueNoun() string { return "opening" }
+
+// The published score of an operator, of 10,000.
+type OperatorScore struct {
+	Operator string `json:"operator"`
+	Score    int64  `json:"score"`
+}
 
 // One signed job, with the client's idempotency key (R14). If the key is empty, the job id is the key. `kept` is the
 // content key of a private job, sealed for the vault of its owner. `wrap` has it for the node itself, and only if the
@@ -2169,8 +2203,8 @@ type ReputationEvent struct {
 	Kind    string `json:"kind"`
 }
 
-// The least amounts: cores, bytes of storage for the job's blobs, bandwidth in bytes per second, and whole GPUs. Zero
-// means that the job does not ask for it. Every job needs a core.
+// What the machine must have, and the most that the job gets: cores, bytes of storage, bandwidth in bytes per second,
+// and whole GPUs. Zero means that the job does not ask for it. Every job needs a core.
 type Resources struct {
 	CpuCores           int64 `json:"cpu_cores"`
 	StorageBytes       int64 `json:"storage_bytes"`
@@ -2264,6 +2298,21 @@ type Runtime struct {
 }
 
 func (Runtime) ValueNoun() string { return "runtime" }
+
+// The ledger's answer. The events at `places` come before it, each as a `Proven`. `next` is where to go on. Unless it
+// `is_whole`, the ledger has removed some events after `start`. The last page has the `scores` that have changed since
+// the genesis.
+type ScoreNews struct {
+	Network Digest          `json:"network"`
+	Nonce   Digest          `json:"nonce"`
+	Places  []int64         `json:"places"`
+	Next    int64           `json:"next"`
+	IsWhole bool            `json:"is_whole"`
+	IsLast  bool            `json:"is_last"`
+	Scores  []OperatorScore `json:"scores"`
+}
+
+func (ScoreNews) ValueNoun() string { return "score_news" }
 
 // The public keys of a validator: its engine votes with `vote`, and its shares of the coin go to `draw`.
 type SeatKeys struct {
@@ -2453,6 +2502,15 @@ type StateChange struct {
 	Value *[]byte `json:"value"`
 }
 
+// A member gives notice: it stops the job at the program's next save, and at the latest after `notice_ms`.
+type Stopping struct {
+	Agreement Digest `json:"agreement"`
+	Cause     string `json:"cause"`
+	NoticeMs  int64  `json:"notice_ms"`
+}
+
+func (Stopping) ValueNoun() string { return "stopping" }
+
 // Jobs to submit. The node saves all of them or none. `blobs` has small programs and inputs that the node lacks. The
 // answer may wait up to `wait_ms` for the draws of these jobs.
 type Submission struct {
@@ -2472,6 +2530,13 @@ type Submitted struct {
 }
 
 func (Submitted) ValueNoun() string { return "submitted" }
+
+// A provider tells a node that it is a friend, and what it owes there. The node answers with `Vouched`.
+type Tab struct {
+	OwedMicro int64 `json:"owed_micro"`
+}
+
+func (Tab) ValueNoun() string { return "tab" }
 
 // Transaction: an account that was admitted as a validator has all blocks, and is ready to vote.
 type TakeSeat struct {
@@ -2653,6 +2718,13 @@ type Vote struct {
 	LogTag     Digest `json:"log_tag"`
 	FuelBucket int64  `json:"fuel_bucket"`
 }
+
+// All nodes for which the sender vouches now. It bears what they do not pay.
+type Vouched struct {
+	Nodes []Digest `json:"nodes"`
+}
+
+func (Vouched) ValueNoun() string { return "vouched" }
 
 // Signed by the payer's node: `paid_micro` of the channel belong to the payee, in all. The sum only grows, so the
 // highest voucher is the newest. `part_micro` of it pay for `agreement`, which is empty if the voucher only repeats
@@ -2891,6 +2963,34 @@ type Explanation struct {
 	Notes       []NoteView    `json:"notes"`
 }
 
+type FriendList struct {
+	Friends []FriendView `json:"friends"`
+}
+
+// `node` is the name or id of a member. Its jobs run `free` here, or on credit until it owes `credit_micro`. With
+// `vouch`, it may use a tenth of this node's credit at others, and this node bears what it does not pay.
+type FriendOrder struct {
+	Node        string `json:"node"`
+	Free        bool   `json:"free"`
+	CreditMicro int64  `json:"credit_micro"`
+	Vouch       bool   `json:"vouch"`
+}
+
+// A friend, a friend's friend, or a node where this one owes. `vouched_by` names who answers for it here. It owes
+// `owes_micro`, and may use `left_micro` more. `you_owe_micro` is that node's own word.
+type FriendView struct {
+	Node        string `json:"node"`
+	Name        string `json:"name"`
+	Free        bool   `json:"free"`
+	CreditMicro int64  `json:"credit_micro"`
+	Vouch       bool   `json:"vouch"`
+	VouchedBy   string `json:"vouched_by"`
+	OwesMicro   int64  `json:"owes_micro"`
+	LeftMicro   int64  `json:"left_micro"`
+	Defaulted   bool   `json:"defaulted"`
+	YouOweMicro int64  `json:"you_owe_micro"`
+}
+
 // A function that a provider sells. `id` and `build` are hexadecimal.
 type FunctionView struct {
 	Name   string `json:"name"`
@@ -2966,7 +3066,9 @@ type JobList struct {
 // `agreed` members stand behind the result, and `setbacks` says of each other member of that round what went wrong.
 // `privacy` names the tier. `private` means that each member reads the sealed input, so a job on shares is not
 // private: there, any two operators together could read it. `operator` is named if one provider has made the result.
-// `check` is what spot checks have found.
+// `check` is what spot checks have found. The job of a jury names the job that it `disputes`, and whether that one
+// `is_upheld`. A job whose result was wrong names the jury that it was `refuted_by`. Both name the `refuted` members,
+// and how many `jurors` there were.
 type JobView struct {
 	Job            string      `json:"job"`
 	State          string      `json:"state"`
@@ -3005,6 +3107,12 @@ type JobView struct {
 	Split          *SplitTerms `json:"split"`
 	Operator       string      `json:"operator"`
 	Check          string      `json:"check"`
+	IsCall         bool        `json:"is_call"`
+	Disputes       string      `json:"disputes"`
+	RefutedBy      string      `json:"refuted_by"`
+	Refuted        []string    `json:"refuted"`
+	Jurors         int64       `json:"jurors"`
+	IsUpheld       bool        `json:"is_upheld"`
 }
 
 // Stake that can be slashed until `due_ms`, and is free from then on.
@@ -3259,23 +3367,28 @@ type ProviderList struct {
 // A provider as this node sees it. `why` says why it is not ready, and continues "it ...". `busy` counts only the
 // caller's jobs. `reputation` is 0 to 10,000. The fields from `region` on are of its newest offer, if there is one.
 type ProviderView struct {
-	Node             string         `json:"node"`
-	Name             string         `json:"name"`
-	Operator         string         `json:"operator"`
-	State            string         `json:"state"`
-	Why              string         `json:"why"`
-	AbsentSinceMs    int64          `json:"absent_since_ms"`
-	Busy             int64          `json:"busy"`
-	Reputation       int64          `json:"reputation"`
-	Region           string         `json:"region"`
-	Slots            int64          `json:"slots"`
-	BaseMicro        int64          `json:"base_micro"`
-	PerMegaFuelMicro int64          `json:"per_mega_fuel_micro"`
-	AttemptMicro     int64          `json:"attempt_micro"`
-	Functions        []FunctionView `json:"functions"`
-	Privacy          []string       `json:"privacy"`
-	Capabilities     []string       `json:"capabilities"`
-	Simulated        []string       `json:"simulated"`
+	Node               string         `json:"node"`
+	Name               string         `json:"name"`
+	Operator           string         `json:"operator"`
+	State              string         `json:"state"`
+	Why                string         `json:"why"`
+	AbsentSinceMs      int64          `json:"absent_since_ms"`
+	Busy               int64          `json:"busy"`
+	Reputation         int64          `json:"reputation"`
+	Region             string         `json:"region"`
+	Slots              int64          `json:"slots"`
+	DeviceProfile      string         `json:"device_profile"`
+	CpuCores           int64          `json:"cpu_cores"`
+	StorageBytes       int64          `json:"storage_bytes"`
+	BandwidthBytesPerS int64          `json:"bandwidth_bytes_per_s"`
+	FuelPerS           int64          `json:"fuel_per_s"`
+	BaseMicro          int64          `json:"base_micro"`
+	PerMegaFuelMicro   int64          `json:"per_mega_fuel_micro"`
+	AttemptMicro       int64          `json:"attempt_micro"`
+	Functions          []FunctionView `json:"functions"`
+	Privacy            []string       `json:"privacy"`
+	Capabilities       []string       `json:"capabilities"`
+	Simulated          []string       `json:"simulated"`
 }
 
 // What a tenant uses. Until a job is settled, it counts with its highest price.
@@ -3356,6 +3469,47 @@ type RemovedNode struct {
 	TimeMs int64  `json:"time_ms"`
 }
 
+// The operator notes that `node` has paid back so much, in whatever way.
+type Repayment struct {
+	Node        string `json:"node"`
+	AmountMicro int64  `json:"amount_micro"`
+}
+
+// Those that have not ended, and those of the last 30 days. The earliest comes first.
+type ReservationList struct {
+	Reservations []ReservationView `json:"reservations"`
+}
+
+// Takes the offer with the id `reservation`. The new `channel` to its provider holds its whole price.
+type ReservationOrder struct {
+	Reservation string `json:"reservation"`
+	Channel     string `json:"channel"`
+}
+
+// `stage` is offered, booking, kept or ended. One machine costs `minute_micro` a minute, used or not.
+type ReservationView struct {
+	Reservation  string `json:"reservation"`
+	Stage        string `json:"stage"`
+	Provider     string `json:"provider"`
+	ProviderName string `json:"provider_name"`
+	FromMs       int64  `json:"from_ms"`
+	UntilMs      int64  `json:"until_ms"`
+	Machines     int64  `json:"machines"`
+	MinuteMicro  int64  `json:"minute_micro"`
+	TotalMicro   int64  `json:"total_micro"`
+	PaidMicro    int64  `json:"paid_micro"`
+	WhyEnded     string `json:"why_ended"`
+}
+
+// So many `machines` of one provider that has these `capabilities`. A `from_ms` of 0 is now.
+type ReservationWish struct {
+	UntilMs      int64    `json:"until_ms"`
+	FromMs       int64    `json:"from_ms"`
+	Machines     int64    `json:"machines"`
+	Capabilities []string `json:"capabilities"`
+	MemoryBytes  int64    `json:"memory_bytes"`
+}
+
 // The odds in parts per 10^9, if this many operators of the roster collude and all weights are equal.
 type Risk struct {
 	Operators         int64  `json:"operators"`
@@ -3365,6 +3519,24 @@ type Risk struct {
 	StallPpb          int64  `json:"stall_ppb"`
 	Sentence          string `json:"sentence"`
 	ByPrice           bool   `json:"by_price"`
+}
+
+// What `account`, a machine of `operator`, did according to the event at `place`. `job` may be empty.
+type ScoreChange struct {
+	Place    int64  `json:"place"`
+	Operator string `json:"operator"`
+	Account  string `json:"account"`
+	Kind     string `json:"kind"`
+	Job      string `json:"job"`
+}
+
+// One page of the feed. The node has checked each event against a signed checkpoint. Go on at `next`. Unless it
+// `is_whole`, the ledger has removed events before this page. Only the last page has the published `scores`.
+type ScoreFeed struct {
+	Changes []ScoreChange     `json:"changes"`
+	Next    int64             `json:"next"`
+	IsWhole bool              `json:"is_whole"`
+	Scores  *map[string]int64 `json:"scores"`
 }
 
 // `service` is serving, drained, recovering or left. `jobs_open` also counts jobs that hold the node in reserve.
@@ -3548,6 +3720,7 @@ var Nouns = map[string]func() Value{
 	"ask_obligations":   func() Value { return new(AskObligations) },
 	"ask_offer":         func() Value { return new(AskOffer) },
 	"ask_reply":         func() Value { return new(AskReply) },
+	"ask_scores":        func() Value { return new(AskScores) },
 	"ask_standing":      func() Value { return new(AskStanding) },
 	"ask_tickets":       func() Value { return new(AskTickets) },
 	"ask_voucher":       func() Value { return new(AskVoucher) },
@@ -3625,11 +3798,13 @@ var Nouns = map[string]func() Value{
 	"join_tenant":       func() Value { return new(JoinTenant) },
 	"joined":            func() Value { return new(Joined) },
 	"joined_file":       func() Value { return new(JoinedFile) },
+	"keep_machines":     func() Value { return new(KeepMachines) },
 	"key_bundle":        func() Value { return new(KeyBundle) },
 	"last_word":         func() Value { return new(LastWord) },
 	"last_word_file":    func() Value { return new(LastWordFile) },
 	"log":               func() Value { return new(Log) },
 	"log_part":          func() Value { return new(LogPart) },
+	"machines_kept":     func() Value { return new(MachinesKept) },
 	"member_evidence":   func() Value { return new(MemberEvidence) },
 	"member_news":       func() Value { return new(MemberNews) },
 	"money_order":       func() Value { return new(MoneyOrder) },
@@ -3670,6 +3845,7 @@ var Nouns = map[string]func() Value{
 	"round_close":       func() Value { return new(RoundClose) },
 	"run_input":         func() Value { return new(RunInput) },
 	"runtime":           func() Value { return new(Runtime) },
+	"score_news":        func() Value { return new(ScoreNews) },
 	"session_record":    func() Value { return new(SessionRecord) },
 	"settle":            func() Value { return new(Settle) },
 	"settlement":        func() Value { return new(Settlement) },
@@ -3682,8 +3858,10 @@ var Nouns = map[string]func() Value{
 	"stamp":             func() Value { return new(Stamp) },
 	"standing":          func() Value { return new(Standing) },
 	"started":           func() Value { return new(Started) },
+	"stopping":          func() Value { return new(Stopping) },
 	"submission":        func() Value { return new(Submission) },
 	"submitted":         func() Value { return new(Submitted) },
+	"tab":               func() Value { return new(Tab) },
 	"take_seat":         func() Value { return new(TakeSeat) },
 	"take_stake":        func() Value { return new(TakeStake) },
 	"tensors":           func() Value { return new(Tensors) },
@@ -3696,6 +3874,7 @@ var Nouns = map[string]func() Value{
 	"validator_set":     func() Value { return new(ValidatorSet) },
 	"validator_slashed": func() Value { return new(ValidatorSlashed) },
 	"verdict":           func() Value { return new(Verdict) },
+	"vouched":           func() Value { return new(Vouched) },
 	"voucher":           func() Value { return new(Voucher) },
 	"welcome":           func() Value { return new(Welcome) },
 	"windows_opened":    func() Value { return new(WindowsOpened) },

@@ -280,6 +280,16 @@ export interface AskReply {
 }
 
 /**
+ * A node asks for the events that change scores, from the place `start` of the log on.
+ */
+export interface AskScores {
+  readonly type: "ask_scores";
+  readonly network: Uint8Array;
+  readonly start: bigint;
+  readonly nonce: Uint8Array;
+}
+
+/**
  * A node asks for the valid offers and the reputation of the `providers` that it names.
  */
 export interface AskStanding {
@@ -1277,12 +1287,12 @@ export interface Gathering {
  * they are validators, `validators` has their other keys, in the same order; it is empty for a sequencer. `suites` has
  * the accepted signature suites. `threshold` is the fraction of members that must agree if a job names no number, such
  * as (7, 10); the number is rounded up. `reputation_gate` is the lowest reputation, of 10,000, with which a provider
- * may be drawn. `kibibyte_micro` is the price of one KiB that the ledger keeps for ever: contracts pay it when they
- * are deployed, and 0 makes that free. `draw_blocks` says which block gives the beacon of an escrow: 0 the one with
- * its transaction, 1 the next one. `epoch_ms` is the length of an epoch for contracts. `seed` makes each genesis
- * unique. `term_ms_max` is the longest term of an agreement; stake takes a day longer to come back. With `hubs`, nodes
- * talk through some public nodes, and not each with each. After a payer has closed a channel, the payee has
- * `channel_window_ms` to show a higher voucher.
+ * may be drawn. Providers give `fee_per_mille` of their pay to a pot for rewards. `kibibyte_micro` is the price of one
+ * KiB that the ledger keeps for ever: contracts pay it when they are deployed, and 0 makes that free. `draw_blocks`
+ * says which block gives the beacon of an escrow: 0 the one with its transaction, 1 the next one. `epoch_ms` is the
+ * length of an epoch for contracts. `seed` makes each genesis unique. `term_ms_max` is the longest term of an
+ * agreement; stake takes a day longer to come back. With `hubs`, nodes talk through some public nodes, and not each
+ * with each. After a payer has closed a channel, the payee has `channel_window_ms` to show a higher voucher.
  */
 export interface Genesis {
   readonly type: "genesis";
@@ -1297,6 +1307,7 @@ export interface Genesis {
   readonly kibibyte_micro: bigint;
   readonly threshold: readonly [bigint, bigint];
   readonly reputation_gate: number;
+  readonly fee_per_mille: number;
   readonly draw_blocks: number;
   readonly accounts: ReadonlyArray<GenesisAccount>;
   readonly joining: Joining;
@@ -1646,6 +1657,16 @@ export interface Joining {
 }
 
 /**
+ * The buyer's node takes an offer of reserved machines, and names the channel that pays for nothing else. It repeats
+ * this letter until the end, and pays only while the provider answers.
+ */
+export interface KeepMachines {
+  readonly type: "keep_machines";
+  readonly offer: Uint8Array;
+  readonly channel: Uint8Array;
+}
+
+/**
  * All public keys of one identity. A component that the suite does not use is empty. `created_ms` distinguishes a new
  * bundle from an earlier one. The digest of an account's first bundle is its NodeId.
  */
@@ -1729,6 +1750,16 @@ export interface LogPart {
   readonly stream: "stderr" | "stdout";
   readonly end: bigint;
   readonly data: Uint8Array;
+}
+
+/**
+ * The provider keeps the machines, unless it gives a `refusal`. It has got `paid_micro` for them.
+ */
+export interface MachinesKept {
+  readonly type: "machines_kept";
+  readonly offer: Uint8Array;
+  readonly refusal: string;
+  readonly paid_micro: bigint;
 }
 
 /**
@@ -1894,6 +1925,14 @@ export interface Opening {
   readonly member: Uint8Array;
   readonly body: ClaimBody;
   readonly nonce: Uint8Array;
+}
+
+/**
+ * The published score of an operator, of 10,000.
+ */
+export interface OperatorScore {
+  readonly operator: string;
+  readonly score: bigint;
 }
 
 /**
@@ -2406,8 +2445,8 @@ export interface ReputationEvent {
 }
 
 /**
- * The least amounts: cores, bytes of storage for the job's blobs, bandwidth in bytes per second, and whole GPUs. Zero
- * means that the job does not ask for it. Every job needs a core.
+ * What the machine must have, and the most that the job gets: cores, bytes of storage, bandwidth in bytes per second,
+ * and whole GPUs. Zero means that the job does not ask for it. Every job needs a core.
  */
 export interface Resources {
   readonly cpu_cores: number;
@@ -2512,6 +2551,22 @@ export interface Runtime {
   readonly image: Uint8Array | null;
   readonly starter: string;
   readonly memory_bytes_min: bigint;
+}
+
+/**
+ * The ledger's answer. The events at `places` come before it, each as a `Proven`. `next` is where to go on. Unless it
+ * `is_whole`, the ledger has removed some events after `start`. The last page has the `scores` that have changed since
+ * the genesis.
+ */
+export interface ScoreNews {
+  readonly type: "score_news";
+  readonly network: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly places: ReadonlyArray<bigint>;
+  readonly next: bigint;
+  readonly is_whole: boolean;
+  readonly is_last: boolean;
+  readonly scores: ReadonlyArray<OperatorScore>;
 }
 
 /**
@@ -2725,6 +2780,16 @@ export interface StateChange {
 }
 
 /**
+ * A member gives notice: it stops the job at the program's next save, and at the latest after `notice_ms`.
+ */
+export interface Stopping {
+  readonly type: "stopping";
+  readonly agreement: Uint8Array;
+  readonly cause: "draining" | "needed" | "reservation over";
+  readonly notice_ms: bigint;
+}
+
+/**
  * Jobs to submit. The node saves all of them or none. `blobs` has small programs and inputs that the node lacks. The
  * answer may wait up to `wait_ms` for the draws of these jobs.
  */
@@ -2744,6 +2809,14 @@ export interface Submitted {
   readonly type: "submitted";
   readonly job: Uint8Array;
   readonly fingerprint: Uint8Array;
+}
+
+/**
+ * A provider tells a node that it is a friend, and what it owes there. The node answers with `Vouched`.
+ */
+export interface Tab {
+  readonly type: "tab";
+  readonly owed_micro: bigint;
 }
 
 /**
@@ -2951,6 +3024,14 @@ export interface Vote {
   readonly tag: Uint8Array;
   readonly log_tag: Uint8Array;
   readonly fuel_bucket: bigint;
+}
+
+/**
+ * All nodes for which the sender vouches now. It bears what they do not pay.
+ */
+export interface Vouched {
+  readonly type: "vouched";
+  readonly nodes: ReadonlyArray<Uint8Array>;
 }
 
 /**
@@ -3224,6 +3305,38 @@ export interface Explanation {
   readonly notes: ReadonlyArray<NoteView>;
 }
 
+export interface FriendList {
+  readonly friends: ReadonlyArray<FriendView>;
+}
+
+/**
+ * `node` is the name or id of a member. Its jobs run `free` here, or on credit until it owes `credit_micro`. With
+ * `vouch`, it may use a tenth of this node's credit at others, and this node bears what it does not pay.
+ */
+export interface FriendOrder {
+  readonly node: string;
+  readonly free: boolean;
+  readonly credit_micro: bigint;
+  readonly vouch: boolean;
+}
+
+/**
+ * A friend, a friend's friend, or a node where this one owes. `vouched_by` names who answers for it here. It owes
+ * `owes_micro`, and may use `left_micro` more. `you_owe_micro` is that node's own word.
+ */
+export interface FriendView {
+  readonly node: string;
+  readonly name: string;
+  readonly free: boolean;
+  readonly credit_micro: bigint;
+  readonly vouch: boolean;
+  readonly vouched_by: string;
+  readonly owes_micro: bigint;
+  readonly left_micro: bigint;
+  readonly defaulted: boolean;
+  readonly you_owe_micro: bigint;
+}
+
 /**
  * A function that a provider sells. `id` and `build` are hexadecimal.
  */
@@ -3316,7 +3429,9 @@ export interface JobList {
  * `agreed` members stand behind the result, and `setbacks` says of each other member of that round what went wrong.
  * `privacy` names the tier. `private` means that each member reads the sealed input, so a job on shares is not
  * private: there, any two operators together could read it. `operator` is named if one provider has made the result.
- * `check` is what spot checks have found.
+ * `check` is what spot checks have found. The job of a jury names the job that it `disputes`, and whether that one
+ * `is_upheld`. A job whose result was wrong names the jury that it was `refuted_by`. Both name the `refuted` members,
+ * and how many `jurors` there were.
  */
 export interface JobView {
   readonly job: string;
@@ -3356,6 +3471,12 @@ export interface JobView {
   readonly split: SplitTerms | null;
   readonly operator: string;
   readonly check: "" | "doubted" | "right" | "wrong";
+  readonly is_call: boolean;
+  readonly disputes: string;
+  readonly refuted_by: string;
+  readonly refuted: ReadonlyArray<string>;
+  readonly jurors: number;
+  readonly is_upheld: boolean;
 }
 
 /**
@@ -3666,6 +3787,11 @@ export interface ProviderView {
   readonly reputation: number;
   readonly region: string;
   readonly slots: bigint;
+  readonly device_profile: string;
+  readonly cpu_cores: bigint;
+  readonly storage_bytes: bigint;
+  readonly bandwidth_bytes_per_s: bigint;
+  readonly fuel_per_s: bigint;
   readonly base_micro: bigint;
   readonly per_mega_fuel_micro: bigint;
   readonly attempt_micro: bigint;
@@ -3768,6 +3894,57 @@ export interface RemovedNode {
 }
 
 /**
+ * The operator notes that `node` has paid back so much, in whatever way.
+ */
+export interface Repayment {
+  readonly node: string;
+  readonly amount_micro: bigint;
+}
+
+/**
+ * Those that have not ended, and those of the last 30 days. The earliest comes first.
+ */
+export interface ReservationList {
+  readonly reservations: ReadonlyArray<ReservationView>;
+}
+
+/**
+ * Takes the offer with the id `reservation`. The new `channel` to its provider holds its whole price.
+ */
+export interface ReservationOrder {
+  readonly reservation: string;
+  readonly channel: string;
+}
+
+/**
+ * `stage` is offered, booking, kept or ended. One machine costs `minute_micro` a minute, used or not.
+ */
+export interface ReservationView {
+  readonly reservation: string;
+  readonly stage: string;
+  readonly provider: string;
+  readonly provider_name: string;
+  readonly from_ms: bigint;
+  readonly until_ms: bigint;
+  readonly machines: bigint;
+  readonly minute_micro: bigint;
+  readonly total_micro: bigint;
+  readonly paid_micro: bigint;
+  readonly why_ended: string;
+}
+
+/**
+ * So many `machines` of one provider that has these `capabilities`. A `from_ms` of 0 is now.
+ */
+export interface ReservationWish {
+  readonly until_ms: bigint;
+  readonly from_ms: bigint;
+  readonly machines: bigint;
+  readonly capabilities: ReadonlyArray<string>;
+  readonly memory_bytes: bigint;
+}
+
+/**
  * The odds in parts per 10^9, if this many operators of the roster collude and all weights are equal.
  */
 export interface Risk {
@@ -3778,6 +3955,28 @@ export interface Risk {
   readonly stall_ppb: number;
   readonly sentence: string;
   readonly by_price: boolean;
+}
+
+/**
+ * What `account`, a machine of `operator`, did according to the event at `place`. `job` may be empty.
+ */
+export interface ScoreChange {
+  readonly place: bigint;
+  readonly operator: string;
+  readonly account: string;
+  readonly kind: string;
+  readonly job: string;
+}
+
+/**
+ * One page of the feed. The node has checked each event against a signed checkpoint. Go on at `next`. Unless it
+ * `is_whole`, the ledger has removed events before this page. Only the last page has the published `scores`.
+ */
+export interface ScoreFeed {
+  readonly changes: ReadonlyArray<ScoreChange>;
+  readonly next: bigint;
+  readonly is_whole: boolean;
+  readonly scores: Readonly<Record<string, bigint>> | null;
 }
 
 /**
@@ -3995,6 +4194,7 @@ export interface Nouns {
   ask_obligations: AskObligations;
   ask_offer: AskOffer;
   ask_reply: AskReply;
+  ask_scores: AskScores;
   ask_standing: AskStanding;
   ask_tickets: AskTickets;
   ask_voucher: AskVoucher;
@@ -4072,11 +4272,13 @@ export interface Nouns {
   join_tenant: JoinTenant;
   joined: Joined;
   joined_file: JoinedFile;
+  keep_machines: KeepMachines;
   key_bundle: KeyBundle;
   last_word: LastWord;
   last_word_file: LastWordFile;
   log: Log;
   log_part: LogPart;
+  machines_kept: MachinesKept;
   member_evidence: MemberEvidence;
   member_news: MemberNews;
   money_order: MoneyOrder;
@@ -4117,6 +4319,7 @@ export interface Nouns {
   round_close: RoundClose;
   run_input: RunInput;
   runtime: Runtime;
+  score_news: ScoreNews;
   session_record: SessionRecord;
   settle: Settle;
   settlement: Settlement;
@@ -4129,8 +4332,10 @@ export interface Nouns {
   stamp: Stamp;
   standing: Standing;
   started: Started;
+  stopping: Stopping;
   submission: Submission;
   submitted: Submitted;
+  tab: Tab;
   take_seat: TakeSeat;
   take_stake: TakeStake;
   tensors: Tensors;
@@ -4143,6 +4348,7 @@ export interface Nouns {
   validator_set: ValidatorSet;
   validator_slashed: ValidatorSlashed;
   verdict: Verdict;
+  vouched: Vouched;
   voucher: Voucher;
   welcome: Welcome;
   windows_opened: WindowsOpened;
@@ -4279,6 +4485,18 @@ export interface Verbs {
    */
   evidence: { takes: { body: EvidenceOrder }; gives: GatheredEvidence };
   /**
+   * The friends of this node, their friends, and who owes what.
+   */
+  friends: { takes: {  }; gives: FriendList };
+  /**
+   * Writes the rule for a friend. It replaces an earlier rule for that node.
+   */
+  add_friend: { takes: { body: FriendOrder }; gives: FriendList };
+  /**
+   * Ends the rule for a friend. Its running jobs go on, and its debt stays.
+   */
+  remove_friend: { takes: { node: string }; gives: FriendList };
+  /**
    * The genesis, whose digest is the network id.
    */
   genesis: { takes: {  }; gives: Genesis };
@@ -4338,6 +4556,11 @@ export interface Verbs {
    * Cancels a job. The answer comes when its program no longer runs anywhere.
    */
   cancel: { takes: { job: string }; gives: JobView };
+  /**
+   * Prepares a dispute: brings program and input of a settled public job, and says what the job of its jury must state.
+   * Submit that job like any other. The node's owner may name anybody's job, by its whole id.
+   */
+  case: { takes: { job: string }; gives: CaseNews };
   /**
    * Tells what a spot check has found. A wrong result puts the operator's unchecked ones in doubt.
    */
@@ -4431,6 +4654,30 @@ export interface Verbs {
    * Removes a member for ever. Every node cuts it off, and it gets no further certificate.
    */
   remove_member: { takes: { body: RemovalOrder }; gives: RemovalView };
+  /**
+   * Lowers the debt of a node. No money moves.
+   */
+  note_repayment: { takes: { body: Repayment }; gives: FriendList };
+  /**
+   * The cheapest offer to keep machines. It holds for a minute, and costs nothing.
+   */
+  reservation_offer: { takes: { body: ReservationWish }; gives: ReservationView };
+  /**
+   * The reservations that have not ended, and those of the last 30 days.
+   */
+  reservations: { takes: {  }; gives: ReservationList };
+  /**
+   * Takes an offer. The node then pays each minute through the channel, ten minutes ahead.
+   */
+  reserve: { takes: { body: ReservationOrder }; gives: ReservationView };
+  /**
+   * Ends a reservation early. What is paid stays paid, and the rest of its channel comes back.
+   */
+  end_reservation: { takes: { reservation: string }; gives: ReservationView };
+  /**
+   * The changes of all operators' scores, in the order of the ledger. The last page has the published scores.
+   */
+  score_feed: { takes: { start?: number }; gives: ScoreFeed };
   /**
    * Begins a session of 15 minutes for a key that has joined a tenant, or redeemed a ticket.
    */
