@@ -21,6 +21,9 @@
     │   ├── MissingPackage        a script needs a package that the runtime lacks and that cannot travel along
     │   ├── BadContract           a contract's bytes are refused: `fault` names why, `at` the place in its code
     │   ├── CompileError          a contract, Go or Rust does not compile: names file, line and column
+    │   ├── NoSuchFunction        no installed package has this function, or no provider sells it
+    │   ├── BrokenFunction        a function fails while it loads, or starts a second thread
+    │   ├── InexactFunction       a vote on a function whose results differ between machines
     │   ├── NotAModel             the file is no ONNX model that onnxruntime can load
     │   ├── UnsupportedOperator   a model has an operator that providers lack: names it
     │   ├── ExternalWeights       a model has weights in other files
@@ -224,6 +227,18 @@ class CompileError(UserError):
     pass
 
 
+class NoSuchFunction(UserError):
+    pass
+
+
+class BrokenFunction(UserError):
+    pass
+
+
+class InexactFunction(UserError):
+    pass
+
+
 class NotAModel(UserError):
     pass
 
@@ -406,6 +421,26 @@ class TooManyChannels(UserError):
 
 class StakeLocked(UserError):
     """The stake is lent, or it backs an offer."""
+
+
+class NotDisputable(UserError):
+    """No jury can judge the job: it is private, not exact, or was paid through a channel."""
+
+
+class DisputeTooLate(UserError):
+    pass
+
+
+class NeverSettled(UserError):
+    """The ledger has paid for no result of this job."""
+
+
+class JuryTooSmall(UserError):
+    pass
+
+
+class AlreadyRefuted(UserError):
+    pass
 
 
 class TicketSpent(UserError):

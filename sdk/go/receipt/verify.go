@@ -71,6 +71,8 @@ func invalid(step int, held []string, err error) Report {
 	return Report{Outcome: Invalid, Step: step, Held: held, Line: line}
 }
 
+const ofAJury = "unknown: this package cannot check the receipt of a jury; use quorate verify"
+
 // Verify checks a receipt with nothing but the pins.
 func Verify(receipt *values.Receipt, pins Pins) Report {
 	if receipt.Verdict.Rule == terms.OwnRule {
@@ -82,6 +84,9 @@ func Verify(receipt *values.Receipt, pins Pins) Report {
 			return invalid(number, report.Held, err)
 		}
 		report.Held = append(report.Held, step.name)
+		if step.name == "job" && e.job.Core.Disputes != nil {
+			return Report{Outcome: Unauthenticated, Step: -1, Line: ofAJury, Held: report.Held}
+		}
 	}
 	report.Network, report.Job, report.Simulated, report.Trust = e.network, e.agreed.Job, e.Simulated, e.Trust
 	report.Settled = e.settled != nil

@@ -123,6 +123,7 @@ app.command(
 app.command("quorate.cli.access.token:app", name="token", help="Let a program without a key use the node.")
 app.command("quorate.cli.compute:app", name="compute", help="The verbs of jobs once more: compute run is run.")
 app.command("quorate.cli.runtime:app", name="runtime", help="Install Python for the providers of this machine.")
+app.command("quorate.cli.function:app", name="function", help="Sell functions of installed Python packages.")
 app.command(
     "quorate.cli.shares.commands:app",
     name="shares",
@@ -137,6 +138,7 @@ app.command(
 app.command("quorate.cli.data:app", name="data", help="Send large files once, for many jobs.")
 app.command("quorate.cli.contract:app", name="contract", help="Build, run, deploy and call contracts.")
 app.command("quorate.cli.dashboard:app", name="dashboard", help="See your jobs and the network in a browser.")
+app.command("quorate.cli.dispute:app", name="dispute", help="Have a public result judged by a jury.")
 app.command("quorate.cli.verify:app", name="verify", help="Verify a receipt or an enclave's report offline.")
 app.command("quorate.cli.doctor:app", name="doctor", help="What is real, simulated or absent on this machine.")
 app.command("quorate.cli.errors:app", name="errors", help="Every error with its exit code and HTTP status.")

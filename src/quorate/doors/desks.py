@@ -13,6 +13,7 @@ from quorate.doors.verbs.table import (
     PURSE,
     REGISTRY,
     RESERVATIONS,
+    SCORES,
     TENANTS,
     Desks,
 )
@@ -27,6 +28,7 @@ from quorate.node.leaving import LeavingDesk
 from quorate.node.purse import Purse
 from quorate.node.roles.requester.desk import JobDesk
 from quorate.node.roles.requester.role import Requester
+from quorate.node.score_reader import ScoreReader
 from quorate.node.shell import Shell
 
 
@@ -54,6 +56,7 @@ def desks_of(node: Shell) -> Desks:
         PURSE: purse,
         FRIENDS: friends,
         CHANNELS: channels,
+        SCORES: ScoreReader(node, purse),
         LEAVING: LeavingDesk(node, purse, channels),
         **desks,
     }

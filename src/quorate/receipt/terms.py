@@ -123,6 +123,7 @@ def check_roster(exam: Exam) -> str:
     if panel:
         require(roster == panel.roster, "the members are not those that the ledger named")
     else:
+        require(exam.job.core.disputes is None, "the ledger has not drawn this jury")
         require(value_digest(roster) == terms.roster, "the roster is not the one of the agreement")
     require(roster.network == exam.network, "the roster is of another network")
     providers = [entry.provider for entry in roster.entries]
@@ -182,7 +183,7 @@ def check_escrow(exam: Exam, pinned: Checkpoint | None) -> str:
     if isinstance(opened, EscrowOpened):
         named = (opened.network, opened.agreement, opened.job)
         require(named == (exam.network, exam.agreement_id, exam.job_id), "the escrow is of another agreement")
-        asked = escrow_micro(terms) + (exam.job.core.call.deposit_micro if exam.job.core.call else 0)
+        asked = escrow_micro(terms) + (call.deposit_micro if (call := exam.job.core.effective_call) else 0)
         require(opened.escrow_micro == asked, "the escrow holds another sum than the agreement asks for")
     if exam.receipt.handovers:
         needed = last_era((exam.receipt.escrow, exam.receipt.settlement))

@@ -5,10 +5,11 @@ export const WORDS = {
  "sentences": {
   "operators": "Operators are named when their nodes are admitted. Nothing proves that two operators are not the same, or that members compute results themselves instead of sharing them.",
   "weights": "The requester's node chose the offers in the roster and their weights in the draw, from published reputation and from the load that it saw.",
+  "auction": "The requester's node held an auction, and this receipt does not show the bids that lost. The price chose the members, not chance: whoever bids least gets a place.",
   "tls": "Connections between nodes use classical TLS 1.3. Only signed and sealed messages are protected against quantum computers.",
   "usage": "The executors report the usage themselves. It is public, rounded up to a power of two. Sizes and timing are visible too.",
   "keeper": "The requester's node made this receipt. It may have left out acknowledgements, the last members that it asked in vain, and openings that it received. Members without an opening look silent.",
-  "resources": "Cores, storage, bandwidth and GPUs are what each provider says that it has. Nothing is reserved for the run, and nobody measures the bandwidth.",
+  "resources": "Cores, storage, bandwidth and GPUs are what each provider says that it has measured. They cap the job, and nothing is reserved for it. Nobody measures the line to a provider.",
   "ray_weakens": "Programs, inputs and results cross the cluster unsealed. Whoever can use the cluster can read and change them, and can take the provider's keys, because Ray unpickles what it gets.",
   "ledger_says": "Only the ledger says that the call ran on the latest state of the contract, that no other call was settled first, and which epoch and balances the contract saw. The contract's state is public.",
   "pending": "not settled yet: the ledger has not confirmed who was paid",
@@ -45,6 +46,7 @@ export const WORDS = {
   "out_of_bounds",
   "out_of_fuel",
   "output_limit",
+  "stopped",
   "success",
   "uncaught_exception",
   "unreachable",
@@ -60,7 +62,7 @@ export const WORDS = {
    "enclave": "",
    "who_sees": "provider sees input and output: the job is public, and anyone who is given its input or result may read it",
    "asked": "{asked} of {drawn} drawn members were asked to run it.",
-   "dispute": "A wrong result that enough executors agree on is not slashed, because there is no jury.",
+   "dispute": "A wrong result costs a bond only if a jury refutes it within a day. This receipt does not show that.",
    "caveats": [],
    "split": ""
   },
@@ -248,6 +250,20 @@ export const WORDS = {
    "caveats": [
     "The program is a model. It is not sealed: your node and the providers that are asked can keep its weights.",
     "A model is billed by the processor time that its provider reports."
+   ]
+  },
+  {
+   "word": "function",
+   "profiles": [
+    "pure",
+    "repeatable"
+   ],
+   "any_engine": false,
+   "runs_in_enclave": false,
+   "other_engines": "Nobody has voted on the result, so the provider could use any build of the function.",
+   "caveats": [
+    "The program is a function that its provider has installed. Name and build are that provider's word.",
+    "A function is billed by what its provider reports: seconds, bytes, and processor time as fuel. No instruction is counted. The limits of the job bound the bill."
    ]
   }
  ],

@@ -61,7 +61,7 @@ def start(state: JobState, now: Millis) -> JobStep:
     cohort, width = reserves.next_cohort(state)
     if not cohort:
         return endings.reject(state, now)
-    slots = tuple(Slot(member=member, assigned_ms=now, probed_ms=now, heard_ms=now) for member in cohort)
+    slots = tuple(Slot(member=member, asked_ms=now, assigned_ms=now, probed_ms=now, heard_ms=now) for member in cohort)
     current = Round(number=len(state.rounds) + 1, width=width, drawn=len(slots), slots=slots)
     state = replace(state, stage="round", stage_ms=now, rounds=(*state.rounds, current), decided_ms=Millis(0))
     state = note(state, now, f"round {current.number}: drawn {', '.join(member.hex()[:8] for member in cohort)}")
@@ -235,7 +235,7 @@ def _close_without_the_late(state: JobState, heard: Mapping[NodeId, Millis], now
 def roll(state: JobState) -> tuple[Effect, ...]:
     """Asks the ledger for a roll call, because this node cannot replace a member of a call. If the member does not
     answer the ledger either, another one takes its place in later calls."""
-    if state.value.core.call is None:
+    if not state.value.core.is_drawn_by_ledger:
         return ()
     return (Post(CallRoll(network=state.terms.network, agreement=state.agreement_id)),)
 
@@ -247,7 +247,7 @@ def _fill(state: JobState, now: Millis) -> JobStep:
     if state.terms.is_joint and not any(slot.commit for slot in current.live):
         return endings.break_off(state, now)
     spare = reserves.spare(state)[: current.width - len(current.live)]
-    fresh = tuple(Slot(member=member, assigned_ms=now, probed_ms=now, heard_ms=now) for member in spare)
+    fresh = tuple(Slot(member=member, asked_ms=now, assigned_ms=now, probed_ms=now, heard_ms=now) for member in spare)
     if fresh:
         state = with_round(state, msgspec.structs.replace(current, slots=(*current.slots, *fresh)))
         state = note(state, now, f"replaced by {', '.join(slot.member.hex()[:8] for slot in fresh)}")
@@ -357,7 +357,7 @@ def _silence_borne(state: JobState, last_ms: Millis) -> int:
     call is reported soon, because the next call on the contract needs it too."""
     if reserves.spare(state) or reserves.next_cohort(state)[0]:
         return SILENCE_MS
-    return max(SILENCE_MS if state.value.core.call else RETURN_MS, last_ms - state.stage_ms)
+    return max(SILENCE_MS if state.value.core.is_drawn_by_ledger else RETURN_MS, last_ms - state.stage_ms)
 
 
 def _silence_of(slot: Slot) -> str:

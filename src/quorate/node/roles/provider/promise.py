@@ -16,7 +16,7 @@ from quorate.model.agreement import Roster
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
 from quorate.model.evidence import Signed
-from quorate.model.offer import Offer, Prices
+from quorate.model.offer import FunctionOffer, Offer, Prices
 from quorate.model.transaction import Answer, AskOffer, PostOffer, WithdrawOffer
 from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
 from quorate.model.views import NO_STAKE
@@ -31,14 +31,18 @@ WITHDRAWN_PAUSE_MS = 1_000
 """How long to wait if the ledger refuses an offer because a later one was withdrawn. It accepts a new one then."""
 ASKERS_MAX = 64
 """So many of those who asked last get a new offer at once. The others hear of it from the ledger."""
-MADE_MAX = 256
-"""How many of its offers a provider remembers. It makes a few in the longest term of an agreement."""
+MADE_MAX = 2_048
+"""How many of its offers a provider remembers. The longest term of an agreement has 720 hours, and a new price or
+runtime makes one more offer."""
+LOOK_MS = 60_000
+"""How often a provider compares the age of its offer with the wall clock. Timers stand still while a laptop sleeps."""
 
 
 def _able_to(offer: Offer, capabilities: tuple[str, ...]) -> Offer:
     """The offer with these capabilities, and without the privacy tiers and the enclave that need others."""
     tiers = tuple(price for price in offer.tiers if price in tier_prices(capabilities, price.per_mille))
     enclave = offer.enclave if offer.enclave and offer.enclave.family in capabilities else None
+    capabilities += tuple(function.capability for function in offer.functions)
     return msgspec.structs.replace(offer, capabilities=capabilities, tiers=tiers, enclave=enclave)
 
 
@@ -61,9 +65,11 @@ class Promise:
         if node.service.takes_work:  # before the mesh opens, so that whoever sees this node can also find it
             self.publish()
         self.renewal = node.alarm("offer", lambda key, turn: self.renew(turn))
+        self._look = node.alarm("offer age", self._renew_if_old)
 
     def begin(self, turn: Turn) -> None:
         """Posts the offer. Withdraws the offer of an earlier start that this machine can no longer keep."""
+        self._look.set(Millis(self._node.now() + LOOK_MS))
         if not self._node.service.takes_work:
             turn.save("own_offer", b"offer", None)
             turn.save("own_offer", b"made", b"".join(self._made))
@@ -113,6 +119,11 @@ class Promise:
     def _age_ms(self) -> int:
         return self._node.ports.clock.now_ms() - self.offer.issued_ms
 
+    def _renew_if_old(self, key: bytes, turn: Turn) -> None:
+        self._look.set(Millis(self._node.now() + LOOK_MS))
+        if self._age_ms() > (self.offer.expires_ms - self.offer.issued_ms) // 2 + LOOK_MS:
+            self.renew(turn)
+
     def renew(self, turn: Turn) -> None:
         """Posts the offer with new dates. Not while the node takes no work: `reconsider` renews it afterwards."""
         if self._is_off:
@@ -133,6 +144,14 @@ class Promise:
         self.runtimes = runtimes
         self.offer = _able_to(self.offer, self._measured + runtimes)
         self.renew(turn)
+
+    def offer_functions(self, functions: tuple[FunctionOffer, ...], turn: Turn) -> None:
+        """Makes a new offer instead of the old one, which may name other prices or builds."""
+        if functions != self.offer.functions:
+            self.withdraw(self.offer.issued_ms, turn)
+            offer = msgspec.structs.replace(self.offer, functions=functions)
+            self.offer = _able_to(offer, self._measured + self.runtimes)
+            self.renew(turn)
 
     def offer_prices(self, prices: Prices, turn: Turn) -> None:
         """Makes a new offer. The old one stays binding until it expires."""

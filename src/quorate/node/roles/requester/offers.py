@@ -18,6 +18,7 @@ from quorate.crypto.wrapping import check_seal_public
 from quorate.mail.postbox import Letter
 from quorate.mail.shares import Shares
 from quorate.market.finding import ANY, Wanted, is_promising, offer_on
+from quorate.model.agreement import Roster
 from quorate.model.codec import decode
 from quorate.model.evidence import Signed
 from quorate.model.finding import KNOWN_MAX
@@ -32,8 +33,10 @@ from quorate.node.rows import pack, unpack
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 
-OFFER_DAYS = 30
-"""How long an offer stays that no job names. The ledger lets none stand longer."""
+OFFER_DAYS = 2
+"""How long an offer stays that no job names. Providers make a new one each hour."""
+NAMED_DAYS = 32
+"""How long an offer stays for a job under way: longer than any term. At its end, the job keeps what it needs."""
 WAITING_MAX = 1_024
 STANDS_WITHIN_MS = 60_000
 ASK_SOON_MS = 100
@@ -73,6 +76,7 @@ class Offers:
         self._trade = trade
         self._again = shell.alarm("standing", self._ask)
         self._unposted: Shares[NodeId, Digest, Unposted] = Shares(WAITING_MAX)
+        self._named: dict[Digest, None] = {}
         self._asked: dict[Digest, Asked] = {}
         self._followed: dict[NodeId, Digest | None] = {}
         """With the digest that each has last answered. Those who were found last are at the end."""
@@ -167,6 +171,19 @@ class Offers:
         row = self._shell.ports.store.load("offer", offer) or self._shell.ports.store.load(ANSWER_ROWS, offer)
         return unpack(row, Signed) if row else None
 
+    def keep_for_job(self, roster: Roster | None) -> None:
+        """Keeps the offers of a roster until the receipt of its job needs them. Some may not have come yet."""
+        for key in (entry.offer for entry in roster.entries) if roster else ():
+            if key not in self._named:
+                self._named[key] = None
+                if signed := self.kept(key):
+                    self._keep(key, signed, NAMED_DAYS)
+        while len(self._named) > WAITING_MAX:
+            del self._named[next(iter(self._named))]
+
+    def _keep(self, key: Digest, signed: Signed, days: int) -> None:
+        self._shell.calendar.use((("offer", key), *self._shell.kept.things((signed,))), days)
+
     def heard(self, letter: Letter, turn: Turn) -> None:
         """Handles an offer from a provider. Raises BadSeal if its seal key cannot be used."""
         offer, key = decode(letter.body, Offer), body_digest("offer", letter.body)
@@ -203,7 +220,7 @@ class Offers:
         self._shell.stamps.add(waiting.stamp)
         self._shell.kept.keep((waiting.signed,))
         turn.save("offer", key, pack(waiting.signed))
-        self._shell.calendar.use((("offer", key), *self._shell.kept.things((waiting.signed,))), OFFER_DAYS)
+        self._keep(key, waiting.signed, NAMED_DAYS if key in self._named else OFFER_DAYS)
         self._trade.learn(waiting.signed, waiting.offer)
         self._unposted.pop(key)
 

@@ -33,6 +33,7 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
+from quorate.model.dispute import Refuted
 from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop
 from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Hello, Proven, Signed
@@ -56,6 +57,7 @@ from quorate.node.roles.requester.experience import OwnExperience
 from quorate.node.roles.requester.finder import Finder
 from quorate.node.roles.requester.here import OwnWorkers
 from quorate.node.roles.requester.history import JobHistory, listing
+from quorate.node.roles.requester.juries import Juries
 from quorate.node.roles.requester.lending import Lending
 from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.offers import Offers
@@ -120,6 +122,7 @@ class Requester(Role):
         self.challenges = EvidenceDesk(node, self.jobs.live)
         self._lending = Lending(self.jobs.live, node.calendar, node.now())
         self.history = JobHistory(self.jobs, node.ports.store)
+        self.juries = Juries(node, self.history.get)
         self.by_agreement: dict[bytes, JobId] = {}
         self._agreements: dict[bytes, Signed] = {}
         node.telemetry.read["quorate_jobs_open"] = lambda: by_stage(Stage, self.jobs.live.values())
@@ -148,6 +151,7 @@ class Requester(Role):
 
     def restore(self, turn: Turn) -> None:
         self.offers.restore()
+        self.juries.restore()
         self.experience.restore()
         self.finder.look_soon()
 
@@ -155,7 +159,7 @@ class Requester(Role):
         self.offers.ask_soon()
 
     def lends(self, peer: NodeId, digest: Digest) -> bool:
-        return self._lending.allows(peer, digest)
+        return self._lending.allows(peer, digest) or self.juries.lends(peer, digest)
 
     def end_of_turn(self, turn: Turn) -> None:
         self.paying.end_of_turn(turn)
@@ -204,6 +208,7 @@ class Requester(Role):
             Offer: self.offers.heard,
             Standing: self.offers.standing,
             ContractHead: self.contracts.answered_head,
+            **self.juries.letters(),
             Pulse: self._pulse,
             MemberEvidence: self._evidence,
             LogPart: self._log_part,
@@ -254,7 +259,7 @@ class Requester(Role):
             self.experience.job_ended(state, turn)
             if state.agreement:
                 turn.drop(self.by_agreement, state.agreement_id)
-            if state.value.core.call:
+            if state.value.core.effective_call:
                 turn.after.append(partial(self.contracts.keep_state, state))
         elif state.agreement:
             turn.put(self.by_agreement, state.agreement_id, state.job_id)
@@ -272,7 +277,7 @@ class Requester(Role):
         for effect in effects:
             if isinstance(effect, Send):
                 turn.send(effect.to, effect.value, after_save=effect.after_save)
-            elif isinstance(effect, Post) and self.jobs.live[key].value.core.call:
+            elif isinstance(effect, Post) and self.jobs.live[key].value.core.effective_call:
                 turn.after.append(partial(self._post_call, job_id, effect))
             elif isinstance(effect, Post):
                 self.node.transactions.post(self, key, effect, turn)
@@ -306,6 +311,10 @@ class Requester(Role):
 
     def _match(self, job_id: JobId, turn: Turn) -> None:
         state = self.jobs.live[job_id]
+        if state.value.core.disputes:
+            if found := self.juries.match(state, turn):
+                self.jobs.step(job_id, found, turn)
+            return
         if through := self.paying.match(state):
             self.jobs.step(job_id, through, turn)
             return
@@ -373,6 +382,8 @@ class Requester(Role):
         kind = EVENTS.of(event)
         if kind is EscrowOpened:
             self._escrow_opened(decode(event, EscrowOpened), proven, turn)
+        elif kind is Refuted:
+            self.juries.refuted(event, turn)
         elif kind is Settlement:
             settlement = decode(event, Settlement)
             job_id = self.by_agreement.get(settlement.agreement)
@@ -390,4 +401,5 @@ class Requester(Role):
         signed = turn.drop(self._agreements, job_id) or self.node.postbox.sign([state.terms])[0]
         self.node.kept.keep((*proven.checkpoints, signed))
         self.offers.follow(entry.provider for entry in (event.panel.roster.entries if event.panel else ()))
+        self.offers.keep_for_job(event.panel.roster if event.panel else state.roster)
         self.jobs.step(job_id, Opened(event, proven, signed), turn)
