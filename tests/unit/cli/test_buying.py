@@ -17,9 +17,8 @@ from quorate.errors import UserError
 
 
 def drafted(folder: Path, **options: Any) -> Draft:
-    (folder / "program.wasm").write_bytes(PROGRAM)
     (folder / "input").write_bytes(b"abc")
-    return draft_of(JobOptions(input=folder / "input", **options), [str(folder / "program.wasm")])
+    return draft_of(JobOptions(input=folder / "input", **options), [str(PROGRAM)])
 
 
 def test_the_terms_reach_the_job_and_its_match_clock_outlasts_the_bidding(tmp_path: Path) -> None:
