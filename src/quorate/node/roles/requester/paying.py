@@ -59,15 +59,16 @@ class Paying(ChannelSide):
         self._terms: dict[bytes, tuple[bytes, bytes]] = {}
         """Channel and agreement of each job under way."""
         self._resting: dict[bytes, int] = {}
+        self.is_taken: Callable[[bytes], bool] = lambda channel: False
+        """Whether a channel pays for a reservation, and so for no job."""
         node.read(AskVoucher, self._reminded)
 
     def of(self, core: JobCore) -> list[ChannelState]:
         """The open channels that could pay for this job: only those of its own requester."""
         if not self.machines.live or not may_use_channel(core):
             return []
-        return [
-            one for one in self.machines.live.values() if one.stage == "open" and one.opened.payer == core.requester
-        ]
+        usable = (one for key, one in self.machines.live.items() if one.stage == "open" and not self.is_taken(key))
+        return [one for one in usable if one.opened.payer == core.requester]
 
     def learn(self, event: Proved, turn: Turn) -> None:
         super().learn(event, turn)

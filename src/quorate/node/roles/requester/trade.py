@@ -11,6 +11,7 @@ from quorate.crypto.digests import digest
 from quorate.errors import NoNetwork
 from quorate.jobs.admission import require_honoured
 from quorate.jobs.explain import removal_note
+from quorate.jobs.holding import as_held
 from quorate.jobs.quote import quoted
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
 from quorate.market.awarding import foreseen
@@ -30,6 +31,7 @@ from quorate.model.submission import QuoteRequest
 from quorate.model.transaction import AskStanding, Standing
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.views import Quote
+from quorate.node.roles.requester.spreader import Spreader
 
 ASK_EVERY_MS = 1_000
 WEIGH_EVERY_MS = 200
@@ -57,6 +59,7 @@ class Trade:
         self._kept = kept
         self._keys = keys
         self._book = Book()
+        self._spreader = Spreader(self._book)
         self._reputation: dict[NodeId, int] = {}
         self._standing: dict[Digest, tuple[str, str]] = {}
         self._promised_by: dict[Digest, NodeId] = {}
@@ -168,6 +171,7 @@ class Trade:
         )
         removed = tuple(removal_note(removal, now_ms) for removal in found.removed)
         if isinstance(found, Match):
+            found = self._spreader.spread(found, state, jobs, now_ms)
             return Matched(found.agreement, None if state.value.core.call else found.roster, removed)
         return Unmatched(found.error, found.detail, removed)
 
@@ -187,7 +191,7 @@ class Trade:
         check_caps(job, self._genesis)
         require_honoured(job.core)
         asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
-        listings = self._live(now_ms)
+        listings = as_held(job.core, self._live(now_ms))
         found = foreseen(asked, listings, self._weights(jobs, now_ms))
         offers = {listing.offer.provider: listing.offer for listing in listings}
         return quoted(asked, found, offers, request.colluders_per_mille, request.program)
