@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from tests.support.ledger_auctions import Auction
 from tests.support.ledger_calls import Calls
 from tests.support.ledger_members import admission, removal, take
 from tests.support.ledger_tickets import Booth
@@ -349,6 +350,19 @@ def _fine() -> tuple[World, Identity, Value]:
         world.stranger,
         made(Register, network=world.network, bundle=world.stranger.bundle, role="node"),
     )
+
+
+@case(Status.OFFER_CHANGED)
+def _answers_for_another_buyer() -> tuple[World, Identity, Value]:
+    auction = Auction(requester=NONCE)
+    return auction.world, auction.world.node, auction.order()
+
+
+@case(Status.OFFER_USED)
+def _answers_for_one_job() -> tuple[World, Identity, Value]:
+    auction = Auction(jobs=1)
+    assert auction.status(auction.order()) == "ok"
+    return auction.world, auction.world.node, auction.order()
 
 
 @case(Status.TICKET_KEY_TAKEN)
