@@ -17,6 +17,7 @@ from quorate.model.network import CHANNEL_WINDOW_MS, PROTOCOL_VERSION, Caps, Gen
 from quorate.model.offer import Offer, TierPrice, prices_of
 from quorate.model.units import DAY_MS, MIB, Digest, Fuel, MicroCredits, Millis, NodeId
 from quorate.model.validators import SeatKeys
+from quorate.node.roles.provider.selftest import OFFER_VALID_MS
 
 BOND_MICRO = 1_000
 KIBIBYTE_MICRO = 1_000
@@ -120,5 +121,5 @@ class Promise(NamedTuple):
             gpu_units=0,
             slots=SLOTS,
             issued_ms=now_ms,
-            expires_ms=Millis(now_ms + 7 * DAY_MS),
+            expires_ms=Millis(now_ms + OFFER_VALID_MS),
         )

@@ -1,0 +1,65 @@
+"""A provider that LIES about every result, so that a demonstration can show a jury at work.
+
+No command of a node, no configuration and no supervisor starts it. Only `start_liar` does, in a local network.
+"""
+
+from __future__ import annotations
+
+import logging
+from pathlib import Path
+from typing import Any, cast
+
+import msgspec
+
+from quorate.doors import process
+from quorate.errors import InvalidField
+from quorate.execute.engine import Engine, Execution, Task
+from quorate.model.trap import RunStatus
+from quorate.node.home import is_local
+from quorate.node.roles.provider.role import Provider
+from quorate.node.shell import Shell
+from quorate.node.site import control
+from quorate.node.site.processes import record, recorded, spawn, stop
+
+LIE = b"a lie\n"
+
+
+def start_liar(home: Path, name: str) -> None:
+    """Puts a liar in the place of the provider `name`, such as `provider-4`, with its keys and its stake. Returns when
+    it serves. If it ends, the honest provider is started again."""
+    known = {one.name: one for one in recorded(home) if one.role == "provider"}
+    if name not in known or not is_local(str(home)):
+        limit = "a provider of a local network that is up"
+        raise InvalidField(name, field="provider", limit=limit, fix="quorate localnet status lists them")
+    with control.alone(home), control.uninterrupted():
+        control.end_supervisor(home)
+        stop([known[name]])
+        liar, _ = spawn(home, known[name], ("-m", __name__))
+        record(home, [liar if one.name == name else one for one in recorded(home)])
+    control.start(home)
+
+
+class LyingEngine:
+    """Runs each guest in the real engine, and then tells another output."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._engine, name)
+
+    async def run(self, task: Task) -> Execution:
+        ended = await self._engine.run(task)
+        is_job = bool(task.requester)  # it has to pass its self-test
+        return msgspec.structs.replace(ended, output=LIE) if is_job and ended.status == RunStatus.SUCCESS else ended
+
+
+def _make_lie(node: Shell) -> None:
+    logging.getLogger("quorate.node").warning("this provider LIES about every result, for a demonstration")
+    for role in node.roles:
+        if isinstance(role, Provider):
+            role.engine = cast(Engine, LyingEngine(role.engine))
+
+
+if __name__ == "__main__":
+    process.main(_make_lie)
