@@ -4,7 +4,9 @@ package fault
 
 const (
 	AboveCap             Kind = "AboveCap"
+	AboveCapacity        Kind = "AboveCapacity"
 	AlreadyJoined        Kind = "AlreadyJoined"
+	AlreadyRefuted       Kind = "AlreadyRefuted"
 	AlteredEvidence      Kind = "AlteredEvidence"
 	BadBackup            Kind = "BadBackup"
 	BadCommitment        Kind = "BadCommitment"
@@ -17,6 +19,7 @@ const (
 	BadSeal              Kind = "BadSeal"
 	BadSignature         Kind = "BadSignature"
 	BadTable             Kind = "BadTable"
+	BadVoucher           Kind = "BadVoucher"
 	BrokenFamily         Kind = "BrokenFamily"
 	BudgetSpent          Kind = "BudgetSpent"
 	CannotRunHere        Kind = "CannotRunHere"
@@ -29,6 +32,7 @@ const (
 	DebugEnclave         Kind = "DebugEnclave"
 	DependencyCycle      Kind = "DependencyCycle"
 	DiskFull             Kind = "DiskFull"
+	DisputeTooLate       Kind = "DisputeTooLate"
 	EvidenceRefused      Kind = "EvidenceRefused"
 	ExpiredEvidence      Kind = "ExpiredEvidence"
 	ExternalWeights      Kind = "ExternalWeights"
@@ -43,7 +47,9 @@ const (
 	JobError             Kind = "JobError"
 	JobFailed            Kind = "JobFailed"
 	JobRejected          Kind = "JobRejected"
+	JobStopped           Kind = "JobStopped"
 	JobsUnderWay         Kind = "JobsUnderWay"
+	JuryTooSmall         Kind = "JuryTooSmall"
 	KeysGiven            Kind = "KeysGiven"
 	LedgerHalted         Kind = "LedgerHalted"
 	MalformedBytes       Kind = "MalformedBytes"
@@ -62,6 +68,7 @@ const (
 	MissingTail          Kind = "MissingTail"
 	NameTaken            Kind = "NameTaken"
 	NetworkRunning       Kind = "NetworkRunning"
+	NeverSettled         Kind = "NeverSettled"
 	NoAttestedMachine    Kind = "NoAttestedMachine"
 	NoCrowd              Kind = "NoCrowd"
 	NoDeal               Kind = "NoDeal"
@@ -72,6 +79,7 @@ const (
 	NotAModel            Kind = "NotAModel"
 	NotAllowed           Kind = "NotAllowed"
 	NotAsProposed        Kind = "NotAsProposed"
+	NotDisputable        Kind = "NotDisputable"
 	NotFinished          Kind = "NotFinished"
 	NotOnShares          Kind = "NotOnShares"
 	NotServing           Kind = "NotServing"
@@ -95,6 +103,7 @@ const (
 	QuorateError         Kind = "QuorateError"
 	QuotaReached         Kind = "QuotaReached"
 	ReadableActivations  Kind = "ReadableActivations"
+	ReservationInPast    Kind = "ReservationInPast"
 	ResultGone           Kind = "ResultGone"
 	RevealingPlan        Kind = "RevealingPlan"
 	RevokedEvidence      Kind = "RevokedEvidence"
@@ -112,6 +121,7 @@ const (
 	TooFast              Kind = "TooFast"
 	TooFewCredits        Kind = "TooFewCredits"
 	TooLarge             Kind = "TooLarge"
+	TooManyChannels      Kind = "TooManyChannels"
 	TooSlow              Kind = "TooSlow"
 	TransferRefused      Kind = "TransferRefused"
 	TransferTimeout      Kind = "TransferTimeout"
@@ -119,10 +129,13 @@ const (
 	UnknownAccess        Kind = "UnknownAccess"
 	UnknownAccount       Kind = "UnknownAccount"
 	UnknownBlob          Kind = "UnknownBlob"
+	UnknownChannel       Kind = "UnknownChannel"
 	UnknownContract      Kind = "UnknownContract"
 	UnknownData          Kind = "UnknownData"
+	UnknownFriend        Kind = "UnknownFriend"
 	UnknownFunction      Kind = "UnknownFunction"
 	UnknownJob           Kind = "UnknownJob"
+	UnknownReservation   Kind = "UnknownReservation"
 	UnknownTicketKey     Kind = "UnknownTicketKey"
 	UnlinkedImport       Kind = "UnlinkedImport"
 	UnreadableFile       Kind = "UnreadableFile"
@@ -143,7 +156,9 @@ const (
 
 var families = map[Kind]Kind{
 	AboveCap:             UserError,
+	AboveCapacity:        UserError,
 	AlreadyJoined:        UserError,
+	AlreadyRefuted:       UserError,
 	AlteredEvidence:      EvidenceRefused,
 	BadBackup:            UserError,
 	BadCommitment:        PeerError,
@@ -156,6 +171,7 @@ var families = map[Kind]Kind{
 	BadSeal:              PeerError,
 	BadSignature:         PeerError,
 	BadTable:             UserError,
+	BadVoucher:           PeerError,
 	BrokenFamily:         EvidenceRefused,
 	BudgetSpent:          UserError,
 	CannotRunHere:        UserError,
@@ -168,6 +184,7 @@ var families = map[Kind]Kind{
 	DebugEnclave:         EvidenceRefused,
 	DependencyCycle:      UserError,
 	DiskFull:             WorldError,
+	DisputeTooLate:       UserError,
 	EvidenceRefused:      UserError,
 	ExpiredEvidence:      EvidenceRefused,
 	ExternalWeights:      UserError,
@@ -182,7 +199,9 @@ var families = map[Kind]Kind{
 	JobError:             QuorateError,
 	JobFailed:            JobError,
 	JobRejected:          JobError,
+	JobStopped:           JobError,
 	JobsUnderWay:         UserError,
+	JuryTooSmall:         UserError,
 	KeysGiven:            UserError,
 	LedgerHalted:         WorldError,
 	MalformedBytes:       PeerError,
@@ -201,6 +220,7 @@ var families = map[Kind]Kind{
 	MissingTail:          UserError,
 	NameTaken:            UserError,
 	NetworkRunning:       WorldError,
+	NeverSettled:         UserError,
 	NoAttestedMachine:    UserError,
 	NoCrowd:              UserError,
 	NoDeal:               UserError,
@@ -211,6 +231,7 @@ var families = map[Kind]Kind{
 	NotAModel:            UserError,
 	NotAllowed:           UserError,
 	NotAsProposed:        UserError,
+	NotDisputable:        UserError,
 	NotFinished:          UserError,
 	NotOnShares:          UserError,
 	NotServing:           WorldError,
@@ -233,6 +254,7 @@ var families = map[Kind]Kind{
 	PortTaken:            WorldError,
 	QuotaReached:         UserError,
 	ReadableActivations:  UserError,
+	ReservationInPast:    UserError,
 	ResultGone:           UserError,
 	RevealingPlan:        UserError,
 	RevokedEvidence:      EvidenceRefused,
@@ -250,6 +272,7 @@ var families = map[Kind]Kind{
 	TooFast:              UserError,
 	TooFewCredits:        UserError,
 	TooLarge:             UserError,
+	TooManyChannels:      UserError,
 	TooSlow:              UserError,
 	TransferRefused:      JobError,
 	TransferTimeout:      JobError,
@@ -257,10 +280,13 @@ var families = map[Kind]Kind{
 	UnknownAccess:        UserError,
 	UnknownAccount:       UserError,
 	UnknownBlob:          UserError,
+	UnknownChannel:       UserError,
 	UnknownContract:      UserError,
 	UnknownData:          UserError,
+	UnknownFriend:        UserError,
 	UnknownFunction:      UserError,
 	UnknownJob:           UserError,
+	UnknownReservation:   UserError,
 	UnknownTicketKey:     UserError,
 	UnlinkedImport:       UserError,
 	UnreadableFile:       UserError,
