@@ -21,6 +21,7 @@ const (
 	BadTable             Kind = "BadTable"
 	BadVoucher           Kind = "BadVoucher"
 	BrokenFamily         Kind = "BrokenFamily"
+	BrokenFunction       Kind = "BrokenFunction"
 	BudgetSpent          Kind = "BudgetSpent"
 	CannotRunHere        Kind = "CannotRunHere"
 	ClockSkew            Kind = "ClockSkew"
@@ -40,6 +41,7 @@ const (
 	ForbiddenImport      Kind = "ForbiddenImport"
 	ForeignChain         Kind = "ForeignChain"
 	IdempotencyConflict  Kind = "IdempotencyConflict"
+	InexactFunction      Kind = "InexactFunction"
 	Interrupted          Kind = "Interrupted"
 	InvalidField         Kind = "InvalidField"
 	InvitationRefused    Kind = "InvitationRefused"
@@ -74,6 +76,7 @@ const (
 	NoDeal               Kind = "NoDeal"
 	NoEvidence           Kind = "NoEvidence"
 	NoNetwork            Kind = "NoNetwork"
+	NoSuchFunction       Kind = "NoSuchFunction"
 	NoTicket             Kind = "NoTicket"
 	NotAMember           Kind = "NotAMember"
 	NotAModel            Kind = "NotAModel"
@@ -173,6 +176,7 @@ var families = map[Kind]Kind{
 	BadTable:             UserError,
 	BadVoucher:           PeerError,
 	BrokenFamily:         EvidenceRefused,
+	BrokenFunction:       UserError,
 	BudgetSpent:          UserError,
 	CannotRunHere:        UserError,
 	ClockSkew:            WorldError,
@@ -192,6 +196,7 @@ var families = map[Kind]Kind{
 	ForbiddenImport:      UserError,
 	ForeignChain:         EvidenceRefused,
 	IdempotencyConflict:  UserError,
+	InexactFunction:      UserError,
 	Interrupted:          WorldError,
 	InvalidField:         UserError,
 	InvitationRefused:    UserError,
@@ -226,6 +231,7 @@ var families = map[Kind]Kind{
 	NoDeal:               UserError,
 	NoEvidence:           JobFailed,
 	NoNetwork:            WorldError,
+	NoSuchFunction:       UserError,
 	NoTicket:             UserError,
 	NotAMember:           UserError,
 	NotAModel:            UserError,

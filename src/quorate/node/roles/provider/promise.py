@@ -16,7 +16,7 @@ from quorate.model.agreement import Roster
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
 from quorate.model.evidence import Signed
-from quorate.model.offer import Offer, Prices
+from quorate.model.offer import FunctionOffer, Offer, Prices
 from quorate.model.transaction import Answer, AskOffer, PostOffer, WithdrawOffer
 from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
 from quorate.model.views import NO_STAKE
@@ -42,6 +42,7 @@ def _able_to(offer: Offer, capabilities: tuple[str, ...]) -> Offer:
     """The offer with these capabilities, and without the privacy tiers and the enclave that need others."""
     tiers = tuple(price for price in offer.tiers if price in tier_prices(capabilities, price.per_mille))
     enclave = offer.enclave if offer.enclave and offer.enclave.family in capabilities else None
+    capabilities += tuple(function.capability for function in offer.functions)
     return msgspec.structs.replace(offer, capabilities=capabilities, tiers=tiers, enclave=enclave)
 
 
@@ -143,6 +144,14 @@ class Promise:
         self.runtimes = runtimes
         self.offer = _able_to(self.offer, self._measured + runtimes)
         self.renew(turn)
+
+    def offer_functions(self, functions: tuple[FunctionOffer, ...], turn: Turn) -> None:
+        """Makes a new offer instead of the old one, which may name other prices or builds."""
+        if functions != self.offer.functions:
+            self.withdraw(self.offer.issued_ms, turn)
+            offer = msgspec.structs.replace(self.offer, functions=functions)
+            self.offer = _able_to(offer, self._measured + self.runtimes)
+            self.renew(turn)
 
     def offer_prices(self, prices: Prices, turn: Turn) -> None:
         """Makes a new offer. The old one stays binding until it expires."""
