@@ -61,7 +61,6 @@ from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer import Sequencer
 from quorate.node.shell import Ports, Shell
-from quorate.node.site.member_keys import worker_keys_in
 from quorate.ports import Store
 from quorate.privacy.tiers import tier_prices
 
@@ -119,7 +118,6 @@ def _ports(config: NodeConfig, genesis: Genesis, identity: Identity) -> Ports:
 def _requester(config: NodeConfig, node: Shell) -> Requester:
     role = Requester(node, config.device_class, Path(config.home), config.region)
     if config.runs_jobs and "provider" not in config.roles and tiers_of(config.device_class):
-        worker_keys_in(config.folder)
         role.here.duty = _duty(msgspec.structs.replace(config, sim_enclave=False), node)
     return role
 

@@ -21,6 +21,7 @@ from quorate.node.home import is_local, start_command, stop_command
 from quorate.node.roles.provider.memory import slots_for_each
 from quorate.node.site.caps import NO_CAPS, NodeCaps
 from quorate.node.site.extras import check_door, require_owner
+from quorate.node.site.member_keys import worker_keys_in
 
 KEEP_DAYS_MAX = 36_500
 LEDGER_FOLDERS = ("sequencer", "validator")
@@ -115,6 +116,8 @@ def configure(home: Path, switches: Switches) -> list[NodeConfig]:
         check_door(config.door)
         require_owner(config.runs_jobs, config.roles)
     for config in configs:
+        if config.runs_jobs:
+            worker_keys_in(config.folder)
         save_config(config)
     return configs
 
