@@ -54,6 +54,7 @@ class Cast:
     shares: bool = False
     enclaves: bool = False
     models: bool = False
+    uptime_per_mille: int = 0
     packages: Mapping[str, Path] = field(default_factory=dict)
     pace: HistoryPace = USUAL_PACE
     roles: Mapping[str, Callable[[Shell], Role]] = field(default_factory=dict)
@@ -147,6 +148,7 @@ class Town:
 
         async def measure(started: Engine) -> Offer:
             offer = promise.dated(ports.clock.now_ms(), seal_key.public)
+            offer = replace(offer, uptime_per_mille=self.cast.uptime_per_mille)
             return with_models(offer) if self.cast.models else offer
 
         launcher = launcher_in_world(self.weather, ports, self.cast.packages.get(name)) if self.cast.enclaves else None

@@ -19,6 +19,7 @@ from quorate.model.resources import PLAIN
 from quorate.model.split import split_lines
 from quorate.model.validators import ValidatorSet
 from quorate.privacy.tiers import tier_of
+from quorate.receipt import jury
 from quorate.receipt.channel import CHOSEN, VOUCHED
 from quorate.receipt.enclaves import root_lines
 from quorate.receipt.exam import Exam, short
@@ -99,6 +100,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         method_of(exam.agreement.proof).trusted(receipt.verdict),
         *root_lines(exam),
         words.dispute,
+        jury.LEDGER_SAYS if core.disputes else "",
         OPERATORS,
         *((CHOSEN, VOUCHED) if exam.agreement.channel else (AUCTION if core.buy and core.buy.is_auction else WEIGHTS,)),
         _engine(exam),

@@ -41,6 +41,7 @@ from quorate.privacy.tiers import tier_of
 from quorate.receipt.channel import FINAL, UNPAID, is_paid
 from quorate.receipt.enclaves import advisories
 from quorate.receipt.exam import Exam, StepFailed, require
+from quorate.receipt.jury import finding
 from quorate.receipt.rounds import check_ballots, check_delivery, check_members, check_verdict
 from quorate.receipt.session import session_lines
 from quorate.receipt.settlement import PENDING, check_settlement
@@ -168,7 +169,7 @@ def _simulated_first(simulated: tuple[str, ...]) -> str:
 
 def _consistent(exam: Exam, pins: Pins, steps: tuple[StepResult, ...], now_ms: Millis | None) -> ReceiptCheck:
     simulated, settlement = exam.receipt.simulated, exam.settlement
-    result = _as_ruled(exam, steps[10].sentence)
+    result = _as_ruled(exam, steps[10].sentence) + finding(exam)
     through = bool(exam.agreement.channel)
     settled = is_paid(exam) if through else settlement is not None
     if pins.network is None or not settled:

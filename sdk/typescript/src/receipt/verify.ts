@@ -43,6 +43,8 @@ export interface ReceiptCheck {
   readonly trust: readonly string[];
 }
 
+const OF_A_JURY = "unknown: this package cannot check the receipt of a jury; use quorate verify";
+
 const STEPS = Object.entries({
   form: terms.checkForm,
   network: terms.checkNetwork,
@@ -76,7 +78,13 @@ export function verify(given: Receipt | string | Bytes, { network, checkpoint }:
       return { outcome: "unauthenticated", step: -1, line: OWN_RUN, steps, ...nothing };
     }
     const exam = new Exam(receipt, pinned, checkpoint);
-    for (const [name, step] of STEPS) steps.push({ number: steps.length, name, holds: true, sentence: step(exam) });
+    for (const [name, step] of STEPS) {
+      steps.push({ number: steps.length, name, holds: true, sentence: step(exam) });
+      if (name === "job" && exam.job().core.disputes) {
+        const nothing = { job: "", accepted: false, settled: false, simulated: [], trust: [] };
+        return { outcome: "unauthenticated", step: -1, line: OF_A_JURY, steps, ...nothing };
+      }
+    }
     return consistent(exam, steps);
   } catch (fault) {
     if (!(fault instanceof QuorateError) || fault instanceof OtherVersion) throw fault;
