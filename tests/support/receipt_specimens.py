@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import hashlib
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
@@ -49,6 +50,7 @@ from quorate.model.tensors import TENSORS
 from quorate.model.transaction import Expire
 from quorate.receipt.exam import Exam, signed_parts
 from quorate.receipt.verify import STEPS, to_json
+from quorate.verify.methods import chosen
 
 STEP = {name: number for number, (name, _) in enumerate(STEPS)}
 CASHIER = """
@@ -99,6 +101,7 @@ def specimens() -> Iterator[Specimen]:
         of_enclaves,
         of_splits_in_enclaves,
         of_several_owners,
+        of_one_provider_or_none,
     ):
         yield from some()
 
@@ -312,6 +315,16 @@ def _in_enclaves(proof: ProofMethod) -> tuple[Receipt, Forge]:
         return await client.receipt((await client.run(enclave_draft(b"a diagnosis", proof))).job)
 
     return _played(story, providers=3, enclaves=True)
+
+
+def of_one_provider_or_none() -> Iterator[Specimen]:
+    for proof, expected in (("spot", "valid"), ("own", "unauthenticated")):
+
+        async def story(world: World, proof: Any = proof) -> Receipt:
+            client, draft = world.customers[0], dataclasses.replace(world.draft(b"abc"), proof=chosen(proof))
+            return await client.receipt((await client.run(draft)).job)
+
+        yield Specimen(f"proof_{proof}", _played(story, providers=1, both=1)[0], expected)
 
 
 def of_enclaves() -> Iterator[Specimen]:

@@ -74,7 +74,10 @@ def test_nothing_but_a_module_is_a_sealed_job_on_which_three_of_four_must_agree(
     draft = draft_of(JobOptions(), [str(module)])
     assert (draft.private, draft.input, draft.name) == (True, b"", "echo.wat")
     assert (draft.proof.method, draft.proof.replicas, draft.proof.threshold) == ("quorum", 4, 3)
-    assert draft == draft_of(JobOptions(wasm=module, private=True, proof="quorum"))
+    assert draft_of(JobOptions(away=True), [str(module)]) == draft_of(
+        JobOptions(wasm=module, private=True, proof="quorum")
+    )
+    assert draft.usual_proof == draft.proof, "it may run here"
     assert not draft_of(JobOptions(wasm=module, public=True)).private
 
 

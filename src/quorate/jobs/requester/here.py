@@ -1,6 +1,6 @@
 """The rows of a job that the requester's own node runs (proof `own`). It has no agreement, escrow or letter.
 
-    here ──RanHere──▶ done
+    here ──OwnRunEnded──▶ done
 
 Its state has one round with the node as its only member, so that status, result and logs are those of any job.
 """
@@ -15,7 +15,7 @@ from quorate.jobs.requester.state import (
     JobEvent,
     JobState,
     JobStep,
-    RanHere,
+    OwnRunEnded,
     Round,
     Slot,
     Wrap,
@@ -48,12 +48,12 @@ def cancel(state: JobState, event: JobEvent, now: Millis) -> JobStep:
 
 def restart(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     if state.ending == "cancelled":
-        return ran(state, RanHere(), now)
+        return ran(state, OwnRunEnded(), now)
     return note(state, now, "node restarted"), (Run(),)
 
 
 def ran(state: JobState, event: JobEvent, now: Millis) -> JobStep:
-    assert isinstance(event, RanHere)
+    assert isinstance(event, OwnRunEnded)
     if state.ending == "cancelled":
         return _without_result(state, now, "cancelled", "JobCancelled", CANCELLED)
     if event.body is None:

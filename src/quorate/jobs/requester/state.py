@@ -328,7 +328,7 @@ class Stored(msgspec.Struct, frozen=True):
     digests: tuple[Digest, ...]
 
 
-class RanHere(msgspec.Struct, frozen=True):
+class OwnRunEnded(msgspec.Struct, frozen=True):
     """The node's own run has ended. Without a `body`, it was stopped, or `refusal` says why it could not begin."""
 
     body: ClaimBody | None = None
@@ -364,7 +364,7 @@ JobEvent: TypeAlias = (
     | Wrapped
     | Received
     | Stored
-    | RanHere
+    | OwnRunEnded
     | CancelAsked
     | Tick
     | Returned

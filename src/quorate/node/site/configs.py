@@ -20,8 +20,7 @@ from quorate.node.config import NodeConfig, TcpDoor, load_config
 from quorate.node.home import is_local, start_command, stop_command
 from quorate.node.roles.provider.memory import slots_for_each
 from quorate.node.site.caps import NO_CAPS, NodeCaps
-from quorate.node.site.extras import check_door, require_owner
-from quorate.node.site.member_keys import worker_keys_in
+from quorate.node.site.extras import check_door, prepare_workers, require_owner
 
 KEEP_DAYS_MAX = 36_500
 LEDGER_FOLDERS = ("sequencer", "validator")
@@ -127,8 +126,7 @@ def configure(home: Path, switches: Switches) -> list[NodeConfig]:
         check_door(config.door)
         require_owner(config.runs_jobs, config.roles)
     for config in configs:
-        if config.runs_jobs:
-            worker_keys_in(config.folder)
+        prepare_workers(config)
         save_config(config)
     return configs
 

@@ -15,7 +15,6 @@ from quorate.model.offer import DeviceClass
 from quorate.model.profiles import no_profile_on_ray, profile_named
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.node.config import BUCKET_KEY, BUCKET_REGION, NodeConfig, TcpDoor
-from quorate.node.site.member_keys import worker_keys_in
 from quorate.node.site.caps import NO_CAPS, NodeCaps
 
 KEY_VARIABLES = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
@@ -62,15 +61,21 @@ class Extras:
             (config.folder / BUCKET_KEY).unlink(missing_ok=True)  # of a join that was interrupted
             write_secret(config.folder / BUCKET_KEY, self.credentials)
         (config,) = self.caps.given_to([config])
-        if self.runs_jobs:
-            worker_keys_in(config.folder)
         config = replace(config, sim_enclave=self.sim_enclave, runs_jobs=self.runs_jobs, device_class=self.device_class)
+        prepare_workers(config)
         return replace(
             config, ray=self.ray, bucket=self.bucket, bucket_region=self.region, door=self.door or config.door
         )
 
 
 NO_EXTRAS = Extras()
+
+
+def prepare_workers(config: NodeConfig) -> None:
+    if config.runs_jobs:
+        from quorate.node.site.member_keys import worker_keys_in  # commands that start nothing do without it
+
+        worker_keys_in(config.folder)
 
 
 def require_owner(runs_jobs: bool, roles: Sequence[str]) -> None:

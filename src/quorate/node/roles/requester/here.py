@@ -18,7 +18,7 @@ from quorate.execute.engine import Glimpse, Module
 from quorate.execute.kind import Guest, guest_of
 from quorate.execute.kinds import kind_of
 from quorate.jobs.member.lease import is_at_work
-from quorate.jobs.requester.state import JobEvent, JobState, RanHere
+from quorate.jobs.requester.state import JobEvent, JobState, OwnRunEnded
 from quorate.model.effects import Effect, Run
 from quorate.model.live import STREAMS, StreamName
 from quorate.model.offer import DeviceClass, Offer
@@ -111,19 +111,19 @@ class OwnWorkers:
     async def _stop(self, key: bytes) -> None:
         if self._arrays:
             await self._arrays.cancel(key)
-        self._node.put(partial(self._jobs.step, key, RanHere()))
+        self._node.put(partial(self._jobs.step, key, OwnRunEnded()))
 
     async def _run(self, key: bytes) -> None:
-        event = RanHere(refusal="it has no workers any more")
+        event = OwnRunEnded(refusal="it has no workers any more")
         try:
             if self._is_wanted(key) and (sealed := await self._outcome(self._jobs.live[key])):
                 # First, because a client may see the end of the job before the turn is saved.
                 await self._node.ports.blobs.put_many([blob for blob in (sealed.result, sealed.log) if blob])
-                event = RanHere(sealed.body)
+                event = OwnRunEnded(sealed.body)
         except Exception as fault:
             if ends_node(fault):
                 raise
-            event = RanHere(refusal=str(fault) if isinstance(fault, DataUnavailable) else named(fault))
+            event = OwnRunEnded(refusal=str(fault) if isinstance(fault, DataUnavailable) else named(fault))
         self._node.put(partial(self._jobs.step, key, event))
 
     async def _outcome(self, state: JobState) -> Sealed | None:
