@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from quorate.jobs.requester.clocks import overstates_time
 from quorate.jobs.requester.state import JobState
 from quorate.market.experience import Experience, Lesson
 from quorate.model.units import NodeId
@@ -56,4 +57,4 @@ class OwnExperience:
         for slot in (slot for past in state.rounds for slot in past.slots):
             vote = vote_of(slot.opening) if slot.opening else None
             lesson: Lesson = "failed" if vote is None else "good" if vote == state.accepted else "wrong"
-            self.learn_of(state, slot.member, lesson, turn)
+            self.learn_of(state, slot.member, "failed" if lesson == "good" and overstates_time(slot) else lesson, turn)
