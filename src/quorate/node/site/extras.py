@@ -62,12 +62,20 @@ class Extras:
             write_secret(config.folder / BUCKET_KEY, self.credentials)
         (config,) = self.caps.given_to([config])
         config = replace(config, sim_enclave=self.sim_enclave, runs_jobs=self.runs_jobs, device_class=self.device_class)
+        prepare_workers(config)
         return replace(
             config, ray=self.ray, bucket=self.bucket, bucket_region=self.region, door=self.door or config.door
         )
 
 
 NO_EXTRAS = Extras()
+
+
+def prepare_workers(config: NodeConfig) -> None:
+    if config.runs_jobs:
+        from quorate.node.site.member_keys import worker_keys_in  # commands that start nothing do without it
+
+        worker_keys_in(config.folder)
 
 
 def require_owner(runs_jobs: bool, roles: Sequence[str]) -> None:
