@@ -68,8 +68,8 @@ def fd_tell(session: WasiSession, number: int, offset_at: int) -> None:
 def fd_close(session: WasiSession, number: int) -> None:
     opened = session.descriptors.get(number)
     session.descriptors.close(number)
-    if opened.inode is session.tree.resume and opened.rights & Right.WRITE:
-        hand_out_save(session)
+    if session.taker and opened.inode is session.tree.resume and opened.rights & Right.WRITE:
+        hand_out_save(session.taker, session.task, session.tree, session.streams, session.meter.fuel_used)
 
 
 def fd_renumber(session: WasiSession, old: int, new: int) -> None:

@@ -5,16 +5,15 @@ A guest saves by closing `/resume` after writing it. So no save is half written,
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
-from quorate.execute.engine import RunEnd
+from quorate.execute.engine import RunEnd, Task
 from quorate.execute.wasm.wasi.changes import changed_files
 from quorate.execute.wasm.wasi.meter import GuestStopped
+from quorate.execute.wasm.wasi.streams import GuestStreams
+from quorate.execute.wasm.wasi.tree import FileTree
 from quorate.model.trap import RunStatus
 from quorate.model.workspace import RESUME_FILE, RunFile, files_bytes
-
-if TYPE_CHECKING:
-    from quorate.execute.wasm.wasi.session import WasiSession
 
 
 class SaveTaker(Protocol):
@@ -28,16 +27,16 @@ class SaveTaker(Protocol):
     def take(self, save: RunEnd, /) -> None: ...
 
 
-def hand_out_save(session: WasiSession) -> None:
+def hand_out_save(taker: SaveTaker, task: Task, tree: FileTree, streams: GuestStreams, fuel_used: int) -> None:
     """Raises GuestStopped if a result could not carry the save. The user would otherwise learn it at the first stop."""
-    taker, resume, streams = session.taker, session.tree.resume, session.streams
-    if taker is None or not resume.size or not taker.wants_save():
+    resume = tree.resume
+    if not resume.size or not taker.wants_save():
         return
-    changed = [file for file in changed_files(session.tree, session.task, 0)[0] if file.path != RESUME_FILE]
-    size, most = len(streams.output) + files_bytes(changed) + len(RESUME_FILE) + resume.size, session.task.limits
+    changed = [file for file in changed_files(tree, task, 0)[0] if file.path != RESUME_FILE]
+    size, most = len(streams.output) + files_bytes(changed) + len(RESUME_FILE) + resume.size, task.limits
     if size > most.output_bytes:
         reason = f"/resume, output and new files have {size:,} bytes, and may have {most.output_bytes:,}"
         raise GuestStopped(RunStatus.OUTPUT_LIMIT, reason)
     files = sorted([*changed, RunFile(RESUME_FILE, resume.read(0, resume.size))], key=lambda file: file.path)
     output, log = bytes(streams.output), bytes(streams.log)
-    taker.take(RunEnd(RunStatus.STOPPED, session.meter.fuel_used, output, log, files=tuple(files)))
+    taker.take(RunEnd(RunStatus.STOPPED, fuel_used, output, log, files=tuple(files)))

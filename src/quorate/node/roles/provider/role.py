@@ -139,7 +139,7 @@ class Provider(Role):
         self.prices = OwnPrices(node, self._busy, lambda prices, turn: self.promise.offer_prices(prices, turn))
         self.answers = Answers(node, self._seller, lambda offer: self.promise.has_made(offer))
         self.briefs = Briefs()
-        self.ways = Ways(self)
+        self.ways = Ways(node, self.leases.live, self.earning, self.answers, lambda: self.promise.offer)
         self.friends = self.ways.favours.friends
         self.pulses = Pulses(
             node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: key in self.runs.fetching
@@ -162,7 +162,7 @@ class Provider(Role):
         arrays = Arrays(self.engine, self.promise.offer.slots)
         self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)
         self.runs.enclave = self.enclave
-        self.ways.open()
+        self.ways.open(self.runs.holds)
 
     def restore(self, turn: Turn) -> None:
         self.promise.begin(turn)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
 
 from quorate.jobs.member.lease import LeaseState
 from quorate.market.answering import Seller
@@ -10,26 +10,34 @@ from quorate.market.pricing import in_tiers, price_at_most
 from quorate.market.reserving import for_nothing, stoppable
 from quorate.model.ask import Ask
 from quorate.model.offer import Offer
+from quorate.node.channels import ChannelSide
+from quorate.node.roles.provider.answers import Answers
 from quorate.node.roles.provider.bookings import Bookings
 from quorate.node.roles.provider.favours import Favours
+from quorate.node.roles.provider.holds import Holds
+from quorate.node.shell import Shell
 from quorate.node.turn import Turn
-
-if TYPE_CHECKING:
-    from quorate.node.roles.provider.role import Provider
 
 
 class Ways:
-    def __init__(self, role: Provider) -> None:
-        self._role = role
-        self.favours = Favours(role.node, role.leases.live, lambda: role.promise.offer)
-        self.bookings = Bookings(
-            role.node, role.earning, role.answers.given, lambda hold: role.runs.holds.free_for(hold)
-        )
-        role.answers.rules |= {"stoppable": self._stoppable, "reserved": self._reserved, "friend": self._friend}
+    """Call `open` when the provider has its slots. `standing` gives its standing offer."""
 
-    def open(self) -> None:
-        """Call it when the provider has its runs."""
-        holds = self._role.runs.holds
+    _holds: Holds
+
+    def __init__(
+        self,
+        node: Shell,
+        leases: Mapping[bytes, LeaseState],
+        channels: ChannelSide,
+        answers: Answers,
+        standing: Callable[[], Offer],
+    ) -> None:
+        self.favours = Favours(node, leases, standing)
+        self.bookings = Bookings(node, channels, answers.given, lambda hold: self._holds.free_for(hold))
+        answers.rules |= {"stoppable": self._stoppable, "reserved": self._reserved, "friend": self._friend}
+
+    def open(self, holds: Holds) -> None:
+        self._holds = holds
         holds.kept, holds.reservation_of = self.bookings.kept, self.bookings.of_job
 
     def refusal(self, state: LeaseState) -> str:
@@ -37,7 +45,7 @@ class Ways:
         return self.bookings.refusal(state) or self.favours.take(state)
 
     def _stoppable(self, ask: Ask, seller: Seller, turn: Turn) -> Offer | str:
-        return stoppable(seller.offer) if self._role.runs.holds.takes_stoppable() else "it has no machine to spare"
+        return stoppable(seller.offer) if self._holds.takes_stoppable() else "it has no machine to spare"
 
     def _reserved(self, ask: Ask, seller: Seller, turn: Turn) -> Offer | str:
         return self.bookings.answer(ask, seller.offer)
