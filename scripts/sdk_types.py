@@ -25,7 +25,7 @@ from quorate.model.offer import RAY_WEAKENS
 from quorate.model.trap import VOTABLE
 from quorate.mpc.plans import cost, schedule
 from quorate.privacy.tiers import TIERS
-from quorate.receipt import trust
+from quorate.receipt import channel, trust
 from quorate.receipt.settlement import PENDING
 from quorate.receipt.verify import UNPINNED
 
@@ -43,6 +43,7 @@ def words() -> Form:
         for name in ("OPERATORS", "WEIGHTS", "AUCTION", "TLS", "USAGE", "KEEPER", "RESOURCES")
     }
     others = {"ray_weakens": RAY_WEAKENS, "ledger_says": LEDGER_SAYS, "pending": PENDING, "unpinned": UNPINNED}
+    others |= _picked(channel, "CHOSE", "CHOSEN", "FINAL", "UNPAID", "VOUCHED")
     return {
         "protocol_version": PROTOCOL_VERSION,
         "sentences": sentences | others | split.SENTENCES,

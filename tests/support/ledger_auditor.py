@@ -24,6 +24,18 @@ class Held:
 
 
 @dataclass
+class Aside:
+    """One channel. `ends` is the end of the payer's window, or 0."""
+
+    payer: bytes
+    node: bytes
+    payee: bytes
+    amount: int
+    drawn: int = 0
+    ends: int = 0
+
+
+@dataclass
 class Auditor:
     """Money by account. Every method moves it or says that it does not move."""
 
@@ -32,10 +44,12 @@ class Auditor:
     held: dict[bytes, Held] = field(default_factory=dict)
     contracts: dict[bytes, int] = field(default_factory=dict)
     deposits: dict[bytes, int] = field(default_factory=dict)
+    channels: dict[bytes, Aside] = field(default_factory=dict)
     storage: int = 0
 
     def total(self) -> int:
         held = sum(held.amount for held in self.held.values()) + sum(self.deposits.values()) + self.storage
+        held += sum(aside.amount - aside.drawn for aside in self.channels.values())
         return sum(self.balance.values()) + sum(self.stake.values()) + sum(self.contracts.values()) + held
 
     def deploy(self, payer: bytes, contract: bytes, price: int) -> None:
@@ -63,6 +77,32 @@ class Auditor:
             return "balance_too_low"
         self.balance[who] -= amount
         self.stake[who] += amount
+        return "ok"
+
+    def open_channel(self, key: bytes, parties: tuple[bytes, bytes, bytes], amount: int) -> str:
+        if amount == 0:
+            return "amount_zero"
+        if self.balance[parties[0]] < amount:
+            return "balance_too_low"
+        self.balance[parties[0]] -= amount
+        self.channels[key] = Aside(*parties, amount)
+        return "ok"
+
+    def draw_channel(self, key: bytes, who: bytes, paid: int, then: str, clock: tuple[int, int]) -> str:
+        """A good voucher over `paid`, posted by a party if it closes. `clock` has the time and the window."""
+        aside, (now, window) = self.channels[key], clock
+        if then == "end" and not 0 < aside.ends < now:
+            return "window_open" if aside.ends else "no_window"
+        over = then == "end" or (then == "close" and who == aside.payee)
+        if then == "close" and not over and not aside.ends:
+            aside.ends = now + window
+        elif not over and paid <= aside.drawn:
+            return "voucher_old"
+        self.balance[aside.payee] += max(0, paid - aside.drawn)
+        aside.drawn = max(paid, aside.drawn)
+        if over:
+            self.balance[aside.payer] += aside.amount - aside.drawn
+            del self.channels[key]
         return "ok"
 
     def open(self, key: bytes, payer: bytes, width: int, rounds: int, caps: tuple[int, int, int]) -> str:

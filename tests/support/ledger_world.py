@@ -166,6 +166,7 @@ class World:
             Genesis,
             version=PROTOCOL_VERSION,
             epoch_ms=3_600_000,
+            channel_window_ms=900_000,
             name="test",
             ledger=(self.sequencer.bundle,),
             suites=(Suite.ED25519,),

@@ -52,7 +52,7 @@ def finding(data: bytes, network: str | None) -> Case:
 
 
 def unpublished() -> set[str]:
-    wanted = {"bottleneck", "split_enclave", "owners_drop_out", *(cheat.__name__ for _, cheat in TABLE)}
+    wanted = {"bottleneck", "channel", "split_enclave", "owners_drop_out", *(cheat.__name__ for _, cheat in TABLE)}
     return wanted - {case["name"] for case in cases()}
 
 

@@ -36,6 +36,7 @@ from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import _statement
 from quorate.errors import QuorateError
 from quorate.language.assembler import assemble
+from quorate.model.channel import Voucher
 from quorate.model.codec import decode, encode
 from quorate.model.dataset import DataUse
 from quorate.model.demands import ProofMethod
@@ -94,6 +95,7 @@ def specimens() -> Iterator[Specimen]:
         of_splits,
         of_validators,
         of_calls,
+        of_channels,
         of_shares,
         of_padded_jobs,
         of_enclaves,
@@ -240,6 +242,35 @@ def of_validators() -> Iterator[Specimen]:
         "one_validator_signs_twice": {"escrow": replace(receipt.escrow, checkpoints=one * 2)},
     }.items():
         yield Specimen(name, forge.put(receipt, **changes), STEP["escrow"], "validators")
+
+
+async def _through_channel(world: World) -> Receipt:
+    client = world.customers[0]
+    await client.channels.open("p00", 1_000_000)
+    result = await client.run(world.draft(b"abc", "trust", private=True))
+    return await client.receipt(result.job)
+
+
+def of_channels() -> Iterator[Specimen]:
+    receipt, forge = _played(_through_channel, providers=2)
+    yield Specimen("channel", receipt)
+    opened, paid, payee = Exam(receipt).opened, Exam(receipt).voucher, forge.town.identities[receipt.offers[0].signer]
+    for name, changes, expected in (
+        ("the_voucher_pays_less", {"part_micro": paid.part_micro - 1}, "unauthenticated"),
+        ("the_voucher_pays_more", {"part_micro": paid.part_micro + 1, "paid_micro": 9_999}, STEP["settlement"]),
+        ("the_voucher_is_above_the_channel", {"paid_micro": opened.amount_micro + 1}, STEP["settlement"]),
+        ("the_voucher_is_of_another_channel", {"channel": bytes(32)}, STEP["settlement"]),
+        ("the_voucher_is_of_another_job", {"agreement": bytes(32)}, STEP["settlement"]),
+        ("the_payee_signs_the_voucher", {"who": payee}, STEP["settlement"]),
+    ):
+        voucher = forge.said(receipt.voucher, Voucher, **changes)
+        yield Specimen(name, forge.put(receipt, voucher=voucher), expected, "channel")
+    yield Specimen("the_voucher_is_left_out", forge.put(receipt, voucher=None), "unauthenticated", "channel")
+    forged = replace(receipt.voucher, body=encode(replace(paid, paid_micro=9_999)))
+    yield Specimen("the_voucher_is_forged", replace(receipt, voucher=forged), STEP["signatures"], "channel")
+    for field, other in (*dict.fromkeys(("channel", "payer", "node", "payee"), bytes(32)).items(), ("amount_micro", 1)):
+        proven = forge.proven(replace(opened, **{field: other}), receipt.escrow)
+        yield Specimen(f"the_channel_has_another_{field}", forge.put(receipt, escrow=proven), STEP["escrow"], "channel")
 
 
 async def _call(world: World) -> Receipt:

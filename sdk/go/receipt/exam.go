@@ -35,6 +35,7 @@ type exam struct {
 	ballots     []ballot
 	received    map[delivery]bool
 	settled     *values.Settlement
+	vouched     bool
 }
 
 func sentence(name string) string { return values.Words().Sentences[name] }
@@ -70,6 +71,9 @@ func (e *exam) signed() []values.Signed {
 	found := slices.Concat([]values.Signed{e.Job, e.Agreement}, e.Escrow.Checkpoints, e.Deliveries, e.Offers)
 	if e.Settlement != nil {
 		found = append(found, e.Settlement.Checkpoints...)
+	}
+	if e.Voucher != nil {
+		found = append(found, *e.Voucher)
 	}
 	for _, record := range e.Rounds {
 		found = append(append(found, statements(record)...), record.Acks...)

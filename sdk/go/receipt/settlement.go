@@ -11,7 +11,12 @@ import (
 )
 
 func (e *exam) checkSettlement() {
-	if e.checkOutcome(); e.Settlement == nil {
+	if e.checkOutcome(); e.hasChannel() {
+		e.checkVoucher()
+		return
+	}
+	must.Hold(e.Voucher == nil, "a voucher, although an escrow pays")
+	if e.Settlement == nil {
 		return
 	}
 	e.settled = new(must.Get(values.Decode[values.Settlement](e.Settlement.Event)))

@@ -77,7 +77,7 @@ func (e *exam) checkAgreement() {
 }
 
 func (e *exam) checkRoster() {
-	e.opened = must.Get(values.Decode[values.EscrowOpened](e.Escrow.Event))
+	e.opened = terms.Funding(e.Escrow.Event, e.agreed)
 	terms.CheckRoster(&e.job, e.agreed, e.Roster)
 	founders, listed := crypto.Founders(&e.Genesis), map[id]id{}
 	for _, entry := range e.Roster.Entries {
@@ -119,8 +119,12 @@ func (e *exam) checkEscrow() {
 	e.escrowPoint = e.checkpointOf(&e.Escrow)
 	opened := &e.opened
 	terms.CheckEscrow(opened, e.agreed)
-	spend := terms.Sum(opened.EscrowMicro, -e.agreed.BondMicro, -e.deposit())
-	must.Hold(spend.Cmp(terms.SpendAtMost(e.agreed)) == 0, "the escrow holds another sum than the agreement asks for")
+	if e.hasChannel() {
+		terms.CheckChannel(e.Escrow.Event, &e.job, e.agreed, e.Roster)
+	} else {
+		spend := terms.Sum(opened.EscrowMicro, -e.agreed.BondMicro, -e.deposit())
+		must.Hold(spend.Cmp(terms.SpendAtMost(e.agreed)) == 0, "the escrow holds another sum than the agreement asks for")
+	}
 	if needed := e.escrowPoint.Era; len(e.Handovers) > 0 {
 		if e.Settlement != nil {
 			needed = max(needed, must.Get(values.Decode[values.Checkpoint](e.Settlement.Checkpoints[0].Body)).Era)

@@ -35,7 +35,8 @@ func (e *exam) checkTrust() {
 	}, e.roots, []string{
 		tier.Dispute,
 		sentence("operators"),
-		sentence(cmp.Or(when(core.Buy != nil && core.Buy.Way == "auction", "auction"), "weights")),
+		sentence(cmp.Or(when(e.hasChannel(), "chosen"), when(core.Buy != nil && core.Buy.Way == "auction", "auction"), "weights")),
+		when(e.hasChannel(), sentence("vouched")),
 		cmp.Or(when(e.agreed.Engine != "", engine), kind.OtherEngines),
 		e.jail(),
 		e.clusters(),

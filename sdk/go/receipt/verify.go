@@ -84,13 +84,15 @@ func Verify(receipt *values.Receipt, pins Pins) Report {
 		report.Held = append(report.Held, step.name)
 	}
 	report.Network, report.Job, report.Simulated, report.Trust = e.network, e.agreed.Job, e.Simulated, e.Trust
-	report.Settled = e.settled != nil
-	report.Accepted = e.Verdict.Accepted || report.Settled && e.settled.Accepted
-	report.Line = "valid: " + e.result()
+	report.Settled = e.settled != nil || e.vouched
+	report.Accepted = e.Verdict.Accepted || e.settled != nil && e.settled.Accepted
+	report.Line = "valid: " + e.result() + when(e.hasChannel(), "; "+sentence("chose"))
 	const doubted = "consistent, unauthenticated: %s; it says: %s"
 	switch {
 	case pins.Network != e.network:
 		report.Outcome, report.Line = Unauthenticated, fmt.Sprintf(doubted, sentence("unpinned"), e.result())
+	case !report.Settled && e.hasChannel():
+		report.Outcome, report.Line = Unauthenticated, fmt.Sprintf(doubted, sentence("unpaid"), e.result())
 	case !report.Settled:
 		report.Outcome, report.Line = Unauthenticated, fmt.Sprintf(doubted, sentence("pending"), e.result())
 	case len(e.Simulated) > 0:

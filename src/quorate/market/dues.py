@@ -18,7 +18,7 @@ SLICE_FUEL, SLICE_S = 10**9, 60
 def check_channel(job: Job, terms: Agreement, roster: Roster, opened: ChannelOpened) -> None:
     """Raises BadCommitment unless the requester opened this channel for this node and the one provider of the job."""
     parties = (opened.payer, opened.node, [opened.payee])
-    is_alone = terms.proof == job.core.proof and method_of(terms.proof).places == 1 and job.core.call is None
+    is_alone = method_of(terms.proof).places == method_of(job.core.proof).places == 1 and job.core.call is None
     for holds, fault in (
         ((opened.network, opened.channel) == (terms.network, terms.channel), "not the agreed one"),
         (parties == (terms.requester, terms.node, [one.provider for one in roster.entries]), "between other parties"),

@@ -11,6 +11,7 @@ from quorate.model.network import Checkpoint
 from quorate.receipt.exam import Exam, require, short
 
 FINAL = "final when the channel ends"
+CHOSE = f"the requester's node chose the provider; {FINAL}"
 UNPAID = "no voucher pays for this job in full"
 CHOSEN = (
     "The requester's node chose the provider, among those to which the requester had opened a channel. Nobody drew it, "

@@ -38,7 +38,7 @@ from quorate.model.network import Checkpoint, require_spoken
 from quorate.model.outcome import Receipt
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis
 from quorate.privacy.tiers import tier_of
-from quorate.receipt.channel import FINAL, UNPAID, is_paid
+from quorate.receipt.channel import CHOSE, UNPAID, is_paid
 from quorate.receipt.enclaves import advisories
 from quorate.receipt.exam import Exam, StepFailed, require
 from quorate.receipt.rounds import check_ballots, check_delivery, check_members, check_verdict
@@ -177,7 +177,7 @@ def _consistent(exam: Exam, pins: Pins, steps: tuple[StepResult, ...], now_ms: M
         line = f"consistent, unauthenticated: {UNPINNED if pins.network is None else unpaid}; it says: {result}"
     else:
         outcome = "valid_simulated" if simulated else "valid"
-        line = f"valid: {result}" + f"; the requester's node chose the provider; {FINAL}" * through
+        line = f"valid: {result}" + f"; {CHOSE}" * through
     proven = exam.receipt.settlement or exam.receipt.escrow
     return ReceiptCheck(
         outcome=outcome,

@@ -1,6 +1,6 @@
-"""Ten thousand random operations with crashes, each followed by an audit: money is neither made nor lost, and every
+"""A hundred thousand random operations with crashes, and an audit after each block: money is neither made nor lost, and every
 account holds exactly what a second, simple ledger says. And ten thousand random jobs, each billed to the unit (S-D45)
-and never twice (S-C64). Outside the full run there are a thousand of each."""
+and never twice (S-C64). Outside the full run there is a tenth of each."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import msgspec
 import pytest
 from tests.support.ledger_auditor import Auditor
 from tests.support.ledger_calls import CallDeal, Calls
+from tests.support.ledger_channels import Bursts
 from tests.support.ledger_world import BOND, Claim, Deal, Notes, World
 from tests.support.long_mode import FULL
 
@@ -35,7 +36,11 @@ from quorate.model.transaction import (
 from quorate.model.units import DAY_MS, Digest
 from quorate.verify.methods import method_of
 
-OPERATIONS = 10_000 if FULL else 1_000
+OPERATIONS = 100_000 if FULL else 10_000
+ALONE = 3_000 if FULL else 1_000
+"""So many of them have a block and an audit each. The others are on channels, and come in bursts."""
+CRASHES_MAX = 6
+"""Each crash replays all blocks, so they come early. The last one is at the end."""
 JOBS = 10_000 if FULL else 1_000
 MONTH_MS = 25 * DAY_MS
 
@@ -65,6 +70,7 @@ class Simulation:
         for contract in self.contracts:
             self.audit.deploy(self.world.requester.node_id, contract, self.world.genesis.kibibyte_micro)
         self.calling: list[CallDeal] = []
+        self.bursts = Bursts(self.world, self.audit, random.Random(seed), self.payers)
 
     # every transaction goes through here
 
@@ -77,7 +83,7 @@ class Simulation:
             world.journal.truncate(lost.size_before)
         reply = world.post(who, value)
         # It dies after, before anyone was answered: the sender asks again.
-        if reply.fresh and dice > 1 - 10 / OPERATIONS:
+        if reply.fresh and dice > 0.98 and self.crashes < CRASHES_MAX:
             world.crash()
             self.crashes += 1
             again = world.post(who, value)
@@ -460,14 +466,21 @@ class Simulation:
 @pytest.mark.parametrize("seed", [1])
 def test_money_is_conserved_over_ten_thousand_operations_with_crashes(seed: int) -> None:
     simulation = Simulation(seed)
-    while simulation.steps < OPERATIONS:
+    bursts = simulation.bursts
+    while simulation.steps < ALONE or simulation.steps + bursts.operations < OPERATIONS:
         simulation.step()
+        if bursts.operations < (OPERATIONS - ALONE) * simulation.steps // ALONE:
+            bursts.burst(250)
+            simulation.check()
+            simulation.world.wait(240_000)
         if simulation.steps % 500 < 3:
             check(simulation.world.state)
     simulation.world.crash()
     check(simulation.world.state)
     assert simulation.crashes >= 3
-    assert min(simulation.endings.values()) > OPERATIONS // 200
+    assert min(simulation.endings.values()) > ALONE // 200
+    assert bursts.paid_exactly > OPERATIONS // 100
+    assert len(bursts.statuses) == 11
     assert set(simulation.endings) == {"accept", "split", "cancel", "expire", "force", "applied"}
 
 

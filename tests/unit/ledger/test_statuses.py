@@ -10,9 +10,10 @@ from typing import Any
 import msgspec
 import pytest
 from tests.support.ledger_calls import Calls
+from tests.support.ledger_channels import Pipe, opened
 from tests.support.ledger_members import admission, removal, take
 from tests.support.ledger_tickets import Booth
-from tests.support.ledger_world import BOND, LIMITS, START_MS, Claim, Deal, World, seeded
+from tests.support.ledger_world import BOND, LIMITS, START_MS, Claim, Deal, Notes, World, seeded
 from tests.support.values import made
 
 from quorate.crypto.digests import digest, value_digest
@@ -26,6 +27,7 @@ from quorate.ledger.state import genesis_state, with_account
 from quorate.ledger.status import NOT_YET, PRECEDENCE, Status
 from quorate.model.agreement import LedgerTrust
 from quorate.model.assignment import Assignment
+from quorate.model.channel import CHANNELS_MAX
 from quorate.model.claim import RoundAbort
 from quorate.model.codec import Value, decode
 from quorate.model.demands import Proof
@@ -349,6 +351,29 @@ def _fine() -> tuple[World, Identity, Value]:
         world.stranger,
         made(Register, network=world.network, bundle=world.stranger.bundle, role="node"),
     )
+
+
+def _of_channel(status: Status, draw: Callable[[Pipe], Value]) -> None:
+    @case(status)
+    def _drawn() -> tuple[World, Identity, Value]:
+        pipe = opened(World())
+        assert pipe.world.status(pipe.payee, pipe.draw(10)) == "ok"
+        return pipe.world, pipe.world.providers[1], draw(pipe)
+
+
+_of_channel(Status.UNKNOWN_CHANNEL, lambda pipe: msgspec.structs.replace(pipe.draw(20), channel=digest("none")))
+_of_channel(Status.VOUCHER_OLD, lambda pipe: pipe.draw(10))
+_of_channel(Status.VOUCHER_FOREIGN, lambda pipe: pipe.draw(pipe.voucher(20, channel=digest("other"))))
+_of_channel(Status.VOUCHER_TOO_HIGH, lambda pipe: pipe.draw(pipe.amount + 1))
+_of_channel(Status.WRONG_SIGNER, lambda pipe: pipe.draw(pipe.voucher(20, pipe.payee)))
+_of_channel(Status.NOT_AUTHORISED, lambda pipe: pipe.draw(20, "close"))
+
+
+@case(Status.TOO_MANY_CHANNELS)
+def _one_channel_more() -> tuple[World, Identity, Value]:
+    world = World(signatures=Notes)
+    pipes = [opened(world) for _ in range(CHANNELS_MAX)]
+    return world, world.requester, msgspec.structs.replace(pipes[0].order, nonce=NONCE)
 
 
 @case(Status.TICKET_KEY_TAKEN)

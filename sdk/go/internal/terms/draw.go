@@ -74,11 +74,14 @@ func CheckDraw(genesis *values.Genesis, job *values.Job, answer *values.Draws) (
 	verifier.Check(draw.Agreement)
 	agreed := ReadAgreement(draw.Agreement, job, genesis)
 	crypto.NewLineage(genesis, answer.Handovers).Prove(&draw.Escrow, verifier)
-	opened := must.Get(values.Decode[values.EscrowOpened](draw.Escrow.Event))
+	opened := Funding(draw.Escrow.Event, agreed)
 	CheckEscrow(&opened, agreed)
 	roster, found := crypto.ByDigest(answer.Rosters)[agreed.Roster]
 	must.Hold(found, "the roster is not the one of the agreement")
 	CheckRoster(job, agreed, roster)
+	if len(agreed.Channel) > 0 {
+		CheckChannel(draw.Escrow.Event, job, agreed, roster)
+	}
 	must.Hold(!agreed.Attested, "this SDK wraps no key for an enclave")
 	places, operators := Method(agreed.Proof).Places(), Operators(roster)
 	few := agreed.Rounds <= min(RoundsMax, operators/places) && agreed.Reserves <= min(places, operators-agreed.Rounds*places)

@@ -5,7 +5,7 @@ import { digest, valueDigest } from "../crypto/digests.js";
 import { wrap } from "../crypto/sealing.js";
 import type { Draws, Genesis, Job, MemberWrap, Offer } from "../generated/values.js";
 import { type Bytes, NONE, hex, same, short } from "../model/bytes.js";
-import { decode } from "../model/codec.js";
+import { checkChannel, fundingOf } from "../rules/channel.js";
 import { methodOf } from "../rules/dials.js";
 import { checkRosterFits, fittingAgreement, fittingOffer } from "../rules/fitting.js";
 import { need } from "../rules/need.js";
@@ -29,7 +29,7 @@ export function checkDraw(answer: Draws, job: Job, genesis: Genesis): Drawn {
   verifier.check(draw.agreement);
   const terms = fittingAgreement(draw.agreement, job, genesis);
   checkProven(draw.escrow, erasOf(genesis, answer.handovers), verifier);
-  const [opened, agreement] = [decode("escrow_opened", draw.escrow.event), valueDigest(terms)];
+  const [opened, agreement] = [fundingOf(draw.escrow.event, terms), valueDigest(terms)];
   need(
     same([opened.network, opened.agreement, opened.job], [verifier.network, agreement, terms.job]),
     "the escrow is of another agreement",
@@ -37,6 +37,7 @@ export function checkDraw(answer: Draws, job: Job, genesis: Genesis): Drawn {
   const roster = byDigest(answer.rosters).get(hex(terms.roster));
   need(roster, "the roster is not the one of the agreement");
   checkRosterFits(roster, terms, job, genesis);
+  if (terms.channel.length) checkChannel(draw.escrow.event, job, terms, roster);
   need(!terms.attested, "this package wraps no key for an enclave");
   const { places } = methodOf(terms.proof);
   need(

@@ -8,6 +8,7 @@ import { decode } from "../model/codec.js";
 import { circuitOf } from "../plans/checker.js";
 import { costOf } from "../plans/cost.js";
 import { type Terms, gathered } from "../rules/ballots.js";
+import { fundingOf } from "../rules/channel.js";
 import { need } from "../rules/need.js";
 import { pricesFor } from "../rules/pricing.js";
 import { drawnMembers } from "../rules/selection.js";
@@ -50,7 +51,7 @@ export class Exam {
   readonly agreement = once(() => bodyOf(this.receipt.agreement, "agreement"));
   readonly agreementId = once(() => digest("agreement", this.receipt.agreement.body));
   readonly offers = once(() => this.receipt.offers.map((signed) => bodyOf(signed, "offer")));
-  readonly opened = once(() => decode("escrow_opened", this.receipt.escrow.event));
+  readonly opened = once(() => fundingOf(this.receipt.escrow.event, this.agreement()));
   readonly drawn = once(() => drawnMembers(this.receipt.roster, this.agreement(), this.opened().beacon));
   readonly asked = once(() => this.ballots().flatMap(({ assigned }) => assigned));
   readonly openings = once(() => this.receipt.rounds.flatMap(({ openings }) => openings));

@@ -13,6 +13,7 @@ import { need } from "../rules/need.js";
 import { spendAtMost } from "../rules/pricing.js";
 import { hasFailed, judged, payments } from "../rules/settle.js";
 import { type CallEffect, effectOf } from "./call.js";
+import { checkVoucher } from "./channel.js";
 import { type Exam, notAfter } from "./exam.js";
 
 const paidFor = (settlement: Settlement, ...reasons: Payment["reason"][]) =>
@@ -25,6 +26,8 @@ export function checkSettlement(exam: Exam): string {
     !outcome.length || (core.call && same(blobDigest(outcome), verdict.vote?.tag)),
     "the outcome is not that of an agreed call",
   );
+  if (exam.agreement().channel.length) return checkVoucher(exam);
+  need(!exam.receipt.voucher, "a voucher, although an escrow pays");
   const settlement = exam.settlement();
   if (!settlement) return WORDS.sentences.pending;
   const [first, last] = [exam.checkpointOf(escrow), exam.checkpointOf(exam.receipt.settlement!)];

@@ -6,6 +6,7 @@ import type { JobLimits, PanelMembers } from "../generated/values.js";
 import { max } from "../model/amounts.js";
 import { type Bytes, allDiffer, among, compare, distinct, hex, isSortedSet, same, short } from "../model/bytes.js";
 import { decode, encode } from "../model/codec.js";
+import { checkChannel } from "../rules/channel.js";
 import { kindOf, methodOf, tierOf } from "../rules/dials.js";
 import { checkRosterFits, fittingAgreement, fittingOffer } from "../rules/fitting.js";
 import { need } from "../rules/need.js";
@@ -119,6 +120,7 @@ export function checkEscrow(exam: Exam): string {
     exam.job(),
   ];
   const checkpoint = exam.checkpointOf(escrow);
+  if (terms.channel.length) checkChannel(escrow.event, exam.job(), terms, exam.receipt.roster);
   need(exam.isOurs(opened) && same(opened.job, exam.jobId()), "the escrow is of another agreement");
   const due = spendAtMost(terms) + terms.bond_micro + (core.call?.deposit_micro ?? 0n);
   need(opened.escrow_micro === due, "the escrow holds another sum than the agreement asks for");
@@ -130,5 +132,6 @@ export function checkEscrow(exam: Exam): string {
   need(opened.time_ms < core.expires_ms && opened.time_ms < terms.settle_by_ms, "the escrow was opened too late");
   for (const offer of exam.offers())
     need(opened.time_ms < offer.expires_ms, `the offer of ${short(offer.provider)} had expired`);
+  if (terms.channel.length) return `channel ${short(terms.channel)} was opened at height ${opened.height}`;
   return `${opened.escrow_micro} micro-credits held at height ${opened.height}, as of checkpoint ${checkpoint.height}`;
 }

@@ -30,7 +30,7 @@ export function checkSimulated(exam: Exam): string {
 }
 
 function trustList(exam: Exam): string[] {
-  const [{ core }, { proof, engine }] = [exam.job(), exam.agreement()];
+  const [{ core }, { proof, engine, channel }] = [exam.job(), exam.agreement()];
   const [tier, kind] = [tierOf(core), kindOf(core.program)];
   const onRay = exam.offers().filter(({ capabilities }) => capabilities.includes(ON_RAY)).length;
   return [
@@ -44,7 +44,7 @@ function trustList(exam: Exam): string[] {
     ...trustedRoots(exam),
     tier.dispute,
     SAID.operators,
-    core.buy?.way === "auction" ? SAID.auction : SAID.weights,
+    ...(channel.length ? [SAID.chosen, SAID.vouched] : [core.buy?.way === "auction" ? SAID.auction : SAID.weights]),
     engine
       ? `All members say that they ran ${engine}. If this engine has a fault, all of them have it.`
       : kind.other_engines,

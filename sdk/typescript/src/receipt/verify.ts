@@ -5,6 +5,7 @@ import type { Checkpoint, Receipt } from "../generated/values.js";
 import { WORDS } from "../generated/words.js";
 import { type Bytes, hex, idOf } from "../model/bytes.js";
 import { OWN_RULE, OWN_RUN } from "../rules/dials.js";
+import { isPaid } from "./channel.js";
 import { Exam } from "./exam.js";
 import { readReceipt, requireSpoken } from "./file.js";
 import * as rounds from "./rounds.js";
@@ -105,7 +106,10 @@ function consistent(exam: Exam, steps: StepResult[]): ReceiptCheck {
       ? "the ledger accepted a result that this receipt does not show"
       : `${result}; the ledger accepted none (${ruled.cause})`;
   }
-  const doubt = !exam.pinnedNetwork ? WORDS.sentences.unpinned : ruled ? "" : WORDS.sentences.pending;
+  const through = exam.agreement().channel.length > 0;
+  const [settled, { unpinned, unpaid, pending, chose }] = [through ? isPaid(exam) : !!ruled, WORDS.sentences];
+  const doubt = !exam.pinnedNetwork ? unpinned : settled ? "" : through ? unpaid : pending;
+  if (through && !doubt) result += `; ${chose}`;
   const warning = simulated.length ? `SIMULATED PARTS: ${simulated.join(", ")}. ` : "";
   return {
     outcome: doubt ? "unauthenticated" : warning ? "valid_simulated" : "valid",
@@ -114,7 +118,7 @@ function consistent(exam: Exam, steps: StepResult[]): ReceiptCheck {
     steps,
     job: hex(exam.jobId()),
     accepted: verdict.accepted || !!ruled?.accepted,
-    settled: !!ruled,
+    settled,
     simulated,
     trust,
   };

@@ -94,7 +94,7 @@ def _done(
     from quorate.client.client import aconnect
 
     async def asked() -> AccountView:
-        async with await aconnect(user=_folder(of)) as client:
+        async with await aconnect(user=folder_of(of)) as client:
             if headline:
                 foreground.on_interruption("interrupted; quorate account shows whether the money has moved")
             return await ask(client)
@@ -114,7 +114,7 @@ def _done(
     return 0
 
 
-def _folder(of: str) -> str:
+def folder_of(of: str) -> str:
     from quorate.client.keyring import USER
     from quorate.node.config import home_folder
 

@@ -31,4 +31,4 @@ async def show(asking: Asking) -> Page:
         if one.power and not one.reached
     ]
     facts = {"ledger": ledger, "network": network, "account": account, "counts": counts, "paid": paid}
-    return Page("ledger", headline, facts, care)
+    return Page("ledger", headline, facts | {"channels": await client.channels.list()}, care)

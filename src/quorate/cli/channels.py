@@ -1,0 +1,123 @@
+"""`quorate channel`: puts credits aside for one provider, shows what it has earned of them, and takes the rest back."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, TypeVar
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.machines.money import Amount, Owner, folder_of
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from quorate.client.channels import Channels
+    from quorate.model.channel import ChannelView
+
+Said = TypeVar("Said")
+
+app = App(
+    name="channel",
+    help="Pay one provider for many jobs, without the ledger.",
+    help_epilogue=epilogue("quorate channel open provider-1 500000\nquorate channel list", *WORLD),
+)
+
+
+@app.command(
+    name="open",
+    help_epilogue=epilogue(
+        "quorate channel open provider-1 500000", errors.TooFewCredits, errors.UnknownAccount, *WORLD
+    ),
+)
+def open_(provider: str, amount: Amount, /, *, of: Owner = "", output: OutputOptions = PLAIN) -> int:
+    """Put credits aside for one provider. They then pay for your jobs that need only one, such as `--proof trust`.
+
+    Parameters
+    ----------
+    provider
+        A name or an id from `quorate network members`.
+    """
+    view = _asked(of, lambda channels: channels.open(provider, amount))
+    if output.json:
+        render.say_json(view)
+    else:
+        render.say(f"channel {_id(view)} holds {render.money(view.amount_micro)} for {_payee(view)}")
+    return 0
+
+
+@app.command(name="list", help_epilogue=epilogue("quorate channel list\nquorate channel list --of provider-1", *WORLD))
+def list_(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
+    """Show the channels that have not ended. On a provider's machine, those that pay it."""
+    views = _asked(of, lambda channels: channels.list())
+    if output.json:
+        render.say_json({"channels": views})
+    elif views:
+        render.table(("channel", "with", "paid", "left", "state"), [_row(view) for view in views])
+    else:
+        render.say("no channels; quorate channel open PROVIDER AMOUNT opens one")
+    return 0
+
+
+@app.command(help_epilogue=epilogue("quorate channel close 91ab77e0", errors.UnknownChannel, *WORLD))
+def close(channel: str, /, *, of: Owner = "", output: OutputOptions = PLAIN) -> int:
+    """Close a channel after its jobs. The provider gets what it has earned, and the payer gets the rest.
+
+    Parameters
+    ----------
+    channel
+        An id from `quorate channel list`, or its beginning. The provider's name will do if it has one channel.
+    """
+
+    async def closed(channels: Channels) -> ChannelView:
+        named = [view.channel for view in await channels.list() if view.payee_name == channel]
+        if len(named) > 1:
+            said, fix = f"{channel} has {len(named)} channels", "give an id from quorate channel list"
+            raise errors.UnknownChannel(said, field="channel", fix=fix)
+        return await channels.close(named[0] if named else channel)
+
+    view = _asked(of, closed)
+    if output.json:
+        render.say_json(view)
+    elif view.stage == "ended":
+        shares = f"{_payee(view)} got {render.money(view.paid_micro)}, {view.left_micro:,} went back"
+        render.say(f"channel {_id(view)} has ended: {shares}")
+    else:
+        render.say(f"channel {_id(view)} is {_state(view)}; the node goes on by itself")
+    return 0
+
+
+def _asked(of: str, ask: Callable[[Channels], Awaitable[Said]]) -> Said:
+    from quorate.client.client import aconnect
+
+    async def asked() -> Said:
+        async with await aconnect(user=folder_of(of)) as client:
+            foreground.on_interruption("interrupted; quorate channel list shows where your channels stand")
+            return await ask(client.channels)
+
+    return foreground.run(asked)
+
+
+def _id(view: ChannelView) -> str:
+    return view.channel[:8]
+
+
+def _payee(view: ChannelView) -> str:
+    return view.payee_name or view.payee[:8]
+
+
+def _row(view: ChannelView) -> tuple[str, ...]:
+    other = f"to {_payee(view)}" if view.side == "payer" else f"from {view.payer[:8]}"
+    owed = f", owes {view.owed_micro:,}" if view.owed_micro else ""
+    return _id(view), other, f"{view.paid_micro:,}", f"{view.left_micro:,}", _state(view) + owed
+
+
+def _state(view: ChannelView) -> str:
+    if view.ends_ms:
+        end = datetime.fromtimestamp(view.ends_ms / 1000, UTC).astimezone()
+        return f"closing until {end.day} {end:%B, %H:%M}"
+    return view.stage + (f" with {render.plural(view.jobs_open, 'job')}" if view.jobs_open else "")

@@ -1,0 +1,88 @@
+"""Channels on the ledger. `test_statuses.py` has the refusals, and `test_conservation.py` the random operations."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+from tests.support.ledger_channels import opened
+from tests.support.ledger_members import removal
+from tests.support.ledger_world import World
+
+from quorate.errors import BadVoucher
+from quorate.ledger.accounts import holdings_of
+from quorate.ledger.invariants import check, faults
+from quorate.ledger.obligations import obligations_of
+from quorate.market.channel import check_voucher
+from quorate.model.channel import Voucher
+from quorate.model.codec import decode
+from quorate.model.leaving import AskObligations
+
+
+def test_a_draw_pays_the_difference_and_the_payee_ends_the_channel_at_once() -> None:
+    world = World(archived=True)
+    payer, payee = world.balance(world.requester), world.balance(world.providers[0])
+    pipe = opened(world)
+    assert [world.status(pipe.payee, pipe.draw(paid)) for paid in (300, 450)] == ["ok", "ok"]
+    assert (world.balance(pipe.payer), world.balance(pipe.payee)) == (payer - 1_000, payee + 450)
+    assert holdings_of(world.state, pipe.payer.node_id, world.now).channels_micro == 550
+    world.crash()
+    assert world.status(pipe.payee, pipe.draw(600, "close")) == "ok"
+    assert (world.balance(pipe.payer), world.balance(pipe.payee)) == (payer - 600, payee + 600)
+    assert not world.post(pipe.payer, pipe.order).fresh, "the same order opens nothing again"
+    assert not world.state.channels
+    check(world.state)
+
+
+def test_a_payer_that_closes_with_an_old_voucher_waits_while_anyone_posts_a_higher_one() -> None:
+    world = World()
+    payee, pipe = world.balance(world.providers[0]), opened(world)
+    assert world.status(pipe.payer, pipe.draw(100, "close")) == "ok"
+    world.wait(world.genesis.channel_window_ms)
+    assert world.status(pipe.node, pipe.draw(None, "close")) == "voucher_old", "the window does not begin again"
+    assert world.status(pipe.payer, pipe.draw(None, "end")) == "window_open"
+    assert world.status(world.providers[1], pipe.draw(700)) == "ok"
+    world.wait(1)
+    assert world.status(pipe.payer, pipe.draw(None, "end")) == "ok"
+    assert world.balance(pipe.payee) == payee + 700
+    check(world.state)
+
+
+def test_a_removed_member_is_still_paid_and_hears_of_its_channels() -> None:
+    world = World()
+    payee, pipe, ask = world.balance(world.providers[0]), opened(world), AskObligations(world.network, bytes(32))
+    assert world.status(world.node, removal(world, pipe.payee)) == "ok"
+    told = [
+        obligations_of(world.state, who.node_id, ask).channels for who in (pipe.payee, pipe.node, world.providers[1])
+    ]
+    assert told == [(pipe.id,), (pipe.id,), ()]
+    assert world.status(pipe.payee, pipe.draw(5, "close")) == "ok"
+    assert world.balance(pipe.payee) == payee + 5
+    assert world.status(pipe.payer, replace(pipe.order, nonce=b"n" * 32)) == "account_unknown"
+
+
+def test_no_escrow_opens_for_an_agreement_that_a_channel_pays() -> None:
+    world = World()
+    for who in world.providers:
+        world.stand(who)
+    job, roster = world.job(), world.roster()
+    agreement = world.agreement(job, roster)
+    assert world.status(world.node, world.order(job, replace(agreement, channel=bytes(32)), roster)) == "terms_mismatch"
+    assert world.status(world.node, world.order(job, agreement, roster)) == "ok"
+
+
+def test_the_invariants_notice_a_channel_that_is_overdrawn() -> None:
+    world = World()
+    pipe = opened(world)
+    channels = world.state.channels.put(pipe.id, replace(world.state.channels[pipe.id], drawn_micro=1_001))
+    assert [fault.split()[-1] for fault in faults(replace(world.state, channels=channels))][1:] == ["overdrawn"]
+
+
+def test_a_payee_refuses_the_vouchers_that_the_ledger_would_refuse() -> None:
+    pipe = opened(World())
+    for signed, words in (
+        (pipe.voucher(1_001), "1,001 is more than channel .* holds; limit: 1,000 micro-credits"),
+        (pipe.voucher(5, channel=bytes(32)), "for another channel"),
+        (pipe.voucher(5, pipe.payer), "may not sign"),
+    ):
+        with pytest.raises(BadVoucher, match=words):
+            check_voucher(pipe.world.state.channels[pipe.id].opened, decode(signed.body, Voucher), signed.signer)
