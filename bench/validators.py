@@ -39,7 +39,6 @@ from quorate.node.site.processes import recorded
 USERS, ENTRIES, TOGETHER = 6, 30, 32
 BATCH_JOBS, SINGLE_JOBS = 300, 9
 IDLE_S = 10
-ROLES = dict.fromkeys("bcd", "validator") | dict.fromkeys("pqr", "provider")
 
 
 def seconds_until(condition: Callable[[], object]) -> float:
@@ -52,19 +51,20 @@ def seconds_until(condition: Callable[[], object]) -> float:
 
 
 @contextlib.contextmanager
-def validators() -> Iterator[Path]:
+def validators(providers: int = 3) -> Iterator[Path]:
+    roles = dict.fromkeys("bcd", "validator") | dict.fromkeys("pqr"[:providers], "provider")
     with tempfile.TemporaryDirectory(dir=ROOT / "build", prefix="v") as folder, contextlib.ExitStack() as ending:
         sites = Path(folder)
-        for name in ("a", *ROLES):
+        for name in ("a", *roles):
             ending.callback(control.down, sites / name)
         rules = founding.Founding(users=USERS, validators=True)
         founding.found(sites / "a", f"127.0.0.9:{20_000 + os.getpid() % 9_000}", founding=rules)
         control.start(sites / "a")
         with quorate.connect(sites / "a") as client:
-            for name, role in ROLES.items():
+            for name, role in roles.items():
                 joining.join(sites / name, Invitation.parse(client.invite(role=role).line), joining.Wishes(role))
                 control.start(sites / name)
-            seconds_until(lambda: client.ledger_state().faults_tolerated and client.node_state().offers == 3)
+            seconds_until(lambda: client.ledger_state().faults_tolerated and client.node_state().offers == providers)
         yield sites
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from tests.support import guests
+from tests.support.commands import is_refused, quorate
 from tests.support.network import Network, until
 
 from quorate import Draft, Job, Quorate
@@ -171,3 +172,25 @@ def test_it_stays_valid_when_its_members_make_new_offers(network: Network, clien
     network.respawn("node")
     assert check_json(to_json(network.client().receipt(job)), network=network_id).outcome == "valid"
     assert check_json(to_json(network.client().receipt(later)), network=network_id).outcome == "valid"
+
+
+def test_a_channel_moves_by_exactly_the_quoted_sum(network: Network, client: Quorate, network_id: Digest) -> None:
+    """The whole chain over a client, its node and a provider, while the sequencer stands still (S-A32)."""
+    draft, payee = DRAFTS["private trust"], network.ids["provider-1"]
+    (offered,) = (line for line in client.quote(draft).offers if line.provider == payee.hex())
+    before = client.account().balance_micro, client.account("provider-1").balance_micro
+    assert "holds 900,000 micro-credits" in quorate(network.home, "channel", "open", "provider-1", "900000").stdout
+    network.hold("sequencer")
+    try:
+        result = client.wait(client.submit(draft), 30)
+    finally:
+        network.release("sequencer")
+    assert (result.decrypt(), result.paid_micro) == (REVERSED[::-1], offered.least_micro)
+    assert check(client.receipt(result.job), network=network_id).line.startswith("valid")
+    (listed,) = json.loads(quorate(network.home, "channel", "list", "--json").stdout)["channels"]
+    assert int(listed["paid_micro"]) == offered.least_micro
+    assert "has ended" in quorate(network.home, "channel", "close", "provider-1").stdout
+    after = client.account().balance_micro, client.account("provider-1").balance_micro
+    assert (before[0] - after[0], after[1] - before[1]) == (offered.least_micro,) * 2
+    assert not network.book().escrows_of(result.job)
+    is_refused(quorate(network.home, "channel", "close", "0000beef"), "UnknownChannel", "quorate channel list")

@@ -57,7 +57,7 @@ def list_(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     if output.json:
         render.say_json({"channels": views})
     elif views:
-        render.table(("channel", "with", "paid", "left", "state"), [_row(view) for view in views])
+        render.say_table(("channel", "with", "paid", "left", "state"), [_row(view) for view in views])
     else:
         render.say("no channels; quorate channel open PROVIDER AMOUNT opens one")
     return 0

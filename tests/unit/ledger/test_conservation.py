@@ -1,6 +1,6 @@
-"""A hundred thousand random operations with crashes, and an audit after each block: money is neither made nor lost, and every
-account holds exactly what a second, simple ledger says. And ten thousand random jobs, each billed to the unit (S-D45)
-and never twice (S-C64). Outside the full run there is a tenth of each."""
+"""A hundred thousand random operations with crashes, and an audit after each block: money is neither made nor lost,
+and every account holds exactly what a second, simple ledger says. And ten thousand random jobs, each billed to the unit
+(S-D45) and never twice (S-C64). Outside the full run there is a tenth of each."""
 
 from __future__ import annotations
 
