@@ -8,7 +8,6 @@ from __future__ import annotations
 import argparse
 import contextlib
 import json
-import shutil
 import sqlite3
 import time
 from pathlib import Path
@@ -18,7 +17,8 @@ from _network import drained_s, network, trust_drafts
 from validators import validators
 
 import quorate
-from quorate.adapters.consensus.cometbft.process import VERSIONS
+from quorate.adapters.consensus.cometbft.process import VERSIONS, find_engine
+from quorate.errors import MissingEngine
 from quorate.ledger.blocks import Block
 from quorate.model.codec import decode
 
@@ -63,7 +63,8 @@ def main() -> None:
             "to_escrows_goal_min": 1.3,
             "transactions_goal_max": 2,
         }
-    if shutil.which("cometbft"):
+    with contextlib.suppress(MissingEngine):
+        find_engine()
         with validators(providers=1) as sites:
             found = compared(sites / "a", sites / "a" / "node", jobs) | {"to_escrows_goal_min": 3}
         figures |= {f"cometbft_{name}": figure for name, figure in found.items()}

@@ -20,13 +20,18 @@ from quorate.verify.methods import method_named
 KEY_LATE_MS = 5_000
 """The client that sent a job hands out its key at once. After this time, it has probably gone."""
 WENT_WRONG = {"failed": "The job failed", "timed_out": "The job ran out of time", "rejected": "The job was refused"}
+LIMITS = {
+    "out_of_fuel": "Ran out of fuel",
+    "memory_limit": "Ran out of memory",
+    "disk_limit": "Ran out of storage",
+    "output_limit": "Wrote too much",
+}
 SPOT_MARKS = {
     "": "One provider ran it, and nobody checked it",
     "right": "One provider ran it, and a second run has confirmed it",
     "wrong": "A second run has refuted it",
     "doubted": "It is in doubt: its provider has since given a wrong answer",
 }
-LIMITS = {"out_of_fuel": "Ran out of fuel", "memory_limit": "Ran out of memory", "output_limit": "Wrote too much"}
 
 
 def name(client: Client, job: JobView) -> str:

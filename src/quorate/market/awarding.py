@@ -89,7 +89,9 @@ def _counting(request: MatchRequest, asking: AskState) -> tuple[list[Listing], l
             continue
         offer = decode(one.offer.body, Offer)
         cost = job_price_at_most(prices_for(request.job.core, offer), request.job)
-        if most and cost > most:
+        if asking.ask.way in ("friend", "reserved") and (cost or offer.prices.attempt_micro):
+            lost.append(Removal(one.provider, "price", f"asks money for a job that buys {asking.ask.way}"))
+        elif most and cost > most:
             lost.append(Removal(one.provider, "price", f"asks {cost:,} micro-credits a run, the limit is {most:,}"))
         else:
             listings.append(
@@ -143,6 +145,8 @@ def _advice(ask: Ask, lost: Sequence[Removal]) -> str:
     rules = {one.rule for one in lost}
     if rules & {"late bid", "silent"}:
         return "raise --bid-seconds, or leave --buy out"
+    if ask.way == "friend":
+        return "ask your friend for more, or first for: quorate friend add YOUR-NODE"
     if ask.price_micro and rules & {"declined", "price"}:
         return "raise --price, lower the limits of the job, or leave --buy out"
     return "lower --batch" if ask.jobs > 1 and not rules else "try again, or leave --buy out"

@@ -8,11 +8,12 @@ native stack, its health). It never counts as agreement, not even with the same 
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from enum import StrEnum
 
 
 class RunStatus(StrEnum):
-    """The end of one run. The strings are part of signed claims: never rename or reuse one. The last three votable ones
+    """The end of one run. The strings are part of signed claims: never rename or reuse one. The three from `aborted` on
     are for contract calls, whose outcome names the trap. `aborted`: the contract ended the call itself. `unresolved`:
     the contract asked for a balance that its caller did not look up, which every executor notices in the same way."""
 
@@ -34,6 +35,9 @@ class RunStatus(StrEnum):
     ABORTED = "aborted"
     CONTRACT_TRAP = "contract_trap"
     UNRESOLVED = "unresolved"
+    STOPPED = "stopped"
+    """The provider stopped a stoppable job, and the result is what the program had saved. The machine decides this
+    outcome, so such a job has only one place (docs/adr/0116)."""
 
     WALL_CLOCK = "wall_clock"
     CPU_SHARE = "cpu_share"
@@ -58,6 +62,13 @@ FAILURES = frozenset(
 VOTABLE = frozenset(RunStatus) - FAILURES
 LATE = frozenset({RunStatus.WALL_CLOCK, RunStatus.CPU_SHARE})
 """The run has reached its time limit. With `cpu_share`, it was held to its share of the processor meanwhile."""
+
+
+def common_failure(failures: Collection[str]) -> str:
+    """The word that all of these agree on, or an empty text. Slow and held back runs both ran out of time."""
+    if failures and LATE.issuperset(failures):
+        return RunStatus.CPU_SHARE if RunStatus.CPU_SHARE in failures else RunStatus.WALL_CLOCK
+    return next(iter(failures)) if len(set(failures)) == 1 else ""
 
 
 def is_votable(status: str) -> bool:

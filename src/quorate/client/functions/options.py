@@ -78,6 +78,9 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     def applied(self, builder: Builder) -> Builder:
         builder.operators(*self.operators).name(self.name).allow(*self.allow)
+        if self.buy in ("stoppable", "reserved"):
+            fix = "run a script with quorate run, or a draft with Client.run"
+            raise ContradictoryOptions("a call of a function cannot go on after a stop", field="buy", fix=fix)
         builder.buy(self.buy, price_micro=self.price)
         if self.privacy:
             tier = tier_called(self.privacy)

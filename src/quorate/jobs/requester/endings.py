@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from quorate.jobs.events import Received, Settled, TransactionRefused
-from quorate.jobs.requester import vouchers
+from quorate.jobs.requester import stops, vouchers
 from quorate.jobs.requester.clocks import JOINT_PATIENCE_MS, STOP_SILENCE_MS, phase_deadline, running_clock
 from quorate.jobs.requester.state import (
     GOODBYE,
@@ -35,7 +35,7 @@ from quorate.model.effects import Bill, Effect, Fetch, Post, Send
 from quorate.model.outcome import Ending
 from quorate.model.settlement import CallSettled, Settlement
 from quorate.model.transaction import Cancel, CloseForced, Settle
-from quorate.model.trap import RunStatus
+from quorate.model.trap import LATE, RunStatus
 from quorate.model.units import Millis, NodeId
 from quorate.model.verdict import Verdict
 from quorate.verify.methods import method_of
@@ -139,6 +139,9 @@ def reject(state: JobState, now: Millis) -> JobStep:
     """Rejects a job when its rounds or members are used up. Every vote is attached (R7)."""
     if state.terms.is_joint:
         return _session_failed(state, now)
+    if why := stops.unsaved_stop(state):
+        state = replace(state, ending="failed", error="JobStopped", detail=why, verdict=_verdict(state))
+        return _conclude(note(state, now, why), now)
     if vouchers.may_move(state):
         return vouchers.moved(state, now)
     reason = NO_PANEL if state.value.core.call else NO_QUORUM + _commonest_refusal(state)
@@ -188,9 +191,12 @@ def fail_all(state: JobState, status: str, now: Millis) -> JobStep:
     """Ends a job when every member of the round reports the same failure. Another cohort would fail in the same way."""
     if status == RunStatus.SESSION_FAILED:
         return _session_failed(state, now)
-    late = status == RunStatus.WALL_CLOCK
+    late = status in LATE
     limit_s = state.value.core.run_ms_most / 1000
     detail = f"the program ran longer than its {limit_s:g} s" if late else f"every member reports {status}"
+    if status == RunStatus.CPU_SHARE:
+        cores = state.value.core.resources.cpu_cores
+        detail += f" within its CPU share (cpu_share): --cpu-cores {cores}, or less under a provider's profile"
     if status == RunStatus.COMPILE_CLOCK:
         detail = "preparing the program took longer than providers allow for its size"
     state = replace(

@@ -7,7 +7,7 @@ for comes through `desk.py`.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -36,12 +36,14 @@ from quorate.model.codec import Value, decode, noun
 from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop
 from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Hello, Proven, Signed
+from quorate.model.holding import Stopping
 from quorate.model.leaving import Obligations
 from quorate.model.live import LogPart, Pulse
 from quorate.model.offer import DeviceClass, Offer
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer, AskContract, Cancel, ContractHead, Standing
 from quorate.model.units import Digest, JobId, NodeId
+from quorate.node.bandwidth import cap_of_results
 from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after
 from quorate.node.role import LetterReader, Role, RoleCondition
@@ -59,6 +61,8 @@ from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.offers import Offers
 from quorate.node.roles.requester.parcels import Parcels
 from quorate.node.roles.requester.paying import Paying
+from quorate.node.roles.requester.reservations import Reservations
+from quorate.node.roles.requester.sellers import sellers
 from quorate.node.roles.requester.spot import SpotMarks
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.waiting import Waiting
@@ -68,7 +72,7 @@ from quorate.node.turn import Turn
 
 log = logging.getLogger("quorate.node")
 
-FROM_MEMBERS: tuple[type[Value], ...] = (Ack, Started, Commit, Opening, Delivery, CancelAck)
+FROM_MEMBERS: tuple[type[Value], ...] = (Ack, Started, Stopping, Commit, Opening, Delivery, CancelAck)
 
 
 class Requester(Role):
@@ -110,6 +114,9 @@ class Requester(Role):
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self.here = OwnWorkers(node, self.jobs, device_class)
         self.marks = SpotMarks(node, self.experience)
+        self.reservations = Reservations(node, self.paying, self.trade, self.finder, self.offers)
+        self.paying.is_taken = self.reservations.uses
+        self.friends: Collection[NodeId] = ()
         self.challenges = EvidenceDesk(node, self.jobs.live)
         self._lending = Lending(self.jobs.live, node.calendar, node.now())
         self.history = JobHistory(self.jobs, node.ports.store)
@@ -305,8 +312,13 @@ class Requester(Role):
         if self.finder.is_looking(state.value.core):
             return
         if state.value.core.buy:
-            market = self.trade.market_for(state, self.jobs.live.values(), self.node.ports.clock.now_ms())
-            self.jobs.step(job_id, self.asks.match(*market, turn), turn)
+            wish, listings, scores = self.trade.market_for(
+                state, self.jobs.live.values(), self.node.ports.clock.now_ms()
+            )
+            asked = sellers(state.value.core, listings, self.reservations, self.friends)
+            self.jobs.step(
+                job_id, self.asks.match(wish, asked, scores, turn) if isinstance(asked, tuple) else asked, turn
+            )
             return
         call = state.value.core.call
         panel = self.contracts.panel_prices(call.contract) if call else ()
@@ -320,7 +332,7 @@ class Requester(Role):
 
     async def _bring(self, job_id: JobId, wish: Fetch) -> None:
         wanted = tuple(digest for digest in wish.digests if digest != EMPTY_BLOB)
-        missing = await self.node.fetcher.bring(wanted, wish.sources)
+        missing = await self.node.fetcher.bring(wanted, wish.sources, cap=cap_of_results(self.jobs.live.get(job_id)))
         self._stored(job_id, tuple(digest for digest in wish.digests if digest not in missing))
 
     async def _bring_for_tenant(self, job_id: JobId, wish: Fetch, kept: set[Digest]) -> None:
@@ -328,7 +340,8 @@ class Requester(Role):
         fetcher, (member,) = self.node.fetcher, wish.sources
         wanted = [digest for digest in wish.digests if digest not in kept]
         known = [digest for digest in wanted if digest in fetcher.under_way or await fetcher.shelf.has(digest)]
-        if await fetcher.bring(wanted, wish.sources) or (job_id, member) in self._proving:
+        cap = cap_of_results(self.jobs.live.get(job_id))
+        if await fetcher.bring(wanted, wish.sources, cap=cap) or (job_id, member) in self._proving:
             return
         self._proving.add((job_id, member))  # a member repeats its delivery while it waits
         try:
