@@ -40,7 +40,6 @@ app = App(
 )
 
 PROVIDERS_MAX = 64
-REPUTATION_MAX = 10_000
 
 
 @Parameter(name="*")
@@ -58,15 +57,19 @@ class KeptOptions(DoorOptions, CapOptions):
     machine. Needs bubblewrap."""
     sim_enclave: Annotated[bool | None, Parameter(negative="--no-sim-enclave")] = None
     """Let the providers offer a SIMULATED enclave; later starts remember it. A new local network has it, others not."""
+    uptime: float | None = None
+    """Promise to be there in so many percent of all hours, such as 99; later starts remember it. Further missed hours
+    cost score and stake (default: 0, no promise)."""
     runs_jobs: Annotated[bool | None, Parameter(negative="--no-runs-jobs")] = None
     """Let your node run your jobs itself, free, unless you ask for a proof; later starts remember it."""
     device_class: DeviceClass | None = None
     """The class of your node (default: Gateway); later starts remember it. A Minimal node buys every job."""
 
     def switches(self) -> Switches:
-        from quorate.node.site.configs import Switches
+        from quorate.node.site.configs import Switches, promised_per_mille
 
         return Switches(
+            uptime_per_mille=None if self.uptime is None else promised_per_mille(self.uptime),
             keep_days=self.keep,
             containers=self.containers,
             door=self.tcp_door(),
@@ -115,7 +118,8 @@ def up(
     threshold
         For a new network: the share of the providers of a job that must agree, if the job does not say (default: 7/10).
     reputation_gate
-        For a new network: the lowest reputation, from 0 to 10,000, with which a provider may be drawn (default: 200).
+        For a new network: the lowest score with which a provider may be drawn, from 0 to the 500 at which everybody
+        starts (default: 200).
     draw_blocks
         For a new network: the block of the ledger that draws the providers of a job. 0 is the block that takes the
         money, 1 the next one, so that nobody who makes blocks can choose a draw (default: 0).
@@ -193,16 +197,20 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
     render.note(f"next: quorate run script.py --file data.csv{unchecked}")
 
 
-def rules_of(threshold: str | None, reputation_gate: int | None, draw_blocks: int | None) -> Founding:
+def rules_of(
+    threshold: str | None, reputation_gate: int | None, draw_blocks: int | None, fee_per_mille: int = 0
+) -> Founding:
     """The rules of a new network: those given, and the defaults for the others."""
-    from quorate.model.network import DRAW_BLOCKS_MAX
+    from quorate.model.network import DRAW_BLOCKS_MAX, FEE_PER_MILLE_MAX, SCORE_AT_START
     from quorate.node.site.founding import Founding
 
     given: dict[str, Any] = {}
     if threshold is not None:
         given["threshold"] = _fraction(threshold)
     if reputation_gate is not None:
-        given["reputation_gate"] = up_to(REPUTATION_MAX, reputation_gate, "reputation_gate")
+        given["reputation_gate"] = up_to(SCORE_AT_START, reputation_gate, "reputation_gate")
+    if fee_per_mille:
+        given["fee_per_mille"] = up_to(FEE_PER_MILLE_MAX, fee_per_mille, "fee_per_mille")
     if draw_blocks is not None:
         given["draw_blocks"] = up_to(DRAW_BLOCKS_MAX, draw_blocks, "draw_blocks")
     return Founding(**given)

@@ -18,7 +18,15 @@ import msgspec
 from quorate.client.draft import Draft, ResourceLimits, SplitEnds
 from quorate.client.drafting.buying import BuyTerms, buy_of, is_of_one
 from quorate.client.drafting.calls import Called, called
-from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, TRUST, AskedLimits
+from quorate.client.drafting.defaults import (
+    BUDGET_DEFAULT_MICRO,
+    MATCH_MS,
+    QUORUM,
+    TRANSFER_MS,
+    TRUST,
+    VERIFY_MS,
+    AskedLimits,
+)
 from quorate.client.drafting.programs import check_use, linked, outline_of, program_of
 from quorate.client.drafting.sources import Source, content_of, module_of
 from quorate.client.elements import Given, packed, with_workspace
@@ -47,7 +55,6 @@ from quorate.verify.methods import DEFAULT_IF_RESULTS_DIFFER, METHODS, OWN, chos
 if TYPE_CHECKING:
     from quorate.client.drafting.models import ModelStart
 
-MATCH_MS, TRANSFER_MS, VERIFY_MS = 30_000, 300_000, 60_000
 DATA_BYTES_PER_MS = 1_000
 """The transfer clock lets a member fetch data sets at 1 MB a second."""
 PREPARE_MS_PER_MIB = 5_000
@@ -365,9 +372,11 @@ class Builder:
         return self
 
     def disclose_to_jury(self) -> Builder:
-        """Always refused: there is no jury yet that could look at the input in a dispute. So nobody loses money for a
+        """Always refused: a jury judges only public jobs. So nobody loses money for a
         wrong private result."""
-        raise PolicyRefused("a jury is not built here", field="dispute_disclosure", fix="leave it out")
+        raise PolicyRefused(
+            "a jury for a private job is not built here", field="dispute_disclosure", fix="leave it out"
+        )
 
     def build(self) -> Draft:
         """The draft. Raises a UserError that names what is missing, contradictory or out of range."""

@@ -29,6 +29,7 @@ QUORUM = Proof(method="quorum", replicas=4, threshold=3, one_in=1)
 SMALL_QUORUM = Proof(method="quorum", replicas=3, threshold=3, one_in=1)
 
 BUDGET_DEFAULT_MICRO = 100_000_000
+MATCH_MS, TRANSFER_MS, VERIFY_MS = 30_000, 300_000, 60_000
 MEMORY_BYTES = 1024 * MIB
 FUEL = 10**13
 """20 to 40 minutes of computing. So an endless loop runs out of fuel, which is a vote, before its hour is over."""

@@ -36,6 +36,7 @@ class Switches(NamedTuple):
     containers: bool | None = None
     door: TcpDoor | None = None
     sim_enclave: bool | None = None
+    uptime_per_mille: int | None = None
     caps: NodeCaps = NO_CAPS
     runs_jobs: bool | None = None
     device_class: DeviceClass | None = None
@@ -44,6 +45,13 @@ class Switches(NamedTuple):
 AS_BEFORE = Switches()
 OF_THE_NODE = ("door", "runs_jobs", "device_class")
 """These switches are only for the process `node`."""
+
+
+def promised_per_mille(percent: float) -> int:
+    """Raises InvalidField unless an offer can promise this uptime."""
+    if not 0 <= percent <= 100 or round(percent, 1) != percent:
+        raise InvalidField(f"{percent:g}", field="uptime", limit="0 to 100, in steps of 0.1", fix="such as 99.5")
+    return round(10 * percent)
 
 
 def checked_switches(home: Path, asked: Switches, *, was_up: bool) -> Switches:
@@ -55,6 +63,9 @@ def checked_switches(home: Path, asked: Switches, *, was_up: bool) -> Switches:
             state, option = ("without", f"--{word}") if wanted else ("with", f"--no-{word}")
             fix = f"{stop_command(home)}, then {start_command(home)} {option}"
             raise NetworkRunning(f"the network under {home} is up {state} {what}", field=word, fix=fix)
+    if was_up and asked.uptime_per_mille not in (None, load_config(home / "node" / "config.json").uptime_per_mille):
+        fix = f"{stop_command(home)}, then the same command again"
+        raise NetworkRunning(f"the network under {home} is up with another promise", field="uptime", fix=fix)
     if asked.caps != NO_CAPS and (home / "network.cbor").exists():
         _check_caps(home, asked.caps, was_up=was_up)
     if asked.door and not was_up:

@@ -64,6 +64,7 @@ class JobDesk:
         self._unsaved_jobs: dict[JobId, bool] = {}
         self.data = DataDesk(self._node.data)
         self.watch = WatchDesk(requester)
+        self.juries = requester.juries
         self.genesis = self._node.genesis
         self.node_id = self._node.node_id
 
@@ -280,7 +281,7 @@ class JobDesk:
 
     def view(self, state: JobState, *, notes: bool = True) -> JobView:
         view = views.view_of(state, self._node.ports.clock.now_ms(), notes=notes)
-        return views.marked(view, self._requester.marks.of(state))
+        return views.marked(self.juries.shown(view), self._requester.marks.of(state))
 
     def own_machine(self, caller: Caller) -> OwnMachine:
         return self._requester.here.machine(is_for_owner=caller.identities is None)
@@ -323,7 +324,7 @@ class JobDesk:
         core = state.value.core
         if _is_here(core):
             return views.receipt_here(state, self._node)
-        shown = await (self._requester.contracts.agreed_output(state) if core.call else self._plan(core))
+        shown = await (self._requester.contracts.agreed_output(state) if core.effective_call else self._plan(core))
         return views.receipt(state, self._node, self._requester.trade, shown)
 
     async def _plan(self, core: JobCore) -> bytes:
