@@ -66,7 +66,7 @@ def main() -> None:
     with contextlib.suppress(MissingEngine):
         find_engine()
         with validators(providers=1) as sites:
-            found = compared(sites / "a", sites / "a" / "node", jobs) | {"to_escrows_goal_min": 3}
+            found = compared(sites / "a", sites / "b" / "node", jobs) | {"to_escrows_goal_min": 3}
         figures |= {f"cometbft_{name}": figure for name, figure in found.items()}
         peers = {"cometbft": VERSIONS["ed25519"]}
     print(json.dumps({"figures": figures, "machine": machine, "peers": peers}))

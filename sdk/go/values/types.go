@@ -2047,10 +2047,12 @@ type Pulse struct {
 func (Pulse) ValueNoun() string { return "pulse" }
 
 // The core of a job, in which keys and nonce may be zero, and the expected share of colluders in thousandths.
-// `program` is the plan of members that compute together, and empty for other jobs.
+// `program` is the plan of members that compute together, and empty for other jobs. `input_bytes` is the size of the
+// input as it will be sent. Only the price of a function depends on it; for other jobs it may be 0.
 type QuoteRequest struct {
 	Core              JobCore `json:"core"`
 	Program           []byte  `json:"program"`
+	InputBytes        int64   `json:"input_bytes"`
 	ColludersPerMille int64   `json:"colluders_per_mille"`
 }
 
@@ -2989,6 +2991,15 @@ type FriendView struct {
 	YouOweMicro int64  `json:"you_owe_micro"`
 }
 
+// A function that a provider sells. `id` and `build` are hexadecimal.
+type FunctionView struct {
+	Name   string `json:"name"`
+	ID     string `json:"id"`
+	Build  string `json:"build"`
+	Exact  bool   `json:"exact"`
+	Prices Prices `json:"prices"`
+}
+
 // A grant that holds now. `owner` and `to` begin with `did:quorate:`.
 type GrantView struct {
 	ID        string `json:"id"`
@@ -3254,7 +3265,8 @@ type NoteView struct {
 }
 
 // One offer of the roster: its prices for a run and for each 10^6 of fuel begun, the least and the most that a run
-// costs there, and its fee for an attempt. Minutes and mebibytes are billed for a function only.
+// costs there, and its fee for an attempt. Minutes and mebibytes are billed for a function only. `is_exact` is false
+// if the provider says that the results of the function differ between machines.
 type OfferLine struct {
 	Provider         string   `json:"provider"`
 	Operator         string   `json:"operator"`
@@ -3264,6 +3276,7 @@ type OfferLine struct {
 	PerMegaFuelMicro int64    `json:"per_mega_fuel_micro"`
 	PerMinuteMicro   int64    `json:"per_minute_micro"`
 	PerMebibyteMicro int64    `json:"per_mebibyte_micro"`
+	IsExact          bool     `json:"is_exact"`
 	LeastMicro       int64    `json:"least_micro"`
 	MostMicro        int64    `json:"most_micro"`
 	AttemptMicro     int64    `json:"attempt_micro"`
@@ -3354,27 +3367,28 @@ type ProviderList struct {
 // A provider as this node sees it. `why` says why it is not ready, and continues "it ...". `busy` counts only the
 // caller's jobs. `reputation` is 0 to 10,000. The fields from `region` on are of its newest offer, if there is one.
 type ProviderView struct {
-	Node               string   `json:"node"`
-	Name               string   `json:"name"`
-	Operator           string   `json:"operator"`
-	State              string   `json:"state"`
-	Why                string   `json:"why"`
-	AbsentSinceMs      int64    `json:"absent_since_ms"`
-	Busy               int64    `json:"busy"`
-	Reputation         int64    `json:"reputation"`
-	Region             string   `json:"region"`
-	Slots              int64    `json:"slots"`
-	DeviceProfile      string   `json:"device_profile"`
-	CpuCores           int64    `json:"cpu_cores"`
-	StorageBytes       int64    `json:"storage_bytes"`
-	BandwidthBytesPerS int64    `json:"bandwidth_bytes_per_s"`
-	FuelPerS           int64    `json:"fuel_per_s"`
-	BaseMicro          int64    `json:"base_micro"`
-	PerMegaFuelMicro   int64    `json:"per_mega_fuel_micro"`
-	AttemptMicro       int64    `json:"attempt_micro"`
-	Privacy            []string `json:"privacy"`
-	Capabilities       []string `json:"capabilities"`
-	Simulated          []string `json:"simulated"`
+	Node               string         `json:"node"`
+	Name               string         `json:"name"`
+	Operator           string         `json:"operator"`
+	State              string         `json:"state"`
+	Why                string         `json:"why"`
+	AbsentSinceMs      int64          `json:"absent_since_ms"`
+	Busy               int64          `json:"busy"`
+	Reputation         int64          `json:"reputation"`
+	Region             string         `json:"region"`
+	Slots              int64          `json:"slots"`
+	DeviceProfile      string         `json:"device_profile"`
+	CpuCores           int64          `json:"cpu_cores"`
+	StorageBytes       int64          `json:"storage_bytes"`
+	BandwidthBytesPerS int64          `json:"bandwidth_bytes_per_s"`
+	FuelPerS           int64          `json:"fuel_per_s"`
+	BaseMicro          int64          `json:"base_micro"`
+	PerMegaFuelMicro   int64          `json:"per_mega_fuel_micro"`
+	AttemptMicro       int64          `json:"attempt_micro"`
+	Functions          []FunctionView `json:"functions"`
+	Privacy            []string       `json:"privacy"`
+	Capabilities       []string       `json:"capabilities"`
+	Simulated          []string       `json:"simulated"`
 }
 
 // What a tenant uses. Until a job is settled, it counts with its highest price.

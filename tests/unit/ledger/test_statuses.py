@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from tests.support.ledger_auctions import Auction
 from tests.support.ledger_calls import Calls
 from tests.support.ledger_channels import Pipe, opened
 from tests.support.ledger_juries import CAPABLE, accusation, case_of, decided, jury_of, settled
@@ -376,6 +377,19 @@ def _one_channel_more() -> tuple[World, Identity, Value]:
     world = World(signatures=Notes)
     pipes = [opened(world) for _ in range(CHANNELS_MAX)]
     return world, world.requester, msgspec.structs.replace(pipes[0].order, nonce=NONCE)
+
+
+@case(Status.OFFER_CHANGED)
+def _answers_for_another_buyer() -> tuple[World, Identity, Value]:
+    auction = Auction(requester=NONCE)
+    return auction.world, auction.world.node, auction.order()
+
+
+@case(Status.OFFER_USED)
+def _answers_for_one_job() -> tuple[World, Identity, Value]:
+    auction = Auction(jobs=1)
+    assert auction.status(auction.order()) == "ok"
+    return auction.world, auction.world.node, auction.order()
 
 
 @case(Status.TICKET_KEY_TAKEN)

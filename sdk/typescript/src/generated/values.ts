@@ -2276,12 +2276,14 @@ export interface Pulse {
 
 /**
  * The core of a job, in which keys and nonce may be zero, and the expected share of colluders in thousandths.
- * `program` is the plan of members that compute together, and empty for other jobs.
+ * `program` is the plan of members that compute together, and empty for other jobs. `input_bytes` is the size of the
+ * input as it will be sent. Only the price of a function depends on it; for other jobs it may be 0.
  */
 export interface QuoteRequest {
   readonly type: "quote_request";
   readonly core: JobCore;
   readonly program: Uint8Array;
+  readonly input_bytes: bigint;
   readonly colluders_per_mille: number;
 }
 
@@ -3336,6 +3338,17 @@ export interface FriendView {
 }
 
 /**
+ * A function that a provider sells. `id` and `build` are hexadecimal.
+ */
+export interface FunctionView {
+  readonly name: string;
+  readonly id: string;
+  readonly build: string;
+  readonly exact: boolean;
+  readonly prices: Prices;
+}
+
+/**
  * A grant that holds now. `owner` and `to` begin with `did:quorate:`.
  */
 export interface GrantView {
@@ -3645,7 +3658,8 @@ export interface NoteView {
 
 /**
  * One offer of the roster: its prices for a run and for each 10^6 of fuel begun, the least and the most that a run
- * costs there, and its fee for an attempt. Minutes and mebibytes are billed for a function only.
+ * costs there, and its fee for an attempt. Minutes and mebibytes are billed for a function only. `is_exact` is false
+ * if the provider says that the results of the function differ between machines.
  */
 export interface OfferLine {
   readonly provider: string;
@@ -3656,6 +3670,7 @@ export interface OfferLine {
   readonly per_mega_fuel_micro: bigint;
   readonly per_minute_micro: bigint;
   readonly per_mebibyte_micro: bigint;
+  readonly is_exact: boolean;
   readonly least_micro: bigint;
   readonly most_micro: bigint;
   readonly attempt_micro: bigint;
@@ -3780,6 +3795,7 @@ export interface ProviderView {
   readonly base_micro: bigint;
   readonly per_mega_fuel_micro: bigint;
   readonly attempt_micro: bigint;
+  readonly functions: ReadonlyArray<FunctionView>;
   readonly privacy: ReadonlyArray<string>;
   readonly capabilities: ReadonlyArray<string>;
   readonly simulated: ReadonlyArray<string>;

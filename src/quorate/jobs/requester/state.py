@@ -46,6 +46,8 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
     assigned_ms: Millis
     probed_ms: Millis
     heard_ms: Millis
+    asked_ms: Millis = Millis(0)
+    """As `assigned_ms`, but it stays when the clocks start again."""
     ack: Signed | None = None
     started_ms: Millis = Millis(0)
     commit: Signed | None = None
@@ -328,7 +330,7 @@ class Stored(msgspec.Struct, frozen=True):
     digests: tuple[Digest, ...]
 
 
-class RanHere(msgspec.Struct, frozen=True):
+class OwnRunEnded(msgspec.Struct, frozen=True):
     """The node's own run has ended. Without a `body`, it was stopped, or `refusal` says why it could not begin."""
 
     body: ClaimBody | None = None
@@ -364,7 +366,7 @@ JobEvent: TypeAlias = (
     | Wrapped
     | Received
     | Stored
-    | RanHere
+    | OwnRunEnded
     | CancelAsked
     | Tick
     | Returned
