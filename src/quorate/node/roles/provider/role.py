@@ -20,7 +20,6 @@ from quorate.execute.arrays import Arrays
 from quorate.execute.engine import Engine
 from quorate.execute.parties.task import RUNS_PLANS, PartyWorkers
 from quorate.execute.runtimes.shelf import RuntimeShelf
-from quorate.jobs.events import Abandoned
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseEvent, LeaseState
 from quorate.jobs.member.state import LeaseStage, brief_of
@@ -61,10 +60,9 @@ from quorate.model.transaction import (
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.bandwidth import bandwidth_of
 from quorate.node.complaints import ends_node
-from quorate.node.host import MachineKind, Machines
+from quorate.node.host import Machines
 from quorate.node.retention.heads import hold_head_after, hold_until_newer_head
 from quorate.node.role import LetterReader, Role, RoleCondition
-from quorate.node.roles.provider.ageing import LEASE_AGEING
 from quorate.node.roles.provider.answers import Answers
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.checking import refusal_of
@@ -72,6 +70,7 @@ from quorate.node.roles.provider.earning import Earning
 from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.functions import SoldFunctions
 from quorate.node.roles.provider.held import HeldBlobs
+from quorate.node.roles.provider.lease_kind import LEASE
 from quorate.node.roles.provider.prices import OwnPrices
 from quorate.node.roles.provider.promise import Promise
 from quorate.node.roles.provider.pulses import Pulses
@@ -91,19 +90,6 @@ if TYPE_CHECKING:
 log = logging.getLogger("quorate.node")
 
 RUNTIMES_LOOK_S = 0.5
-
-LEASE: MachineKind[LeaseState, LeaseEvent, Effect] = MachineKind(
-    noun="lease",
-    form=LeaseState,
-    step=lease.step,
-    deadline=lease.deadline,
-    must_save=lease.must_save,
-    is_over=lambda state: state.stage == "done",
-    tick=lease.LeaseTick,
-    restarted=lease.Restarted(),
-    ageing=LEASE_AGEING,
-    abandoned=Abandoned(),
-)
 
 
 class Duty(NamedTuple):
