@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import hashlib
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
@@ -13,7 +14,7 @@ from msgspec import to_builtins
 from msgspec.structs import replace
 from tests.support import enclave_forgeries
 from tests.support.forced import forced, posted
-from tests.support.job_town import Stream, Town
+from tests.support.job_town import LIMITS, Stream, Town
 from tests.support.owner_forgeries import OwnersForge
 from tests.support.published_receipts import Specimen
 from tests.support.receipt_forge import Forge, altered, usual_receipts
@@ -29,19 +30,22 @@ from tests.world.test_validators import private_job, seated
 from tests.world.world import World, play
 
 from quorate import Job
+from quorate.client.drafting.functions import voted_on
 from quorate.cohort.selection import panel_order
 from quorate.crypto import edwards25519 as curve
 from quorate.crypto.batch import _size_and_root, sign_bodies
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import _statement
 from quorate.errors import QuorateError
+from quorate.execute.functions.task import function_program
 from quorate.language.assembler import assemble
+from quorate.model.channel import Voucher
 from quorate.model.codec import decode, encode
 from quorate.model.dataset import DataUse
 from quorate.model.demands import ProofMethod
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
-from quorate.model.offer import ON_RAY, TierPrice
+from quorate.model.offer import ON_RAY, FunctionOffer, TierPrice, prices_of
 from quorate.model.outcome import Receipt
 from quorate.model.resources import asked
 from quorate.model.split import READABLE, SplitTerms, split_lines
@@ -49,6 +53,7 @@ from quorate.model.tensors import TENSORS
 from quorate.model.transaction import Expire
 from quorate.receipt.exam import Exam, signed_parts
 from quorate.receipt.verify import STEPS, to_json
+from quorate.verify.methods import chosen
 
 STEP = {name: number for number, (name, _) in enumerate(STEPS)}
 CASHIER = """
@@ -91,14 +96,17 @@ def specimens() -> Iterator[Specimen]:
         of_the_table,
         of_other_settlers,
         of_other_jobs,
+        of_functions,
         of_splits,
         of_validators,
         of_calls,
+        of_channels,
         of_shares,
         of_padded_jobs,
         of_enclaves,
         of_splits_in_enclaves,
         of_several_owners,
+        of_one_provider_or_none,
     ):
         yield from some()
 
@@ -190,6 +198,16 @@ def of_other_jobs() -> Iterator[Specimen]:
         yield Specimen(f"only_{name}_holds", _restamped(Forge(town), receipt, signature), STEP["signatures"], "hybrid")
 
 
+def of_functions() -> Iterator[Specimen]:
+    """Members claim 7 seconds. The limit of one job is below that."""
+    program = function_program("search")
+    sold = FunctionOffer("search", program.digest, b"b" * 32, True, prices_of(3, minute=50, mebibyte=10**6))
+    town = Town(providers=3, offer={"capabilities": program.capabilities, "functions": (sold,)})
+    voted = town.job(quorum(3), program=voted_on(program), limits=replace(LIMITS, run_ms=9_000))
+    yield Specimen("function", town.receipt(town.run(voted)))
+    yield Specimen("function_at_its_limit", town.receipt(town.run(town.job(TRUST, private=True, program=program))))
+
+
 def of_splits() -> Iterator[Specimen]:
     model = replace(Town(providers=1).core(TRUST).program, kind="model", profile="pure", entry="run", given=())
     town = Town(providers=1, offer={"capabilities": model.capabilities, "tiers": (TierPrice("split", 1000),)})
@@ -240,6 +258,35 @@ def of_validators() -> Iterator[Specimen]:
         "one_validator_signs_twice": {"escrow": replace(receipt.escrow, checkpoints=one * 2)},
     }.items():
         yield Specimen(name, forge.put(receipt, **changes), STEP["escrow"], "validators")
+
+
+async def _through_channel(world: World) -> Receipt:
+    client = world.customers[0]
+    await client.channels.open("p00", 1_000_000)
+    result = await client.run(world.draft(b"abc", "trust", private=True))
+    return await client.receipt(result.job)
+
+
+def of_channels() -> Iterator[Specimen]:
+    receipt, forge = _played(_through_channel, providers=2)
+    yield Specimen("channel", receipt)
+    opened, paid, payee = Exam(receipt).opened, Exam(receipt).voucher, forge.town.identities[receipt.offers[0].signer]
+    for name, changes, expected in (
+        ("the_voucher_pays_less", {"part_micro": paid.part_micro - 1}, "unauthenticated"),
+        ("the_voucher_pays_more", {"part_micro": paid.part_micro + 1, "paid_micro": 9_999}, STEP["settlement"]),
+        ("the_voucher_is_above_the_channel", {"paid_micro": opened.amount_micro + 1}, STEP["settlement"]),
+        ("the_voucher_is_of_another_channel", {"channel": bytes(32)}, STEP["settlement"]),
+        ("the_voucher_is_of_another_job", {"agreement": bytes(32)}, STEP["settlement"]),
+        ("the_payee_signs_the_voucher", {"who": payee}, STEP["settlement"]),
+    ):
+        voucher = forge.said(receipt.voucher, Voucher, **changes)
+        yield Specimen(name, forge.put(receipt, voucher=voucher), expected, "channel")
+    yield Specimen("the_voucher_is_left_out", forge.put(receipt, voucher=None), "unauthenticated", "channel")
+    forged = replace(receipt.voucher, body=encode(replace(paid, paid_micro=9_999)))
+    yield Specimen("the_voucher_is_forged", replace(receipt, voucher=forged), STEP["signatures"], "channel")
+    for field, other in (*dict.fromkeys(("channel", "payer", "node", "payee"), bytes(32)).items(), ("amount_micro", 1)):
+        proven = forge.proven(replace(opened, **{field: other}), receipt.escrow)
+        yield Specimen(f"the_channel_has_another_{field}", forge.put(receipt, escrow=proven), STEP["escrow"], "channel")
 
 
 async def _call(world: World) -> Receipt:
@@ -312,6 +359,16 @@ def _in_enclaves(proof: ProofMethod) -> tuple[Receipt, Forge]:
         return await client.receipt((await client.run(enclave_draft(b"a diagnosis", proof))).job)
 
     return _played(story, providers=3, enclaves=True)
+
+
+def of_one_provider_or_none() -> Iterator[Specimen]:
+    for proof, expected in (("spot", "valid"), ("own", "unauthenticated")):
+
+        async def story(world: World, proof: Any = proof) -> Receipt:
+            client, draft = world.customers[0], dataclasses.replace(world.draft(b"abc"), proof=chosen(proof))
+            return await client.receipt((await client.run(draft)).job)
+
+        yield Specimen(f"proof_{proof}", _played(story, providers=1, both=1)[0], expected)
 
 
 def of_enclaves() -> Iterator[Specimen]:

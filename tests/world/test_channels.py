@@ -9,6 +9,7 @@ from functools import partial
 import msgspec
 import pytest
 from tests.support.long_mode import FULL, sample
+from tests.world.enclaves import enclave_draft
 from tests.world.tenants import person
 from tests.world.weather import Weather
 from tests.world.world import World, play
@@ -90,6 +91,19 @@ def test_many_jobs_cost_two_transactions_and_their_receipts_verify() -> None:
         assert await client.channels.list() == ()
 
     play(story, providers=2)
+
+
+def test_a_channel_pays_for_a_job_in_an_enclave() -> None:
+    async def story(world: World) -> None:
+        channel, before = await opened(world)
+        result = await world.customers[0].run(enclave_draft(b"abc"))
+        assert result.paid_micro == paid(world) > 0
+        assert (
+            check(await world.customers[0].receipt(result.job), network=world.town.network).outcome == "valid_simulated"
+        )
+        await close_and_compare(world, channel, before)
+
+    play(story, providers=1, enclaves=True)
 
 
 def test_work_goes_on_without_the_ledger_and_a_quorum_is_refused_by_name() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from itertools import count
 from typing import TYPE_CHECKING
 
 from quorate.cli import foreground, render
@@ -25,8 +26,12 @@ if TYPE_CHECKING:
     Finished = Callable[[Client, str, OutputOptions, Teller, LiveLog], Awaitable[JobView]]
 
 
-async def followed_legs(client: Client, job: str, draft: Draft, output: OutputOptions, finished: Finished) -> JobView:
-    """Follows a stoppable job from provider to provider. Returns the view of its last leg."""
+async def followed_legs(
+    client: Client, job: str, draft: Draft, key: str, output: OutputOptions, finished: Finished
+) -> JobView:
+    """Follows a stoppable job from provider to provider. Returns the view of its last leg. With a `key`, each leg has
+    one too, so the same command again pays for none of them twice."""
+    keys = (key and f"{job} leg {number}" for number in count(2))
 
     async def wait(leg: str) -> Result:
         shown = passing_teller(sys.stderr)
@@ -34,7 +39,7 @@ async def followed_legs(client: Client, job: str, draft: Draft, output: OutputOp
         return await client.wait(leg)
 
     async def start(following: Draft) -> str:
-        leg = await client.submit((await fitted_soon(client, following)).draft)
+        leg = await client.submit((await fitted_soon(client, following)).draft, next(keys))
         foreground.follow(leg)
         return leg
 

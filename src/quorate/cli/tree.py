@@ -112,6 +112,7 @@ app.command(
 )
 app.command("quorate.cli.machines.groups:ledger", name="ledger", help="Let several organisations order the ledger.")
 app.command("quorate.cli.machines.money:account", name="account", help="Show your credits, and send some.")
+app.command("quorate.cli.channels:app", name="channel", help="Pay one provider for many jobs, without the ledger.")
 app.command("quorate.cli.reservations:app", name="reservation", help="Have machines kept for you.")
 app.command("quorate.cli.machines.friends:app", name="friend", help="Give a friend's node free service or credit.")
 app.command("quorate.cli.machines.money:stake", name="stake", help="Add to your stake, or take some back.")
@@ -123,6 +124,7 @@ app.command(
 app.command("quorate.cli.access.token:app", name="token", help="Let a program without a key use the node.")
 app.command("quorate.cli.compute:app", name="compute", help="The verbs of jobs once more: compute run is run.")
 app.command("quorate.cli.runtime:app", name="runtime", help="Install Python for the providers of this machine.")
+app.command("quorate.cli.function:app", name="function", help="Sell functions of installed Python packages.")
 app.command(
     "quorate.cli.shares.commands:app",
     name="shares",

@@ -25,13 +25,14 @@ from quorate.client.address import courier_for
 from quorate.client.answers import head_of, require_job, status_of
 from quorate.client.channels import Channels
 from quorate.client.courier import Courier
-from quorate.client.datasets import AddedData, DataProgress, DataSets, DataView
+from quorate.client.data_verbs import DataVerbs
+from quorate.client.datasets import DataSets
 from quorate.client.deploying import call_before_deployment, deployment_of, usual_proof
 from quorate.client.disputes import Disputing
 from quorate.client.draft import Draft
 from quorate.client.drafting.calls import check_born_with
 from quorate.client.drafting.defaults import TRUST, Fitted, best_offered, least_demanding, within_caps, within_offers
-from quorate.client.drafting.files import Named
+from quorate.client.drafting.functions import as_sold
 from quorate.client.drafting.programs import outline_of
 from quorate.client.draws import Notary
 from quorate.client.friends import FriendVerbs
@@ -64,7 +65,6 @@ from quorate.language.state import EMPTY_STATE, ContractState
 from quorate.market.pricing import storage_price
 from quorate.model.codec import decode, encode
 from quorate.model.contract import Contract
-from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
 from quorate.model.money import AccountView, Move
 from quorate.model.network import Genesis
@@ -129,7 +129,7 @@ async def _node_behind(courier: Courier, genesis: Genesis) -> tuple[NodeId, bool
     return NodeId(digest_named(overview.node, "node")), isinstance(overview, NetworkView) and overview.runs_jobs
 
 
-class Client(Disputing, FriendVerbs, MemberVerbs, Watching):
+class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, Watching):
     """One user at one node. Name a job by its id in hexadecimal, or by the beginning of it."""
 
     def __init__(
@@ -364,28 +364,6 @@ class Client(Disputing, FriendVerbs, MemberVerbs, Watching):
         require_job(body_digest("job", receipt.job.body).hex(), named.job)
         return receipt
 
-    async def add_data(
-        self, path: Named, name: str = "", *, fresh: bool = False, progress: DataProgress | None = None
-    ) -> AddedData:
-        """Seals a file or a folder as a data set, and sends what the node lacks of it. It replaces an earlier set of
-        this name (default: the file's name without its suffix). With `fresh`, unchanged content gets a new key too."""
-        return await self._data.add(path, name, fresh, progress)
-
-    async def data(self, name: str) -> DataSet:
-        """The data set of this name, for the workspace of a job. It holds the key. Raises UnknownData."""
-        return self._keyring.data(name).data
-
-    async def take_data(self, grant: str, name: str) -> DataView:
-        """Lets your jobs use a data set that you were granted, under this name."""
-        return await self._data.take(grant, name)
-
-    async def list_data(self) -> tuple[DataView, ...]:
-        return await self._data.listing()
-
-    async def remove_data(self, name: str) -> None:
-        """Removes a data set from the node, and its key from this machine. Running jobs keep it until they end."""
-        await self._data.remove(name)
-
     async def contract(self, contract: str, *accounts: bytes) -> ContractHead:
         """The head of a contract, which a call needs. `accounts` are ids of 16 bytes whose balances the call may read.
         Raises UnknownContract, or StateUnresolved if no node that answers has the contract's state."""
@@ -478,6 +456,7 @@ class Client(Disputing, FriendVerbs, MemberVerbs, Watching):
             draft = within_caps(await self._submitter.within_quota(draft), self.genesis.caps.limits)
             quotes = [(each, await self.quote(least_demanding(each))) for each in draft.variants]
             best, offers = best_offered([(each, quote.offers) for each, quote in quotes])
+            best = as_sold(best, offers, quotes[0][1].removed) if best.program.function else best
             draft = within_offers(best, offers, quotes[0][1].removed)
         return Fitted(draft, await self.quote(draft))
 

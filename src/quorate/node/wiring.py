@@ -34,13 +34,15 @@ from quorate.errors import ContradictoryOptions, InvalidField, UnreadableFile
 from quorate.execute.containers.engine import Containers, WithContainers
 from quorate.execute.cpu_share import WHOLE_CORE, Governor
 from quorate.execute.engine import FULL, Engine
-from quorate.execute.models.engine import WithModels
+from quorate.execute.functions.worker import FunctionWorker
 from quorate.execute.models.probe import lack_of_models, note_of_self_test
 from quorate.execute.models.task import RUNS_MODELS
+from quorate.execute.models.workers import ModelWorker
 from quorate.execute.parties.task import RUNS_PLANS
 from quorate.execute.parties.workers import JailedParties
 from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.residents.engine import WithResidents
 from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.consensus import Voter
@@ -55,13 +57,13 @@ from quorate.node.config import BUCKET_KEY, NodeConfig, load_genesis
 from quorate.node.role import Role
 from quorate.node.roles.authority.role import AuthorityRole, Office
 from quorate.node.roles.ledger.pace import USUAL_PACE
+from quorate.node.roles.provider.functions import FunctionShelf, SoldFunctions
 from quorate.node.roles.provider.memory import within_caps
 from quorate.node.roles.provider.role import Duty, Provider
 from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer import Sequencer
 from quorate.node.shell import Ports, Shell
-from quorate.node.site.member_keys import worker_keys_in
 from quorate.ports import Store
 from quorate.privacy.tiers import tier_prices
 
@@ -119,7 +121,6 @@ def _ports(config: NodeConfig, genesis: Genesis, identity: Identity) -> Ports:
 def _requester(config: NodeConfig, node: Shell) -> Requester:
     role = Requester(node, config.device_class, Path(config.home), config.region)
     if config.runs_jobs and "provider" not in config.roles and tiers_of(config.device_class):
-        worker_keys_in(config.folder)
         role.here.duty = _duty(msgspec.structs.replace(config, sim_enclave=False), node)
     return role
 
@@ -143,7 +144,10 @@ def _duty(config: NodeConfig, node: Shell) -> Duty:
     pool = WorkerPool(settings, artefacts, runtimes.files)
     enclave = _enclave(config, node, settings, runtimes) if config.sim_enclave else None
     containers = Containers(config.folder / "containers", config.slots, governor.per_mille if governor else WHOLE_CORE)
-    engine = WithModels(WithContainers(pool, containers) if config.containers else pool, settings)
+    engine = WithResidents(
+        WithContainers(pool, containers) if config.containers else pool, settings, ModelWorker, FunctionWorker
+    )
+    sold = SoldFunctions(FunctionShelf(Path(config.home)), settings)
 
     async def measure(started: Engine) -> Offer:
         now_ms = node.ports.clock.now_ms()
@@ -157,7 +161,7 @@ def _duty(config: NodeConfig, node: Shell) -> Duty:
             offer, capabilities=shown, tiers=tier_prices((*shown, RUNS_PLANS, SIM_ENCLAVE), config.tier_per_mille)
         )
 
-    return Duty(engine, seal_key, measure, runtimes, JailedParties(settings), enclave)
+    return Duty(engine, seal_key, measure, runtimes, JailedParties(settings), enclave, sold)
 
 
 def _enclave(config: NodeConfig, node: Shell, settings: PoolSettings, runtimes: RuntimeShelf) -> Launcher | None:

@@ -20,7 +20,6 @@ from quorate.execute.arrays import Arrays
 from quorate.execute.engine import Engine
 from quorate.execute.parties.task import RUNS_PLANS, PartyWorkers
 from quorate.execute.runtimes.shelf import RuntimeShelf
-from quorate.jobs.events import Abandoned
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseEvent, LeaseState
 from quorate.jobs.member.state import LeaseStage, brief_of
@@ -61,16 +60,17 @@ from quorate.model.transaction import (
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.bandwidth import bandwidth_of
 from quorate.node.complaints import ends_node
-from quorate.node.host import MachineKind, Machines
+from quorate.node.host import Machines
 from quorate.node.retention.heads import hold_head_after, hold_until_newer_head
 from quorate.node.role import LetterReader, Role, RoleCondition
-from quorate.node.roles.provider.ageing import LEASE_AGEING
 from quorate.node.roles.provider.answers import Answers
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.checking import refusal_of
 from quorate.node.roles.provider.earning import Earning
 from quorate.node.roles.provider.enclave import EnclaveHost
+from quorate.node.roles.provider.functions import SoldFunctions
 from quorate.node.roles.provider.held import HeldBlobs
+from quorate.node.roles.provider.lease_kind import LEASE
 from quorate.node.roles.provider.prices import OwnPrices
 from quorate.node.roles.provider.promise import Promise
 from quorate.node.roles.provider.pulses import Pulses
@@ -91,19 +91,6 @@ log = logging.getLogger("quorate.node")
 
 RUNTIMES_LOOK_S = 0.5
 
-LEASE: MachineKind[LeaseState, LeaseEvent, Effect] = MachineKind(
-    noun="lease",
-    form=LeaseState,
-    step=lease.step,
-    deadline=lease.deadline,
-    must_save=lease.must_save,
-    is_over=lambda state: state.stage == "done",
-    tick=lease.LeaseTick,
-    restarted=lease.Restarted(),
-    ageing=LEASE_AGEING,
-    abandoned=Abandoned(),
-)
-
 
 class Duty(NamedTuple):
     """What only a provider has: an engine for guests, the private key that opens their inputs, and `measure`, which
@@ -115,6 +102,7 @@ class Duty(NamedTuple):
     runtimes: RuntimeShelf | None = None
     parties: PartyWorkers | None = None
     enclave: Launcher | None = None
+    functions: SoldFunctions | None = None
 
 
 class Provider(Role):
@@ -124,7 +112,7 @@ class Provider(Role):
 
     def __init__(self, node: Shell, duty: Duty) -> None:
         self.node = node
-        self.engine, self._seal_key, self._measure, self._runtimes, self._parties, launcher = duty
+        self.engine, self._seal_key, self._measure, self._runtimes, self._parties, launcher, self._sold = duty
         self.enclave = EnclaveHost(node, launcher) if launcher else None
         self.promise: Promise
         self.runs: Runs
@@ -137,7 +125,7 @@ class Provider(Role):
         self.prices = OwnPrices(node, self._busy, lambda prices, turn: self.promise.offer_prices(prices, turn))
         self.answers = Answers(node, self._seller, lambda offer: self.promise.has_made(offer))
         self.briefs = Briefs()
-        self.ways = Ways(self)
+        self.ways = Ways(node, self.leases.live, self.earning, self.answers, lambda: self.promise.offer)
         self.friends = self.ways.favours.friends
         self.pulses = Pulses(
             node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: key in self.runs.fetching
@@ -154,11 +142,13 @@ class Provider(Role):
             measured = msgspec.structs.replace(measured, enclave=self.enclave.launcher.offer)
         if self._parties is not None:
             self.engine = WithSessions(self.engine, self._parties, self.node.ports, measured)
+        if self._sold is not None:
+            measured = msgspec.structs.replace(measured, functions=await self._sold.survey())
         self.promise = Promise(self.node, self.prices.open(measured), self._installed(measured))
         arrays = Arrays(self.engine, self.promise.offer.slots)
         self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)
         self.runs.enclave = self.enclave
-        self.ways.open()
+        self.ways.open(self.runs.holds)
 
     def restore(self, turn: Turn) -> None:
         self.promise.begin(turn)
@@ -166,6 +156,8 @@ class Provider(Role):
             self.node.spawn(self.enclave.serve())
         if self._runtimes is not None:
             self.node.spawn(self._watch_runtimes())
+        if self._sold is not None:
+            self.node.spawn(self._sold.watch(lambda sold: self.node.put(partial(self.promise.offer_functions, sold))))
 
     def _installed(self, offer: Offer) -> tuple[str, ...]:
         plans: tuple[str, ...] = (RUNS_PLANS,) if self._parties and not self._parties.lack else ()
