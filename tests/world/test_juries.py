@@ -13,7 +13,10 @@ from tests.world.world import LIMITS, World, play
 
 from quorate import Job, errors
 from quorate.model.codec import decode
+from quorate.model.scores import NEWEST
 from quorate.model.settlement import Settlement
+from quorate.model.units import DAY_MS
+from quorate.node.roles.ledger.pace import USUAL_PACE
 from quorate.receipt.exam import Exam, StepFailed
 from quorate.receipt.jury import without_refutation
 from quorate.receipt.verify import check
@@ -161,3 +164,21 @@ def test_a_stopped_provider_falls_below_its_promise_and_a_third_node_follows_the
         assert await world.result(await bought_from(world, 1)) == b"cba", "the first offers have long expired"
 
     play(story, providers=3, nodes=2, uptime_per_mille=1000, longest_s=30 * HOUR_S)
+
+
+def test_the_feed_says_when_the_ledger_has_removed_its_beginning() -> None:
+    async def story(world: World) -> None:
+        client = world.customers[0]
+        await bought_from(world, 0)
+        for _ in range(USUAL_PACE.keep_ms // DAY_MS + 3):
+            asyncio.get_running_loop().leap(24 * HOUR_S)  # type: ignore[attr-defined]
+            await asyncio.sleep(5)
+        with pytest.raises(errors.ResultGone):
+            await client.recomputed_scores()
+        assert not (await client.score_feed()).changes
+        start = await client.score_feed(NEWEST)
+        await bought_from(world, 0)
+        scores, page = await client.recomputed_scores(start.next, start.scores)
+        assert scores == page.scores == {"operator-0": 796}
+
+    play(story, providers=1, longest_s=60 * 24 * HOUR_S)

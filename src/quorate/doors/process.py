@@ -28,12 +28,12 @@ from quorate.node.site.staged import take_staged
 from quorate.node.starting import start
 from quorate.node.wiring import build
 
-Change = Callable[[Shell], None]
+NodeChange = Callable[[Shell], None]
 LAST_LINES_S = 1
 """How long a node that stops waits until its access log is saved."""
 
 
-async def serve(config: NodeConfig, change: Change | None = None) -> int:
+async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
     """Runs the node until it is asked to stop (0) or fails (1). `change` gets the node before it starts."""
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
@@ -77,7 +77,7 @@ def _profiled(config: NodeConfig) -> int:
         profile.dump_stats(Path(os.environ["QUORATE_PROFILE"]) / f"{config.name}.prof")
 
 
-def main(change: Change | None = None) -> None:
+def main(change: NodeChange | None = None) -> None:
     if not __debug__:
         sys.exit("quorate: refuses to run with assertions switched off (-O)")
     try:
