@@ -11,7 +11,7 @@ DESK_CHECKS_THE_CALLER = {
     "access_log", "resume_tenant", "granted_data",
 }  # fmt: skip
 ABOUT_ANY_ACCOUNT = {"account", "grantee"}
-ABOUT_THE_NODE = {"open_ticket_sale", "set_ticket_terms"}
+ABOUT_THE_NODE = {"open_ticket_sale", "set_ticket_terms", "market"}
 
 
 def test_each_question_of_a_tenant_has_a_guard_or_a_reason() -> None:

@@ -57,6 +57,8 @@ class Cast:
     packages: Mapping[str, Path] = field(default_factory=dict)
     pace: HistoryPace = USUAL_PACE
     roles: Mapping[str, Callable[[Shell], Role]] = field(default_factory=dict)
+    offers: Callable[[int, Offer], Offer] = lambda number, offer: offer
+    """Changes what the provider of each number offers."""
     members: Mapping[str, int] = field(default_factory=dict)
     requesters: Mapping[str, int] = field(default_factory=dict)
 
@@ -146,7 +148,7 @@ class Town:
         seal_key = _seal_key(name)
 
         async def measure(started: Engine) -> Offer:
-            offer = promise.dated(ports.clock.now_ms(), seal_key.public)
+            offer = self.cast.offers(promise.number, promise.dated(ports.clock.now_ms(), seal_key.public))
             return with_models(offer) if self.cast.models else offer
 
         launcher = launcher_in_world(self.weather, ports, self.cast.packages.get(name)) if self.cast.enclaves else None

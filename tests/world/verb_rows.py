@@ -134,6 +134,7 @@ ROWS = {
     "account": Row("signed-in", lambda scene: {"account": "p00"}),
     "move": Row("jobs:submit", foreign="NotAllowed"),
     "quote": Row("jobs:read"),
+    "market": Row("jobs:read", lambda scene: {"kind": "wasm"}),
     "submit": Row("jobs:submit", foreign="NotAllowed"),
     "draws": Row("jobs:submit", lambda scene: JobIds((scene.id,), 0), "UnknownJob"),
     "evidence": Row("jobs:submit", lambda scene: EvidenceOrder((scene.id,), bytes(32), 0), "UnknownJob"),

@@ -13,8 +13,9 @@ from quorate.errors import QuorateError
 from quorate.model.reach import NO_PROVIDERS
 
 if TYPE_CHECKING:
-    from quorate.model.views import Explanation, Member, OfferLine, Quote, Risk, TierLine
+    from quorate.model.views import Explanation, Member, OfferLine, Quote, RankedNode, Risk, TierLine
 
+RANKED_MAX = 12
 SAID = {
     "nothing": "asked, no word yet",
     "ack": "has accepted",
@@ -40,6 +41,8 @@ def print_explanation(found: Explanation, trust: tuple[str, ...] = ()) -> None:
     if removed := found.removed:
         render.title("Which rule left which node out")
         render.say_table(("node", "rule", "why"), [(row.node, row.rule, f"it {row.why}") for row in removed])
+    if found.ranking:
+        _print_ranking(found.ranking)
     if members := found.members:
         render.title("Who was asked, and what was last heard")
         render.say_table(("node", "round", "last heard"), [_member(row) for row in members])
@@ -50,6 +53,27 @@ def print_explanation(found: Explanation, trust: tuple[str, ...] = ()) -> None:
         render.title("What you still trust")
         for sentence in trust:
             render.say_wrapped(sentence)
+
+
+def _print_ranking(ranking: tuple[RankedNode, ...]) -> None:
+    render.title("How those that fit were ranked")
+    rows = [
+        (
+            row.node[:8],
+            row.operator,
+            row.weight,
+            row.drawn or "-",
+            "-" if row.most_micro is None else row.most_micro,
+            row.stated_region,
+            "-" if row.answer_ms is None else f"{row.answer_ms} ms",
+        )
+        for row in ranking[:RANKED_MAX]
+    ]
+    render.say_table(("node", "operator", "weight", "drawn", "costs at most", "stated region", "answers in"), rows)
+    more = f"{len(ranking) - len(rows)} more are in --json. " if len(ranking) > len(rows) else ""
+    render.say_wrapped(
+        f"{more}The nearest that fit enter the draw. A weight is a score times the free share of a machine."
+    )
 
 
 def _member(row: Member) -> tuple[object, ...]:

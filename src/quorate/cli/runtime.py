@@ -17,6 +17,7 @@ from quorate.cli.help_pages import epilogue
 if TYPE_CHECKING:
     from quorate.execute.runtimes.published import PublishedRuntime
     from quorate.execute.runtimes.shelf import RuntimeShelf
+    from quorate.model.views import Quote
 
 OFFERED_WITHIN_S = 5.0
 
@@ -122,18 +123,26 @@ def _plain(known: PublishedRuntime, shelf: RuntimeShelf) -> dict[str, Any]:
     }
 
 
+def _fitting(quote: Quote) -> int:
+    """A roster takes only some machines of one operator."""
+    return len(quote.offers) + sum(line.startswith("rule roster ") for line in quote.removed)
+
+
 def _wait_for_offers(known: PublishedRuntime) -> None:
     """If a local network is up, waits until its node has the new offers. The next command may be `quorate run`."""
     from quorate import connect
     from quorate.client.drafting.builder import Builder
     from quorate.client.drafting.defaults import AskedLimits, least_demanding
+    from quorate.model.finding import WANTED
     from quorate.model.workspace import NO_WORKSPACE
 
     builder = Builder().program(known.program, known.description).workspace(NO_WORKSPACE).array([b""])
     draft = least_demanding(builder.everyday(AskedLimits()).build())
     until = time.monotonic() + OFFERED_WITHIN_S
     with contextlib.suppress(errors.QuorateError), connect() as client:
-        while (offering := len(client.quote(draft).offers)) < (providers := client.network().standing_offers):
+        while (offering := _fitting(client.quote(draft))) < (
+            providers := min(WANTED, client.network().standing_offers)
+        ):
             if time.monotonic() > until:
                 render.note(
                     f"{offering} of {providers} providers offer it (too little memory, or another QUORATE_RUNTIMES?)"

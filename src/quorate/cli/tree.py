@@ -112,6 +112,9 @@ app.command(
 )
 app.command("quorate.cli.machines.groups:ledger", name="ledger", help="Let several organisations order the ledger.")
 app.command("quorate.cli.machines.money:account", name="account", help="Show your credits, and send some.")
+app.command(
+    "quorate.cli.market:app", name="market", help="Show who offers what, the median prices, and the open auctions."
+)
 app.command("quorate.cli.machines.money:stake", name="stake", help="Add to your stake, or take some back.")
 app.command(
     "quorate.cli.access.tenant:app",

@@ -36,6 +36,7 @@ from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
 from quorate.model.leaving import DepartureView, ServiceView
+from quorate.model.market_views import MarketOrder, MarketView
 from quorate.model.money import AccountView
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
@@ -296,6 +297,18 @@ class Quorate:
 
     def providers(self) -> ProviderList:
         return self._run(self._client.providers())
+
+    def market(
+        self,
+        kind: str = "",
+        function: str = "",
+        privacy: str = "",
+        region: str = "",
+        *,
+        by: MarketOrder = "near",
+        pays_micro: int = 0,
+    ) -> MarketView:
+        return self._run(self._client.market(kind, function, privacy, region, by=by, pays_micro=pays_micro))
 
     def metrics(self) -> str:
         return self._run(self._client.metrics())

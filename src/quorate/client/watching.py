@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from quorate.client.courier import Courier
 from quorate.doors import verbs
 from quorate.errors import NotServing
+from quorate.model.market_views import MarketOrder, MarketView
 from quorate.model.units import HOUR_MS
 from quorate.model.views import JobList, JobView
 from quorate.model.watch_views import BackupView, Counts, JobChange, Period, ProviderList, Timeline
@@ -54,6 +55,20 @@ class Watching:
 
     async def providers(self) -> ProviderList:
         return await self._courier.ask(verbs.providers, None)
+
+    async def market(
+        self,
+        kind: str = "",
+        function: str = "",
+        privacy: str = "",
+        region: str = "",
+        *,
+        by: MarketOrder = "near",
+        pays_micro: int = 0,
+    ) -> MarketView:
+        """Who offers what, the median prices, and the open auctions. `privacy` and `region` may have several names,
+        with commas between."""
+        return await self._courier.ask(verbs.market, verbs.MarketQuery(kind, function, privacy, region, by, pays_micro))
 
     async def metrics(self) -> str:
         """The metrics of your node, as Prometheus reads them."""

@@ -17,12 +17,15 @@ from quorate.market.book import Listing
 from quorate.model.finding import EVERY, WANTED
 from quorate.model.job import JobCore
 from quorate.model.offer import Offer
+from quorate.model.program import FUNCTION
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
 ANY = "any"
 """The subject that every provider answers."""
+NO_KINDS = ("tier", "runs-on")
+"""Capabilities that begin so are no kinds of program."""
 SLICES = 16
 MACHINES_MAX = 4
 """Of one operator in a roster."""
@@ -42,18 +45,30 @@ def function_subject(name: str) -> str:
 
 
 def subjects_of(offer: Offer) -> tuple[str, ...]:
-    """What the provider of this offer answers: its kinds of program, capabilities, functions and privacy tiers."""
-    kinds = (word.partition(":")[0] for word in offer.capabilities)
-    return tuple(dict.fromkeys((ANY, *kinds, *offer.capabilities, *(tier_subject(tier.name) for tier in offer.tiers))))
+    """What an offer has: its kinds of program, capabilities, functions and privacy tiers."""
+    return subjects_in(offer.capabilities, [tier.name for tier in offer.tiers])
+
+
+def subjects_in(capabilities: Sequence[str], tiers: Sequence[str]) -> tuple[str, ...]:
+    kinds = (word.partition(":")[0] for word in capabilities)
+    return tuple(dict.fromkeys((ANY, *kinds, *capabilities, *map(tier_subject, tiers))))
+
+
+def asked_for(subject: str) -> str:
+    """What a question for this subject names. Each topic is work for the hubs, so there are topics only for kinds of
+    program, functions and tiers. The rest is read off the cards."""
+    kind = subject.partition(":")[0]
+    return subject if kind in (FUNCTION, "privacy") else ANY if kind in NO_KINDS else kind
 
 
 class Wanted(NamedTuple):
-    """A question shows `subject` and `regions`; without regions, every one will do. `needs` are more subjects. They
-    stay with the asker, who looks for them on the cards."""
+    """A question shows `subject`, and the `regions` unless it `is_private`. Without regions, every one will do. `needs`
+    are more subjects. They stay with the asker, who looks for them on the cards."""
 
     subject: str
     regions: tuple[str, ...] = ()
     needs: tuple[str, ...] = ()
+    is_private: bool = False
 
     def is_met_by(self, offer: Offer) -> bool:
         is_there = not self.regions or offer.region in self.regions
@@ -64,13 +79,13 @@ def wanted_by(core: JobCore) -> Wanted:
     """Hubs and providers see a question, so a private job shows nothing but its kind of program."""
     needs = (*core.program.capabilities, *map(tier_subject, core.privacy))
     if core.result_key or core.privacy:
-        return Wanted(core.program.kind, (), needs)
+        return Wanted(core.program.kind, core.regions, needs, is_private=True)
     return Wanted(needs[0], core.regions, needs)
 
 
 def card_of(offer: Offer) -> bytes:
-    """The answer to a question: the digest of the offer, and a mark for each of its subjects."""
-    return value_digest(offer) + b"".join(map(_mark, subjects_of(offer)))
+    """The answer to a question: the digest of the offer, and marks for its region and its subjects."""
+    return value_digest(offer) + b"".join(map(_mark, (f"in {offer.region}", *subjects_of(offer))))
 
 
 def offer_on(card: bytes) -> Digest:
@@ -79,7 +94,9 @@ def offer_on(card: bytes) -> Digest:
 
 def is_promising(card: bytes, wanted: Wanted) -> bool:
     """A card proves nothing. It only saves fetching an offer that cannot fit."""
-    return all(_mark(subject) in card[DIGEST_BYTES:] for subject in (ANY, *wanted.needs))
+    marks = card[DIGEST_BYTES:]
+    is_there = not wanted.regions or any(_mark(f"in {region}") in marks for region in wanted.regions)
+    return is_there and all(_mark(subject) in marks for subject in (ANY, *wanted.needs))
 
 
 @lru_cache(maxsize=1024)
@@ -93,7 +110,7 @@ def _word(text: str) -> str:
 
 
 def topic(subject: str, neighbourhood: str, region: str, node: NodeId) -> str:
-    return f"{_word(subject)}/{_word(neighbourhood)}/{_word(region)}/{node.hex()[0]}"
+    return f"{_word(asked_for(subject))}/{_word(neighbourhood)}/{_word(region)}/{node.hex()[0]}"
 
 
 class Ring(NamedTuple):
@@ -101,12 +118,12 @@ class Ring(NamedTuple):
     region: str = EVERY
 
     def pattern(self, subject: str, part: str = EVERY) -> str:
-        return f"{_word(subject)}/{_word(self.neighbourhood)}/{_word(self.region)}/{part}"
+        return f"{_word(asked_for(subject))}/{_word(self.neighbourhood)}/{_word(self.region)}/{part}"
 
 
 def rings(wanted: Wanted, neighbourhood: str, region: str) -> tuple[Ring, ...]:
     """From near to far, for a node of this neighbourhood and region. It may have neither."""
-    if wanted.regions:
+    if wanted.regions and not wanted.is_private:
         return tuple(Ring(region=one) for one in sorted(wanted.regions, key=lambda one: one != region))
     near = [Ring(neighbourhood=neighbourhood)] if neighbourhood else []
     return (*near, *([Ring(region=region)] if region else []), Ring())

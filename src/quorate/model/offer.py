@@ -3,6 +3,7 @@ self-test when it starts (protocol message 1)."""
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Annotated, Final, Literal
 
 import msgspec
@@ -28,6 +29,7 @@ Words = Annotated[tuple[Word, ...], msgspec.Meta(max_length=32)]
 FUNCTIONS_MAX = 16
 
 
+@cache
 def tiers_of(device_class: str) -> tuple[str, ...]:
     """The tiers of WebAssembly that a device of this class may offer."""
     rank = DEVICE_CLASSES.index(device_class)

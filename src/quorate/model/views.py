@@ -176,6 +176,20 @@ class Member(msgspec.Struct, frozen=True):
     holds: bool
 
 
+class RankedNode(msgspec.Struct, frozen=True, kw_only=True):
+    """A provider in the roster. Its chance in the draw goes by `weight`, which is its score times its free share.
+    `drawn` is its place in the draw from 1, or 0. A run costs `most_micro` there at most. `answer_ms` is what the node
+    has measured last."""
+
+    node: str
+    operator: str
+    weight: int
+    drawn: Small
+    most_micro: int | None
+    stated_region: str
+    answer_ms: int | None
+
+
 class Explanation(msgspec.Struct, frozen=True, kw_only=True):
     """`clock` is the running phase clock, or `none`. `clock_left_ms` is the time left on it."""
 
@@ -191,6 +205,7 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True):
     removed: tuple[RemovedNode, ...]
     members: tuple[Member, ...]
     notes: tuple[NoteView, ...]
+    ranking: tuple[RankedNode, ...] = ()
 
 
 class OfferLine(msgspec.Struct, frozen=True):

@@ -24,7 +24,7 @@ class Reply(NamedTuple):
 
 
 class Board:
-    """Any role may use it. A subject is any text, such as `wasm:pure`."""
+    """Any role may use it. A subject is a word, such as `auction`."""
 
     def __init__(self, own: NodeId, transport: Transport, members: Membership, now: Callable[[], Millis]) -> None:
         self._own, self._transport, self._members, self._now = own, transport, members, now

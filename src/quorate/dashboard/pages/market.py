@@ -33,7 +33,8 @@ async def prices(asking: Asking) -> Page:
         ]
         for one in ready
     }
-    return Page("prices", headline, {"offers": ready, "median": median, "runs": runs, "fuels": FUELS, "counts": counts})
+    facts = {"offers": ready, "median": median, "runs": runs, "fuels": FUELS, "counts": counts}
+    return Page("prices", headline, facts | {"market": await asking.client.market()})
 
 
 def offers(listed: ProviderList) -> list[ProviderView]:

@@ -49,6 +49,7 @@ from quorate.doors.verbs.jobs import (
     wrap,
 )
 from quorate.doors.verbs.leaving import drain, leave, resume
+from quorate.doors.verbs.market import MarketQuery, market
 from quorate.doors.verbs.money import AccountName, account, move, open_account
 from quorate.doors.verbs.operating import (
     BackupName,
@@ -90,6 +91,7 @@ __all__ = [
     "JobName",
     "LastPeriods",
     "LogPlace",
+    "MarketQuery",
     "NamedBlob",
     "NamedChunk",
     "Newest",
@@ -128,6 +130,7 @@ __all__ = [
     "ledger_state",
     "listing",
     "live",
+    "market",
     "members",
     "metrics",
     "missing_blobs",

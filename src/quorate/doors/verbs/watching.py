@@ -79,7 +79,7 @@ async def counts(desk: JobDesk, caller: Caller, ask: LastPeriods) -> Counts:
 
 @verb("GET", "/v1/providers", Scope.JOBS_READ, weight=2)
 async def providers(desk: JobDesk, caller: Caller, ask: None) -> ProviderList:
-    """The providers, with their states and prices."""
+    """The providers, with their states and prices. In a large network, those that the node has found."""
     return desk.watch.providers(caller.identities)
 
 

@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from functools import partial
 
+from msgspec.structs import replace
+
 from quorate.access.caller import Caller
 from quorate.cohort.selection import wrapped_members
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
@@ -17,10 +19,12 @@ from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.attesting import require_evidence
 from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped
+from quorate.market.finding import Wanted
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.job import Job, JobCore
 from quorate.model.listing import JobFilter, checked_name
 from quorate.model.live import StreamName
+from quorate.model.market_views import MarketOrder, MarketView
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.submission import Accepted, Await, DeployOrder, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
 from quorate.model.transaction import AskContract, ContractHead
@@ -33,6 +37,7 @@ from quorate.node.roles.requester import views
 from quorate.node.roles.requester.ageing import RESULT_DAYS, outputs_of
 from quorate.node.roles.requester.data import DataDesk
 from quorate.node.roles.requester.history import Accounts
+from quorate.node.roles.requester.market import market, ranking
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.requester.watching import WatchDesk
 from quorate.node.turn import Turn, in_steps, in_turn
@@ -264,7 +269,10 @@ class JobDesk:
         return self._requester.live.view(state, after, self._node.heard, self._node.now())
 
     def explain(self, state: JobState) -> Explanation:
-        return explain(state, self._node.ports.clock.now_ms())
+        return replace(explain(state, self._node.ports.clock.now_ms()), ranking=ranking(self._requester, state))
+
+    async def market(self, wanted: Wanted, by: MarketOrder, price_micro: int) -> MarketView:
+        return await market(self._requester, wanted, by, price_micro)
 
     async def wait(self, ask: Await) -> list[JobState]:
         reached = _settled if ask.final else _ended

@@ -59,8 +59,9 @@ class Unposted(NamedTuple):
 
 
 class Asked(NamedTuple):
-    """When a provider may be asked for an offer again, and how long to wait after that."""
+    """When a provider was asked for an offer, when the ledger's list may have it asked again, and the next pause."""
 
+    sent_ms: int
     again_ms: int
     pause_ms: int
 
@@ -142,7 +143,8 @@ class Offers:
 
     def _fetch(self, new: Sequence[tuple[NodeId, Digest]], turn: Turn) -> None:
         for provider, key in new:
-            if not self._trade.knows(key) and self._unposted.get(key) is None:
+            is_on_its_way = key in self._asked and self._shell.now() < self._asked[key].sent_ms + ASK_SOON_MS
+            if not (self._trade.knows(key) or self._unposted.get(key) or is_on_its_way):
                 self._ask_provider(provider, key, turn)
         self.ask_soon()
 
@@ -209,9 +211,10 @@ class Offers:
 
     def _ask_provider(self, provider: NodeId, key: Digest, turn: Turn) -> None:
         turn.send(provider, AskOffer(network=self._shell.network, offer=key), after_save=False)
+        now = self._shell.now()
         if key in self._asked or len(self._asked) < 4 * KNOWN_MAX:
             pause_ms = self._asked[key].pause_ms if key in self._asked else ASK_PROVIDER_MS
-            self._asked[key] = Asked(self._shell.now() + pause_ms, min(2 * pause_ms, ASK_PROVIDER_MS_MAX))
+            self._asked[key] = Asked(now, now + pause_ms, min(2 * pause_ms, ASK_PROVIDER_MS_MAX))
 
     def _presume(self, turn: Turn) -> None:
         now_ms = self._shell.ports.clock.now_ms()

@@ -47,6 +47,7 @@ from quorate.node.retention.heads import hold_head_after
 from quorate.node.role import LetterReader, Role, RoleCondition
 from quorate.node.roles.requester.ageing import delivered, job_ageing
 from quorate.node.roles.requester.asks import Asks
+from quorate.node.roles.requester.auctions import Auctions
 from quorate.node.roles.requester.challenges import EvidenceDesk
 from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
@@ -93,6 +94,7 @@ class Requester(Role):
         self.trade.experience = self.experience.score
         self.offers = Offers(node, self.trade)
         self.finder = Finder(node, self.trade, self.offers, region)
+        self.auctions = Auctions(node, lambda: self.asks.published(), region)
         self.contracts = ContractDesk(node)
         self.waiting = Waiting()
         self.chronicle = Chronicle(node)
@@ -128,6 +130,9 @@ class Requester(Role):
     def restore(self, turn: Turn) -> None:
         self.offers.restore()
         self.finder.look_soon()
+
+    def end_of_turn(self, turn: Turn) -> None:
+        self.auctions.show()
 
     def members_changed(self, turn: Turn) -> None:
         self.offers.ask_soon()

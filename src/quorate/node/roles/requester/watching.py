@@ -172,6 +172,7 @@ class WatchDesk:
         found = (
             self._provider(one.account, one.name, one.operator, busy[one.account])
             for one in self._node.members.all()
+            if not self._node.contacts.is_crowd or self._requester.offers.follows(one.account)
             if not one.removed_ms and (one.role == "provider" or self._requester.trade.about(one.account)[0])
         )
         return ProviderList(self._now_ms(), tuple(sorted(found, key=lambda view: (view.name, view.node))))

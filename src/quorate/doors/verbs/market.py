@@ -1,0 +1,43 @@
+"""The verb that shows the market."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Annotated
+
+from msgspec import Meta
+
+from quorate.doors.forms import Parameters
+from quorate.doors.verbs.table import Caller, Scope, verb
+from quorate.errors import InvalidField
+from quorate.market.finding import ANY, Wanted, function_subject, tier_subject
+from quorate.model.market_views import MarketOrder, MarketView
+
+if TYPE_CHECKING:
+    from quorate.node.roles.requester.desk import JobDesk
+
+_WORD = r"[^,*\x00-\x1f]{1,64}"
+_ONE, _SOME = f"^({_WORD})?$", f"^({_WORD}(,{_WORD}){{0,7}})?$"
+
+
+class MarketQuery(Parameters, frozen=True):
+    kind: Annotated[str, Meta(pattern=_ONE, description="A kind of program, such as wasm, or a capability.")] = ""
+    function: Annotated[str, Meta(pattern=_ONE, description="The name of a function.")] = ""
+    privacy: Annotated[str, Meta(pattern=_SOME, description="Tiers, with commas between. All must be served.")] = ""
+    region: Annotated[str, Meta(pattern=_SOME, description="Stated regions, with commas between. One will do.")] = ""
+    by: Annotated[MarketOrder, Meta(description="The order of the offers.")] = "near"
+    pays_micro: Annotated[int, Meta(ge=0, description="Only auctions that may pay so much for a run.")] = 0
+
+
+@verb("GET", "/v1/market", Scope.JOBS_READ, weight=10)
+async def market(desk: JobDesk, caller: Caller, ask: MarketQuery) -> MarketView:
+    """Who offers what, the median prices, and the open auctions. The node asks the mesh for them."""
+    for field, form in (("kind", _ONE), ("function", _ONE), ("privacy", _SOME), ("region", _SOME)):
+        if not re.fullmatch(form, text := getattr(ask, field)):
+            limit = "64 characters" if form is _ONE else "8 names of 64 characters"
+            raise InvalidField(repr(text[:70]), field=field, limit=limit, fix="quorate market lists the names")
+    # Every provider serves sealed jobs, so no offer names that tier.
+    tiers = [tier_subject(name) for name in ask.privacy.split(",") if name not in ("", "sealed")]
+    needs = tuple(filter(None, (ask.function and function_subject(ask.function), *tiers, ask.kind)))
+    regions = tuple(sorted({name for name in ask.region.split(",") if name}))
+    return await desk.market(Wanted(needs[0] if needs else ANY, regions, needs), ask.by, ask.pays_micro)

@@ -1,0 +1,43 @@
+"""Who sells what, and at which median prices. Nobody sets these prices: they are read off the offers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from statistics import median_low
+
+from quorate.market.book import Listing
+from quorate.market.finding import NO_KINDS, function_subject, tier_subject
+from quorate.model.market_views import MedianPrice
+from quorate.model.offer import Offer, Prices, prices_of
+from quorate.model.program import FUNCTION
+
+
+def wares(offer: Offer) -> Iterator[tuple[str, Prices]]:
+    """Each kind of program, function and privacy tier of an offer, with its prices."""
+    kinds = (word.partition(":")[0] for word in offer.capabilities if ":" in word)
+    yield from ((kind, offer.prices) for kind in dict.fromkeys(kinds) if kind not in (FUNCTION, *NO_KINDS))
+    yield from ((function_subject(one.name), one.prices) for one in offer.functions)
+    for tier in offer.tiers:
+        plain = offer.prices.base_micro, offer.prices.per_mega_fuel_micro
+        yield tier_subject(tier.name), prices_of(*(-(-amount * tier.per_mille // 1000) for amount in plain))
+
+
+def medians(listings: Sequence[Listing]) -> tuple[MedianPrice, ...]:
+    """Programs first, then functions, then tiers."""
+    sellers: dict[str, list[tuple[str, Prices]]] = {}
+    for listing in listings:
+        for what, prices in wares(listing.offer):
+            sellers.setdefault(what, []).append((listing.operator, prices))
+    return tuple(_median(what, sellers[what]) for what in sorted(sellers, key=lambda what: (":" in what, what)))
+
+
+def _median(what: str, sellers: Sequence[tuple[str, Prices]]) -> MedianPrice:
+    return MedianPrice(
+        what=what,
+        providers=len(sellers),
+        operators=len({operator for operator, _ in sellers}),
+        base_micro=median_low(prices.base_micro for _, prices in sellers),
+        per_mega_fuel_micro=median_low(prices.per_mega_fuel_micro for _, prices in sellers),
+        per_minute_micro=median_low(prices.per_minute_micro for _, prices in sellers),
+        per_mebibyte_micro=median_low(prices.per_mebibyte_micro for _, prices in sellers),
+    )

@@ -1,0 +1,82 @@
+"""What a requester's node shows of the market: offers with their median prices, open auctions, and how the roster of
+a job is ranked. This code only asks and reads."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping
+
+from quorate.errors import NoNetwork
+from quorate.jobs.requester.state import JobState
+from quorate.market.book import Listing
+from quorate.market.finding import Wanted, distance
+from quorate.market.pricing import job_price_at_most, priced
+from quorate.market.survey import medians, wares
+from quorate.model.codec import decode
+from quorate.model.finding import WANTED
+from quorate.model.market_views import MarketOffer, MarketOrder, MarketView
+from quorate.model.offer import Offer
+from quorate.model.views import RankedNode
+from quorate.node.roles.requester.role import Requester
+
+_ORDERS: Mapping[MarketOrder, Callable[[MarketOffer], object]] = {
+    "near": lambda one: distance(one.answer_ms),
+    "price": lambda one: (one.base_micro, one.per_mega_fuel_micro, one.per_minute_micro, one.per_mebibyte_micro),
+    "reputation": lambda one: -one.reputation,
+}
+
+
+async def market(requester: Requester, wanted: Wanted, by: MarketOrder, price_micro: int) -> MarketView:
+    """Auctions that pay less than `price_micro` for a run are left out."""
+    node = requester.node
+    auctions, _ = await asyncio.gather(requester.auctions.open(wanted, price_micro), requester.finder.survey(wanted))
+    listings = requester.trade.offering(wanted, node.ports.clock.now_ms())
+    rows = sorted((_row(requester, one, wanted) for one in listings), key=lambda one: (one.name, one.node))
+    return MarketView(
+        offers=tuple(sorted(rows, key=_ORDERS[by])),  # type: ignore[arg-type]
+        medians=medians(listings),
+        auctions=auctions,
+        is_sample=node.contacts.is_crowd and len(listings) >= WANTED,
+    )
+
+
+def _row(requester: Requester, listing: Listing, wanted: Wanted) -> MarketOffer:
+    offer, trade, sold = listing.offer, requester.trade, dict(wares(listing.offer))
+    member, prices = requester.node.members.get(offer.provider), sold.get(wanted.subject, offer.prices)
+    return MarketOffer(
+        node=offer.provider.hex(),
+        name=member.name if member else "",
+        operator=listing.operator,
+        stated_region=offer.region,
+        answer_ms=trade.answer_ms.get(offer.provider),
+        reputation=trade.about(offer.provider)[1] or 0,
+        confirmed=trade.stands(listing.digest),
+        base_micro=prices.base_micro,
+        per_mega_fuel_micro=prices.per_mega_fuel_micro,
+        per_minute_micro=prices.per_minute_micro,
+        per_mebibyte_micro=prices.per_mebibyte_micro,
+        sells=tuple(sold),
+    )
+
+
+def ranking(requester: Requester, state: JobState) -> tuple[RankedNode, ...]:
+    """The roster of a job, the greatest weight first."""
+    drawn = {entry.provider: place for place, entry in enumerate(state.order, 1)} if state.escrow else {}
+    rows = []
+    for entry in state.roster.entries if state.roster else ():
+        offer = None
+        with contextlib.suppress(NoNetwork):  # the ledger names the offers of a call, and one may not have come
+            offer = priced(state.value.core, decode(requester.trade.signed_offer(entry.offer).body, Offer))
+        rows.append(
+            RankedNode(
+                node=entry.provider.hex(),
+                operator=entry.operator,
+                weight=entry.weight,
+                drawn=drawn.get(entry.provider, 0),
+                most_micro=job_price_at_most(offer.prices, state.value) if offer else None,
+                stated_region=offer.region if offer else "",
+                answer_ms=requester.trade.answer_ms.get(entry.provider),
+            )
+        )
+    return tuple(sorted(rows, key=lambda row: (-row.weight, not row.drawn, row.drawn)))
