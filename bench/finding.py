@@ -80,7 +80,9 @@ async def over_hubs(folder: Path, providers: int) -> dict[str, float]:
         await asyncio.sleep(0.2)
     known_s, known_cpu_s = time.monotonic() - began, time.process_time()
     await asyncio.sleep(2)
+    cpu_s = time.process_time()
     rares = [await timed(asker, rare) for _ in range(RUNS)]
+    rare_cpu_ms = 1000 * (time.process_time() - cpu_s) / RUNS
     slices = [await timed(asker, finding.Ring().pattern("wasm:pure", f"{at:x}")) for at in range(RUNS)]
     _LEFT_OPEN.append((hubs, spokes, kept, asker))
     return {
@@ -91,6 +93,7 @@ async def over_hubs(folder: Path, providers: int) -> dict[str, float]:
         "rare_sellers": sellers,
         "rare_found_least": min(count for count, _ in rares),
         "rare_ms": round(statistics.median(ms for _, ms in rares), 1),
+        "rare_cpu_ms_of_all_nodes": round(rare_cpu_ms, 1),
         "slice_found": statistics.median(count for count, _ in slices),
         "slice_ms": round(statistics.median(ms for _, ms in slices), 1),
     }

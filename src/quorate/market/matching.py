@@ -164,9 +164,7 @@ def _sifted(
             removed.append(removal)
         else:
             fitting.append(listing)
-            if (
-                standing.experience(listing.operator, request.job.core.program.kind) >= GATE
-            ):  # else it may yet go
+            if standing.experience(listing.operator, request.job.core.program.kind) >= GATE:  # else it may yet go
                 seats.take(listing)
     removed += (Removal(_provider(far), "roster", seats.take(far)) for far in islice(ranked, FAR_SHOWN_MAX))
     return fitting, sorted(removed), seats

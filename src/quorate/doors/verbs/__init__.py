@@ -18,6 +18,7 @@ from quorate.doors.verbs.admission import (
     revoke_invitation,
 )
 from quorate.doors.verbs.blobs import BlobName, NamedBlob, get_blob, has_blob, missing_blobs, put_blob
+from quorate.doors.verbs.channels import ChannelName, channels, close_channel, open_channel, require_channel_id
 from quorate.doors.verbs.contracts import contract, deploy
 from quorate.doors.verbs.data_sets import (
     DataLabel,
@@ -33,16 +34,19 @@ from quorate.doors.verbs.data_sets import (
 from quorate.doors.verbs.jobs import (
     JobName,
     LogPlace,
+    SpotFinding,
     cancel,
     draws,
     evidence,
     explain,
     job_secrets,
     live,
+    own_machine,
     quote,
     receipt,
     require_job_id,
     result,
+    spot_checked,
     status,
     submit,
     wait,
@@ -62,6 +66,7 @@ from quorate.doors.verbs.operating import (
     restore,
 )
 from quorate.doors.verbs.overview import genesis, ledger_state, network, node_state, problems
+from quorate.doors.verbs.prices import own_price, set_price
 from quorate.doors.verbs.table import EVERY_NODE, OWNER, VERBS, Caller, Scope, Verb, digest_named
 from quorate.doors.verbs.watching import (
     EventPlace,
@@ -84,6 +89,7 @@ __all__ = [
     "BackupName",
     "BlobName",
     "Caller",
+    "ChannelName",
     "DataLabel",
     "DataPiece",
     "EventPlace",
@@ -96,6 +102,7 @@ __all__ = [
     "NamedChunk",
     "Newest",
     "Scope",
+    "SpotFinding",
     "Verb",
     "access",
     "account",
@@ -103,8 +110,10 @@ __all__ = [
     "backups",
     "cancel",
     "changes",
+    "channels",
     "check_backup",
     "check_chunk",
+    "close_channel",
     "contract",
     "counts",
     "deploy",
@@ -138,6 +147,9 @@ __all__ = [
     "network",
     "node_state",
     "open_account",
+    "open_channel",
+    "own_machine",
+    "own_price",
     "owning",
     "problems",
     "providers",
@@ -148,11 +160,14 @@ __all__ = [
     "receipt",
     "release_data",
     "remove_member",
+    "require_channel_id",
     "require_job_id",
     "restore",
     "result",
     "resume",
     "revoke_invitation",
+    "set_price",
+    "spot_checked",
     "status",
     "submit",
     "tickets",

@@ -7,7 +7,7 @@ until enough offers fit. A search that found too few is repeated when it is next
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
@@ -31,7 +31,9 @@ RECOUNT_MS = 1_000
 """How long enough offers count as enough. Providers go, and jobs of one kind differ in what they need."""
 RENEW_MS = 600_000
 """After this time a search is made even if enough is known, so that newcomers get work."""
-LOOK_MS = 5_000
+LOOK_MS, CALL_EVERY_MS = 5_000, 60_000
+CALLS_A_SECOND_MAX = 8
+"""Any member can make a node ask everybody, by greeting it."""
 ARRIVE_MS, ARRIVE_LOOK_S = 1_500, 0.005
 SEARCHES_MAX = 256
 RUNNING_MAX = 8
@@ -59,7 +61,8 @@ class Finder:
         self._searches: OrderedDict[Wanted, _Search] = OrderedDict()
         self._running: set[Wanted] = set()
         self._next_look = shell.alarm("finder", self._look)
-        self._calls, self._call_ms = 0, 0
+        self._call_ms = 0
+        self._calls_ms: deque[Millis] = deque(maxlen=CALLS_A_SECOND_MAX)
         self._is_due = False
 
     def look_soon(self) -> None:
@@ -81,17 +84,15 @@ class Finder:
             self._begin(Wanted(ANY), partial(self._trade.lacking, Wanted(ANY)))
             if not self._trade.standing_offers():
                 self._next_look.set(Millis(now + AGAIN_MS_MIN))
-        elif self._calls >= RUNNING_MAX:
-            self._next_look.set(Millis(now + AGAIN_MS_MIN))
+        elif len(self._calls_ms) == CALLS_A_SECOND_MAX and now < self._calls_ms[0] + 1_000:
+            self._next_look.set(Millis(self._calls_ms[0] + 1_000))
         elif now >= self._call_ms or self._offers.is_ledger_silent:
-            self._calls, self._call_ms = self._calls + 1, now + 2 * AGAIN_MS_MAX
+            self._call_ms = now + CALL_EVERY_MS
+            self._calls_ms.append(now)
             self._shell.errand(self._shell.node_id, self._call_everybody())
 
     async def _call_everybody(self) -> None:
-        try:
-            await self._shell.board.ask(Ring().pattern(ANY), lambda reply: self._offers.found([reply]))
-        finally:
-            self._calls -= 1
+        await self._shell.board.ask(Ring().pattern(ANY), lambda reply: self._offers.found([reply]))
 
     # Needs
 
@@ -108,6 +109,7 @@ class Finder:
         """Looks for those who answer `wanted`, and waits."""
         if not self._shell.contacts.is_crowd:
             return
+        self._offers.used()
         search = self._begin(wanted, partial(self._trade.lacking, wanted))
         if wanted in self._running:
             await search.ended.wait()
