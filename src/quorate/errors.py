@@ -408,6 +408,26 @@ class StakeLocked(UserError):
     """The stake is lent, or it backs an offer."""
 
 
+class NotDisputable(UserError):
+    """No jury can judge the job: it is private, not exact, or was paid through a channel."""
+
+
+class DisputeTooLate(UserError):
+    pass
+
+
+class NeverSettled(UserError):
+    """The ledger has paid for no result of this job."""
+
+
+class JuryTooSmall(UserError):
+    pass
+
+
+class AlreadyRefuted(UserError):
+    pass
+
+
 class TicketSpent(UserError):
     """The ticket was redeemed before."""
 
@@ -422,6 +442,22 @@ class UnknownTicketKey(UserError):
 
 class NoCrowd(UserError):
     """Nobody else has bought such tickets at this node, so they would hide nobody."""
+
+
+class ReservationInPast(UserError):
+    pass
+
+
+class AboveCapacity(UserError):
+    """No provider has so many machines free for the whole time of a reservation."""
+
+
+class UnknownReservation(UserError):
+    pass
+
+
+class UnknownFriend(UserError):
+    pass
 
 
 class NoTicket(UserError):
@@ -614,6 +650,10 @@ class NoEvidence(JobFailed):
 
 class SessionFailed(JobFailed):
     """Members that compute together did not get to a result. A new job with fresh shares may."""
+
+
+class JobStopped(JobError):
+    """Its provider has stopped a stoppable job, or its reservation has ended."""
 
 
 class JobRejected(JobError):

@@ -1,4 +1,4 @@
-"""Production nodes find each other by asking: in small networks, in crowds, and without ledger and founder."""
+"""Production nodes find each other by asking: in small networks, in large ones, and without ledger and founder."""
 
 from __future__ import annotations
 
@@ -112,7 +112,7 @@ def test_a_newcomer_and_a_changed_offer_are_found_at_once() -> None:
     play(story, providers=1, offers=lambda number, offer: replace(offer, prices=prices_of(price[0], 3, 10)))
 
 
-def test_in_a_crowd_rare_providers_are_found_and_a_private_job_names_only_its_kind() -> None:
+def test_in_a_large_network_rare_providers_are_found_and_a_private_job_names_only_its_kind() -> None:
     async def story(world: World, rare: set[str]) -> None:
         user, asked = world.customers[0], questions_of(world)
         assert len((await user.providers()).providers) == WANTED == (await user.node_state()).offers
@@ -126,7 +126,7 @@ def test_in_a_crowd_rare_providers_are_found_and_a_private_job_names_only_its_ki
     crowd_with_rare(story)
 
 
-def test_in_a_crowd_a_set_of_tiers_finds_only_those_who_serve_all() -> None:
+def test_in_a_large_network_a_set_of_tiers_finds_only_those_who_serve_all() -> None:
     async def story(world: World, rare: set[str]) -> None:
         user, asked = world.customers[0], questions_of(world)
         found = await user.market(privacy="padded,shares")

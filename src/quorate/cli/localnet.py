@@ -12,6 +12,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
+from quorate.cli.cap_options import CapOptions
 from quorate.cli.door_options import DoorOptions, door_json, say_door
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
@@ -39,12 +40,11 @@ app = App(
 )
 
 PROVIDERS_MAX = 64
-REPUTATION_MAX = 10_000
 
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class KeptOptions(DoorOptions):
+class KeptOptions(DoorOptions, CapOptions):
     """The options of `up` that later starts remember."""
 
     keep: int | None = None
@@ -57,19 +57,24 @@ class KeptOptions(DoorOptions):
     machine. Needs bubblewrap."""
     sim_enclave: Annotated[bool | None, Parameter(negative="--no-sim-enclave")] = None
     """Let the providers offer a SIMULATED enclave; later starts remember it. A new local network has it, others not."""
+    uptime: float | None = None
+    """Promise to be there in so many percent of all hours, such as 99; later starts remember it. Further missed hours
+    cost score and stake (default: 0, no promise)."""
     runs_jobs: Annotated[bool | None, Parameter(negative="--no-runs-jobs")] = None
     """Let your node run your jobs itself, free, unless you ask for a proof; later starts remember it."""
     device_class: DeviceClass | None = None
     """The class of your node (default: Gateway); later starts remember it. A Minimal node buys every job."""
 
     def switches(self) -> Switches:
-        from quorate.node.site.configs import Switches
+        from quorate.node.site.configs import Switches, promised_per_mille
 
         return Switches(
+            uptime_per_mille=None if self.uptime is None else promised_per_mille(self.uptime),
             keep_days=self.keep,
             containers=self.containers,
             door=self.tcp_door(),
             sim_enclave=self.sim_enclave,
+            caps=self.caps(),
             runs_jobs=self.runs_jobs,
             device_class=self.device_class,
         )
@@ -113,7 +118,8 @@ def up(
     threshold
         For a new network: the share of the providers of a job that must agree, if the job does not say (default: 7/10).
     reputation_gate
-        For a new network: the lowest reputation, from 0 to 10,000, with which a provider may be drawn (default: 200).
+        For a new network: the lowest score with which a provider may be drawn, from 0 to the 500 at which everybody
+        starts (default: 200).
     draw_blocks
         For a new network: the block of the ledger that draws the providers of a job. 0 is the block that takes the
         money, 1 the next one, so that nobody who makes blocks can choose a draw (default: 0).
@@ -161,7 +167,9 @@ def require_containers() -> None:
 
 def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, founding: Founding) -> None:
     """Says what runs now, and where that differs from what was asked for."""
+    from quorate.model.profiles import profile_named
     from quorate.node.config import load_config, load_genesis
+    from quorate.node.site.configs import process_names
 
     providers = sum("provider" in process.role.split("+") for process in net.processes)
     render.say(f"network {net.network.hex()}")
@@ -181,21 +189,28 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
         render.note(f"everything is kept for at least {render.plural(days, 'day')}")
     if load_config(home / "provider-1" / "config.json").containers:
         render.note("containers are turned on: only the kernel stands between them and this machine")
+    for name in process_names(home):
+        if profile := profile_named(load_config(home / name / "config.json").device_profile):
+            render.note(f"{name} has the profile {profile.described}")
     render.note(f"home {home}")
     unchecked = "" if providers > 2 else " --proof trust"
     render.note(f"next: quorate run script.py --file data.csv{unchecked}")
 
 
-def rules_of(threshold: str | None, reputation_gate: int | None, draw_blocks: int | None) -> Founding:
+def rules_of(
+    threshold: str | None, reputation_gate: int | None, draw_blocks: int | None, fee_per_mille: int = 0
+) -> Founding:
     """The rules of a new network: those given, and the defaults for the others."""
-    from quorate.model.network import DRAW_BLOCKS_MAX
+    from quorate.model.network import DRAW_BLOCKS_MAX, FEE_PER_MILLE_MAX, SCORE_AT_START
     from quorate.node.site.founding import Founding
 
     given: dict[str, Any] = {}
     if threshold is not None:
         given["threshold"] = _fraction(threshold)
     if reputation_gate is not None:
-        given["reputation_gate"] = up_to(REPUTATION_MAX, reputation_gate, "reputation_gate")
+        given["reputation_gate"] = up_to(SCORE_AT_START, reputation_gate, "reputation_gate")
+    if fee_per_mille:
+        given["fee_per_mille"] = up_to(FEE_PER_MILLE_MAX, fee_per_mille, "fee_per_mille")
     if draw_blocks is not None:
         given["draw_blocks"] = up_to(DRAW_BLOCKS_MAX, draw_blocks, "draw_blocks")
     return Founding(**given)

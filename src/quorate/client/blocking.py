@@ -15,11 +15,12 @@ from quorate.client.channels import BlockingChannels
 from quorate.client.client import COLLUDERS_PER_MILLE, Client, Home, aconnect
 from quorate.client.datasets import AddedData, DataProgress, DataView
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import Fitted
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
 from quorate.client.drafting.files import Named
 from quorate.client.grants import BlockingGranting
 from quorate.client.keyring import USER
 from quorate.client.live import Live
+from quorate.client.reservations import BlockingReservations
 from quorate.client.results import Result
 from quorate.client.sealing import Parties
 from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted
@@ -36,12 +37,14 @@ from quorate.model.admission_views import (
 from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
+from quorate.model.friends import FriendView
 from quorate.model.leaving import DepartureView, ServiceView
 from quorate.model.market_views import MarketOrder, MarketView
 from quorate.model.money import AccountView
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
 from quorate.model.price_views import PriceView
+from quorate.model.scores import ScoreFeed
 from quorate.model.transaction import ContractHead
 from quorate.model.views import DeploymentQuote, Explanation, JobList, JobView, LedgerView, NetworkView, NodeView, Quote
 from quorate.model.watch_views import BackupView, Counts, JobChange, Period, ProviderList, Timeline
@@ -132,6 +135,13 @@ class Quorate:
 
     def run(self, draft: Draft, attempts: int = ATTEMPTS, submitted: OnSubmitted | None = None) -> Result:
         return self._run(self._client.run(draft, attempts, submitted))
+
+    @property
+    def reservations(self) -> BlockingReservations:
+        return BlockingReservations(self._client.reservations, self._run)
+
+    def resumed(self, draft: Draft, job: str) -> Draft:
+        return self._run(self._client.resumed(draft, job))
 
     def operators_of(self, job: str) -> tuple[str, ...]:
         return self._client.operators_of(job)
@@ -230,6 +240,20 @@ class Quorate:
     def revoke_invitation(self, invitation: str) -> InvitationView:
         return self._run(self._client.revoke_invitation(invitation))
 
+    def friends(self) -> tuple[FriendView, ...]:
+        return self._run(self._client.friends())
+
+    def add_friend(
+        self, node: str, *, free: bool = False, credit_micro: int = 0, vouch: bool = False
+    ) -> tuple[FriendView, ...]:
+        return self._run(self._client.add_friend(node, free=free, credit_micro=credit_micro, vouch=vouch))
+
+    def remove_friend(self, node: str) -> tuple[FriendView, ...]:
+        return self._run(self._client.remove_friend(node))
+
+    def note_repayment(self, node: str, amount_micro: int) -> tuple[FriendView, ...]:
+        return self._run(self._client.note_repayment(node, amount_micro))
+
     def drain(self) -> ServiceView:
         return self._run(self._client.drain())
 
@@ -267,6 +291,20 @@ class Quorate:
 
     def deploy(self, program: bytes, state: bytes = EMPTY_STATE, proof: Proof | None = None) -> str:
         return self._run(self._client.deploy(program, state, proof))
+
+    def dispute(self, job: str, budget_micro: int = BUDGET_DEFAULT_MICRO) -> str:
+        return self._run(self._client.dispute(job, budget_micro))
+
+    def scores(self) -> dict[str, int]:
+        return self._run(self._client.scores())
+
+    def score_feed(self, start: int = 0) -> ScoreFeed:
+        return self._run(self._client.score_feed(start))
+
+    def recomputed_scores(
+        self, start: int = 0, before: dict[str, int] | None = None
+    ) -> tuple[dict[str, int], ScoreFeed]:
+        return self._run(self._client.recomputed_scores(start, before))
 
     def account(self, name: str = "") -> AccountView:
         return self._run(self._client.account(name))

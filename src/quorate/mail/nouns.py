@@ -18,11 +18,14 @@ from quorate.model.codec import Value, noun, noun_in
 from quorate.model.dispute import AskCase, AskExhibits, CaseNews, Refuted
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
 from quorate.model.evidence import Hello, Proven
+from quorate.model.friends import Tab, Vouched
+from quorate.model.holding import KeepMachines, MachinesKept, Stopping
 from quorate.model.leaving import AskObligations, Goodbye, Obligations
 from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, WindowsOpened
 from quorate.model.live import AskLog, LogPart, Pulse
 from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
+from quorate.model.scores import AskScores, ScoreNews
 from quorate.model.settlement import Settlement
 from quorate.model.ticket import AskTickets, TicketNews
 from quorate.model.transaction import Answer, AskContract, AskOffer, AskStanding, ContractHead, Standing
@@ -42,6 +45,7 @@ _LETTERS: tuple[type[Value], ...] = (
     RoundAbort,
     RoundClose,
     Started,
+    Stopping,
     Voucher,
 )
 VALUES: dict[str, type[Value]] = {noun(kind): kind for kind in _LETTERS}
@@ -50,6 +54,8 @@ _PLAIN: tuple[type[Value], ...] = (
     Answer,
     AskAccount,
     AskChannel,
+    AskScores,
+    ScoreNews,
     AskCase,
     AskExhibits,
     CaseNews,
@@ -80,7 +86,12 @@ _PLAIN: tuple[type[Value], ...] = (
     AskReply,
     Standing,
     Started,
+    Stopping,
+    KeepMachines,
+    MachinesKept,
+    Tab,
     TicketNews,
+    Vouched,
     AskHandovers,
     Handover,
     ValidatorPulse,
@@ -94,6 +105,7 @@ _ANSWERS: tuple[type[Value], ...] = (
     ChannelNews,
     ContractHead,
     Obligations,
+    ScoreNews,
     Standing,
     TicketNews,
 )

@@ -2,14 +2,25 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Literal, NamedTuple
 
 import msgspec
 
-from quorate.model.views import Small
+from quorate.model.units import Small
 
 MarketOrder = Literal["near", "price", "reputation"]
 REGIONS_STATED = "Regions are stated by the providers, not proven. Answer times are measured by your node."
+
+
+class MarketFilter(NamedTuple):
+    """An offer must have `kind`, `function` and all `tiers`, and be in one of the `regions`. What is empty asks for
+    nothing. An auction must pay up to `pays_micro` for a run."""
+
+    kind: str
+    function: str
+    tiers: tuple[str, ...]
+    regions: tuple[str, ...]
+    pays_micro: int
 
 
 class MarketOffer(msgspec.Struct, frozen=True, kw_only=True):

@@ -39,8 +39,15 @@ class RunTerms(Protocol):
     def output_bytes_max(self) -> int: ...
 
 
-def failed(view: JobView, caps: JobLimits) -> errors.JobFailed | None:
+def stopped(job: str) -> errors.JobStopped:
+    fix = f"run it again with --resume {short(job)}"
+    return errors.JobStopped("the provider has stopped the job, and it has saved", field="job", fix=fix)
+
+
+def failed(view: JobView, caps: JobLimits) -> errors.JobError | None:
     """The error of a job whose program failed, as its members agreed; None for any other job."""
+    if view.outcome == "stopped":
+        return stopped(view.job)
     return program_error(view, caps, view.outcome) if view.program_failed else None
 
 
@@ -80,6 +87,7 @@ def limit_reached(view: RunTerms, caps: JobLimits, outcome: str) -> tuple[str, s
             f"needed more than its {size(memory)} of memory, files included",
             _more_bytes("--memory-mib", MIB, memory, min(MORE_MEMORY * memory, caps.memory_bytes)),
         ),
+        "disk_limit": ("wrote more files than fit into the storage that its job asked for", "a higher --storage-mib"),
         "output_limit": (
             f"wrote more than its {size(output)} of output and files",
             _more_bytes("--output-kib", KIB, output, min(MORE * output, caps.output_bytes)),

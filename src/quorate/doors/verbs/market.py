@@ -10,8 +10,7 @@ from msgspec import Meta
 from quorate.doors.forms import Parameters
 from quorate.doors.verbs.table import Caller, Scope, verb
 from quorate.errors import InvalidField
-from quorate.market.finding import ANY, Wanted, function_subject, tier_subject
-from quorate.model.market_views import MarketOrder, MarketView
+from quorate.model.market_views import MarketFilter, MarketOrder, MarketView
 
 if TYPE_CHECKING:
     from quorate.node.roles.requester.desk import JobDesk
@@ -36,8 +35,5 @@ async def market(desk: JobDesk, caller: Caller, ask: MarketQuery) -> MarketView:
         if not re.fullmatch(form, text := getattr(ask, field)):
             limit = "64 characters" if form is _ONE else "8 names of 64 characters"
             raise InvalidField(repr(text[:70]), field=field, limit=limit, fix="quorate market lists the names")
-    # Every provider serves sealed jobs, so no offer names that tier.
-    tiers = [tier_subject(name) for name in ask.privacy.split(",") if name not in ("", "sealed")]
-    needs = tuple(filter(None, (ask.function and function_subject(ask.function), *tiers, ask.kind)))
-    regions = tuple(sorted({name for name in ask.region.split(",") if name}))
-    return await desk.market(Wanted(needs[0] if needs else ANY, regions, needs), ask.by, ask.pays_micro)
+    tiers, regions = (tuple(sorted(set(names.split(",")) - {""})) for names in (ask.privacy, ask.region))
+    return await desk.market(MarketFilter(ask.kind, ask.function, tiers, regions, ask.pays_micro), ask.by)

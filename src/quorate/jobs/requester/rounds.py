@@ -47,6 +47,7 @@ from quorate.model.claim import Commit, Delivery, Opening, RoundAbort, RoundClos
 from quorate.model.codec import decode
 from quorate.model.effects import Effect, Fetch, Keep, Post, Send
 from quorate.model.transaction import CallRoll, Equivocation
+from quorate.model.trap import common_failure
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.verify.claims import opens
 from quorate.verify.methods import method_of
@@ -234,7 +235,7 @@ def _close_without_the_late(state: JobState, heard: Mapping[NodeId, Millis], now
 def roll(state: JobState) -> tuple[Effect, ...]:
     """Asks the ledger for a roll call, because this node cannot replace a member of a call. If the member does not
     answer the ledger either, another one takes its place in later calls."""
-    if state.value.core.call is None:
+    if not state.value.core.is_drawn_by_ledger:
         return ()
     return (Post(CallRoll(network=state.terms.network, agreement=state.agreement_id)),)
 
@@ -306,8 +307,8 @@ def _without_quorum(state: JobState, now: Millis) -> JobStep:
     failures = {opening.body.vote.status for opening in opened.values() if vote_of(opening) is None}
     ended = current.tally
     assert ended is not None
-    if opened and len(ended.failed) == len(opened) and len(failures) == 1:
-        return endings.fail_all(state, failures.pop(), now)
+    if opened and len(ended.failed) == len(opened) and (failure := common_failure(failures)):
+        return endings.fail_all(state, failure, now)
     state = note(state, now, f"round {current.number} ended without a quorum ({ended.outcome})")
     return start(state, now)
 
@@ -356,7 +357,7 @@ def _silence_borne(state: JobState, last_ms: Millis) -> int:
     call is reported soon, because the next call on the contract needs it too."""
     if reserves.spare(state) or reserves.next_cohort(state)[0]:
         return SILENCE_MS
-    return max(SILENCE_MS if state.value.core.call else RETURN_MS, last_ms - state.stage_ms)
+    return max(SILENCE_MS if state.value.core.is_drawn_by_ledger else RETURN_MS, last_ms - state.stage_ms)
 
 
 def _silence_of(slot: Slot) -> str:

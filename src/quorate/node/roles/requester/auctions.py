@@ -13,7 +13,7 @@ from quorate.model.ask import Ask
 from quorate.model.codec import decode, encode
 from quorate.model.finding import REPLY_BYTES_MAX
 from quorate.model.market_views import OpenAuction
-from quorate.node.board import Reply
+from quorate.node.board import BoardReply
 from quorate.node.shell import Shell
 
 AUCTION = "auction"
@@ -61,7 +61,7 @@ class Auctions:
         }
         return tuple(sorted(found, key=lambda one: (one.closes_in_ms, one.ask))[:LISTED_MAX])
 
-    def _asks_in(self, reply: Reply) -> list[Ask]:
+    def _asks_in(self, reply: BoardReply) -> list[Ask]:
         asks, data = list[Ask](), reply.data
         with contextlib.suppress(QuorateError):
             while data and len(asks) < SHOWN_MAX:

@@ -21,13 +21,12 @@ from quorate.jobs.requester import here, lifecycle
 from quorate.jobs.requester.attesting import require_evidence
 from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped
 from quorate.jobs.ways import way_lines
-from quorate.market.finding import Wanted
 from quorate.market.placing import require_here
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.job import Job, JobCore
 from quorate.model.listing import JobFilter, checked_name
 from quorate.model.live import StreamName
-from quorate.model.market_views import MarketOrder, MarketView
+from quorate.model.market_views import MarketFilter, MarketOrder, MarketView
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.own_machine import OwnMachine
 from quorate.model.submission import Accepted, Await, DeployOrder, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
@@ -67,6 +66,7 @@ class JobDesk:
         self._unsaved_jobs: dict[JobId, bool] = {}
         self.data = DataDesk(self._node.data)
         self.watch = WatchDesk(requester)
+        self.juries = requester.juries
         self.genesis = self._node.genesis
         self.node_id = self._node.node_id
 
@@ -283,7 +283,7 @@ class JobDesk:
 
     def view(self, state: JobState, *, notes: bool = True) -> JobView:
         view = views.view_of(state, self._node.ports.clock.now_ms(), notes=notes)
-        return views.marked(view, self._requester.marks.of(state))
+        return views.marked(self.juries.shown(view), self._requester.marks.of(state))
 
     def own_machine(self, caller: Caller) -> OwnMachine:
         return self._requester.here.machine(is_for_owner=caller.identities is None)
@@ -302,8 +302,8 @@ class JobDesk:
     def explain(self, state: JobState) -> Explanation:
         return replace(explain(state, self._node.ports.clock.now_ms()), ranking=ranking(self._requester, state))
 
-    async def market(self, wanted: Wanted, by: MarketOrder, price_micro: int) -> MarketView:
-        return await market(self._requester, wanted, by, price_micro)
+    async def market(self, only: MarketFilter, by: MarketOrder) -> MarketView:
+        return await market(self._requester, only, by)
 
     async def wait(self, ask: Await) -> list[JobState]:
         reached = _settled if ask.final else _ended
@@ -329,7 +329,7 @@ class JobDesk:
         core = state.value.core
         if _is_here(core):
             return views.receipt_here(state, self._node)
-        shown = await (self._requester.contracts.agreed_output(state) if core.call else self._plan(core))
+        shown = await (self._requester.contracts.agreed_output(state) if core.effective_call else self._plan(core))
         return views.receipt(state, self._node, self._requester.trade, shown)
 
     async def _plan(self, core: JobCore) -> bytes:

@@ -1,7 +1,7 @@
 """Asks the mesh for providers, and passes those that answer to `Offers` (docs/adr/0110).
 
-In a small network one question reaches everybody. In a crowd each need has its search, which goes from ring to ring
-until enough offers fit. A search that found too few is repeated when it is next needed, after a growing pause.
+In a small network one question reaches everybody. In a large one each need has its search, which goes from ring to
+ring until enough offers fit. A search that found too few is repeated when it is next needed, after a growing pause.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from quorate.model.evidence import Hello
 from quorate.model.finding import KNOWN_MAX, WANTED
 from quorate.model.job import JobCore
 from quorate.model.units import Millis, NodeId
-from quorate.node.board import Reply
+from quorate.node.board import BoardReply
 from quorate.node.roles.requester.offers import Offers
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.shell import Shell
@@ -80,7 +80,7 @@ class Finder:
     def _look(self, key: bytes, turn: Turn) -> None:
         now, self._is_due = self._shell.now(), False
         self._next_look.set(Millis(now + LOOK_MS))
-        if self._shell.contacts.is_crowd:
+        if self._shell.contacts.is_large:
             self._begin(Wanted(ANY), partial(self._trade.lacking, Wanted(ANY)))
             if not self._trade.standing_offers():
                 self._next_look.set(Millis(now + AGAIN_MS_MIN))
@@ -107,7 +107,7 @@ class Finder:
 
     async def survey(self, wanted: Wanted) -> None:
         """Looks for those who answer `wanted`, and waits."""
-        if not self._shell.contacts.is_crowd:
+        if not self._shell.contacts.is_large:
             return
         self._offers.used()
         search = self._begin(wanted, partial(self._trade.lacking, wanted))
@@ -115,7 +115,7 @@ class Finder:
             await search.ended.wait()
 
     def _for_job(self, core: JobCore) -> _Search | None:
-        if not self._shell.contacts.is_crowd:
+        if not self._shell.contacts.is_large:
             return None
         self._offers.used()
         if named := core.demands.operators:
@@ -163,8 +163,8 @@ class Finder:
     async def _search(self, wanted: Wanted, search: _Search, lacking: Callable[[], int]) -> None:
         """Gathers twice as many answers as it lacks offers, and fetches those of the nearest."""
         answered: set[NodeId] = set()
-        waiting: list[Reply] = []
-        last: list[Reply] = []
+        waiting: list[BoardReply] = []
+        last: list[BoardReply] = []
         questions, taken, need = self._questions(wanted, search, lambda: len(last)), 0, lacking() or WANTED
         while need and taken < TAKEN_MAX:
             while len(waiting) < 2 * need and (pattern := next(questions, "")):
@@ -190,7 +190,7 @@ class Finder:
         rings = finding.rings(wanted, self._shell.board.neighbourhood, self._region)
         return finding.patterns(wanted.subject, rings, self._shell.ports.entropy.draw(1)[0], answers)
 
-    async def _arrival(self, replies: list[Reply]) -> None:
+    async def _arrival(self, replies: list[BoardReply]) -> None:
         """Waits for the offers and for the ledger's word on them. It gives up on those that do not come."""
         until = self._shell.now() + ARRIVE_MS
         while not all(map(self._offers.is_settled, replies)) and self._shell.now() < until:

@@ -10,12 +10,12 @@ from collections.abc import Callable, Mapping
 from quorate.errors import NoNetwork
 from quorate.jobs.requester.state import JobState
 from quorate.market.book import Listing
-from quorate.market.finding import Wanted, distance
+from quorate.market.finding import ANY, Wanted, distance, function_subject, tier_subject
 from quorate.market.pricing import job_price_at_most, priced
 from quorate.market.survey import medians, wares
 from quorate.model.codec import decode
 from quorate.model.finding import WANTED
-from quorate.model.market_views import MarketOffer, MarketOrder, MarketView
+from quorate.model.market_views import MarketFilter, MarketOffer, MarketOrder, MarketView
 from quorate.model.offer import Offer
 from quorate.model.views import RankedNode
 from quorate.node.roles.requester.role import Requester
@@ -27,18 +27,26 @@ _ORDERS: Mapping[MarketOrder, Callable[[MarketOffer], object]] = {
 }
 
 
-async def market(requester: Requester, wanted: Wanted, by: MarketOrder, price_micro: int) -> MarketView:
-    """Auctions that pay less than `price_micro` for a run are left out."""
-    node = requester.node
-    auctions, _ = await asyncio.gather(requester.auctions.open(wanted, price_micro), requester.finder.survey(wanted))
+async def market(requester: Requester, only: MarketFilter, by: MarketOrder) -> MarketView:
+    node, wanted = requester.node, _wanted(only)
+    auctions, _ = await asyncio.gather(
+        requester.auctions.open(wanted, only.pays_micro), requester.finder.survey(wanted)
+    )
     listings = requester.trade.offering(wanted, node.ports.clock.now_ms())
     rows = sorted((_row(requester, one, wanted) for one in listings), key=lambda one: (one.name, one.node))
     return MarketView(
         offers=tuple(sorted(rows, key=_ORDERS[by])),  # type: ignore[arg-type]
         medians=medians(listings),
         auctions=auctions,
-        is_sample=node.contacts.is_crowd and len(listings) >= WANTED,
+        is_sample=node.contacts.is_large and len(listings) >= WANTED,
     )
+
+
+def _wanted(only: MarketFilter) -> Wanted:
+    """The question names what is likely to be rarest. Every provider serves sealed jobs, so no offer says so."""
+    tiers = [tier_subject(name) for name in only.tiers if name != "sealed"]
+    needs = tuple(filter(None, (only.function and function_subject(only.function), *tiers, only.kind)))
+    return Wanted(needs[0] if needs else ANY, only.regions, needs)
 
 
 def _row(requester: Requester, listing: Listing, wanted: Wanted) -> MarketOffer:

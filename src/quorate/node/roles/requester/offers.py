@@ -18,6 +18,7 @@ from quorate.crypto.wrapping import check_seal_public
 from quorate.mail.postbox import Letter
 from quorate.mail.shares import Shares
 from quorate.market.finding import ANY, Wanted, is_promising, offer_on
+from quorate.model.agreement import Roster
 from quorate.model.codec import decode
 from quorate.model.evidence import Signed
 from quorate.model.finding import KNOWN_MAX
@@ -25,15 +26,17 @@ from quorate.model.offer import Offer
 from quorate.model.signature import Stamp
 from quorate.model.transaction import AskOffer
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.node.board import Reply
+from quorate.node.board import BoardReply
 from quorate.node.roles.requester.asks import ANSWER_ROWS
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.rows import pack, unpack
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 
-OFFER_DAYS = 30
-"""How long an offer stays that no job names. The ledger lets none stand longer."""
+OFFER_DAYS = 2
+"""How long an offer stays that no job names. Providers make a new one each hour."""
+NAMED_DAYS = 32
+"""How long an offer stays for a job under way: longer than any term. At its end, the job keeps what it needs."""
 WAITING_MAX = 1_024
 STANDS_WITHIN_MS = 60_000
 ASK_SOON_MS = 100
@@ -43,7 +46,7 @@ ASK_PROVIDER_MS = 1_000
 """How long to wait before asking a provider for the same offer again. The time doubles with each try."""
 ASK_PROVIDER_MS_MAX = 600_000
 IDLE_MS = 30_000
-"""A node in a crowd that has had no job for so long asks the ledger only once in this time."""
+"""A node of a large network that has had no job for so long asks the ledger only once in this time."""
 SILENT_MS = 3_000
 PRESUMED_LASTS_MS = 600_000
 """An offer that the ledger has not confirmed must last so long. Otherwise a member could fill the disk with them."""
@@ -74,6 +77,7 @@ class Offers:
         self._trade = trade
         self._again = shell.alarm("standing", self._ask)
         self._unposted: Shares[NodeId, Digest, Unposted] = Shares(WAITING_MAX)
+        self._named: dict[Digest, None] = {}
         self._asked: dict[Digest, Asked] = {}
         self._followed: dict[NodeId, Digest | None] = {}
         """With the digest that each has last answered. Those who were found last are at the end."""
@@ -93,7 +97,7 @@ class Offers:
 
     def _ask(self, key: bytes, turn: Turn) -> None:
         shell, self._is_due = self._shell, False
-        if not shell.contacts.is_crowd:
+        if not shell.contacts.is_large:
             members = (one for one in shell.members.all() if one.operator and not one.removed_ms)
             self._follow((one.account, None) for one in members if one.account not in self._followed)
         turn.send(shell.ports.chain.address, self._trade.question(self._followed), after_save=False)
@@ -131,7 +135,7 @@ class Offers:
             del self._followed[provider]
             self._trade.answer_ms.pop(provider, None)
 
-    def found(self, replies: Sequence[Reply]) -> None:
+    def found(self, replies: Sequence[BoardReply]) -> None:
         """Takes answers from the mesh, and asks for the offers that are new."""
         cards = [(one.node, offer_on(one.data)) for one in replies if is_promising(one.data, Wanted(ANY))]
         self._follow(cards)
@@ -148,7 +152,7 @@ class Offers:
                 self._ask_provider(provider, key, turn)
         self.ask_soon()
 
-    def is_settled(self, reply: Reply) -> bool:
+    def is_settled(self, reply: BoardReply) -> bool:
         """Whether the offer of this answer can be matched."""
         return self._trade.is_usable(offer_on(reply.data))
 
@@ -160,7 +164,7 @@ class Offers:
 
     @property
     def _is_idle(self) -> bool:
-        return self._shell.contacts.is_crowd and self._shell.now() > self._used_ms + IDLE_MS
+        return self._shell.contacts.is_large and self._shell.now() > self._used_ms + IDLE_MS
 
     # Offers
 
@@ -168,6 +172,19 @@ class Offers:
         """A saved offer. It was valid once, but may have expired long ago."""
         row = self._shell.ports.store.load("offer", offer) or self._shell.ports.store.load(ANSWER_ROWS, offer)
         return unpack(row, Signed) if row else None
+
+    def keep_for_job(self, roster: Roster | None) -> None:
+        """Keeps the offers of a roster until the receipt of its job needs them. Some may not have come yet."""
+        for key in (entry.offer for entry in roster.entries) if roster else ():
+            if key not in self._named:
+                self._named[key] = None
+                if signed := self.kept(key):
+                    self._keep(key, signed, NAMED_DAYS)
+        while len(self._named) > WAITING_MAX:
+            del self._named[next(iter(self._named))]
+
+    def _keep(self, key: Digest, signed: Signed, days: int) -> None:
+        self._shell.calendar.use((("offer", key), *self._shell.kept.things((signed,))), days)
 
     def heard(self, letter: Letter, turn: Turn) -> None:
         """Handles an offer from a provider. Raises BadSeal if its seal key cannot be used."""
@@ -205,7 +222,7 @@ class Offers:
         self._shell.stamps.add(waiting.stamp)
         self._shell.kept.keep((waiting.signed,))
         turn.save("offer", key, pack(waiting.signed))
-        self._shell.calendar.use((("offer", key), *self._shell.kept.things((waiting.signed,))), OFFER_DAYS)
+        self._keep(key, waiting.signed, NAMED_DAYS if key in self._named else OFFER_DAYS)
         self._trade.learn(waiting.signed, waiting.offer)
         self._unposted.pop(key)
 
