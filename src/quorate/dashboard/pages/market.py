@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from statistics import median_low
 
+from quorate.client.wording.rates import rates
 from quorate.client.wording.units import age, money, plural, short
 from quorate.dashboard.page import Asking, Care, Headline, Page
 from quorate.market.pricing import price
@@ -33,8 +34,10 @@ async def prices(asking: Asking) -> Page:
         ]
         for one in ready
     }
+    sold = [(function, one, rates(function.prices)) for one in ready for function in one.functions]
     facts = {"offers": ready, "median": median, "runs": runs, "fuels": FUELS, "counts": counts}
-    return Page("prices", headline, facts | {"market": await asking.client.market()})
+    facts |= {"sold": sorted(sold, key=lambda row: row[0].name), "market": await asking.client.market()}
+    return Page("prices", headline, facts)
 
 
 def offers(listed: ProviderList) -> list[ProviderView]:

@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping
+from typing import get_args
 
 from quorate.errors import NoNetwork
 from quorate.jobs.requester.state import JobState
@@ -15,11 +16,15 @@ from quorate.market.pricing import job_price_at_most, priced
 from quorate.market.survey import medians, wares
 from quorate.model.codec import decode
 from quorate.model.finding import WANTED
+from quorate.model.job import PrivacyWord
 from quorate.model.market_views import MarketFilter, MarketOffer, MarketOrder, MarketView
 from quorate.model.offer import Offer
 from quorate.model.views import RankedNode
 from quorate.node.roles.requester.role import Requester
+from quorate.privacy.tiers import TIERS
 
+_SERVED_BY_ALL = {tier.name for tier in TIERS}.difference(get_args(PrivacyWord))
+"""No offer names these tiers."""
 _ORDERS: Mapping[MarketOrder, Callable[[MarketOffer], object]] = {
     "near": lambda one: distance(one.answer_ms),
     "price": lambda one: (one.base_micro, one.per_mega_fuel_micro, one.per_minute_micro, one.per_mebibyte_micro),
@@ -43,8 +48,8 @@ async def market(requester: Requester, only: MarketFilter, by: MarketOrder) -> M
 
 
 def _wanted(only: MarketFilter) -> Wanted:
-    """The question names what is likely to be rarest. Every provider serves sealed jobs, so no offer says so."""
-    tiers = [tier_subject(name) for name in only.tiers if name != "sealed"]
+    """The question names what is likely to be rarest."""
+    tiers = [tier_subject(name) for name in only.tiers if name not in _SERVED_BY_ALL]
     needs = tuple(filter(None, (only.function and function_subject(only.function), *tiers, only.kind)))
     return Wanted(needs[0] if needs else ANY, only.regions, needs)
 

@@ -187,7 +187,7 @@ class Trade:
     ) -> Quote:
         """The quote for a job: price, odds and who sees what, if it were matched now. Raises AboveCap if the job
         exceeds a cap of the network."""
-        job = _as_if(request.core)
+        job = _as_if(request.core, request.input_bytes)
         check_caps(job, self._genesis)
         require_honoured(job.core)
         asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
@@ -227,13 +227,12 @@ class Trade:
         is_new = self._weighed.reputation.keys() != self._reputation.keys()
         if now_ms >= self._weighed_ms + WEIGH_EVERY_MS or is_new:
             unheard = sorted(self._reputation.keys() - {one.offer.provider for one in self._live(now_ms)})
-            scores = self._scores(self._loads(jobs), unheard)
-            self._weighed = scores._replace(experience=self.experience)
+            self._weighed = self._scores(self._loads(jobs), unheard)
             self._weighed_ms = now_ms
         return self._weighed
 
     def _scores(self, loads: Mapping[NodeId, int], unheard: Sequence[NodeId]) -> Scores:
-        return Scores(self._reputation, loads, self._suites(), self.absence, unheard, answer_ms=self.answer_ms)
+        return Scores(self._reputation, loads, self._suites(), self.absence, unheard, self.answer_ms, self.experience)
 
     def _suites(self) -> dict[NodeId, Suite]:
         """The signature suites of providers. Nobody asks for them on a network that accepts only post-quantum ones."""
@@ -254,13 +253,13 @@ class Trade:
         return loads
 
 
-def _as_if(core: JobCore) -> Job:
+def _as_if(core: JobCore, input_bytes: int = 0) -> Job:
     """A job with this core and without an input. That is enough for a quote."""
     filled = bytes(32) if core.result_key else b""
     return Job(
         core=core,
         input_digest=Digest(bytes(32)),
-        input_bytes=0,
+        input_bytes=input_bytes,
         parts=(),
         pedersen=filled,
         salted=filled,
