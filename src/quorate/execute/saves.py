@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 
 from quorate.execute import frames
@@ -16,8 +15,10 @@ SAVE_EVERY_S = 1.0
 class SaveSender:
     """Implements `SaveTaker` for the run with this `number`."""
 
-    def __init__(self, number: int, porthole: Porthole, send: Callable[[frames.Frame], None]) -> None:
-        self._number, self._porthole, self._send = number, porthole, send
+    def __init__(
+        self, number: int, porthole: Porthole, send: Callable[[frames.Frame], None], now_s: Callable[[], float]
+    ) -> None:
+        self._number, self._porthole, self._send, self._now_s = number, porthole, send, now_s
         self._next_s = 0.0
         self._is_final = False
 
@@ -26,9 +27,9 @@ class SaveSender:
 
     def wants_save(self) -> bool:
         """The first save after the notice is the last, because the provider then ends the run."""
-        return not self._is_final and (self.has_notice() or time.monotonic() >= self._next_s)
+        return not self._is_final and (self.has_notice() or self._now_s() >= self._next_s)
 
     def take(self, save: RunEnd) -> None:
         self._is_final = self.has_notice()
         self._send(frames.Saved(self._number, save))
-        self._next_s = time.monotonic() + SAVE_EVERY_S
+        self._next_s = self._now_s() + SAVE_EVERY_S

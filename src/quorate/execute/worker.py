@@ -236,7 +236,7 @@ class Worker:
                 return send(linked)
             if isinstance(order, frames.RunBatch):
                 return send(self._turn(order, linked, task))
-            taker = SaveSender(order.number, self.porthole, send) if order.is_stoppable else None
+            taker = SaveSender(order.number, self.porthole, send, time.monotonic) if order.is_stoppable else None
             run, world = self._runner(task).run, GuestWorld(self._data(order), self.porthole, taker=taker)
             return send(self._measured(order.number, lambda: run(linked[0], task, linked[1], world), task))
         except UserError as fault:

@@ -39,9 +39,11 @@ def saved() -> bytes:
 
 def stopping() -> bool:
     """Whether the provider has given notice. The job then has 30 s to `save`."""
-    import os
-
-    return sys.platform == "wasi" and os.path.exists("/dev/stopping")
+    try:
+        with open("/dev/stopping", "rb", buffering=0):
+            return True
+    except OSError:
+        return False
 
 
 def job(function: Any = None, /, **options: Any) -> Any:

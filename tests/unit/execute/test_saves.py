@@ -48,7 +48,7 @@ def stoppable(**fields: object) -> tuple[CallingGuest, Porthole, list[Saved]]:
     guest, sent = CallingGuest(**fields), []
     with new_porthole() as descriptor:
         porthole = Porthole(descriptor)
-    guest.session.taker = SaveSender(7, porthole, sent.append)
+    guest.session.taker = SaveSender(7, porthole, sent.append, lambda: 0.0)
     return guest, porthole, sent
 
 
@@ -72,10 +72,10 @@ def test_a_flood_of_saves_stays_in_the_worker_but_the_one_after_the_notice_leave
     porthole.give_notice(6)  # an earlier run of this worker
     for step in range(20):
         guest.save("resume", b"%d" % step)
-    assert len(sent) < 10
+    assert len(sent) == 1
     assert guest.try_open("dev/stopping") == Errno.NOENT
     porthole.give_notice(7)
-    assert guest.try_open("dev/stopping") == Errno.OK
+    assert guest.read(guest.open("dev/stopping")) == b""
     guest.save("resume", b"last")
     guest.save("resume", b"too late")
     assert sent[-1].end.files == (RunFile(RESUME_FILE, b"last"),)

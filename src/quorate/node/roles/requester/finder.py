@@ -81,9 +81,9 @@ class Finder:
         now, self._is_due = self._shell.now(), False
         self._next_look.set(Millis(now + LOOK_MS))
         if self._shell.contacts.is_large:
-            self._begin(Wanted(ANY), partial(self._trade.lacking, Wanted(ANY)))
-            if not self._trade.standing_offers():
-                self._next_look.set(Millis(now + AGAIN_MS_MIN))
+            search = self._begin(Wanted(ANY), partial(self._trade.lacking, Wanted(ANY)))
+            if self._trade.lacking(Wanted(ANY)):
+                self._next_look.set(Millis(max(search.again_ms, now + AGAIN_MS_MIN)))
         elif len(self._calls_ms) == CALLS_A_SECOND_MAX and now < self._calls_ms[0] + 1_000:
             self._next_look.set(Millis(self._calls_ms[0] + 1_000))
         elif now >= self._call_ms or self._offers.is_ledger_silent:
@@ -151,9 +151,9 @@ class Finder:
         try:
             await self._search(wanted, search, lacking)
             search.pause_ms = min(2 * search.pause_ms, AGAIN_MS_MAX) if lacking() else AGAIN_MS_MIN
-            if not search.is_rare or lacking() < WANTED:
+            if lacking() < WANTED:
                 search.again_ms = self._shell.now() + search.pause_ms
-            else:  # nobody can do it, and the question is cheap
+            else:  # nobody can do it, and a question that nobody answers is cheap
                 search.again_ms = self._shell.now() + min(search.pause_ms, RECOUNT_MS)
         finally:
             self._running.discard(wanted)
@@ -161,13 +161,13 @@ class Finder:
             search.ended.set()
 
     async def _search(self, wanted: Wanted, search: _Search, lacking: Callable[[], int]) -> None:
-        """Gathers twice as many answers as it lacks offers, and fetches those of the nearest."""
+        """Gathers three answers for each two offers that it lacks, and fetches those of the nearest."""
         answered: set[NodeId] = set()
         waiting: list[BoardReply] = []
         last: list[BoardReply] = []
         questions, taken, need = self._questions(wanted, search, lambda: len(last)), 0, lacking() or WANTED
         while need and taken < TAKEN_MAX:
-            while len(waiting) < 2 * need and (pattern := next(questions, "")):
+            while 2 * len(waiting) < 3 * need and (pattern := next(questions, "")):
                 last = [one for one in await self._shell.board.ask(pattern) if finding.is_promising(one.data, wanted)]
                 fresh = [reply for reply in last if reply.node not in answered]
                 answered.update(reply.node for reply in fresh)
@@ -182,7 +182,8 @@ class Finder:
             self._offers.found(nearest)
             await self._arrival(nearest)
             need = lacking()
-        search.is_rare = not next(questions, "") and len(answered) <= 2 * WANTED
+        # Silence may only mean that the mesh is not up yet, and then the next question would reach everybody.
+        search.is_rare = wanted.subject != ANY and not next(questions, "") and 0 < len(answered) <= 2 * WANTED
 
     def _questions(self, wanted: Wanted, search: _Search, answers: Callable[[], int]) -> Iterator[str]:
         if search.is_rare:
