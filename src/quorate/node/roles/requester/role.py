@@ -50,6 +50,7 @@ from quorate.node.retention.heads import hold_head_after
 from quorate.node.role import LetterReader, Role, RoleCondition
 from quorate.node.roles.requester.ageing import delivered, job_ageing
 from quorate.node.roles.requester.asks import Asks
+from quorate.node.roles.requester.auctions import Auctions
 from quorate.node.roles.requester.challenges import EvidenceDesk
 from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
@@ -104,6 +105,7 @@ class Requester(Role):
         self.trade.experience = self.experience.score
         self.offers = Offers(node, self.trade)
         self.finder = Finder(node, self.trade, self.offers, region)
+        self.auctions = Auctions(node, lambda: self.asks.published(), region)
         self.contracts = ContractDesk(node)
         self.waiting = Waiting()
         self.chronicle = Chronicle(node)
@@ -163,6 +165,7 @@ class Requester(Role):
 
     def end_of_turn(self, turn: Turn) -> None:
         self.paying.end_of_turn(turn)
+        self.auctions.show()
 
     def met(self, peer: NodeId, turn: Turn) -> None:
         self.paying.met(peer, turn)
