@@ -89,6 +89,10 @@ class Scene:
     async def spare_person(self) -> access.PersonName:
         return access.PersonName("research", (await person(self.world, "spare", "research", "viewer")).account)
 
+    async def spare_friend(self) -> dict[str, str]:
+        await self.world.customers[0].add_friend("p01", vouch=True)
+        return {"node": "p01"}
+
     async def spare_token(self) -> access.TokenName:
         made = await self.owner.new_token(self.name(), ["tenant:manage"], tenant="research")
         self.ids.append(made.id)
@@ -203,7 +207,7 @@ ROWS = {
     "end_reservation": Row("owner", lambda scene: {"reservation": "00"}, owner="UnknownReservation"),
     "friends": plain("node:operate"),
     "add_friend": Row("node:operate", lambda scene: FriendOrder("p00", vouch=True)),
-    "remove_friend": Row("node:operate", lambda scene: {"node": "p01"}, *["UnknownFriend"] * 4),
+    "remove_friend": Row("node:operate", Scene.spare_friend),
     "note_repayment": Row("node:operate", lambda scene: Repayment("p01", 1), *["InvalidField"] * 4),
     "metrics": plain("metrics:read"),
     "invite": Row("node:operate", lambda scene: InvitationOrder()),
