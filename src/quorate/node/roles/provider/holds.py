@@ -55,9 +55,12 @@ class Holds:
 
     async def run(self, task: Task, state: LeaseState) -> Execution:
         """Like `Engine.run`. A stopped run ends with its last save. Raises NoSlot."""
-        key, core = task.id, state.job.core
-        kind = core.buy.hold.kind if core.buy else FIRM.kind
-        reservation = (self.reservation_of(state) or b"over") if kind == "reserved" else b""
+        return await self.run_job(task, state.job.core, lambda: self.reservation_of(state))
+
+    async def run_job(self, task: Task, core: JobCore, reserved: Callable[[], bytes] = bytes) -> Execution:
+        """The same without a lease. The owner's jobs come here, so that they take no slot that somebody has paid."""
+        key, kind = task.id, core.buy.hold.kind if core.buy else FIRM.kind
+        reservation = (reserved() or b"over") if kind == "reserved" else b""
         job = SlotUser(key, kind == "stoppable", reservation, core.elements, core.run_ms_most)
         try:
             if job.is_firm and not self.kept():

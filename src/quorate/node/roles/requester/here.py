@@ -23,11 +23,12 @@ from quorate.model.effects import Effect, Run
 from quorate.model.live import STREAMS, StreamName
 from quorate.model.offer import DeviceClass, Offer
 from quorate.model.own_machine import OwnMachine
-from quorate.model.units import Digest
+from quorate.model.units import HOUR_MS, Digest
 from quorate.model.views import LivePart, LiveView, MemberPulse
 from quorate.node.complaints import ends_node
 from quorate.node.host import Machines
 from quorate.node.roles.provider.data import DataUnavailable, MemberData, wanted_set
+from quorate.node.roles.provider.holds import NoSlot
 from quorate.node.roles.provider.role import Duty, Provider
 from quorate.node.roles.provider.runs import named
 from quorate.node.shell import Shell
@@ -53,6 +54,8 @@ class OwnWorkers:
         if self.duty is not None:
             await self.duty.engine.start()
             offer = await self.duty.measure(self.duty.engine)
+            if self.duty.functions is not None:
+                offer = msgspec.structs.replace(offer, functions=await self.duty.functions.survey())
             self._own = offer, Arrays(self.duty.engine, offer.slots)
             if self.duty.functions is not None:
                 await self.duty.functions.survey()
@@ -89,8 +92,12 @@ class OwnWorkers:
         since += [state.since_ms for state in leases if is_at_work(state)]
         # A job that has run for long is likely to go on for as long.
         usual_ms = max(self._usual_ms, self._node.now() - min(since, default=self._node.now()))
-        offer = msgspec.structs.replace(offer, seal_key=self._key.public)
-        return OwnMachine(self._device_class, offer, len(since), usual_ms)
+        if self._provider and self._provider.runs.holds.kept():  # others have paid for slots, maybe for hours
+            return OwnMachine(self._device_class, self._keyed(offer), len(since) + offer.slots, HOUR_MS)
+        return OwnMachine(self._device_class, self._keyed(offer), len(since), usual_ms)
+
+    def _keyed(self, offer: Offer) -> Offer:
+        return msgspec.structs.replace(offer, seal_key=self._key.public)
 
     def _offer(self) -> Offer | None:
         if self._provider:
@@ -114,6 +121,8 @@ class OwnWorkers:
         return state is not None and state.ending != "cancelled"
 
     async def _stop(self, key: bytes) -> None:
+        if self._provider:
+            self._provider.runs.holds.cancel(key)
         if self._arrays:
             await self._arrays.cancel(key)
         self._node.put(partial(self._jobs.step, key, OwnRunEnded()))
@@ -128,7 +137,7 @@ class OwnWorkers:
         except Exception as fault:
             if ends_node(fault):
                 raise
-            event = OwnRunEnded(refusal=str(fault) if isinstance(fault, DataUnavailable) else named(fault))
+            event = OwnRunEnded(refusal=str(fault) if isinstance(fault, DataUnavailable | NoSlot) else named(fault))
         self._node.put(partial(self._jobs.step, key, event))
 
     async def _outcome(self, state: JobState) -> Sealed | None:
@@ -139,7 +148,11 @@ class OwnWorkers:
         guest = await self._guest(state, opened.plaintext)
         if self._arrays is None or not self._is_wanted(key):
             return None
-        execution = await self._arrays.run(kind_of(job.core.program).task(key, job.core, guest), job.core.run_ms_most)
+        task = kind_of(job.core.program).task(key, job.core, guest)
+        if self._provider:
+            execution = await self._provider.runs.holds.run_job(task, job.core)
+        else:
+            execution = await self._arrays.run(task, job.core.run_ms_most)
         self._usual_ms = (3 * self._usual_ms + execution.wall_ms) // 4
         draw = self._node.ports.entropy.draw
         return tier.seal(job, place, opened, execution, draw)
