@@ -10,7 +10,7 @@ import re
 from quorate.errors import InvalidField, TooLarge
 
 WANTED = 64
-"""A node looks until it has so many fitting offers. A network with more members is a crowd: nobody knows everybody."""
+"""A node looks until it has so many fitting offers. A network with more members is large: nobody knows everybody."""
 KNOWN_MAX = 1_024
 """Of how many providers a node follows the offers."""
 TOPICS_MAX = 256

@@ -17,14 +17,14 @@ from quorate.ports import Transport
 ANSWER_WAIT_MS = Millis(1_000)
 
 
-class Reply(NamedTuple):
+class BoardReply(NamedTuple):
     node: NodeId
     data: bytes
     answer_ms: int
 
 
 class Board:
-    """Any role may use it. A subject is any text, such as `wasm:pure`."""
+    """Any role may use it. A subject is a word, such as `auction`."""
 
     def __init__(self, own: NodeId, transport: Transport, members: Membership, now: Callable[[], Millis]) -> None:
         self._own, self._transport, self._members, self._now = own, transport, members, now
@@ -42,18 +42,18 @@ class Board:
         self._transport.answer({key: reply for part in shown.values() for key, reply in part.items()})
         self._shown = {name: part for name, part in shown.items() if part}
 
-    async def ask(self, pattern: str, hear: Callable[[Reply], None] = lambda reply: None) -> list[Reply]:
+    async def ask(self, pattern: str, hear: Callable[[BoardReply], None] = lambda reply: None) -> list[BoardReply]:
         """The first answer of each other member, nearest first. `hear` gets each at once. Waits a second at most."""
-        began, replies = self._now(), dict[NodeId, Reply]()
+        began, replies = self._now(), dict[NodeId, BoardReply]()
 
         def answered(node: NodeId, data: bytes) -> None:
             if node not in replies and node in self._members.ids:
-                replies[node] = Reply(node, data, self._now() - began)
+                replies[node] = BoardReply(node, data, self._now() - began)
                 hear(replies[node])
 
         await self._transport.ask(pattern, answered, ANSWER_WAIT_MS)
         return list(replies.values())
 
-    async def ask_everywhere(self, subject: str) -> list[Reply]:
+    async def ask_everywhere(self, subject: str) -> list[BoardReply]:
         """For a subject that few answer."""
         return await self.ask(Ring().pattern(subject))
