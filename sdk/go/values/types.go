@@ -2961,6 +2961,7 @@ type Explanation struct {
 	Removed     []RemovedNode `json:"removed"`
 	Members     []Member      `json:"members"`
 	Notes       []NoteView    `json:"notes"`
+	Ranking     []RankedNode  `json:"ranking"`
 }
 
 type FriendList struct {
@@ -3156,6 +3157,42 @@ type LiveView struct {
 	Parts     []LivePart    `json:"parts"`
 }
 
+// One provider. The prices are those of the function that was asked for, or else of a program. `answer_ms` is missing
+// if it has not answered a question of this node. It is `confirmed` if the ledger has listed the offer.
+type MarketOffer struct {
+	Node             string   `json:"node"`
+	Name             string   `json:"name"`
+	Operator         string   `json:"operator"`
+	StatedRegion     string   `json:"stated_region"`
+	AnswerMs         *int64   `json:"answer_ms"`
+	Reputation       int64    `json:"reputation"`
+	Confirmed        bool     `json:"confirmed"`
+	BaseMicro        int64    `json:"base_micro"`
+	PerMegaFuelMicro int64    `json:"per_mega_fuel_micro"`
+	PerMinuteMicro   int64    `json:"per_minute_micro"`
+	PerMebibyteMicro int64    `json:"per_mebibyte_micro"`
+	Sells            []string `json:"sells"`
+}
+
+// What the node has found. It `is_sample` if the network may have more such offers than the node looks for.
+type MarketView struct {
+	Offers   []MarketOffer `json:"offers"`
+	Medians  []MedianPrice `json:"medians"`
+	Auctions []OpenAuction `json:"auctions"`
+	IsSample bool          `json:"is_sample"`
+}
+
+// How many sell a kind of program, a function or a privacy tier, and the median of each of their prices.
+type MedianPrice struct {
+	What             string `json:"what"`
+	Providers        int64  `json:"providers"`
+	Operators        int64  `json:"operators"`
+	BaseMicro        int64  `json:"base_micro"`
+	PerMegaFuelMicro int64  `json:"per_mega_fuel_micro"`
+	PerMinuteMicro   int64  `json:"per_minute_micro"`
+	PerMebibyteMicro int64  `json:"per_mebibyte_micro"`
+}
+
 // One member of a round. `said` is its last message (nothing, ack, started, commit, opening), or the reason why it
 // lost its place.
 type Member struct {
@@ -3283,6 +3320,17 @@ type OfferLine struct {
 	MemoryBytesMax   int64    `json:"memory_bytes_max"`
 	FuelMax          int64    `json:"fuel_max"`
 	Simulated        []string `json:"simulated"`
+}
+
+// An auction of public jobs, as the buyer's `node` states it. A run may cost at most `price_micro`.
+type OpenAuction struct {
+	Ask        string   `json:"ask"`
+	Node       string   `json:"node"`
+	Needs      []string `json:"needs"`
+	Jobs       int64    `json:"jobs"`
+	Places     int64    `json:"places"`
+	PriceMicro int64    `json:"price_micro"`
+	ClosesInMs int64    `json:"closes_in_ms"`
 }
 
 // The jobs that were settled in one period, by their end. `voted` of them came to a vote, and in `unanimous` of those
@@ -3438,6 +3486,19 @@ type Quote struct {
 	IsHere        bool          `json:"is_here"`
 	Checks        []string      `json:"checks"`
 	Ways          []WayLine     `json:"ways"`
+}
+
+// A provider in the roster. Its chance in the draw goes by `weight`, which is its score times its free share. `drawn`
+// is its place in the draw from 1, or 0. A run costs `most_micro` there at most. `answer_ms` is what the node has
+// measured last.
+type RankedNode struct {
+	Node         string `json:"node"`
+	Operator     string `json:"operator"`
+	Weight       int64  `json:"weight"`
+	Drawn        int64  `json:"drawn"`
+	MostMicro    *int64 `json:"most_micro"`
+	StatedRegion string `json:"stated_region"`
+	AnswerMs     *int64 `json:"answer_ms"`
 }
 
 // A result that is sent along with the state of its job: the canonical bytes of its `outcome` value, and its first

@@ -3303,6 +3303,7 @@ export interface Explanation {
   readonly removed: ReadonlyArray<RemovedNode>;
   readonly members: ReadonlyArray<Member>;
   readonly notes: ReadonlyArray<NoteView>;
+  readonly ranking: ReadonlyArray<RankedNode>;
 }
 
 export interface FriendList {
@@ -3531,6 +3532,48 @@ export interface LiveView {
 }
 
 /**
+ * One provider. The prices are those of the function that was asked for, or else of a program. `answer_ms` is missing
+ * if it has not answered a question of this node. It is `confirmed` if the ledger has listed the offer.
+ */
+export interface MarketOffer {
+  readonly node: string;
+  readonly name: string;
+  readonly operator: string;
+  readonly stated_region: string;
+  readonly answer_ms: bigint | null;
+  readonly reputation: number;
+  readonly confirmed: boolean;
+  readonly base_micro: bigint;
+  readonly per_mega_fuel_micro: bigint;
+  readonly per_minute_micro: bigint;
+  readonly per_mebibyte_micro: bigint;
+  readonly sells: ReadonlyArray<string>;
+}
+
+/**
+ * What the node has found. It `is_sample` if the network may have more such offers than the node looks for.
+ */
+export interface MarketView {
+  readonly offers: ReadonlyArray<MarketOffer>;
+  readonly medians: ReadonlyArray<MedianPrice>;
+  readonly auctions: ReadonlyArray<OpenAuction>;
+  readonly is_sample: boolean;
+}
+
+/**
+ * How many sell a kind of program, a function or a privacy tier, and the median of each of their prices.
+ */
+export interface MedianPrice {
+  readonly what: string;
+  readonly providers: number;
+  readonly operators: number;
+  readonly base_micro: bigint;
+  readonly per_mega_fuel_micro: bigint;
+  readonly per_minute_micro: bigint;
+  readonly per_mebibyte_micro: bigint;
+}
+
+/**
  * One member of a round. `said` is its last message (nothing, ack, started, commit, opening), or the reason why it
  * lost its place.
  */
@@ -3677,6 +3720,19 @@ export interface OfferLine {
   readonly memory_bytes_max: bigint;
   readonly fuel_max: bigint;
   readonly simulated: ReadonlyArray<string>;
+}
+
+/**
+ * An auction of public jobs, as the buyer's `node` states it. A run may cost at most `price_micro`.
+ */
+export interface OpenAuction {
+  readonly ask: string;
+  readonly node: string;
+  readonly needs: ReadonlyArray<string>;
+  readonly jobs: number;
+  readonly places: number;
+  readonly price_micro: bigint;
+  readonly closes_in_ms: bigint;
 }
 
 /**
@@ -3854,6 +3910,21 @@ export interface Quote {
   readonly is_here: boolean;
   readonly checks: ReadonlyArray<string>;
   readonly ways: ReadonlyArray<WayLine>;
+}
+
+/**
+ * A provider in the roster. Its chance in the draw goes by `weight`, which is its score times its free share. `drawn`
+ * is its place in the draw from 1, or 0. A run costs `most_micro` there at most. `answer_ms` is what the node has
+ * measured last.
+ */
+export interface RankedNode {
+  readonly node: string;
+  readonly operator: string;
+  readonly weight: bigint;
+  readonly drawn: number;
+  readonly most_micro: bigint | null;
+  readonly stated_region: string;
+  readonly answer_ms: bigint | null;
 }
 
 /**
@@ -4598,6 +4669,10 @@ export interface Verbs {
    */
   ledger_state: { takes: {  }; gives: LedgerView };
   /**
+   * Who offers what, the median prices, and the open auctions. The node asks the mesh for them.
+   */
+  market: { takes: { kind?: string; function?: string; privacy?: string; region?: string; by?: "near" | "price" | "reputation"; pays_micro?: bigint }; gives: MarketView };
+  /**
    * The members that this node knows, with those that were removed.
    */
   members: { takes: {  }; gives: ReadonlyArray<MemberView> };
@@ -4639,7 +4714,7 @@ export interface Verbs {
    */
   problems: { takes: {  }; gives: ReadonlyArray<ListedError> };
   /**
-   * The providers, with their states and prices.
+   * The providers, with their states and prices. In a large network, those that the node has found.
    */
   providers: { takes: {  }; gives: ProviderList };
   /**
