@@ -53,6 +53,7 @@ from quorate.doors.verbs.jobs import (
     wrap,
 )
 from quorate.doors.verbs.leaving import drain, leave, resume
+from quorate.doors.verbs.market import MarketQuery, market
 from quorate.doors.verbs.money import AccountName, account, move, open_account
 from quorate.doors.verbs.operating import (
     BackupName,
@@ -96,6 +97,7 @@ __all__ = [
     "JobName",
     "LastPeriods",
     "LogPlace",
+    "MarketQuery",
     "NamedBlob",
     "NamedChunk",
     "Newest",
@@ -139,6 +141,7 @@ __all__ = [
     "ledger_state",
     "listing",
     "live",
+    "market",
     "members",
     "metrics",
     "missing_blobs",

@@ -26,6 +26,7 @@ from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.job import Job, JobCore
 from quorate.model.listing import JobFilter, checked_name
 from quorate.model.live import StreamName
+from quorate.model.market_views import MarketFilter, MarketOrder, MarketView
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.own_machine import OwnMachine
 from quorate.model.submission import Accepted, Await, DeployOrder, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
@@ -39,6 +40,7 @@ from quorate.node.roles.requester import views
 from quorate.node.roles.requester.ageing import RESULT_DAYS, outputs_of
 from quorate.node.roles.requester.data import DataDesk
 from quorate.node.roles.requester.history import Accounts
+from quorate.node.roles.requester.market import market, ranking
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.requester.watching import WatchDesk
 from quorate.node.turn import Turn, in_steps, in_turn
@@ -298,7 +300,10 @@ class JobDesk:
         return self._requester.live.view(state, after, self._node.heard, self._node.now())
 
     def explain(self, state: JobState) -> Explanation:
-        return explain(state, self._node.ports.clock.now_ms())
+        return replace(explain(state, self._node.ports.clock.now_ms()), ranking=ranking(self._requester, state))
+
+    async def market(self, only: MarketFilter, by: MarketOrder) -> MarketView:
+        return await market(self._requester, only, by)
 
     async def wait(self, ask: Await) -> list[JobState]:
         reached = _settled if ask.final else _ended

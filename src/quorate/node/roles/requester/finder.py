@@ -1,13 +1,13 @@
 """Asks the mesh for providers, and passes those that answer to `Offers` (docs/adr/0110).
 
-In a small network one question reaches everybody. In a crowd each need has its search, which goes from ring to ring
-until enough offers fit. A search that found too few is repeated when it is next needed, after a growing pause.
+In a small network one question reaches everybody. In a large one each need has its search, which goes from ring to
+ring until enough offers fit. A search that found too few is repeated when it is next needed, after a growing pause.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
@@ -20,7 +20,7 @@ from quorate.model.evidence import Hello
 from quorate.model.finding import KNOWN_MAX, WANTED
 from quorate.model.job import JobCore
 from quorate.model.units import Millis, NodeId
-from quorate.node.board import Reply
+from quorate.node.board import BoardReply
 from quorate.node.roles.requester.offers import Offers
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.shell import Shell
@@ -31,7 +31,9 @@ RECOUNT_MS = 1_000
 """How long enough offers count as enough. Providers go, and jobs of one kind differ in what they need."""
 RENEW_MS = 600_000
 """After this time a search is made even if enough is known, so that newcomers get work."""
-LOOK_MS = 5_000
+LOOK_MS, CALL_EVERY_MS = 5_000, 60_000
+CALLS_A_SECOND_MAX = 8
+"""Any member can make a node ask everybody, by greeting it."""
 ARRIVE_MS, ARRIVE_LOOK_S = 1_500, 0.005
 SEARCHES_MAX = 256
 RUNNING_MAX = 8
@@ -59,7 +61,8 @@ class Finder:
         self._searches: OrderedDict[Wanted, _Search] = OrderedDict()
         self._running: set[Wanted] = set()
         self._next_look = shell.alarm("finder", self._look)
-        self._calls, self._call_ms = 0, 0
+        self._call_ms = 0
+        self._calls_ms: deque[Millis] = deque(maxlen=CALLS_A_SECOND_MAX)
         self._is_due = False
 
     def look_soon(self) -> None:
@@ -77,21 +80,19 @@ class Finder:
     def _look(self, key: bytes, turn: Turn) -> None:
         now, self._is_due = self._shell.now(), False
         self._next_look.set(Millis(now + LOOK_MS))
-        if self._shell.contacts.is_crowd:
-            self._begin(Wanted(ANY), partial(self._trade.lacking, Wanted(ANY)))
-            if not self._trade.standing_offers():
-                self._next_look.set(Millis(now + AGAIN_MS_MIN))
-        elif self._calls >= RUNNING_MAX:
-            self._next_look.set(Millis(now + AGAIN_MS_MIN))
+        if self._shell.contacts.is_large:
+            search = self._begin(Wanted(ANY), partial(self._trade.lacking, Wanted(ANY)))
+            if self._trade.lacking(Wanted(ANY)):
+                self._next_look.set(Millis(max(search.again_ms, now + AGAIN_MS_MIN)))
+        elif len(self._calls_ms) == CALLS_A_SECOND_MAX and now < self._calls_ms[0] + 1_000:
+            self._next_look.set(Millis(self._calls_ms[0] + 1_000))
         elif now >= self._call_ms or self._offers.is_ledger_silent:
-            self._calls, self._call_ms = self._calls + 1, now + 2 * AGAIN_MS_MAX
+            self._call_ms = now + CALL_EVERY_MS
+            self._calls_ms.append(now)
             self._shell.errand(self._shell.node_id, self._call_everybody())
 
     async def _call_everybody(self) -> None:
-        try:
-            await self._shell.board.ask(Ring().pattern(ANY), lambda reply: self._offers.found([reply]))
-        finally:
-            self._calls -= 1
+        await self._shell.board.ask(Ring().pattern(ANY), lambda reply: self._offers.found([reply]))
 
     # Needs
 
@@ -106,14 +107,15 @@ class Finder:
 
     async def survey(self, wanted: Wanted) -> None:
         """Looks for those who answer `wanted`, and waits."""
-        if not self._shell.contacts.is_crowd:
+        if not self._shell.contacts.is_large:
             return
+        self._offers.used()
         search = self._begin(wanted, partial(self._trade.lacking, wanted))
         if wanted in self._running:
             await search.ended.wait()
 
     def _for_job(self, core: JobCore) -> _Search | None:
-        if not self._shell.contacts.is_crowd:
+        if not self._shell.contacts.is_large:
             return None
         self._offers.used()
         if named := core.demands.operators:
@@ -149,9 +151,9 @@ class Finder:
         try:
             await self._search(wanted, search, lacking)
             search.pause_ms = min(2 * search.pause_ms, AGAIN_MS_MAX) if lacking() else AGAIN_MS_MIN
-            if not search.is_rare or lacking() < WANTED:
+            if lacking() < WANTED:
                 search.again_ms = self._shell.now() + search.pause_ms
-            else:  # nobody can do it, and the question is cheap
+            else:  # nobody can do it, and a question that nobody answers is cheap
                 search.again_ms = self._shell.now() + min(search.pause_ms, RECOUNT_MS)
         finally:
             self._running.discard(wanted)
@@ -159,13 +161,13 @@ class Finder:
             search.ended.set()
 
     async def _search(self, wanted: Wanted, search: _Search, lacking: Callable[[], int]) -> None:
-        """Gathers twice as many answers as it lacks offers, and fetches those of the nearest."""
+        """Gathers three answers for each two offers that it lacks, and fetches those of the nearest."""
         answered: set[NodeId] = set()
-        waiting: list[Reply] = []
-        last: list[Reply] = []
+        waiting: list[BoardReply] = []
+        last: list[BoardReply] = []
         questions, taken, need = self._questions(wanted, search, lambda: len(last)), 0, lacking() or WANTED
         while need and taken < TAKEN_MAX:
-            while len(waiting) < 2 * need and (pattern := next(questions, "")):
+            while 2 * len(waiting) < 3 * need and (pattern := next(questions, "")):
                 last = [one for one in await self._shell.board.ask(pattern) if finding.is_promising(one.data, wanted)]
                 fresh = [reply for reply in last if reply.node not in answered]
                 answered.update(reply.node for reply in fresh)
@@ -180,7 +182,8 @@ class Finder:
             self._offers.found(nearest)
             await self._arrival(nearest)
             need = lacking()
-        search.is_rare = not next(questions, "") and len(answered) <= 2 * WANTED
+        # Silence may only mean that the mesh is not up yet, and then the next question would reach everybody.
+        search.is_rare = wanted.subject != ANY and not next(questions, "") and 0 < len(answered) <= 2 * WANTED
 
     def _questions(self, wanted: Wanted, search: _Search, answers: Callable[[], int]) -> Iterator[str]:
         if search.is_rare:
@@ -188,7 +191,7 @@ class Finder:
         rings = finding.rings(wanted, self._shell.board.neighbourhood, self._region)
         return finding.patterns(wanted.subject, rings, self._shell.ports.entropy.draw(1)[0], answers)
 
-    async def _arrival(self, replies: list[Reply]) -> None:
+    async def _arrival(self, replies: list[BoardReply]) -> None:
         """Waits for the offers and for the ledger's word on them. It gives up on those that do not come."""
         until = self._shell.now() + ARRIVE_MS
         while not all(map(self._offers.is_settled, replies)) and self._shell.now() < until:

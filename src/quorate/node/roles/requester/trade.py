@@ -227,13 +227,12 @@ class Trade:
         is_new = self._weighed.reputation.keys() != self._reputation.keys()
         if now_ms >= self._weighed_ms + WEIGH_EVERY_MS or is_new:
             unheard = sorted(self._reputation.keys() - {one.offer.provider for one in self._live(now_ms)})
-            scores = self._scores(self._loads(jobs), unheard)
-            self._weighed = scores._replace(experience=self.experience)
+            self._weighed = self._scores(self._loads(jobs), unheard)
             self._weighed_ms = now_ms
         return self._weighed
 
     def _scores(self, loads: Mapping[NodeId, int], unheard: Sequence[NodeId]) -> Scores:
-        return Scores(self._reputation, loads, self._suites(), self.absence, unheard, answer_ms=self.answer_ms)
+        return Scores(self._reputation, loads, self._suites(), self.absence, unheard, self.answer_ms, self.experience)
 
     def _suites(self) -> dict[NodeId, Suite]:
         """The signature suites of providers. Nobody asks for them on a network that accepts only post-quantum ones."""
