@@ -139,6 +139,15 @@ def test_the_numbers_are_those_of_the_api(board: Dashboard, client: Quorate, job
         assert one.operator in board.read("/providers")
 
 
+def test_a_public_result_is_disputed_with_one_button(board: Dashboard, client: Quorate) -> None:
+    job = client.run(guests.spin(10).proof("trust").replication(1).build()).job
+    assert "Dispute" in board.read(f"/jobs/{job}")
+    assert "A jury judges the result" in board.press(f"/jobs/{job}/dispute")
+    jury = client.wait_settled(client.list(1)[0].job, PATIENCE_S)
+    assert f"jury of 3 upheld job {job[:12]}" in board.read(f"/jobs/{jury.job}")
+    assert "paid to its members" in board.read("/ledger", "movements")
+
+
 def test_a_failed_job_names_its_fix_and_lists_filter(board: Dashboard, jobs: dict[str, str]) -> None:
     for path in ("/", "/jobs", f"/jobs/{jobs['failed']}"):
         assert re.search("Ran out of fuel: raise the limit.*--fuel 1e7", board.read(path))

@@ -461,6 +461,7 @@ class Simulation:
     def lapse(self) -> None:
         """A provider promises to be always there, and then misses hours in which the ledger makes blocks."""
         absent, other = self.random.sample(self.world.providers, 2)
+        self.done.clear()  # the ledger remembers its answers only for a day
         self.withdraw(absent)
         self.stand(absent, uptime_per_mille=1000)
         for _ in range(hours := self.random.randint(2, 5)):
