@@ -85,7 +85,7 @@ def test_votes_are_refused_by_name(client: Quorate, method: str) -> None:
         with pytest.raises(ContradictoryOptions, match=f"^proof: {method} compares providers, but a model"):
             door(builder.build())
     dial = {row.name: row.state for row in client.quote(Job.builder().model(CLASSIFIER, ROW).build()).proof}
-    assert (dial["trust"], dial[method]) == ("chosen", "not for this job")
+    assert (dial["spot"], dial[method]) == ("chosen", "not for this job")
 
 
 def test_at_the_prompt(network: Network) -> None:

@@ -89,6 +89,11 @@ class Result:
         return whole
 
     @property
+    def opens(self) -> bool:
+        """Whether its output can be read."""
+        return not isinstance(self._opened, QuorateError)
+
+    @property
     def is_wrong(self) -> bool:
         """Whether a second run has refuted it. To read it then raises WrongResult."""
         return isinstance(self._opened, WrongResult)

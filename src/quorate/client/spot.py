@@ -81,7 +81,8 @@ class SpotChecks:
         if not method_named(view.proof).is_checked_by_owner:
             return result
         if view.check == "wrong":
-            return result if result.is_wrong else _refused(view, result, "a spot check has found another one")
+            is_harmless = not result.opens or (result.checks_itself and not result.ok)  # it shows no numbers
+            return result if is_harmless else _refused(view, result, "a spot check has found another one")
         if not (view.check == "right" or result.is_checked or result.is_wrong or result.checks_itself):
             result = await self._if_drawn(view, result)
         if view.check != "right" and (result.is_checked or result.is_wrong):

@@ -88,7 +88,8 @@ async def checked(client: Client, job: str, vote: Vote | None = None) -> Receipt
     """The report on the receipt of a job. A node must not get a false result called valid with a true receipt."""
     receipt = await client.receipt(job)
     report = await asyncio.to_thread(check, receipt, network=client.parties.network)
-    if report.outcome != "invalid" and (report.job != job or vote not in (None, receipt.verdict.vote)):
+    claims = report.outcome != "invalid" and report.steps  # that of a job that ran here claims nothing
+    if claims and (report.job != job or vote not in (None, receipt.verdict.vote)):
         raise BadCommitment("it is that of another job or result", field="receipt", fix="do not trust this node")
     return report
 

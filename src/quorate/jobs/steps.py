@@ -30,6 +30,7 @@ def _marks(state: JobState) -> list[tuple[StepName, int, str]]:
     agreed = last.tally.agreed if last.tally and last.tally.outcome == "accepted" else ()
     decided = max((slot.opened_ms or last.closed_ms for slot in last.slots if slot.member in agreed), default=0)
     could_not_run = last.tally and last.tally.failed and not agreed
+    answered = answered or len(agreed)  # the node's own run needs no commitment
     return [
         ("submit", state.submitted_ms, ""),
         ("match", state.escrow_ms, f"{len(state.roster.entries)} could run it" if state.roster else ""),

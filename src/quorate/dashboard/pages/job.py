@@ -14,6 +14,7 @@ from quorate.model.split import split_lines
 from quorate.model.views import JobView
 from quorate.privacy.tiers import tier_called
 from quorate.receipt.verify import STEPS, to_json
+from quorate.verify.methods import method_named
 
 
 async def show(asking: Asking) -> Page:
@@ -42,6 +43,7 @@ async def show(asking: Asking) -> Page:
             | set(tier_called(job.privacy).simulated)
         ),
         "checks": len(STEPS),
+        "is_here": not method_named(job.proof).is_bought,
     }
     headline = _doubt(job, found) or job_words.headline(job, client.genesis.caps.limits)
     return Page("job", headline, facts, subject=name, again_s=5 if job.settled else 1)
