@@ -11,6 +11,7 @@ import pytest
 from tests.support.long_mode import FULL, sample
 from tests.world.enclaves import enclave_draft
 from tests.world.tenants import person
+from tests.world.test_placing import owner, reverse
 from tests.world.weather import Weather
 from tests.world.world import World, play
 
@@ -104,6 +105,15 @@ def test_a_channel_pays_for_a_job_in_an_enclave() -> None:
         await close_and_compare(world, channel, before)
 
     play(story, providers=1, enclaves=True)
+
+
+def test_a_channel_pays_for_a_spot_job_whose_check_gets_an_escrow() -> None:
+    async def story(world: World) -> None:
+        await opened(world)
+        result = await owner(world, "Minimal").run(reverse(b"abc").proof("spot", one_in=1).build())
+        assert (result.is_checked, result.decrypt(), result.paid_micro) == (True, b"cba", paid(world))
+
+    play(story, providers=3)
 
 
 def test_work_goes_on_without_the_ledger_and_a_quorum_is_refused_by_name() -> None:
