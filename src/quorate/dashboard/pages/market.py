@@ -36,7 +36,8 @@ async def prices(asking: Asking) -> Page:
     }
     sold = [(function, one, rates(function.prices)) for one in ready for function in one.functions]
     facts = {"offers": ready, "median": median, "runs": runs, "fuels": FUELS, "counts": counts}
-    return Page("prices", headline, facts | {"sold": sorted(sold, key=lambda row: row[0].name)})
+    facts |= {"sold": sorted(sold, key=lambda row: row[0].name), "market": await asking.client.market()}
+    return Page("prices", headline, facts)
 
 
 def offers(listed: ProviderList) -> list[ProviderView]:

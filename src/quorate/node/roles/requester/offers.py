@@ -26,7 +26,7 @@ from quorate.model.offer import Offer
 from quorate.model.signature import Stamp
 from quorate.model.transaction import AskOffer
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.node.board import Reply
+from quorate.node.board import BoardReply
 from quorate.node.roles.requester.asks import ANSWER_ROWS
 from quorate.node.roles.requester.trade import Trade
 from quorate.node.rows import pack, unpack
@@ -46,7 +46,7 @@ ASK_PROVIDER_MS = 1_000
 """How long to wait before asking a provider for the same offer again. The time doubles with each try."""
 ASK_PROVIDER_MS_MAX = 600_000
 IDLE_MS = 30_000
-"""A node in a crowd that has had no job for so long asks the ledger only once in this time."""
+"""A node of a large network that has had no job for so long asks the ledger only once in this time."""
 SILENT_MS = 3_000
 PRESUMED_LASTS_MS = 600_000
 """An offer that the ledger has not confirmed must last so long. Otherwise a member could fill the disk with them."""
@@ -62,8 +62,9 @@ class Unposted(NamedTuple):
 
 
 class Asked(NamedTuple):
-    """When a provider may be asked for an offer again, and how long to wait after that."""
+    """When a provider was asked for an offer, when the ledger's list may have it asked again, and the next pause."""
 
+    sent_ms: int
     again_ms: int
     pause_ms: int
 
@@ -96,7 +97,7 @@ class Offers:
 
     def _ask(self, key: bytes, turn: Turn) -> None:
         shell, self._is_due = self._shell, False
-        if not shell.contacts.is_crowd:
+        if not shell.contacts.is_large:
             members = (one for one in shell.members.all() if one.operator and not one.removed_ms)
             self._follow((one.account, None) for one in members if one.account not in self._followed)
         turn.send(shell.ports.chain.address, self._trade.question(self._followed), after_save=False)
@@ -134,7 +135,7 @@ class Offers:
             del self._followed[provider]
             self._trade.answer_ms.pop(provider, None)
 
-    def found(self, replies: Sequence[Reply]) -> None:
+    def found(self, replies: Sequence[BoardReply]) -> None:
         """Takes answers from the mesh, and asks for the offers that are new."""
         cards = [(one.node, offer_on(one.data)) for one in replies if is_promising(one.data, Wanted(ANY))]
         self._follow(cards)
@@ -146,11 +147,12 @@ class Offers:
 
     def _fetch(self, new: Sequence[tuple[NodeId, Digest]], turn: Turn) -> None:
         for provider, key in new:
-            if not self._trade.knows(key) and self._unposted.get(key) is None:
+            is_on_its_way = key in self._asked and self._shell.now() < self._asked[key].sent_ms + ASK_SOON_MS
+            if not (self._trade.knows(key) or self._unposted.get(key) or is_on_its_way):
                 self._ask_provider(provider, key, turn)
         self.ask_soon()
 
-    def is_settled(self, reply: Reply) -> bool:
+    def is_settled(self, reply: BoardReply) -> bool:
         """Whether the offer of this answer can be matched."""
         return self._trade.is_usable(offer_on(reply.data))
 
@@ -162,7 +164,7 @@ class Offers:
 
     @property
     def _is_idle(self) -> bool:
-        return self._shell.contacts.is_crowd and self._shell.now() > self._used_ms + IDLE_MS
+        return self._shell.contacts.is_large and self._shell.now() > self._used_ms + IDLE_MS
 
     # Offers
 
@@ -226,9 +228,10 @@ class Offers:
 
     def _ask_provider(self, provider: NodeId, key: Digest, turn: Turn) -> None:
         turn.send(provider, AskOffer(network=self._shell.network, offer=key), after_save=False)
+        now = self._shell.now()
         if key in self._asked or len(self._asked) < 4 * KNOWN_MAX:
             pause_ms = self._asked[key].pause_ms if key in self._asked else ASK_PROVIDER_MS
-            self._asked[key] = Asked(self._shell.now() + pause_ms, min(2 * pause_ms, ASK_PROVIDER_MS_MAX))
+            self._asked[key] = Asked(now, now + pause_ms, min(2 * pause_ms, ASK_PROVIDER_MS_MAX))
 
     def _presume(self, turn: Turn) -> None:
         now_ms = self._shell.ports.clock.now_ms()
