@@ -8,7 +8,7 @@ from quorate.doors.verbs.table import Scope
 DESK_CHECKS_THE_CALLER = {
     "listing", "changes", "counts", "check_chunk", "put_chunk", "get_block", "release_data", "remove_grant",
     "add_tenant", "set_tenant", "remove_tenant", "invite_person", "remove_person", "new_token", "revoke_token",
-    "access_log", "resume_tenant", "granted_data",
+    "access_log", "resume_tenant", "granted_data", "close_channel",
 }  # fmt: skip
 ABOUT_ANY_ACCOUNT = {"account", "grantee"}
 ABOUT_THE_NODE = {"open_ticket_sale", "set_ticket_terms", "market"}

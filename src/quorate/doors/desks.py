@@ -22,6 +22,7 @@ from quorate.node.access.gate import Gatekeeper
 from quorate.node.access.grants import GrantBook
 from quorate.node.access.registry import Registry
 from quorate.node.channel_desk import ChannelDesk
+from quorate.node.channels import ChannelSide
 from quorate.node.friends import Friends
 from quorate.node.issuer import Issuer
 from quorate.node.leaving import LeavingDesk
@@ -47,7 +48,8 @@ def desks_of(node: Shell) -> Desks:
             jobs.data.granted = grants.data_spaces
             desks[TENANTS] = tenants = TenantDesk(role, registry, purse)
             desks[ISSUER] = Issuer(node, purse, registry, tenants.belongings)
-    channels = ChannelDesk(node, purse, [side for role in node.roles for side in role.channels()])
+    sides = [part for role in node.roles for part in vars(role).values() if isinstance(part, ChannelSide)]
+    channels = ChannelDesk(node, purse, sides)
     node.telemetry.read["quorate_door_refusals_total"] = lambda: gate.refusals
     return {
         EVERY_NODE: node,

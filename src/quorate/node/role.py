@@ -8,7 +8,7 @@ is made. It keeps its machines with `node.host.Machines`, sets its clocks with `
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, ClassVar, NamedTuple, TypeAlias
+from typing import ClassVar, NamedTuple, TypeAlias
 
 from quorate.mail.postbox import Letter
 from quorate.model.codec import Value
@@ -17,9 +17,6 @@ from quorate.model.leaving import Obligations
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
 from quorate.node.turn import Turn
-
-if TYPE_CHECKING:
-    from quorate.node.channels import ChannelSide
 
 LetterReader: TypeAlias = Callable[[Letter, Turn], None]
 
@@ -82,10 +79,6 @@ class Role:
     def under_way(self) -> int:
         """How many jobs keep this role from leaving, whether the ledger knows them or not."""
         return 0
-
-    def channels(self) -> tuple[ChannelSide, ...]:
-        """The sides of channels that this role keeps."""
-        return ()
 
     def condition(self) -> RoleCondition:
         """What this role does and lacks, for `quorate node status`."""

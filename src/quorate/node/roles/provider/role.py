@@ -188,9 +188,6 @@ class Provider(Role):
     def room_changed(self, turn: Turn) -> None:
         self.promise.reconsider(turn)
 
-    def channels(self) -> tuple[Earning]:
-        return (self.earning,)
-
     def condition(self) -> RoleCondition:
         offered = self.promise.offer.capabilities if self.promise.status == "ok" else ()
         return RoleCondition(self.promise.awaited(), len(self.leases.live), offered)

@@ -181,9 +181,6 @@ class Requester(Role):
             if state.rounds and slot_of(state.current, peer):
                 self.node.attempt(job_id, partial(self.jobs.tick, job_id), turn)
 
-    def channels(self) -> tuple[Paying]:
-        return (self.paying,)
-
     def condition(self) -> RoleCondition:
         return RoleCondition(
             waits_for="" if self.trade.has_heard else "the ledger's list of offers",
