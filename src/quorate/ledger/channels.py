@@ -19,7 +19,7 @@ from quorate.ledger.call import Done, Incoming
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import MOVES, used
 from quorate.ledger.rewards import with_fee
-from quorate.ledger.state import Channel, State, credited, replace, with_account
+from quorate.ledger.state import ChannelRecord, State, credited, replace, with_account
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.channel import CHANNELS_MAX, ChannelDrawn, ChannelOpened, DrawChannel, OpenChannel, Voucher
 from quorate.model.codec import decode
@@ -54,7 +54,9 @@ def open_channel(state: State, call: Incoming[OpenChannel]) -> Done:
     )
     state = credited(used(state, MOVES, call.signer), call.signer, -value.amount_micro)
     state = with_account(state, call.signer, channels=(*payer.channels, opened.channel))
-    return Done(replace(state, channels=state.channels.put(opened.channel, Channel(opened, state.events))), (opened,))
+    return Done(
+        replace(state, channels=state.channels.put(opened.channel, ChannelRecord(opened, state.events))), (opened,)
+    )
 
 
 def draw_channel(state: State, call: Incoming[DrawChannel]) -> Done:
@@ -113,7 +115,7 @@ def _vouched(call: Incoming[DrawChannel], opened: ChannelOpened, signed: Signed)
     return voucher.paid_micro
 
 
-def _ended(state: State, channel: Channel) -> State:
+def _ended(state: State, channel: ChannelRecord) -> State:
     key, payer = channel.opened.channel, channel.opened.payer
     others = tuple(other for other in state.accounts[payer].channels if other != key)
     state = with_account(credited(state, payer, channel.held_micro), payer, channels=others)

@@ -286,7 +286,7 @@ class Purchase(msgspec.Struct, frozen=True):
     blinded: bytes
 
 
-class Channel(msgspec.Struct, frozen=True):
+class ChannelRecord(msgspec.Struct, frozen=True):
     """An open channel. `opened` is at `place` in the log. `ends_ms` is the end of the payer's window, or 0."""
 
     opened: ChannelOpened
@@ -336,7 +336,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     undrawn_panels: Table[Digest, tuple[bytes, ...]]
     jobs: Table[JobId, Taken]
     asks: Table[Digest, AskUse]
-    channels: Table[Digest, Channel]
+    channels: Table[Digest, ChannelRecord]
     answered: Table[bytes, Answered]
     used: Table[tuple[bytes, str], int]
     ticket_funds: Table[Digest, TicketFund]

@@ -105,7 +105,7 @@ class Earned(msgspec.Struct, frozen=True):
     slice_micro: int
 
 
-class Shown(msgspec.Struct, frozen=True):
+class VoucherCame(msgspec.Struct, frozen=True):
     """The payee has got a voucher with a good signature."""
 
     voucher: Voucher
@@ -120,7 +120,7 @@ class Dropped(msgspec.Struct, frozen=True):
     """The ledger has refused to open the channel."""
 
 
-class Posted(msgspec.Struct, frozen=True):
+class DrawAnswered(msgspec.Struct, frozen=True):
     """The ledger has answered a draw."""
 
     is_ok: bool
@@ -153,10 +153,10 @@ ChannelEvent: TypeAlias = (
     Proved
     | Pay
     | Earned
-    | Shown
+    | VoucherCame
     | Close
     | Dropped
-    | Posted
+    | DrawAnswered
     | Resumed
     | Restored
     | ChannelTick
@@ -256,7 +256,7 @@ def _news(state: ChannelState, event: ChannelNews, now: Millis) -> ChannelStep:
     return replace(state, confirmed_ms=confirmed_ms, look_ms=now + state.window_ms // LOOKS_PER_WINDOW), ()
 
 
-def _posted(state: ChannelState, event: Posted, now: Millis) -> ChannelStep:
+def _posted(state: ChannelState, event: DrawAnswered, now: Millis) -> ChannelStep:
     """The event of the draw comes with its answer. If it is lost, the ledger is asked before anything is repeated."""
     pause_ms = AGAIN_MS if event.is_ok and state.stage == "closing" else DRAW_AFTER_MS
     return replace(state, is_posting=False, post_ms=now + pause_ms, look_ms=now + SOON_MS), ()
@@ -356,7 +356,7 @@ def check_voucher(opened: ChannelOpened, voucher: Voucher, signer: bytes) -> Non
         raise BadVoucher(said, field="paid_micro", limit=f"{limit} micro-credits", fix=fix)
 
 
-def _shown(state: ChannelState, event: Shown, now: Millis) -> ChannelStep:
+def _shown(state: ChannelState, event: VoucherCame, now: Millis) -> ChannelStep:
     """An old voucher changes no sum. It is no fault, because letters overtake each other."""
     check_voucher(state.opened, event.voucher, event.signed.signer)
     if event.voucher.paid_micro > state.paid_micro:
@@ -385,10 +385,10 @@ HANDLERS: dict[type, Callable[[ChannelState, Any, Millis], ChannelStep]] = {
     Proved: _proved,
     Pay: _pay,
     Earned: _earned,
-    Shown: _shown,
+    VoucherCame: _shown,
     Close: lambda state, event, now: (_closing(replace(state, closer=state.side), state.side, now), ()),
     Dropped: _dropped,
-    Posted: _posted,
+    DrawAnswered: _posted,
     Resumed: _resumed,
     Restored: _restored,
     ChannelTick: _tick,

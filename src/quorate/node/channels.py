@@ -123,7 +123,7 @@ class ChannelSide:
             self.ask_for(key, turn)
 
     def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
-        self.machines.step(key, channel.Posted(answer.status == "ok"), turn)
+        self.machines.step(key, channel.DrawAnswered(answer.status == "ok"), turn)
 
     def spoke(self, key: bytes, beside: Signed) -> None:
         """Draws are posted alone."""

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from quorate.jobs.member.state import LeaseEvent, LeaseState, Vouchered
 from quorate.jobs.requester.clocks import PROBE_MS
 from quorate.mail.postbox import Letter
-from quorate.market.channel import Earned, Proved, Shown, is_in_default, refusal_of_payee
+from quorate.market.channel import Earned, Proved, VoucherCame, is_in_default, refusal_of_payee
 from quorate.market.dues import slice_micro
 from quorate.market.pricing import spend_at_most
 from quorate.model.channel import ChannelOpened, Voucher
@@ -96,7 +96,7 @@ class Earning(ChannelSide):
         key = voucher.channel
         if voucher.last:
             self.ask_for(key, turn)
-        self.machines.step(key, Shown(voucher, letter.evidence), turn)
+        self.machines.step(key, VoucherCame(voucher, letter.evidence), turn)
         own = self.machines.live.get(key)
         if own is not None and own.voucher is letter.signed:
             self.node.kept.keep((letter.evidence,))
