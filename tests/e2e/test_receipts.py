@@ -187,8 +187,8 @@ def test_a_channel_moves_by_exactly_the_quoted_sum(network: Network, client: Quo
         network.release("sequencer")
     assert (result.decrypt(), result.paid_micro) == (REVERSED[::-1], offered.least_micro)
     assert check(client.receipt(result.job), network=network_id).line.startswith("valid")
-    (listed,) = json.loads(quorate(network.home, "channel", "list", "--json").stdout)["channels"]
-    assert int(listed["paid_micro"]) == offered.least_micro
+    (listed,) = json.loads(quorate(network.home, "channel", "list", "--of", "provider-1", "--json").stdout)["channels"]
+    assert (listed["side"], int(listed["paid_micro"])) == ("payee", offered.least_micro)
     assert "has ended" in quorate(network.home, "channel", "close", "provider-1").stdout
     after = client.account().balance_micro, client.account("provider-1").balance_micro
     assert (before[0] - after[0], after[1] - before[1]) == (offered.least_micro,) * 2

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Annotated
 
-from cyclopts import App
+from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
@@ -14,12 +14,9 @@ from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.money import Amount, Owner, folder_of
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from quorate.client.channels import Channels
     from quorate.model.channel import ChannelView
 
-Said = TypeVar("Said")
+OfProvider = Annotated[str, Parameter(help="A provider of a local network, such as provider-1.")]
 
 app = App(
     name="channel",
@@ -42,7 +39,14 @@ def open_(provider: str, amount: Amount, /, *, of: Owner = "", output: OutputOpt
     provider
         A name or an id from `quorate network members`.
     """
-    view = _asked(of, lambda channels: channels.open(provider, amount))
+    from quorate.client.client import aconnect
+
+    async def opened() -> ChannelView:
+        async with await aconnect(user=folder_of(of)) as client:
+            foreground.on_interruption("interrupted; quorate channel list shows whether the channel is open")
+            return await client.channels.open(provider, amount)
+
+    view = foreground.run(opened)
     if output.json:
         render.say_json(view)
     else:
@@ -51,9 +55,11 @@ def open_(provider: str, amount: Amount, /, *, of: Owner = "", output: OutputOpt
 
 
 @app.command(name="list", help_epilogue=epilogue("quorate channel list\nquorate channel list --of provider-1", *WORLD))
-def list_(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
+def list_(*, of: OfProvider = "", output: OutputOptions = PLAIN) -> int:
     """Show the channels that have not ended. On a provider's machine, those that pay it."""
-    views = _asked(of, lambda channels: channels.list())
+    from quorate.doors import verbs
+
+    views = foreground.ask(verbs.channels, None, process=of).channels
     if output.json:
         render.say_json({"channels": views})
     elif views:
@@ -64,7 +70,7 @@ def list_(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
 
 
 @app.command(help_epilogue=epilogue("quorate channel close 91ab77e0", errors.UnknownChannel, *WORLD))
-def close(channel: str, /, *, of: Owner = "", output: OutputOptions = PLAIN) -> int:
+def close(channel: str, /, *, of: OfProvider = "", output: OutputOptions = PLAIN) -> int:
     """Close a channel after its jobs. The provider gets what it has earned, and the payer gets the rest.
 
     Parameters
@@ -72,15 +78,15 @@ def close(channel: str, /, *, of: Owner = "", output: OutputOptions = PLAIN) -> 
     channel
         An id from `quorate channel list`, or its beginning. The provider's name will do if it has one channel.
     """
+    from quorate.doors import verbs
 
-    async def closed(channels: Channels) -> ChannelView:
-        named = [view.channel for view in await channels.list() if view.payee_name == channel]
-        if len(named) > 1:
-            said, fix = f"{channel} has {len(named)} channels", "give an id from quorate channel list"
-            raise errors.UnknownChannel(said, field="channel", fix=fix)
-        return await channels.close(named[0] if named else channel)
-
-    view = _asked(of, closed)
+    views = foreground.ask(verbs.channels, None, process=of).channels
+    named = [view.channel for view in views if view.payee_name == channel] or [channel]
+    if len(named) > 1:
+        said, fix = f"{channel} has {len(named)} channels", "give an id from quorate channel list"
+        raise errors.UnknownChannel(said, field="channel", fix=fix)
+    verbs.require_channel_id(named[0])
+    view = foreground.ask(verbs.close_channel, verbs.ChannelName(named[0]), process=of)
     if output.json:
         render.say_json(view)
     elif view.stage == "ended":
@@ -89,17 +95,6 @@ def close(channel: str, /, *, of: Owner = "", output: OutputOptions = PLAIN) -> 
     else:
         render.say(f"channel {_id(view)} is {_state(view)}; the node goes on by itself")
     return 0
-
-
-def _asked(of: str, ask: Callable[[Channels], Awaitable[Said]]) -> Said:
-    from quorate.client.client import aconnect
-
-    async def asked() -> Said:
-        async with await aconnect(user=folder_of(of)) as client:
-            foreground.on_interruption("interrupted; quorate channel list shows where your channels stand")
-            return await ask(client.channels)
-
-    return foreground.run(asked)
 
 
 def _id(view: ChannelView) -> str:

@@ -143,7 +143,8 @@ def print_report(report: ReceiptCheck, source: str) -> None:
         render.say(f"job        {report.job}")
         render.say(f"given      {', '.join(report.given) or 'only its input'}")
         render.say(f"agreement  {report.agreement}")
-        render.say(f"ledger     {'settled' if report.settled else 'not settled yet'} at height {report.height}")
+        seen = "opened its channel" if report.channel else "settled" if report.settled else "not settled yet"
+        render.say(f"ledger     {seen} at height {report.height}")
     render.title("Steps")
     steps = [(step.number, step.name, "holds" if step.holds else "fails", step.sentence) for step in report.steps]
     render.say_table(("step", "name", "", "what was found"), steps)

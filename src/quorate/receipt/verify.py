@@ -86,6 +86,7 @@ class ReceiptCheck(msgspec.Struct, frozen=True, kw_only=True):
     network: str
     job: str = ""
     agreement: str = ""
+    channel: str = ""
     accepted: bool = False
     settled: bool = False
     height: int = 0
@@ -188,6 +189,7 @@ def _consistent(exam: Exam, pins: Pins, steps: tuple[StepResult, ...], now_ms: M
         network=exam.network.hex(),
         job=exam.job_id.hex(),
         agreement=exam.agreement_id.hex(),
+        channel=exam.agreement.channel.hex(),
         accepted=exam.receipt.verdict.accepted or (settlement is not None and settlement.accepted),
         settled=settled,
         height=decode(proven.checkpoints[0].body, Checkpoint).height,

@@ -158,6 +158,8 @@ def folder_of(of: str) -> str:
 def _say_money(view: AccountView) -> None:
     render.say_field("free", render.money(view.balance_micro))
     render.say_field("stake", render.money(view.stake_micro))
+    if view.channels_micro:
+        render.say_field("aside", f"{render.money(view.channels_micro)} in channels")
     for part in view.leaving[:LEAVING_LINES]:
         due = _local(part.due_ms)
         render.say_field("leaving", f"{render.money(part.amount_micro)}, until {due.day} {due:%B, %H:%M}")
