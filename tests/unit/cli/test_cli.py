@@ -53,7 +53,7 @@ def test_the_commands_are_those_of_the_design() -> None:
     assert {path[0] for path in VERBS} - compute == {
         "completion", "compute", "contract", "data", "demo", "doctor", "errors", "localnet", "runtime", "verify",
         "network", "node", "ledger", "account", "stake", "shares", "tenant", "token", "key", "grant", "dashboard",
-        "ticket", "model",
+        "ticket", "model", "function",
     }  # fmt: skip
 
 
