@@ -115,7 +115,7 @@ def run(
         if sent.buy and sent.buy.way == "stoppable":
             from quorate.cli.legs import followed_legs
 
-            last = await followed_legs(client, job, sent, output, finished)
+            last = await followed_legs(client, job, sent, key, output, finished)
             return await hand_out(client, last, where, output, ran=True)
         shown = passing_teller(sys.stderr)
         log = LiveLog(("stdout", "stderr") if sys.stdout.isatty() and not where.stdout else ("stderr",), shown.note)

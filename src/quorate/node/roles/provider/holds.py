@@ -55,9 +55,12 @@ class Holds:
 
     async def run(self, task: Task, state: LeaseState) -> Execution:
         """Like `Engine.run`. A stopped run ends with its last save. Raises NoSlot."""
-        key, core = task.id, state.job.core
-        kind = core.buy.hold.kind if core.buy else FIRM.kind
-        reservation = (self.reservation_of(state) or b"over") if kind == "reserved" else b""
+        return await self.run_job(task, state.job.core, lambda: self.reservation_of(state))
+
+    async def run_job(self, task: Task, core: JobCore, reserved: Callable[[], bytes] = bytes) -> Execution:
+        """The same without a lease. The owner's jobs come here, so that they take no slot that somebody has paid."""
+        key, kind = task.id, core.buy.hold.kind if core.buy else FIRM.kind
+        reservation = (reserved() or b"over") if kind == "reserved" else b""
         job = SlotUser(key, kind == "stoppable", reservation, core.elements, core.run_ms_most)
         try:
             if job.is_firm and not self.kept():
@@ -75,8 +78,11 @@ class Holds:
             self._deal()
 
     def cancel(self, key: bytes) -> None:
-        """Ends the wait of a job that has no slot yet."""
-        self._answer(key, None)
+        """Ends the wait of a job, also of one that has got its slot and not noticed it yet."""
+        if key in self._waiting:
+            self._answer(key, None)
+            self._waiting[key] = asyncio.get_running_loop().create_future()
+            self._answer(key, None)
 
     def _answer(self, key: bytes, refusal: str | None) -> None:
         if (waiting := self._waiting.get(key)) is not None and not waiting.done():
@@ -94,8 +100,8 @@ class Holds:
         if not self._is_looking:
             self._is_looking = True
             self._node.spawn(self._look())
-        refusal = await self._waiting[job.key]
-        del self._waiting[job.key]
+        await self._waiting[job.key]
+        refusal = self._waiting.pop(job.key).result()
         if refusal:
             raise NoSlot(refusal)
         return refusal is not None
