@@ -508,7 +508,7 @@ class BoxedDesk:
             raise NotFinished(f"the job is {state.state}", field="job", fix="wait for it")
         return self.results[job]
 
-    def quote(self, request: QuoteRequest) -> Quote:
+    async def quote(self, request: QuoteRequest) -> Quote:
         trade = Trade(self.genesis, self.network, self.node_id, lambda sender: True)
         for party, offer in self.offers:
             trade.learn(party.sign(offer), offer)

@@ -27,7 +27,7 @@ def run(**asked: Any) -> Builder:
 
 def offers(*memory_mib: int) -> list[OfferLine]:
     return [
-        OfferLine("", f"operator {at}", "", "", 100, 5, 0, 0, 10, mib * MIB, 10**15, ())
+        OfferLine("", f"operator {at}", "", "", 100, 5, 0, 0, True, 0, 0, 10, mib * MIB, 10**15, ())
         for at, mib in enumerate(memory_mib)
     ]
 

@@ -47,7 +47,7 @@ def test_a_simulated_provider_is_marked() -> None:
     numbers += ("cpu_cores", "storage_bytes", "bandwidth_bytes_per_s", "fuel_per_s")
     rest = dict.fromkeys(numbers, 1) | dict.fromkeys(("node", "name", "operator", "why", "region"), "<b>")
     rest["device_profile"] = "pi-4"
-    one = ProviderView(state="ready", privacy=(), capabilities=(), simulated=("sim-<b>",), **rest)
+    one = ProviderView(state="ready", functions=(), privacy=(), capabilities=(), simulated=("sim-<b>",), **rest)
     page = html_of(Page("providers", Headline("good", ""), {"providers": [one]}))
     assert "simulated: sim-<b>" in words(page.decode())
     assert "profile pi-4" in words(page.decode())
