@@ -21,6 +21,7 @@ from quorate.crypto.wrapping import SealKey
 from quorate.jobs.requester.state import JobState
 from quorate.jobs.walk import Executor, Surroundings, walk
 from quorate.market.matching import Scores
+from quorate.model.network import SCORE_AT_START
 from quorate.model.units import JobId, NodeId
 
 HONEST, ALONE, TOGETHER, DEAD, LATE = "honest", "wrong_byte", "colluder", "false_failure", "false_lateness"
@@ -91,7 +92,7 @@ def surroundings(world: World, state: JobState, listings: Any) -> Surroundings:
         genesis=world.town.genesis,
         node=world.nodes[0].node_id,
         listings=listings,
-        standing=Scores(dict.fromkeys(names, 5_000), {}),
+        standing=Scores(dict.fromkeys(names, SCORE_AT_START), {}),
         executors=executor,
         blob=b"",
         wrap=lambda agreement, member: b"",
