@@ -94,7 +94,7 @@ app["--version"].group = EVERYWHERE
 for place, (verb, purpose) in enumerate(JOB_VERBS.items()):
     app.command(f"quorate.cli.compute:verb_{verb}", name=verb, help=purpose, group=JOBS, sort_key=place)
 app.command(
-    "quorate.cli.demo:app",
+    "quorate.cli.demo.commands:app",
     name="demo",
     help="Watch a Python script run as a private job, and verify its receipt.\n\n"
     "The first time, it downloads and compiles the runtime python-small. Nothing else stays behind.",

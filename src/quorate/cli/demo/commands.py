@@ -1,4 +1,4 @@
-"""`quorate demo`: runs a private job on a local network, in a temporary folder.
+"""`quorate demo`: runs a private job on a local network, in a temporary folder. `market.py` has the second story.
 
 It starts six processes with their own keys and stores, and runs a Python script over a CSV file on four providers.
 It stops every process and removes the folder at the end, also after Ctrl-C or an error.
@@ -7,13 +7,8 @@ It stops every process and removes the folder at the end, also after Ctrl-C or a
 from __future__ import annotations
 
 import contextlib
-import os
-import shutil
-import signal
 import sys
-import tempfile
 import time
-from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -22,6 +17,7 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.cli import foreground, render
+from quorate.cli.demo.stage import Telling, temporary_home
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.examples import example
 from quorate.cli.help_pages import epilogue
@@ -36,14 +32,11 @@ if TYPE_CHECKING:
 PROVIDERS = 4
 RUNTIME = "python-small"
 FOLDER, SCRIPT, TABLE = "sales", "sales.py", "sales.csv"
-FOLDER_BYTES_MAX = 60
-"""A socket's path has at most 107 bytes. This leaves room for the demo's own folder and the socket in it."""
-ENDINGS = (signal.SIGTERM, signal.SIGHUP)
 
 app = App(
     name="demo",
     help_epilogue=epilogue(
-        "quorate demo",
+        "quorate demo\nquorate demo market",
         errors.WorldError,
         errors.PortTaken,
         errors.DiskFull,
@@ -76,7 +69,7 @@ def demo(*, output: OutputOptions = PLAIN) -> int:
 
     began = time.monotonic()
     foreground.on_interruption("interrupted; the network is stopped and its folder is removed")
-    tell = _Telling(quiet=output.json)
+    tell = Telling(quiet=output.json)
     with temporary_home() as home:
         _add_runtime(tell)
         tell.step(f"A local network: {PROVIDERS} providers, a ledger sequencer, your node")
@@ -98,22 +91,33 @@ def demo(*, output: OutputOptions = PLAIN) -> int:
     return CODES[report.outcome]
 
 
-class _Telling:
-    """Prints progress, unless the output is JSON."""
+@app.command(
+    help_epilogue=epilogue(
+        "quorate demo market",
+        errors.WorldError,
+        errors.PortTaken,
+        errors.DiskFull,
+        errors.UnsupportedMachine,
+        done="every scene went as told, and the money adds up",
+    )
+)
+def market(*, output: OutputOptions = PLAIN) -> int:
+    """Show the market on a local network: here and away, a function, an auction, a channel, and a jury."""
+    from quorate.cli.demo.market import play
 
-    def __init__(self, quiet: bool) -> None:
-        self.quiet = quiet
+    began = time.monotonic()
+    foreground.on_interruption("interrupted; the network is stopped and its folder is removed")
+    tell = Telling(quiet=output.json)
+    with temporary_home() as home:
+        played = play(home, tell)
+    took_ms = round(1000 * (time.monotonic() - began))
+    if output.json:
+        render.say_json(asdict(played) | {"took_ms": took_ms})
+    tell.step(f"Done in {render.duration(took_ms)}. Nothing is running, and the network's files are removed.")
+    return 0
 
-    def step(self, text: str) -> None:
-        if not self.quiet:
-            render.title(text)
 
-    def line(self, text: str) -> None:
-        if not self.quiet:
-            render.say(f"   {text}")
-
-
-def _add_runtime(tell: _Telling) -> None:
+def _add_runtime(tell: Telling) -> None:
     from quorate.execute.runtimes.install import Installer
     from quorate.execute.runtimes.published import runtime_named
     from quorate.execute.runtimes.shelf import RuntimeShelf
@@ -126,7 +130,7 @@ def _add_runtime(tell: _Telling) -> None:
         tell.line(f"it stays in {shelf.folder}")
 
 
-def _draft(tell: _Telling) -> Draft:
+def _draft(tell: Telling) -> Draft:
     from quorate.client.drafting.run import RunRequest, builder_of
 
     tell.step(f"$ quorate run {SCRIPT} --file {TABLE}")
@@ -134,7 +138,7 @@ def _draft(tell: _Telling) -> Draft:
         return builder_of(RunRequest(program=SCRIPT, files=[TABLE], runtime=RUNTIME)).build()
 
 
-async def _run(home: Path, draft: Draft, tell: _Telling) -> Shown:
+async def _run(home: Path, draft: Draft, tell: Telling) -> Shown:
     from quorate.cli import summary
     from quorate.cli.quoting import fitted_soon
     from quorate.cli.watching import ending, follow, passing_teller
@@ -167,7 +171,7 @@ def _keep_receipt(home: Path, shown: Shown) -> Path:
     return path
 
 
-def _verified(path: Path, net: LocalNet, tell: _Telling) -> ReceiptCheck:
+def _verified(path: Path, net: LocalNet, tell: Telling) -> ReceiptCheck:
     from quorate.cli.verify import check_file
 
     report = check_file(path, net.network)
@@ -177,7 +181,7 @@ def _verified(path: Path, net: LocalNet, tell: _Telling) -> ReceiptCheck:
     return report
 
 
-def _parties(home: Path, draft: Draft, shown: Shown, tell: _Telling) -> list[Onlooker]:
+def _parties(home: Path, draft: Draft, shown: Shown, tell: Telling) -> list[Onlooker]:
     from quorate.cli.onlookers import onlookers, windows
 
     rows = [table.partition(b"\n")[2] for table in shown.plaintexts]  # titles are common words
@@ -201,42 +205,3 @@ def _plain(shown: Shown, net: LocalNet, report: ReceiptCheck, parties: list[Onlo
         "receipt": report.to_dict(),
         "parties": [asdict(party) for party in parties],
     }
-
-
-@contextlib.contextmanager
-def temporary_home() -> Iterator[Path]:
-    """A new folder with a short path. At the end, also after Ctrl-C or SIGTERM, its processes are stopped and it is
-    removed."""
-    home = Path(tempfile.mkdtemp(prefix="quorate-", dir=_short_folder()))
-    # A signal that is ignored stays ignored: `nohup` relies on it.
-    endings = [number for number in ENDINGS if signal.getsignal(number) is not signal.SIG_IGN]
-    before = {number: signal.signal(number, _as_interruption) for number in endings}
-    try:
-        yield home
-    finally:
-        # Signals do not interrupt the clean-up, which takes a second or two.
-        ignored = signal.signal(signal.SIGINT, signal.SIG_IGN)
-        try:
-            _remove(home)
-        finally:
-            signal.signal(signal.SIGINT, ignored)
-            for number, handler in before.items():
-                signal.signal(number, handler)
-
-
-def _remove(home: Path) -> None:
-    from quorate.node.site import control
-
-    with contextlib.suppress(errors.NoNetwork):
-        control.down(home, purge=True)
-    shutil.rmtree(home, ignore_errors=True)
-
-
-def _short_folder() -> str:
-    """The folder for temporary files, or /tmp if that folder's name is too long for the path of a socket."""
-    usual = tempfile.gettempdir()
-    return usual if len(os.fsencode(usual)) <= FOLDER_BYTES_MAX else "/tmp"
-
-
-def _as_interruption(number: int, frame: object) -> None:
-    raise KeyboardInterrupt

@@ -1,0 +1,1 @@
+"""`quorate demo`: stories on a local network that is removed afterwards."""

@@ -1,0 +1,187 @@
+"""`quorate demo market`: types the commands of a buyer and of operators, and shows what they print.
+
+Each command is a process, as at a prompt. Only two things are done behind the scenes: the sequencer is frozen for a
+while, and one provider is replaced by a liar.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from quorate import errors
+from quorate.cli.demo.lying_provider import start_liar
+from quorate.cli.demo.stage import Telling
+from quorate.cli.examples import example
+from quorate.client.blocking import connect
+from quorate.crypto.signing import node_id
+from quorate.node.config import load_genesis
+from quorate.node.site import control, localnet
+from quorate.node.site.configs import Switches
+from quorate.node.site.founding import FOUNDING
+from quorate.node.site.processes import recorded
+
+OPERATORS = ("acme", "blue", "cobalt", "dune")
+"""They run provider-1 to provider-4."""
+RUN = "run reverse.wasm --input word.txt --fuel 1e8"
+WORD = "tekram"
+REPORTS = {"may.txt": "The river rose, and the flood came.\n", "june.txt": "The river fell again.\n"}
+LEDGER_AWAY_S = 20
+PAUSE_S = 0.5
+COMMAND_S_MAX = 90
+
+
+@dataclass(frozen=True)
+class Played:
+    """The commands with their output, and the figures that the story ends with."""
+
+    commands: list[dict[str, str]]
+    jobs_without_ledger: int
+    genesis_micro: int
+    held_micro: int
+
+
+class Prompt:
+    """Runs commands in a folder with the files of the story."""
+
+    def __init__(self, home: Path, tell: Telling) -> None:
+        self.home, self.tell = home, tell
+        self.typed: list[dict[str, str]] = []
+        self._folder = home / "desk"
+        (self._folder / "reports").mkdir(parents=True)
+        shutil.copy(example("guests", "reverse.wasm"), self._folder)
+        (self._folder / "word.txt").write_text(f"\n{WORD}")
+        for name, text in REPORTS.items():
+            (self._folder / "reports" / name).write_text(text)
+
+    def show(self, command: str, *, expect: str = "", without: tuple[str, ...] = ()) -> None:
+        """Prints a command and its output, but no line that begins with a word of `without`."""
+        self.tell.line(f"$ quorate {command}")
+        output = self.quietly(command)
+        self.typed.append({"command": f"quorate {command}", "output": output})
+        for line in output.splitlines():
+            if line and not line.startswith(("sealed ", "public ", "price ", *without)):
+                self.tell.line(f"  {line}")
+        if expect not in output:
+            raise errors.WorldError(f"quorate {command} did not say {expect!r}", field="demo", fix="report it")
+
+    def quietly(self, command: str) -> str:
+        """What a command prints. Raises WorldError if it fails."""
+        environment = {name: value for name, value in os.environ.items() if name != "QUORATE_AS"}
+        try:
+            done = subprocess.run(
+                [sys.executable, "-m", "quorate", *shlex.split(command)],
+                cwd=self._folder,
+                env=environment | {"QUORATE_HOME": str(self.home)},
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                text=True,
+                timeout=COMMAND_S_MAX,
+            )
+        except subprocess.TimeoutExpired:
+            said = f"quorate {command} took over {COMMAND_S_MAX} s"
+            raise errors.WorldError(said, field="demo", fix="try again on a quieter machine") from None
+        if done.returncode:
+            last = done.stdout.strip().rpartition("\n")[2].removeprefix("quorate: error: ")
+            raise errors.WorldError(f"quorate {command} failed: {last}", field="demo")
+        return done.stdout
+
+    def asked(self, command: str) -> Any:
+        return json.loads(self.quietly(f"{command} --json"))
+
+
+def play(home: Path, tell: Telling) -> Played:
+    """Plays all scenes on a new network under `home`. Raises WorldError if one does not go as told."""
+    prompt = Prompt(home, tell)
+    _here_and_away(prompt)
+    _function(prompt)
+    _auction(prompt)
+    jobs = _channel(prompt)
+    _jury(prompt)
+    return Played(prompt.typed, jobs, *_audit(prompt))
+
+
+def _here_and_away(prompt: Prompt) -> None:
+    prompt.tell.step(f"A local network with four providers: {', '.join(OPERATORS)}. Your node is a server")
+    founding = FOUNDING._replace(operators=OPERATORS)
+    localnet.up(prompt.home, len(OPERATORS), founding=founding, switches=Switches(runs_jobs=True))
+    prompt.show(RUN, expect="here, free")
+    prompt.tell.step("The same command, with your node started again in class Minimal, like a small board")
+    control.down(prompt.home)
+    localnet.up(prompt.home, switches=Switches(device_class="Minimal"))
+    prompt.show(RUN, expect=" of 4 agree")
+
+
+def _function(prompt: Prompt) -> None:
+    prompt.tell.step("The providers sell a function by the minute. You send no program")
+    prompt.show("function add search --per-minute 600")
+    prompt.show('run search "river AND flood" --dir reports', expect="may.txt")
+
+
+def _auction(prompt: Prompt) -> None:
+    prompt.tell.step("An auction: the lowest sealed bid wins")
+    for process, floor in (("provider-2", 5), ("provider-3", 2)):
+        prompt.show(f"node price --of {process} --floor {floor}", without=("floor", "rule"))
+    prompt.show(f"{RUN} --buy auction --proof trust", expect="at cobalt")
+
+
+def _channel(prompt: Prompt) -> int:
+    prompt.tell.step(f"A channel: paid jobs go on while the sequencer is stopped for {LEDGER_AWAY_S} s")
+    prompt.show("channel open provider-1 100000")
+    with _frozen(prompt.home, "sequencer"):
+        until, jobs = time.monotonic() + LEDGER_AWAY_S, 1
+        prompt.show(f"{RUN} --proof trust", expect="at acme")
+        while time.monotonic() < until:
+            prompt.quietly(f"{RUN} --proof trust")
+            jobs += 1
+            time.sleep(PAUSE_S)
+    prompt.tell.line(f"{jobs} such jobs were run and paid. Now the sequencer is back")
+    prompt.show("channel close provider-1", expect="has ended")
+    return jobs
+
+
+@contextlib.contextmanager
+def _frozen(home: Path, name: str) -> Iterator[None]:
+    """Stops a process without ending it. If it ended, the supervisor would start it again at once."""
+    pid = next(process.pid for process in recorded(home) if process.name == name)
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
+def _jury(prompt: Prompt) -> None:
+    prompt.tell.step("dune begins to lie. Anybody may have a public result judged by a jury")
+    start_liar(prompt.home, "provider-4")
+    prompt.show(f"{RUN} --public --proof trust --operators dune", expect="a lie")
+    prompt.show("dispute", expect="refuted")
+    prompt.show("account provider-4", expect="refuted")
+
+
+def _audit(prompt: Prompt) -> tuple[int, int]:
+    """What the genesis gave out, and what the ledger says that the same accounts have now."""
+    founders = load_genesis(prompt.home).accounts
+    given = sum(account.balance_micro + account.stake_micro for account in founders)
+    with connect(prompt.home) as client:
+        accounts = [client.account(node_id(account.bundle).hex()) for account in founders]
+    free, staked = sum(one.balance_micro for one in accounts), sum(one.stake_micro for one in accounts)
+    held = free + staked + sum(one.channels_micro for one in accounts)
+    prompt.tell.step("Every credit is accounted for")
+    prompt.tell.line(f"{len(accounts)} accounts have {free:,} free and {staked:,} at stake: {held:,} micro-credits")
+    prompt.tell.line(f"the genesis gave out {given:,}")
+    if held != given:
+        raise errors.QuorateError(f"the accounts have {held:,} micro-credits of {given:,}", field="demo")
+    return given, held
