@@ -20,6 +20,7 @@ WRITERS = (
     ("evidence of enclaves", ("-m", "tests.support.evidence_vectors")),
     ("plans and their costs", ("-m", "tests.support.plan_vectors")),
     ("the sealed job", ("-m", "tests.support.sealed_job")),
+    ("the snapshot of a ledger", ("-m", "tests.support.snapshot_vector")),
     ("transcripts", ("-m", "pytest", "tests/transcripts", "--rewrite", "-q", "-p", "no:cacheprovider")),
     ("the status page", ("docs/generate_status.py",)),
     ("the table of adversaries", ("-m", "tests.world.adversaries")),

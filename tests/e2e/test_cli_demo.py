@@ -88,6 +88,22 @@ def test_the_demo_for_programs_is_one_document(folder: Path) -> None:
     assert all(party["searched"] for party in told["parties"])
 
 
+@full_run_only
+def test_the_market_demo_plays_every_scene_and_the_money_adds_up(folder: Path) -> None:
+    done = subprocess.run([*DEMO, "market", "--json"], capture_output=True, text=True, env=environment(folder))
+    assert (done.returncode, done.stderr) == (0, "")
+    told = json.loads(done.stdout)
+    here, away = (typed for typed in told["commands"] if typed["command"].endswith("1e8"))
+    assert "here, free" in here["output"]
+    assert " of 4 agree" in away["output"]
+    assert all("market\n" in typed["output"] for typed in (here, away))
+    closed = next(typed["output"] for typed in told["commands"] if "channel close" in typed["command"])
+    assert f"got {110 * told['jobs_without_ledger']:,} micro-credits" in closed
+    assert "a jury of 3 refuted your result" in told["commands"][-1]["output"]
+    assert told["held_micro"] == told["genesis_micro"] > 0
+    assert is_clean(folder)
+
+
 INTERRUPTIONS = [
     pytest.param(words, number, id=f"{words}-{name}")
     for words in ("starting", "quorate run", "price ", "done ")

@@ -115,7 +115,8 @@ def end_line(view: JobView, saved: Sequence[SavedFile], check_line: str = "") ->
     if method.is_checked_by_owner:
         spent = f"in {render.duration(view.elapsed_ms)}, at {view.operator}, {paid}"
         return "; ".join(filter(None, (spent, check_line, *files_parts(saved))))
-    return "; ".join((f"in {render.duration(view.elapsed_ms)}", vote, paid, *files_parts(saved)))
+    where = f", at {view.operator}" if view.agreed == 1 and view.operator else ""
+    return "; ".join((f"in {render.duration(view.elapsed_ms)}{where}", vote, paid, *files_parts(saved)))
 
 
 def done_here(elapsed_ms: float) -> str:

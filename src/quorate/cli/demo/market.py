@@ -24,6 +24,7 @@ from quorate import errors
 from quorate.cli.demo.lying_provider import start_liar
 from quorate.cli.demo.stage import Telling
 from quorate.cli.examples import example
+from quorate.cli.render import short
 from quorate.client.blocking import connect
 from quorate.crypto.signing import node_id
 from quorate.node.config import load_genesis
@@ -37,6 +38,8 @@ OPERATORS = ("acme", "blue", "cobalt", "dune")
 RUN = "run reverse.wasm --input word.txt --fuel 1e8"
 WORD = "tekram"
 REPORTS = {"may.txt": "The river rose, and the flood came.\n", "june.txt": "The river fell again.\n"}
+PREFACE = ("sealed ", "public ", "price ")
+"""`quorate run` prints these lines before every job."""
 LEDGER_AWAY_S = 20
 PAUSE_S = 0.5
 COMMAND_S_MAX = 90
@@ -65,13 +68,13 @@ class Prompt:
         for name, text in REPORTS.items():
             (self._folder / "reports" / name).write_text(text)
 
-    def show(self, command: str, *, expect: str = "", without: tuple[str, ...] = ()) -> None:
+    def show(self, command: str, *, expect: str = "", without: tuple[str, ...] = PREFACE) -> None:
         """Prints a command and its output, but no line that begins with a word of `without`."""
         self.tell.line(f"$ quorate {command}")
         output = self.quietly(command)
         self.typed.append({"command": f"quorate {command}", "output": output})
         for line in output.splitlines():
-            if line and not line.startswith(("sealed ", "public ", "price ", *without)):
+            if line and not line.startswith(without):
                 self.tell.line(f"  {line}")
         if expect not in output:
             raise errors.WorldError(f"quorate {command} did not say {expect!r}", field="demo", fix="report it")
@@ -133,7 +136,7 @@ def _function(prompt: Prompt) -> None:
 def _auction(prompt: Prompt) -> None:
     prompt.tell.step("An auction: the lowest sealed bid wins")
     for process, floor in (("provider-2", 5), ("provider-3", 2)):
-        prompt.show(f"node price --of {process} --floor {floor}", without=("floor", "rule"))
+        prompt.show(f"node price --of {process} --floor {floor}", without=("price ", "rule "))
     prompt.show(f"{RUN} --buy auction --proof trust", expect="at cobalt")
 
 
@@ -167,8 +170,8 @@ def _jury(prompt: Prompt) -> None:
     prompt.tell.step("dune begins to lie. Anybody may have a public result judged by a jury")
     start_liar(prompt.home, "provider-4")
     prompt.show(f"{RUN} --public --proof trust --operators dune", expect="a lie")
-    prompt.show("dispute", expect="refuted")
-    prompt.show("account provider-4", expect="refuted")
+    prompt.show(f"dispute {short(prompt.asked('status')['job'])}", expect="refuted")
+    prompt.show("account --of provider-4", expect="refuted")
 
 
 def _audit(prompt: Prompt) -> tuple[int, int]:
