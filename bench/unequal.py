@@ -3,6 +3,7 @@
 The providers have device profiles and different slots. Together they may use 1.55 cores. The lower bound is the
 processor time of all guests, as one run on a whole core shows it, divided by these cores. It leaves out all messages,
 the start of workers and that a job cannot be split. Meanwhile the script watches whether a node goes over its caps.
+`ratio_of_placement` is what the ratio would be if each provider got its whole share, so a busy machine hardly changes it.
 """
 
 from __future__ import annotations
@@ -90,21 +91,24 @@ class Watch(threading.Thread):
 
 def measured(jobs: int, job_s: float) -> dict[str, Any]:
     rounds = int(TRIAL_ROUNDS * job_s / asyncio.run(work_s(TRIAL_ROUNDS)))
-    cores = sum(slots * PROFILES[name].cpu_per_mille for name, slots in MACHINES) / 1000
-    bound_s = jobs * asyncio.run(work_s(rounds)) / cores
+    shares = [slots * PROFILES[name].cpu_per_mille / 1000 for name, slots in MACHINES]
+    bound_s = jobs * asyncio.run(work_s(rounds)) / sum(shares)
     job = Job.builder().wasm(COUNTS.format(rounds)).public_input(b"").proof("trust")
     drafts = [job.limits(ResourceLimits(fuel=FUEL, run_ms=60_000)).build() for _ in range(jobs)]
     with network(len(MACHINES), Switches(caps=NodeCaps(tuple(name for name, _ in MACHINES)))) as first:
         net = with_slots(first)
         with quorate.connect(net.home) as client:
-            watch = Watch(net)
+            watch, before = Watch(net), net.use()
             watch.start()
             try:
                 took_s = drained_s(client, drafts)
             finally:
                 watch.over.set()
                 watch.join()
+        worked_s = [use.workers_cpu_s - before[name].workers_cpu_s for name, use in net.use().items() if "-" in name]
+    placed_s = max(each_s / share for each_s, share in zip(worked_s, shares, strict=True))
     figures = {"jobs": jobs, "took_s": took_s, "lower_bound_s": bound_s, "ratio": took_s / bound_s}
+    figures["ratio_of_placement"] = placed_s * sum(shares) / sum(worked_s)
     figures |= {f"{cap}_of_cap_max": share for cap, share in watch.most.items()}
     return {name: round(figure, 2) for name, figure in figures.items()} | {"ratio_goal_max": GOAL_RATIO_MAX}
 
