@@ -140,6 +140,7 @@ ROWS = {
     "channels": plain("jobs:read"),
     "close_channel": Row("jobs:submit", lambda scene: {"channel": scene.channel}, "UnknownChannel"),
     "quote": Row("jobs:read"),
+    "market": Row("jobs:read", lambda scene: {"kind": "wasm"}),
     "submit": Row("jobs:submit", foreign="NotAllowed"),
     "draws": Row("jobs:submit", lambda scene: JobIds((scene.id,), 0), "UnknownJob"),
     "evidence": Row("jobs:submit", lambda scene: EvidenceOrder((scene.id,), bytes(32), 0), "UnknownJob"),

@@ -112,6 +112,9 @@ app.command(
 )
 app.command("quorate.cli.machines.groups:ledger", name="ledger", help="Let several organisations order the ledger.")
 app.command("quorate.cli.machines.money:account", name="account", help="Show your credits, and send some.")
+app.command(
+    "quorate.cli.market:app", name="market", help="Show who offers what, the median prices, and the open auctions."
+)
 app.command("quorate.cli.channels:app", name="channel", help="Pay one provider for many jobs, without the ledger.")
 app.command("quorate.cli.reservations:app", name="reservation", help="Have machines kept for you.")
 app.command("quorate.cli.machines.friends:app", name="friend", help="Give a friend's node free service or credit.")

@@ -1,7 +1,7 @@
 """Whom a node can reach, and whom it tells that it has come, drains or goes (docs/adr/0110).
 
-In a crowd, that is the ledger, the authority and whoever has written to it. Otherwise each newcomer would cost a letter
-of every member.
+In a large network it tells only the ledger, the authority and whoever has written to it. Otherwise each newcomer would
+cost a letter of every member.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class Contacts:
         self._made_of: tuple[_Nodes, _Nodes, bool] = (frozenset(), frozenset(), False)
 
     @property
-    def is_crowd(self) -> bool:
+    def is_large(self) -> bool:
         return len(self._members.ids) > WANTED
 
     def peers(self, *, itself: bool) -> _Nodes:
@@ -42,6 +42,6 @@ class Contacts:
     def to_tell(self, peers: _Nodes, heard: Mapping[NodeId, Millis]) -> list[NodeId]:
         """Sorted, as everywhere when a node sends to a set, so that simulations can be repeated."""
         pillars = {*self._lineage.newest.accounts}
-        if self.is_crowd and self._own not in pillars:
+        if self.is_large and self._own not in pillars:
             peers = peers.intersection((*pillars, self._authority, self._own, *heard))
         return sorted(peers)
