@@ -15,7 +15,7 @@ from tests.world.world import World, play
 from quorate.errors import InvalidField
 from quorate.model.submission import Order
 from quorate.model.units import JobId
-from quorate.node.pacing import Pacing
+from quorate.node.pacing import WATCHED_MS, Pacing
 from quorate.node.roles.requester.desk import JobDesk
 from quorate.node.turn import Turn
 
@@ -67,6 +67,20 @@ def test_others_run_between_the_jobs_of_a_batch_and_it_still_begins_whole_or_not
         assert not world.computers["sequencer"].node.pacing.gives_way
 
     monkeypatch.setattr(JobDesk, "_begin", failing)
+    play(story, providers=1)
+
+
+def test_a_node_gives_way_only_for_a_while_after_somebody_has_looked() -> None:
+    async def story(world: World) -> None:
+        pacing = world.nodes[0].node.pacing
+        (job,) = await world.customers[0].submit_many([world.draft(b"batch", "trust")])
+        await world.customers[0].wait_all([job])
+        assert not pacing.is_watched
+        await world.customers[0].status(job)
+        assert pacing.is_watched
+        await asyncio.sleep(WATCHED_MS / 1000 + 1)
+        assert not pacing.is_watched
+
     play(story, providers=1)
 
 

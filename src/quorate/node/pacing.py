@@ -1,7 +1,8 @@
 """Decides how long a node works without a break, and how long it rests between its turns.
 
 The door shares the node's loop. So long work comes in steps, and gives way between them. No other turn begins
-meanwhile, and the door sees each machine only between two of its events.
+meanwhile, and the door sees each machine only between two of its events. Giving way slows a batch down on a busy
+machine, so a node does it only while somebody is watching.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ TURN_MS = 100
 """Until this time a turn may take more than the least number of items. They then share its signature and its save."""
 BATCH_MACHINES_MIN, BATCH_MS, LINGER_MS = 12, 200, 20
 """After a turn that has changed so many machines, the node pauses between its turns for a while."""
+WATCHED_MS = 60_000
 ROUNDS_OF_A_READ = 3
 """The loop goes round so often to receive a question, to answer it, and to send the answer."""
 
@@ -29,9 +31,17 @@ class Pacing:
 
     def __init__(self, now: Callable[[], Millis]) -> None:
         self._now = now
-        self._batch_until = 0
+        self._batch_until = self._watched_until = 0
         self._signer = ThreadPoolExecutor(1, "signer")  # its own, so that no signature waits behind a disk
         self.gives_way = True
+
+    def watched(self) -> None:
+        """Somebody has asked the door a question that should not wait for a whole turn. More will follow."""
+        self._watched_until = self._now() + WATCHED_MS
+
+    @property
+    def is_watched(self) -> bool:
+        return self._now() < self._watched_until
 
     async def work_through(self, steps: Iterable[object]) -> None:
         """Gives way whenever the clock has moved on by its millisecond."""
@@ -43,11 +53,13 @@ class Pacing:
                 began = self._now()
 
     def _is_due(self, began: Millis) -> bool:
-        return self._now() != began
+        return self.is_watched and self._now() != began
 
     async def aside(self, signing: Callable[[], T]) -> T:
         """A signature takes up to 5 ms in one piece, but does not need Python's lock."""
-        return await asyncio.get_running_loop().run_in_executor(self._signer, signing) if self.gives_way else signing()
+        if self.gives_way and self.is_watched:
+            return await asyncio.get_running_loop().run_in_executor(self._signer, signing)
+        return signing()
 
     async def each(self, items: Iterable[T]) -> list[T]:
         """Like `list`, for items that take time to make."""

@@ -27,6 +27,9 @@ OF_A_TICKET = Quotas(jobs_open=16, upload_day_bytes=256 * MIB, streams=8)
 OF_ALL_TICKETS = Quotas()
 """Each holder has quotas of its own, but one credit can make holders without end."""
 
+OF_A_BATCH = frozenset({"network", "node_state", "missing_blobs", "submit", "draws", "wrap", "wait"})
+"""The verbs with which the owner starts a node and runs jobs. They gain nothing if the node gives way."""
+
 
 class Pass(NamedTuple):
     """A session or token that the node accepts."""
@@ -48,7 +51,7 @@ class Gatekeeper:
         self.passes: dict[str, Pass] = {}
         self.streams = Counter[bytes]()
         self.refusals = Counter[str]()
-        self._clock = node.ports.clock
+        self._clock, self._pacing = node.ports.clock, node.pacing
         self._buckets = defaultdict[str, OrderedDict[str, RateBucket]](OrderedDict)
         self._waiting: dict[asyncio.Timeout, Caller] = {}
 
@@ -88,6 +91,8 @@ class Gatekeeper:
 
     def charge(self, caller: Caller, verb: str, weight: int) -> None:
         """Raises TooFast. A flood gets one line a second in the log."""
+        if caller is not OWNER or verb not in OF_A_BATCH:
+            self._pacing.watched()
         if caller is OWNER:
             return
         buckets, holder, now_ms = self._buckets[caller.via], caller.holder, self._clock.monotonic_ms()
