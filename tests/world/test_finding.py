@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 import pytest
 from msgspec.structs import replace
 from tests.support.long_mode import full_run_only, long_mode_only
 from tests.world.crowd import letters_a_node, play_crowd
+from tests.world.test_contract_calls import KEEPER, deposit
+from tests.world.test_functions import bought, call, sold
 from tests.world.world import Habits, World, play
 
 from quorate.client.drafting.buying import buy_of
@@ -243,3 +246,21 @@ def test_a_node_among_a_thousand_has_as_many_letters_as_among_a_hundred() -> Non
 @long_mode_only
 def test_and_among_two_thousand() -> None:
     assert letters_among(2_000) == pytest.approx(letters_among(100), rel=0.2)
+
+
+def test_in_a_large_network_a_new_function_is_found_and_the_ledger_may_draw_strangers() -> None:
+    async def story(world: World) -> None:
+        user, follows = world.customers[0], world.nodes[0].role.offers.follows
+        seller = next(
+            world.computers[name] for name in world.town.providers if not follows(world.computers[name].node_id)
+        )
+        seller.node.put(partial(seller.role.promise.offer_functions, (sold("rare"),)))
+        await asyncio.sleep(1)
+        assert (await bought(world, call("rare").proof("trust"))).state == "completed"
+        (found,) = (await user.market(function="rare")).offers
+        assert (found.name, found.per_minute_micro) == (seller.name, 50)
+        for _ in range(2):  # of eight members, some were not among the 65
+            await deposit(world, await user.deploy(KEEPER))
+        assert (await user.node_state()).offers > WANTED + 1
+
+    play_crowd(story, 150)
