@@ -21,7 +21,7 @@ from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, encode
 from quorate.model.effects import Effect, Post, Send
 from quorate.model.evidence import Signed
-from quorate.model.transaction import Equivocation, ForceCommit, ForceReveal, ForceRound
+from quorate.model.transaction import AskOffer, Equivocation, ForceCommit, ForceReveal, ForceRound
 from quorate.model.trap import RunStatus
 from quorate.model.units import NodeId
 from quorate.node.role import LetterReader
@@ -111,10 +111,10 @@ class Refusal(Liar):
 
 
 class Silence(Liar):
-    """Has an offer, and hears nothing but the ledger."""
+    """Shows its offer, and hears nothing else but the ledger."""
 
     def letters(self) -> Mapping[type[Value], LetterReader]:
-        return {}
+        return {AskOffer: super().letters()[AskOffer]}
 
 
 class Withholder(Liar):
