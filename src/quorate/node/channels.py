@@ -49,7 +49,7 @@ class ChannelSide:
             is_over=lambda state: state.stage == "ended",
             tick=lambda: channel.ChannelTick(busy),
             restarted=channel.Resumed(is_restart=True),
-            ageing=Ageing(days=ENDED_DAYS, needs=_needs),
+            ageing=Ageing(days=ENDED_DAYS, needs=_needs, has_blobs=False),
             abandoned=channel.Restored(),
         )
 

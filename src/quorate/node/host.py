@@ -47,12 +47,14 @@ class Needs(NamedTuple):
 
 class Ageing(NamedTuple, Generic[State]):
     """What stays of a machine. Its state and what it `needs` stay while it lives, and for `days` after its end. Its
-    `remains`, and what the `remains_need`, stay for a year after its end."""
+    `remains`, and what the `remains_need`, stay for a year after its end. Unless it `has_blobs`, its days do not
+    shorten those of an upload that no machine names yet."""
 
     days: int
     needs: Callable[[State], Needs] = lambda state: Needs()
     remains: Callable[[State], bytes] = lambda state: b""
     remains_need: Callable[[State], Needs] = lambda state: Needs()
+    has_blobs: bool = True
 
 
 class MachineKind(NamedTuple, Generic[State, Event, Effect]):
@@ -94,7 +96,8 @@ class Machines(Generic[State, Event, Effect]):
         self._ended_noun = f"ended_{machine.noun}"
         self._rows = node.calendar.rows
         node.keep(machine.noun, self.tick, self.restore)
-        node.calendar.usual_days = min(node.calendar.usual_days, max(machine.ageing.days, UNNAMED_DAYS_MIN))
+        if machine.ageing.has_blobs:
+            node.calendar.usual_days = min(node.calendar.usual_days, max(machine.ageing.days, UNNAMED_DAYS_MIN))
         node.sweeper.needs.append(self._live_needs)
         node.sweeper.shrinks[self._ended_noun] = self._shrink
 

@@ -43,7 +43,7 @@ BIDDING: MachineKind[Bidding, BidEvent, Send | Show] = MachineKind(
     is_over=lambda state: state.stage == "done",
     tick=lambda: "ended",
     restarted="restarted",
-    ageing=Ageing(days=1),
+    ageing=Ageing(days=1, has_blobs=False),
     abandoned="ended",
 )
 

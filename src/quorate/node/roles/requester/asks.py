@@ -51,7 +51,9 @@ ASKING: MachineKind[AskState, AskEvent, Send] = MachineKind(
     is_over=lambda state: state.stage == "done",
     tick=lambda: "tick",
     restarted="restarted",
-    ageing=Ageing(days=1, needs=lambda state: Needs(statements=[one.offer for one in state.bidders if one.offer])),
+    ageing=Ageing(
+        days=1, needs=lambda state: Needs(statements=[one.offer for one in state.bidders if one.offer]), has_blobs=False
+    ),
     abandoned="abandoned",
 )
 
