@@ -11,7 +11,7 @@ from tests.support.values import made
 from quorate.crypto.digests import value_digest
 from quorate.market.asking import wanted_of
 from quorate.model.ask import Ask
-from quorate.model.buying import FIRM
+from quorate.model.buying import FIRM, Buy
 from quorate.model.offer import prices_of
 from quorate.model.transaction import OpenEscrow
 
@@ -32,7 +32,7 @@ class Auction:
 
     def order(self, **changes: Any) -> OpenEscrow:
         world = self.world
-        job, roster = world.job(**changes), world.roster()
+        job, roster = world.job(**{"buy": made(Buy, way=self.ask.way)} | changes), world.roster()
         offers = tuple(world.signatures.sign(world.identities[key], one) for key, one in world.offers.items())
         return replace(world.order(job, world.agreement(job, roster), roster), ask=self.ask, offers=offers)
 

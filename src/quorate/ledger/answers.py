@@ -11,7 +11,6 @@ from quorate.errors import PeerError
 from quorate.ledger.state import AskUse, State, replace
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.market.asking import wanted_of
-from quorate.model.buying import FIRM
 from quorate.model.codec import decode
 from quorate.model.evidence import Signed
 from quorate.model.job import JobCore
@@ -31,8 +30,9 @@ def answering(state: State, now: int, order: OpenEscrow, core: JobCore) -> tuple
     if ask is None:
         refuse_if(bool(order.offers), Status.OFFER_CHANGED, "offers without their ask")
         return state, {}
-    asked = (ask.network, ask.node, ask.requester, ask.wanted, ask.hold)
-    due = (state.network, core.node, core.requester, wanted_of(core), buy.hold if buy else FIRM)
+    # The way counts too: a provider writes a friend's debt only for a job that buys as a friend.
+    asked = (ask.network, ask.node, ask.requester, ask.wanted, ask.way, ask.hold)
+    due = (state.network, core.node, core.requester, wanted_of(core), buy and buy.way, buy and buy.hold)
     refuse_if(asked != due, Status.OFFER_CHANGED, "the ask is for another buyer or job")
     refuse_if(ask.holds_until_ms <= now, Status.OFFER_EXPIRED, f"the offers ended {now - ask.holds_until_ms} ms ago")
     refuse_if(ask.holds_until_ms > now + HOLDS_MS_MAX, Status.TERM_TOO_LONG, f"{HOLDS_MS_MAX} ms")

@@ -57,6 +57,14 @@ def test_an_offer_for_another_buyer_or_hold_is_refused(changes: dict[str, Any]) 
     assert auction.refusal(auction.order()) == "offer_changed"
 
 
+@pytest.mark.parametrize("buy", [None, made(Buy, way="negotiate")])
+def test_an_offer_for_a_friend_serves_no_job_that_hides_its_way(buy: Buy | None) -> None:
+    """Such a job would cost nothing, and no debt would be written for it."""
+    auction = Auction(way="friend")
+    assert auction.refusal(auction.order(buy=buy)) == "offer_changed"
+    assert auction.status(auction.order()) == "ok"
+
+
 def test_an_offer_for_a_smaller_job_is_refused() -> None:
     wanted = Auction().ask.wanted
     auction = Auction(wanted=replace(wanted, fuel=wanted.fuel // 2))
