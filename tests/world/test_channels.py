@@ -9,7 +9,9 @@ from functools import partial
 import msgspec
 import pytest
 from tests.support.long_mode import FULL, sample
+from tests.support.values import made
 from tests.world.enclaves import enclave_draft
+from tests.world.holding import now_ms
 from tests.world.tenants import person
 from tests.world.test_placing import owner, reverse
 from tests.world.weather import Weather
@@ -18,10 +20,12 @@ from tests.world.world import World, play
 from quorate.client.draft import Draft
 from quorate.errors import JobError, LedgerHalted, TooFewCredits, UnknownAccount, UnknownChannel
 from quorate.ledger.blocks import Block
+from quorate.market.book import Listing
 from quorate.market.channel import DRAW_AFTER_MS, DRAW_MICRO, ChannelState
 from quorate.model.channel import DrawChannel, Voucher
 from quorate.model.codec import decode, encode
 from quorate.model.evidence import Envelope
+from quorate.model.holding import ReservationWish
 from quorate.model.units import NodeId
 from quorate.receipt.verify import check
 
@@ -236,6 +240,49 @@ def test_who_sends_no_vouchers_gets_one_slice_and_is_served_again_when_it_pays()
         await world.computers["sequencer"].start()
         await asyncio.sleep(DRAW_AFTER_MS / 1000 + 5)
         assert payee(world, channel).drawn_micro >= DRAW_MICRO > paid(world) - payee(world, channel).drawn_micro
+
+    play(story, providers=1)
+
+
+def test_a_channel_pays_only_standing_prices() -> None:
+    """Anybody can ask what a reservation would cost. That offer has no price for a run."""
+
+    async def story(world: World) -> None:
+        channel, _ = await opened(world)
+        role, provider = world.nodes[0].role, world.computers["p00"].node
+        wish = made(ReservationWish, until_ms=now_ms(world) + 600_000, machines=1)
+        key = bytes.fromhex((await role.reservations.offer(wish)).reservation)
+        offer, standing = role.reservations._offered[key].offer, role.paying._listing(provider.node_id)
+        (signed,) = provider.postbox.sign([offer])
+        role.paying._listing = lambda payee: Listing(key, offer, signed, standing.operator, standing.neighbourhood)
+        job = await world.submit(trusting(world))
+        await world.result(job)
+        await world.customers[0].wait_settled(job)
+        view = await world.customers[0].status(job)
+        assert (view.paid_micro, payee(world, channel).earned_micro) == (103, 0)
+        assert "only standing prices" in " ".join(note.text for note in view.notes)
+
+    play(story, providers=1)
+
+
+def test_a_payer_gets_one_slice_however_many_channels_it_opens_and_closes() -> None:
+    async def story(world: World) -> None:
+        promise = world.computers["p00"].role.promise
+        prices = msgspec.structs.replace(
+            promise.offer.prices, base_micro=6_000, per_mega_fuel_micro=0, per_minute_micro=6_000
+        )
+        promise.offer = msgspec.structs.replace(promise.offer, prices=prices)
+        world.computers["p00"].node.put(promise.renew)
+        await asyncio.sleep(3)
+        world.wire.meddlers.append(without_vouchers)
+        node, before = world.nodes[0].node, balance(world, "p00")
+        for number in range(3):
+            channel, _ = await opened(world)
+            await world.customers[0].wait_settled(await world.submit(trusting(world, number)))
+            assert await world.post("node0", DrawChannel(node.network, bytes.fromhex(channel), None, "close")) == "ok"
+            await asyncio.sleep(5)
+            assert payee(world, channel).stage == "ended"
+        assert (len(world.money.settlements), balance(world, "p00") - before) == (1, 6_000), "the third has an escrow"
 
     play(story, providers=1)
 

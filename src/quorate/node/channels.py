@@ -36,7 +36,7 @@ class ChannelSide:
         self.node = node
         self.side = side
         self.jobs: dict[bytes, dict[bytes, int]] = {}
-        self.machines = Machines(node, self._kind(self.jobs), self._carry_out)
+        self.machines = Machines(node, self._kind(self.jobs), self._carry_out, self.became)
         node.read(ChannelNews, self._told)
 
     def _kind(self, busy: Container[bytes]) -> MachineKind[ChannelState, ChannelEvent, ChannelEffect]:
@@ -52,6 +52,9 @@ class ChannelSide:
             ageing=Ageing(days=ENDED_DAYS, needs=_needs, has_blobs=False),
             abandoned=channel.Restored(),
         )
+
+    def became(self, key: bytes, state: ChannelState, turn: Turn) -> None:
+        """Is called with each new state of a channel."""
 
     def hold(self, key: bytes, agreement: bytes, most_micro: int, turn: Turn) -> None:
         if key not in self.jobs:

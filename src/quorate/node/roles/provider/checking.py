@@ -73,6 +73,8 @@ def _channel(state: LeaseState, now_ms: Millis) -> str:
     check_channel(job, terms, brief.roster, decode(brief.escrow.event, ChannelOpened))
     if brief.offer is None or value_digest(brief.offer) != brief.roster.entries[0].offer:
         return "not the offer of the roster"
+    if brief.offer.answers:  # only the ledger holds such an offer to the jobs that were asked for
+        return "a channel pays only standing prices"
     if brief.offer.expires_ms <= now_ms:
         return "offer expired"
     if terms.settle_by_ms > now_ms + TERM_MS_MAX or (terms.network, job.core.network) != (brief.offer.network,) * 2:

@@ -8,12 +8,13 @@ from collections.abc import Callable
 from quorate.jobs.member.state import LeaseEvent, LeaseState, Vouchered
 from quorate.jobs.requester.clocks import PROBE_MS
 from quorate.mail.postbox import Letter
-from quorate.market.channel import Earned, Proved, VoucherCame, is_in_default, refusal_of_payee
+from quorate.market.channel import ChannelState, Earned, Proved, VoucherCame, is_in_default, refusal_of_payee
 from quorate.market.dues import slice_micro
 from quorate.market.pricing import spend_at_most
 from quorate.model.channel import ChannelOpened, Voucher
 from quorate.model.codec import decode
 from quorate.model.effects import Effect
+from quorate.model.units import NodeId
 from quorate.node.channels import ChannelSide
 from quorate.node.host import Machines
 from quorate.node.role import LetterReader
@@ -41,7 +42,30 @@ class Earning(ChannelSide):
         self._paid = paid
         self._withheld: dict[bytes, tuple[Letter, int]] = {}
         """The closings that wait for a voucher, by agreement, with the time at which each came last."""
+        self._left_unpaid: dict[bytes, tuple[ChannelState, int]] = {}
+        """The channels that have ended with a debt, and until when that counts against their payers."""
         node.read(Voucher, self._shown)
+
+    def became(self, key: bytes, state: ChannelState, turn: Turn) -> None:
+        """A debt counts for a window after the closing. Otherwise each new channel would bring a new slice."""
+        if state.stage != "ended" or not state.owed_micro:
+            return
+        now = self.node.now()
+        self._left_unpaid = {other: kept for other, kept in self._left_unpaid.items() if kept[1] > now}
+        self._left_unpaid.setdefault(key, (state, state.ends_ms or now + state.window_ms))
+
+    def _ended_of(self, payer: NodeId) -> list[ChannelState]:
+        now = self.node.now()
+        return [one for one, until in self._left_unpaid.values() if until > now and one.opened.payer == payer]
+
+    def _is_owed_a_slice(self, own: ChannelState | None) -> bool:
+        """Whether the payer of a channel owes a slice, in all its channels together."""
+        if own is None:
+            return True
+        payer = own.opened.payer
+        return _owe_a_slice(
+            [*(one for one in self.machines.live.values() if one.opened.payer == payer), *self._ended_of(payer)]
+        )
 
     def changed(self, key: bytes, state: LeaseState, turn: Turn) -> None:
         if state.stage == "done" and state.refusal and not state.runs:
@@ -67,6 +91,7 @@ class Earning(ChannelSide):
             return "the channel has ended, or this provider has too many"
         others = (one for one in self.machines.live.values() if one.opened.payer == own.opened.payer)
         owes_elsewhere = any(one is not own and is_in_default(one, now) for one in others)
+        owes_elsewhere = owes_elsewhere or _owe_a_slice(self._ended_of(own.opened.payer))
         return (
             refusal_of_payee(own, spend_at_most(state.terms), now)
             or "the payer owes in another channel" * owes_elsewhere
@@ -77,8 +102,7 @@ class Earning(ChannelSide):
         state = self._leases().live.get(key)
         if state is None or state.stage != "committed" or not state.terms.channel or closing.sender != state.node:
             return False
-        own = self.machines.live.get(state.terms.channel)
-        if own is not None and not own.is_owed_a_slice:
+        if not self._is_owed_a_slice(self.machines.live.get(state.terms.channel)):
             return False
         turn.put(self._withheld, key, (closing, self.node.now()))
         return True
@@ -106,8 +130,13 @@ class Earning(ChannelSide):
                 self._paid(state)
             self._leases().step(voucher.agreement, Vouchered(), turn)
         for agreement in [one for one in self._withheld if one in self.jobs.get(key, ())]:
-            if (own := self.machines.live.get(key)) is None or own.is_owed_a_slice:
+            if self._is_owed_a_slice(self.machines.live.get(key)):
                 break
             waited = turn.drop(self._withheld, agreement)
             if waited and self.node.now() <= waited[1] + STILL_WANTED_MS:
                 self._closed(waited[0], turn)
+
+
+def _owe_a_slice(channels: list[ChannelState]) -> bool:
+    owing = [one for one in channels if one.owed_micro]
+    return bool(owing) and sum(one.owed_micro for one in owing) >= max(one.slice_micro for one in owing)
