@@ -137,7 +137,7 @@ def check_call(state: State, time_ms: int, core: JobCore) -> None:
     if record is None:
         raise Refusal(Status.UNKNOWN_CONTRACT, call.contract.hex()[:16])
     refuse_if(core.proof != record.deployment.proof, Status.CALL_MISMATCH, "proof")
-    demand = demand_on_members(core.regions, core.resources, core.demands)
+    demand = "buy" if core.buy else demand_on_members(core.regions, core.resources, core.demands)
     refuse_if(bool(demand), Status.CALL_DEMANDS, f"{demand}: the ledger draws who runs a call")
     contract = record.deployment.contract
     program = (core.program.kind, core.program.digest)

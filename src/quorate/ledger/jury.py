@@ -32,7 +32,6 @@ from quorate.model.dispute import JOB_BYTES_MAX, Case, CaseNews, Dispute
 from quorate.model.job import Job, JobCore
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer
-from quorate.model.trap import RunStatus
 from quorate.model.units import COHORT_MAX, JobId, Millis, NodeId
 
 PRIVATE, INEXACT, STOPPABLE, LONG = "private", "inexact", "stoppable", "long"
@@ -51,7 +50,7 @@ def beyond_juries(core: JobCore, body: bytes) -> str:
     """Why no jury could ever judge this job, or an empty text."""
     if core.privacy_level != "public" or core.privacy:
         return PRIVATE
-    if core.buy and core.buy.hold.kind == "stoppable":
+    if core.buy and core.buy.hold.kind != FIRM.kind:  # a reserved guest also saves, and sees its notice
         return STOPPABLE
     try:
         is_exact = kind_of(core.program).is_judged
@@ -79,8 +78,6 @@ def docket_of(state: State, now: int, key: JobId) -> Docket:
     escrow = _disputable(state, now, key)
     job, dispute = decode(escrow.job, Job), _dispute_of(escrow)
     assert escrow.settlement is not None
-    may_stop = job.core.buy is not None and job.core.buy.hold.kind != FIRM.kind
-    refuse_if(may_stop and dispute.status == RunStatus.STOPPED, Status.NOT_DISPUTABLE, INEXACT)
     proof = jury_proof(state.genesis, escrow.agreement.proof.replicas, len(dispute.members))
     most = min(COHORT_MAX, state.genesis.caps.replicas)
     if proof is None:

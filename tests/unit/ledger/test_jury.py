@@ -186,7 +186,15 @@ def test_a_jury_has_the_same_cap_on_storage_and_judges_no_job_that_may_be_stoppe
     capped = world.job(resources=msgspec.structs.replace(PLAIN, storage_bytes=4_096, cpu_cores=2))
     assert without_wishes(capped.core).resources == msgspec.structs.replace(PLAIN, storage_bytes=4_096)
     stoppable = world.job(proof=TRUST, buy=made(Buy, way="stoppable"))
-    assert [beyond_juries(job.core, encode(job)) for job in (capped, stoppable)] == ["", "stoppable"]
+    reserved = world.job(proof=TRUST, buy=made(Buy, way="reserved"))
+    assert [beyond_juries(job.core, encode(job)) for job in (capped, stoppable, reserved)] == ["", *["stoppable"] * 2]
+
+
+def test_a_caller_cannot_keep_a_jury_away_by_calling_its_call_stoppable() -> None:
+    world = town(13)
+    calls = Calls(world)
+    order = calls.opening(calls.call(calls.deploy()), buy=made(Buy, way="stoppable"))
+    assert world.status(world.node, order) == "call_demands"
 
 
 def test_a_refuted_call_keeps_its_effect_and_loses_its_panel() -> None:
@@ -221,6 +229,20 @@ def test_colluders_with_the_threshold_of_a_jury_take_an_honest_bond_and_an_appea
     paid = decode(decided(appeal, "right").events[0].event, Settlement).paid_micro
     assert standing(world, jury.members) == [(20_000 - BOND, 0)] * 3
     assert (world.balance(victim), world.score(victim)) == (had + 3 * BOND - paid, 0)
+
+
+def test_colluders_who_order_the_jobs_themselves_see_each_draw_for_the_price_of_one_run() -> None:
+    world = town(6)
+    victim, *others = (who.node_id for who in world.providers)
+    world.offers = {victim: world.offers[victim]}  # the roster has nobody else
+    had, tries = world.balance(world.requester) + world.balance(world.node), 1
+    while {*(jury := jury_of(settled(world, "right"))).members} != {*others[:3]}:
+        world.now = jury.agreement.settle_by_ms + 1
+        assert world.status(world.node, Expire(network=world.network, agreement=jury.id)) == "ok"
+        tries += 1
+    decided(jury, "agreed among us")
+    assert standing(world, (victim,)) == [(20_000 - BOND, 0)]
+    assert world.balance(world.requester) + world.balance(world.node) == had - 110 * tries + BOND - 330
 
 
 def test_one_friend_in_a_jury_of_three_shields_a_liar() -> None:
