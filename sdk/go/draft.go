@@ -3,6 +3,7 @@ package quorate
 import (
 	"cmp"
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -17,7 +18,10 @@ const (
 	mebibyte, scriptName, runInput = 1 << 20, "main.py", "application/vnd.quorate.run-input+cbor"
 	budgetMicro, expirySlackMs     = 100_000_000, 600_000
 	resultKeyBytes, dataBytesPerMs = 1216, 1_000
+	functionFuel                   = 15e10 // what a function is billed for in 30 s
 )
+
+var trust = values.Proof{Method: "trust", Replicas: 1, OneIn: 1}
 
 // Draft is a job before it is sealed. Each method returns a new one. A mistake is reported by Submit or Quote. Unless
 // you say otherwise, a job is private, one provider runs it, and one job in ten is run again.
@@ -59,6 +63,17 @@ func Python(script []byte, runtime string) Draft {
 	})
 }
 
+var functionName = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,39}$`)
+
+// Sold calls a function that providers sell. One provider runs it. Only an exact function takes a proof that compares.
+func Sold(name string) Draft {
+	return newDraft(func(d *Draft) {
+		must.Be(functionName.MatchString(name), fault.InvalidField, "function", "%.60q is no name; see Market", name)
+		d.code, d.core.Program = []byte(name), programOf([]byte(name), "function", "pure", name, nil)
+		d.core.Limits, d.core.Proof = values.JobLimits{MemoryBytes: 256 * mebibyte, Fuel: functionFuel}, trust
+	})
+}
+
 func (d Draft) with(field string) Draft {
 	var why string
 	switch {
@@ -68,6 +83,10 @@ func (d Draft) with(field string) Draft {
 		why = "given to a call of a contract"
 	case d.core.Call == nil && field == "deposit":
 		why = "only a call of a contract has one"
+	case d.core.Program.Kind == "function":
+		if field == "environment" || field == "data" {
+			why = "given to a function"
+		}
 	case d.core.Program.Profile == "pure" && slices.Contains([]string{"files", "environment", "arguments", "data"}, field):
 		why = "a program without imports has none"
 	}
@@ -130,9 +149,9 @@ func Quorum(replicas, threshold int) values.Proof {
 func (d Draft) Replicas(count int) Draft { return d.Proof(Quorum(count, 0)) }
 
 // Trust lets one provider run the job. Nobody checks its result.
-func (d Draft) Trust() Draft { return d.Proof(values.Proof{Method: "trust", Replicas: 1, OneIn: 1}) }
+func (d Draft) Trust() Draft { return d.Proof(trust) }
 
-// Proof chooses any method.
+// Proof chooses a method: trust, rerun or quorum.
 func (d Draft) Proof(proof values.Proof) Draft {
 	d.core.Proof = proof
 	return d.with("proof")
@@ -199,9 +218,15 @@ func checked[V values.Value](value V) V {
 // build returns the core with zeros for keys and nonce, and the plain input.
 func (d Draft) build(nowMs int64) (values.JobCore, []byte) {
 	must.OK(d.err)
-	must.Be(len(d.inputs) > 0, fault.InvalidField, "draft", "it was not made by Job, Python or Call")
+	must.Be(len(d.inputs) > 0, fault.InvalidField, "draft", "it was not made by Job, Python, Sold or Call")
 	core, input := d.core, d.inputs[0]
 	must.Be(core.Proof.Method != "quorum" || core.Proof.Replicas > 1, fault.InvalidField, "replicas", "a quorum needs 2")
+	// The client itself makes the checks of spot, so the job would go unchecked.
+	lacking := slices.Contains([]string{"spot", "own"}, core.Proof.Method)
+	must.Be(!lacking, fault.PolicyRefused, "proof", "this module has no proof %s; use Python", core.Proof.Method)
+	if core.Program.Kind == "function" && core.Proof.Method != "trust" {
+		core.Program.Profile = "repeatable"
+	}
 	core.Elements = int64(len(d.inputs))
 	usual := values.JobLimits{MemoryBytes: 64 * mebibyte, Fuel: 1e10, RunMs: 30_000, OutputBytes: mebibyte}
 	if core.Elements > 1 {
@@ -215,7 +240,11 @@ func (d Draft) build(nowMs int64) (values.JobCore, []byte) {
 	}
 	core.Limits = filled(core.Limits, usual)
 	clocks, runMs := &core.Timeouts, core.Limits.RunMs
-	clocks.MatchMs, clocks.VerifyMs = cmp.Or(clocks.MatchMs, 30_000), cmp.Or(clocks.VerifyMs, 60_000)
+	matchMs := int64(30_000)
+	if core.Buy != nil {
+		matchMs += core.Buy.AnswerMs
+	}
+	clocks.MatchMs, clocks.VerifyMs = cmp.Or(clocks.MatchMs, matchMs), cmp.Or(clocks.VerifyMs, 60_000)
 	transferMs := 300_000 + 5_000*int64(len(d.code)/mebibyte)
 	for _, use := range core.Data {
 		transferMs += use.SizeBytes / dataBytesPerMs

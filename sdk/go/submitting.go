@@ -42,6 +42,9 @@ func (c *Client) Quote(ctx context.Context, draft Draft) (values.Quote, error) {
 // reached the node, the id comes with an error too.
 func (c *Client) Submit(ctx context.Context, draft Draft) (string, error) {
 	prepared, err := c.Prepare(draft)
+	if err == nil && draft.core.Program.Kind == "function" {
+		err = c.requireSold(ctx, draft)
+	}
 	if err != nil {
 		return "", err
 	}

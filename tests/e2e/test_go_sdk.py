@@ -15,10 +15,10 @@ from tests.support import guests, plan_vectors, published_receipts
 from tests.support.data_sets import PEEK, peek
 from tests.support.documents import blocks, run_document
 from tests.support.long_mode import FRESH, LONG, full_run_only, long_mode_only
-from tests.support.network import QUICK_REFUNDS, running
+from tests.support.network import QUICK_REFUNDS, running, until
 from tests.support.repository import ROOT
 from tests.support.runtimes import runtimes_visible
-from tests.support.sites import homes
+from tests.support.sites import answer, homes
 from wasmtime import wat2wasm
 
 from quorate.client.joining import join_tenant
@@ -67,7 +67,7 @@ def test_at_a_real_node(tmp_path: Path) -> None:
     for name, content in files.items():
         (tmp_path / name).write_bytes(content)
     switches = Switches(door=TcpDoor("127.0.0.1:0"))
-    with runtimes_visible("python-small"), running(3, switches=switches, windows=QUICK_REFUNDS) as network:
+    with runtimes_visible("python-small"), running(4, switches=switches, windows=QUICK_REFUNDS) as network:
         home, client, guest = network.home, network.client(), new_pseudonym("guest", network.home)
         client.access.add_tenant("guests")
         asyncio.run(join_tenant(client.access.invite("guests", "submitter").invitation, home, guest.user))
@@ -79,7 +79,11 @@ def test_at_a_real_node(tmp_path: Path) -> None:
         given = {"JOB": job, "TOKEN": client.access.new_token("reader", ["jobs:read"]).token, "FILES": str(tmp_path)}
         client.access.add_tenant("slow", Quotas(rate=10))
         given["SLOW"] = client.access.new_token("slow", ["jobs:read"], tenant="slow").token
+        for name in ("search", "matmul"):
+            answer(home, "function", "add", name)
+        until(lambda: len(client.market(function="matmul").offers) == 4, 120, 0.5)
         run("go test -count=1 -tags live .", QUORATE_HOME=str(home), URL=door_url(home / "node"), **given)
+        assert check_json((tmp_path / "jury.json").read_bytes(), network=client.parties.network).outcome == "valid"
         report = check_json((tmp_path / "receipt.json").read_bytes(), network=client.parties.network)
         (keyring.folder / "vault.key").unlink()  # Go has sealed with the newest
         assert (report.outcome, client.result(report.job).decrypt()) == ("valid", b"desserts")

@@ -140,6 +140,23 @@ def test_a_contract_is_deployed_and_called(network: Network) -> None:
     assert network.client().contract(contract).head.balance_micro == 100
 
 
+def test_a_function_is_called_by_its_name(network: Network, tenant: Given) -> None:
+    for name in ("search", "matmul"):
+        command(network.home, "function", "add", name)
+    until(lambda: len(network.client().market(function="matmul").offers) == 4, 120, 0.5)
+    in_node("stories", "functions", tenant)
+
+
+@pytest.mark.parametrize("story", ["channel", "auction"])
+def test_a_sealed_job_is_bought_by(story: str, owner: Given) -> None:
+    in_node("stories", story, owner)
+
+
+def test_a_jury_is_called_and_only_python_calls_its_receipt_valid(network: Network, owner: Given) -> None:
+    receipt = in_node("stories", "dispute", owner)
+    assert check_json(receipt.encode(), network=value_digest(network.genesis)).outcome == "valid"
+
+
 def test_both_kinds_of_contracts_declare_the_same_as_in_python() -> None:
     codes = (CALLED, CALLED_WASM)
     assert in_node("stories", "declared", [code.hex() for code in codes]) == [

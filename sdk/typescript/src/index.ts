@@ -5,7 +5,7 @@ import { overFetch } from "./client/transport.js";
 
 export type { Client, LiveText, Prepared } from "./client/client.js";
 export type { Options } from "./client/connecting.js";
-export { type Draft, call, job, python } from "./client/draft.js";
+export { type Draft, call, job, python, sold } from "./client/draft.js";
 export type { IdentityFiles } from "./client/keyring.js";
 export type { Result } from "./client/results.js";
 export { hashesQuickly } from "./crypto/blake3.js";

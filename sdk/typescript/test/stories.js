@@ -1,7 +1,7 @@
 // Stories for a real network. tests/e2e/test_typescript.py starts it, and gives each story what it needs.
 import assert from "node:assert/strict";
 import * as quorate from "quorate";
-import { call, connect, decode, encode, job, python, readIdentity, receiptFile, verify } from "quorate";
+import { call, connect, decode, encode, job, python, readIdentity, receiptFile, sold, verify } from "quorate";
 import { connectOver } from "../dist/client/connecting.js";
 import { contractOf } from "../dist/client/programs.js";
 import { hex } from "../dist/model/bytes.js";
@@ -56,6 +56,65 @@ export async function dataSet({ home, program, input }) {
   await assert.rejects(q.submit(draft), quorate.UnknownData);
   await assert.rejects(q.addData({ ["a".repeat(2000)]: "" }), quorate.InvalidField);
   return result.text();
+}
+
+const runner = (q) => async (draft) => q.wait(await q.submit(draft));
+
+export async function functions({ home }) {
+  const q = await connect({ home });
+  assert.ok((await q.market({ function: "search" })).offers.length);
+  const search = sold("search").arguments("flood").files({ "may.txt": "The flood came.", "june.txt": "It was dry." });
+  for (const draft of [search, search.replicas(3), sold("search").arguments("flood").publicInput("The flood came.")]) {
+    const [quote, result] = [await q.quote(draft), await runner(q)(draft)];
+    assert.match(result.text(), /^[^\n]*The flood came.\n$/);
+    assert.ok(result.isProvedBy(await q.receipt(result.job)) && result.paidMicro <= quote.most_micro);
+  }
+  await assert.rejects(q.submit(sold("nothing")), quorate.NoSuchFunction);
+  await assert.rejects(q.submit(sold("matmul").replicas(3)), quorate.InexactFunction);
+  assert.throws(() => sold("../search"), quorate.InvalidField);
+  assert.throws(() => search.environment({}), quorate.ContradictoryOptions);
+}
+
+export async function channel({ home, program }) {
+  const q = await connect({ home });
+  const before = await q.account();
+  await assert.rejects(q.openChannel("nobody", 1), quorate.UnknownAccount);
+  await assert.rejects(q.openChannel("provider-1", 0), quorate.InvalidField);
+  await assert.rejects(q.openChannel("provider-1", before.balance_micro + 1n), quorate.TooFewCredits);
+  const { channel } = await q.openChannel("provider-1", 500_000);
+  assert.equal((await q.account()).channels_micro, 500_000n);
+  const result = await runner(q)(job(bytes(program)).privateInput("terces").trust());
+  const receipt = await q.receipt(result.job);
+  assert.ok(result.text() === "secret" && receipt.voucher && result.isProvedBy(receipt));
+  assert.equal((await q.channels())[0].paid_micro, result.paidMicro);
+  assert.equal((await q.closeChannel(channel.slice(0, 8))).stage, "ended");
+  assert.equal((await q.account()).balance_micro, before.balance_micro - result.paidMicro);
+  await assert.rejects(q.closeChannel("0000"), quorate.UnknownChannel);
+}
+
+export async function auction({ home, program }) {
+  const q = await connect({ home });
+  const result = await runner(q)(job(bytes(program)).privateInput("terces").auction());
+  const { outcome, trust } = verify(await q.receipt(result.job), q);
+  assert.deepEqual([result.text(), outcome], ["secret", "valid"]);
+  assert.match(trust.join(), /auction/);
+}
+
+export async function dispute({ home, program, other }) {
+  const q = await connect({ home });
+  const first = await runner(q)(job(bytes(program)).publicInput("terces").trust().auction().demands({ no_ray: true }));
+  await assert.rejects(q.dispute(other), quorate.NotDisputable);
+  await assert.rejects(q.dispute(first.job, 1), quorate.UnaffordableJob);
+  const jury = await q.wait(await q.dispute(first.job));
+  assert.ok((await q.status(jury.job)).is_upheld);
+  const receipt = await q.receipt(jury.job);
+  assert.match(verify(receipt, q).line, /cannot check the receipt of a jury/);
+  assert.ok(verify(receipt, q).outcome === "unauthenticated" && !jury.isProvedBy(receipt));
+  const signed = decode("job", receipt.job.body);
+  const body = encode({ ...signed, core: { ...signed.core, disputes: null } });
+  for (const other of [{ ...receipt.job, body }, (await q.receipt(first.job)).job])
+    assert.equal(verify({ ...receipt, job: other }, q).outcome, "invalid");
+  return receiptFile(receipt);
 }
 
 export async function script({ home }) {

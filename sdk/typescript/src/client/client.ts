@@ -3,15 +3,16 @@ import { signAlone } from "../crypto/batch.js";
 import { blobDigest, digest, random, valueDigest } from "../crypto/digests.js";
 import { InvalidField, MissingKey, NotFinished, MissingTail, PolicyRefused, TooLarge } from "../generated/errors.js";
 import type * as v from "../generated/values.js";
-import { type Bytes, hex, idOf, joined, same } from "../model/bytes.js";
+import { type Bytes, NONE, hex, idOf, joined, same } from "../model/bytes.js";
 import { decode, decodeState } from "../model/codec.js";
 import { agreedProof } from "../rules/dials.js";
 import { need } from "../rules/need.js";
 import { addData, removeData } from "./data.js";
 import { type Door, pause } from "./door.js";
-import { type Data, type Draft, proofOf } from "./draft.js";
+import { type Amount, BUDGET_MICRO, type Data, type Draft, proofOf, whole } from "./draft.js";
 import { checkDraw, wrapsFor } from "./draws.js";
 import { type Keyring, unlessBadSeal } from "./keyring.js";
+import { channelOpening, juryJob, providerNamed, requireSold } from "./market.js";
 import { contractOf } from "./programs.js";
 import { type KnownJob, Result, firstGood, opened } from "./results.js";
 import { type SealedJob, seal } from "./sealing.js";
@@ -72,7 +73,9 @@ export class Client {
 
   /** Seals, signs and sends the job. Returns its id once the node no longer needs this client to run it. */
   async submit(draft: Draft): Promise<string> {
-    return this.send(await this.prepare(draft));
+    const prepared = await this.prepare(draft);
+    if (prepared.job.core.program.kind === "function") await requireSold(this.door, prepared.job.core);
+    return this.send(prepared);
   }
 
   /** The first half of `submit`, for programs that note the id before anything is paid. */
@@ -96,9 +99,12 @@ export class Client {
   async send({ id, job, blob, kept, code, name }: Prepared): Promise<string> {
     const named = new Map([[hex(job.input_digest), blob]]);
     if (code.length) named.set(hex(job.core.program.digest), code);
-    const blobs = await this.#upload(named);
+    const blobs = job.core.disputes ? [] : await this.#upload(named); // the node has those of a jury
     const { signed, ...evidence } = this.#signed(job);
-    const [orders, wait_ms] = [[{ job: signed, key: "", name, kept, wrap: new Uint8Array() }], kept.length ? DRAW_WAIT_MS : 0n];
+    const [orders, wait_ms] = [
+      [{ job: signed, key: "", name, kept, wrap: new Uint8Array() }],
+      kept.length ? DRAW_WAIT_MS : 0n,
+    ];
     const accepted = await this.door.ask("submit", {
       body: { type: "submission", orders, ...evidence, blobs, wait_ms },
     });
@@ -231,6 +237,45 @@ export class Client {
     return decodeState(await this.#blob((await this.contract(id)).head!.state));
   }
 
+  /** Who offers what, the median prices, and the open auctions. */
+  market(filter: v.Verbs["market"]["takes"] = {}): Promise<v.MarketView> {
+    return this.door.ask("market", filter);
+  }
+
+  /** Credits, score and last movements: your own, or those of the member with this name or id. */
+  async account(who?: string): Promise<v.AccountView> {
+    return this.door.ask("account", { account: who ?? hex(this.#keys.identity.id) });
+  }
+
+  /** Puts credits aside for the provider with this name or id. They then pay for your jobs with `trust()`. */
+  async openChannel(provider: string, micro: Amount): Promise<v.ChannelView> {
+    const amount = whole(micro, "amount");
+    if (amount < 1n) throw new InvalidField(`${amount}`, { field: "amount", limit: "at least 1", fix: "give more" });
+    const opening = channelOpening(this.#parties, await providerNamed(this.door, provider), amount);
+    const { signed, stamps, bundles } = this.#signed(opening);
+    return this.door.ask("open_channel", {
+      body: { type: "money_order", transaction: signed, stamp: stamps[0], bundle: bundles[0] },
+    });
+  }
+
+  /** The channels that have not ended, the oldest first. */
+  async channels(): Promise<readonly v.ChannelView[]> {
+    return (await this.door.ask("channels", {})).channels;
+  }
+
+  /** Closes the channel whose id begins so. If its `stage` is not `ended` yet, the node goes on by itself. */
+  closeChannel(channel: string): Promise<v.ChannelView> {
+    return this.door.ask("close_channel", { channel });
+  }
+
+  /** Has a settled public job judged, and returns the id of the jury's job. You pay the jury, unless it refutes. */
+  async dispute(job: string, budgetMicro: Amount = BUDGET_MICRO): Promise<string> {
+    const [parties, budget] = [this.#parties, whole(budgetMicro, "budget")];
+    const jury = juryJob(job, (await this.door.ask("case", { job })).case, parties, this.genesis, budget);
+    const name = `jury of ${hex(jury.core.disputes!.job).slice(0, 8)}`;
+    return this.send({ id: hex(valueDigest(jury)), job: jury, blob: NONE, kept: NONE, code: NONE, name });
+  }
+
   get #keys(): Keyring {
     if (this.#keyring) return this.#keyring;
     throw new MissingKey("a token can neither sign nor open", { field: "identity", fix: "connect with an identity" });
@@ -244,7 +289,7 @@ export class Client {
     return draft.build(this.#parties, BigInt(Date.now()));
   }
 
-  #signed(value: v.Job | v.Deployment) {
+  #signed(value: v.Job | v.Deployment | v.OpenChannel) {
     const { signed, stamp } = signAlone(this.#keys.identity, this.#parties.network, value);
     return { signed, stamps: [stamp], bundles: [this.#keys.identity.bundle] };
   }

@@ -20,6 +20,8 @@ const REPEATABLE_POSTS: (keyof Verbs)[] = [
   "wait",
   "cancel",
   "contract",
+  "open_channel",
+  "case",
 ];
 
 export function pause(ms: number, signal?: AbortSignal): Promise<void> {

@@ -41,15 +41,19 @@ interface Choices {
 }
 
 const SCRIPT = "main.py";
+export const BUDGET_MICRO = 100_000_000n;
+/** The fuel that a function is billed for in 30 s. */
+const FUNCTION_FUEL = 15n * 10n ** 10n;
 const RERUN: v.Proof = { method: "rerun", replicas: 1, threshold: 0, one_in: 10 };
+export const TRUST: v.Proof = { ...RERUN, method: "trust" };
 // prettier-ignore
-const NO_DEMANDS: v.Demands = {
+export const NO_DEMANDS: v.Demands = {
   require_post_quantum: false, jail_layers_min: [], allow: [], reputation_min: 0, operators: [], shunned: [],
   no_ray: false,
   enclave_code: new Uint8Array(),
 };
 
-function whole(amount: Amount, field: string): bigint {
+export function whole(amount: Amount, field: string): bigint {
   if (typeof amount === "bigint" || Number.isSafeInteger(amount)) return BigInt(amount);
   throw new InvalidField(`${amount} is no exact whole number`, {
     field,
@@ -91,6 +95,19 @@ export function python(source: Data, runtime: keyof typeof RUNTIMES = "python"):
   const program = programOf(code, { kind: "runtime", profile: "command", entry: `${name} ${version}`, given: GIVEN });
   const limits = { memory_bytes: max(memory_bytes_min, BigInt(256 * MIB)), fuel: 10n ** 11n, run_ms: 300_000n };
   return new Draft({ program, code, limits, script: bytesOf(source, "source") });
+}
+
+/** A job that calls a function that providers sell. Only an exact one takes `replicas` or `rerun`. */
+export function sold(name: string): Draft {
+  if (!/^[a-z][a-z0-9_-]{0,39}$/.test(name))
+    throw new InvalidField("not the name of a function", {
+      field: "function",
+      limit: "1 to 40 small letters, digits, - and _, with a letter first",
+      fix: "market() shows the names",
+    });
+  const code = utf8(name);
+  const program = programOf(code, { kind: "function", profile: "pure", entry: name, given: [] });
+  return new Draft({ program, code, limits: { memory_bytes: BigInt(256 * MIB), fuel: FUNCTION_FUEL } });
 }
 
 /** A call of a contract, on the head that `Client.contract` has returned. A call is public. */
@@ -169,7 +186,7 @@ export class Draft {
   readonly #work: Work;
   readonly #chosen: Choices;
 
-  /** Begin with `job`, `python` or `call`. */
+  /** Begin with `job`, `python`, `sold` or `call`. */
   constructor(work: Work, chosen: Choices = {}) {
     this.#work = work;
     this.#chosen = chosen;
@@ -215,7 +232,7 @@ export class Draft {
 
   /** One provider runs the job, and nobody checks it. */
   trust(): Draft {
-    return this.#with("proof", { ...RERUN, method: "trust" });
+    return this.#with("proof", TRUST);
   }
 
   /** Hard limits of each run. */
@@ -257,13 +274,15 @@ export class Draft {
     const [elements, { input, input_media }] = [chosen.input?.items.length ?? 1, this.#packed()];
     const { limits, timeouts } = this.#bounds(BigInt(elements));
     const lifeMs = timeouts.match_ms + 3n * (timeouts.transfer_ms + timeouts.run_ms + timeouts.verify_ms) + 600_000n;
+    const isSold = program.kind === "function";
+    const proof = called?.proof ?? chosen.proof ?? (isSold ? TRUST : RERUN);
+    const profile = isSold && proof.method !== "trust" ? "repeatable" : program.profile;
     // prettier-ignore
     const core: OpenCore = {
-      type: "job_core", ...parties, program, elements, input_media, limits, timeouts,
+      type: "job_core", ...parties, program: { ...program, profile }, proof, elements, input_media, limits, timeouts,
       call: called?.call ?? null,
       privacy_level: chosen.input?.level ?? (called ? "public" : "private"),
-      proof: called?.proof ?? chosen.proof ?? RERUN,
-      budget_micro: chosen.budget ?? 100_000_000n,
+      budget_micro: chosen.budget ?? BUDGET_MICRO,
       data: (chosen.data ?? []).map(useOf),
       regions: chosen.regions ?? [],
       demands: { ...NO_DEMANDS, ...chosen.demands },
@@ -278,7 +297,10 @@ export class Draft {
     if (field in this.#chosen) throw new ContradictoryOptions("given twice", { field, fix: "give it once" });
     if (this.#work.called && !["timeouts", "budget", "name"].includes(field))
       throw new ContradictoryOptions("given to a call of a contract", { field, fix: "leave it out" });
-    if (this.#work.program.profile === "pure" && ["files", "environment", "arguments", "data"].includes(field)) {
+    const { kind, profile } = this.#work.program;
+    if (kind === "function" && ["environment", "data"].includes(field))
+      throw new ContradictoryOptions("given to a function", { field, fix: "leave it out" });
+    if (kind === "wasm" && profile === "pure" && ["files", "environment", "arguments", "data"].includes(field)) {
       throw new ContradictoryOptions("a program without imports has none", {
         field,
         fix: "build it as a WASI command",
@@ -312,9 +334,10 @@ export class Draft {
     const dataMs = (this.#chosen.data ?? []).reduce((sum, set) => sum + BigInt(useOf(set).size_bytes) / 1_000n, 0n);
     const transfer_ms = 300_000n + dataMs + 5_000n * BigInt(Math.floor(this.#work.code.length / MIB));
     const run_ms = max(limits.run_ms, min(elements * limits.run_ms, 600_000n));
+    const match_ms = 30_000n + (this.#chosen.buy?.answer_ms ?? 0n);
     return {
       limits,
-      timeouts: { match_ms: 30_000n, transfer_ms, run_ms, verify_ms: 60_000n, ...this.#chosen.timeouts },
+      timeouts: { match_ms, transfer_ms, run_ms, verify_ms: 60_000n, ...this.#chosen.timeouts },
     };
   }
 }
