@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 from tests.support import guests
-from tests.support.network import Network, until
+from tests.support.network import DRAWS_MAX, Network, until
 
 from quorate import Quorate
 from quorate.jobs.requester.clocks import SILENCE_MS
@@ -82,9 +82,9 @@ def test_a_long_silence_brings_the_reserve(network: Network, client: Quorate) ->
 
 def test_the_replaced_provider_serves_again(network: Network, client: Quorate) -> None:
     network.await_standing()
-    for _ in range(12):
+    for _ in range(DRAWS_MAX):
         job = client.submit(guests.private(guests.REVERSE, BOTH))
         assert client.wait(job, 30).ok
         if HELD in network.drawn(client.status(job)):
             return
-    raise AssertionError("never drawn again in 12 jobs")
+    raise AssertionError(f"never drawn again in {DRAWS_MAX} jobs")

@@ -107,6 +107,9 @@ class Report(NamedTuple):
 
 def enumerated(case: Case) -> Report:
     with running(case.nodes) as network:
+        if case.role in network.providers:
+            network.draw_evenly()
+            network.await_standing()
         client = network.client()
         client.wait(client.submit(guests.private(guests.ANSWER, b"", min(3, case.nodes))), 30)
         killer = Killer(network, case.role, case.story(), lambda job: concerned(network, case.role, job))

@@ -74,6 +74,7 @@ def rogues(network: Network) -> Callable[..., None]:
     for name in (ROGUE, SECOND):
         network.kill(name)
         network.respawn(name, ENTRY)
+    network.draw_evenly()
     until(lambda: network.client().network().peers == NODES + 1, 20)
     network.await_standing()
     return ways

@@ -20,6 +20,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TypeVar
 
+from tests.support import patched_process
 from tests.support.book import Book, read_book
 from tests.support.forks import can_fork, forked
 from tests.support.long_mode import LONG
@@ -31,7 +32,7 @@ from quorate.client.job_keys import KeyFinder
 from quorate.client.keyring import Keyring
 from quorate.crypto.signing import Identity
 from quorate.doors import verbs
-from quorate.model.network import Windows
+from quorate.model.network import SCORE_AT_START, Windows
 from quorate.model.outcome import Outcome
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.views import JobView
@@ -49,6 +50,8 @@ QUICK_REFUNDS = Windows(commit_ms=WINDOWS.commit_ms, reveal_ms=WINDOWS.reveal_ms
 """A job without a result is settled after `cancel_ms`. This suits tests in which no member has to claim a fee."""
 COUNTED_S_MAX = 0.1
 PAUSE_S_MAX = 0.05
+DRAWS_MAX = 200
+"""So many, because each job without a provider raises the scores of the others."""
 SHORT = 8
 """Hexadecimal digits by which notes and logs name a node."""
 
@@ -112,13 +115,13 @@ class Network:
 
     def submitted_to(self, name: str, client: Quorate, draft: Draft) -> str:
         """A job that was drawn to the provider `name`. The draw cannot be chosen, so jobs are submitted until it is."""
-        for _ in range(20):
+        for _ in range(DRAWS_MAX):
             job = client.submit(draft)
             view = until(lambda job=job: (now := client.status(job)).round and now, 10)  # type: ignore[misc]
             if name in self.drawn(view):
                 return job
             client.wait(job, 60)
-        raise AssertionError("never drawn in 20 jobs")
+        raise AssertionError(f"never drawn in {DRAWS_MAX} jobs")
 
     # Processes
 
@@ -165,6 +168,13 @@ class Network:
         record(self.home, [*others, started])
         if name == "node":
             until(lambda: bool(control.overview(self.home / "node" / "door.sock")), 20)
+
+    def draw_evenly(self) -> None:
+        """For tests that need a bad provider drawn again and again. The requester's node would leave it out by its own
+        experience, and the scores of the others would outgrow its score."""
+        changes = "quorate.market.experience:GATE=0", f"quorate.market.matching:SCORE_MAX={SCORE_AT_START}"
+        self.kill("node")
+        self.respawn("node", (patched_process.ENTRY, *changes))
 
     def await_standing(self, count: int | None = None) -> None:
         """Until the requester's node knows `count` standing offers (default: everybody's)."""
