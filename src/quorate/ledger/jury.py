@@ -34,6 +34,7 @@ from quorate.model.network import Genesis
 from quorate.model.offer import Offer
 from quorate.model.trap import RunStatus
 from quorate.model.units import COHORT_MAX, JobId, Millis, NodeId
+from quorate.privacy.tiers import tier_of
 
 PRIVATE, INEXACT, STOPPABLE, LONG = "private", "inexact", "stoppable", "long"
 """Why no jury can judge a job. Escrows and answers have these words."""
@@ -49,7 +50,7 @@ class Docket(NamedTuple):
 
 def beyond_juries(core: JobCore, body: bytes) -> str:
     """Why no jury could ever judge this job, or an empty text."""
-    if core.privacy_level != "public" or core.privacy:
+    if tier_of(core).wraps_keys:
         return PRIVATE
     if core.buy and core.buy.hold.kind == "stoppable":
         return STOPPABLE

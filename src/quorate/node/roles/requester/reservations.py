@@ -59,7 +59,7 @@ class Reservation(msgspec.Struct, frozen=True):
         return self.offer.hold.machines * self.offer.prices.per_minute_micro
 
 
-class Reservations:
+class ReservationDesk:
     """`live` has those that have not ended."""
 
     def __init__(self, node: Shell, channels: ChannelSide, trade: Trade, finder: Finder, offers: Offers) -> None:

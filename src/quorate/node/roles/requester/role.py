@@ -64,7 +64,7 @@ from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.offers import Offers
 from quorate.node.roles.requester.parcels import Parcels
 from quorate.node.roles.requester.paying import Paying
-from quorate.node.roles.requester.reservations import Reservations
+from quorate.node.roles.requester.reservations import ReservationDesk
 from quorate.node.roles.requester.sellers import sellers
 from quorate.node.roles.requester.spot import SpotMarks
 from quorate.node.roles.requester.trade import Trade
@@ -118,7 +118,7 @@ class Requester(Role):
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self.here = OwnWorkers(node, self.jobs, device_class)
         self.marks = SpotMarks(node, self.experience)
-        self.reservations = Reservations(node, self.paying, self.trade, self.finder, self.offers)
+        self.reservations = ReservationDesk(node, self.paying, self.trade, self.finder, self.offers)
         self.paying.is_taken = self.reservations.uses
         self.friends: Collection[NodeId] = ()
         self.challenges = EvidenceDesk(node, self.jobs.live)
