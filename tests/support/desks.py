@@ -53,8 +53,8 @@ from quorate.model.verdict import Tally
 from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, Quote
 from quorate.model.watch_views import JobChange
 from quorate.node.access.gate import Gatekeeper
+from quorate.node.roles.requester.buying.trade import Trade
 from quorate.node.roles.requester.live import LiveJobs
-from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.views import view_of
 from quorate.node.roles.requester.watching import version_of
 from quorate.node.shell import Shell

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Literal
 import msgspec
 
 from quorate.cli import standard_input
-from quorate.cli.buying import give_way_to_buy
+from quorate.cli.market.buy_options import give_way_to_buy
 from quorate.cli.options import FOR_SHARES, FOR_SPLIT, JobOptions
 from quorate.cli.summary import FewNotes
 from quorate.cli.usage import WrongUsage

@@ -113,7 +113,7 @@ def run(
     async def work(client: Client) -> int:
         job, sent = await submitted(client, draft, key, output)
         if sent.buy and sent.buy.way == "stoppable":
-            from quorate.cli.legs import followed_legs
+            from quorate.cli.market.legs import followed_legs
 
             last = await followed_legs(client, job, sent, key, output, finished)
             return await hand_out(client, last, where, output, ran=True)
@@ -143,7 +143,7 @@ def _draft(options: JobOptions, words: tuple[str, ...], key: str, output: Output
 
         return SplitCall(options, words).draft(key, output)
     if options.resume:
-        from quorate.cli.legs import resumed_draft
+        from quorate.cli.market.legs import resumed_draft
 
         return resumed_draft(draft_of(options, words), options.resume)
     return draft_of(options, words)
@@ -199,7 +199,7 @@ async def submitted(client: Client, draft: Draft, key: str, output: OutputOption
     from quorate.cli.summary import announce
 
     if draft.buy and draft.buy.way == "reserved":
-        from quorate.cli.legs import on_reserved
+        from quorate.cli.market.legs import on_reserved
 
         draft = await on_reserved(client, (await fitted_soon(client, draft)).draft, key, output)
     known = bool(key) and await client.knows(key, draft)  # then it does not matter who could run it now

@@ -113,10 +113,14 @@ app.command(
 app.command("quorate.cli.machines.groups:ledger", name="ledger", help="Let several organisations order the ledger.")
 app.command("quorate.cli.machines.money:account", name="account", help="Show your credits, and send some.")
 app.command(
-    "quorate.cli.market:app", name="market", help="Show who offers what, the median prices, and the open auctions."
+    "quorate.cli.market.overview:app",
+    name="market",
+    help="Show who offers what, the median prices, and the open auctions.",
 )
-app.command("quorate.cli.channels:app", name="channel", help="Pay one provider for many jobs, without the ledger.")
-app.command("quorate.cli.reservations:app", name="reservation", help="Have machines kept for you.")
+app.command(
+    "quorate.cli.market.channels:app", name="channel", help="Pay one provider for many jobs, without the ledger."
+)
+app.command("quorate.cli.market.reservations:app", name="reservation", help="Have machines kept for you.")
 app.command("quorate.cli.machines.friends:app", name="friend", help="Give a friend's node free service or credit.")
 app.command("quorate.cli.machines.money:stake", name="stake", help="Add to your stake, or take some back.")
 app.command(
@@ -127,7 +131,7 @@ app.command(
 app.command("quorate.cli.access.token:app", name="token", help="Let a program without a key use the node.")
 app.command("quorate.cli.compute:app", name="compute", help="The verbs of jobs once more: compute run is run.")
 app.command("quorate.cli.runtime:app", name="runtime", help="Install Python for the providers of this machine.")
-app.command("quorate.cli.function:app", name="function", help="Sell functions of installed Python packages.")
+app.command("quorate.cli.market.function:app", name="function", help="Sell functions of installed Python packages.")
 app.command(
     "quorate.cli.shares.commands:app",
     name="shares",
@@ -140,9 +144,9 @@ app.command(
     "quorate.cli.grants:app", name="grant", help="Let another person open a result, or use a job, a blob or a function."
 )
 app.command("quorate.cli.data:app", name="data", help="Send large files once, for many jobs.")
-app.command("quorate.cli.contract:app", name="contract", help="Build, run, deploy and call contracts.")
+app.command("quorate.cli.contracts.commands:app", name="contract", help="Build, run, deploy and call contracts.")
 app.command("quorate.cli.dashboard:app", name="dashboard", help="See your jobs and the network in a browser.")
-app.command("quorate.cli.dispute:app", name="dispute", help="Have a public result judged by a jury.")
+app.command("quorate.cli.market.dispute:app", name="dispute", help="Have a public result judged by a jury.")
 app.command("quorate.cli.verify:app", name="verify", help="Verify a receipt or an enclave's report offline.")
 app.command("quorate.cli.doctor:app", name="doctor", help="What is real, simulated or absent on this machine.")
 app.command("quorate.cli.errors:app", name="errors", help="Every error with its exit code and HTTP status.")

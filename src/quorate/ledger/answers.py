@@ -10,7 +10,7 @@ from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import PeerError
 from quorate.ledger.state import AskUse, State, replace
 from quorate.ledger.status import Refusal, Status, refuse_if
-from quorate.market.asking import wanted_of
+from quorate.market.asks.asking import wanted_of
 from quorate.model.buying import FIRM
 from quorate.model.codec import decode
 from quorate.model.evidence import Signed

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from tests.support.values import TRUST, quorum
 
-from quorate.cli.contract_calls import example_of, members, who_could_own
+from quorate.cli.contracts.calls import example_of, members, who_could_own
 from quorate.model.contract import FunctionSignature, Parameter
 from quorate.model.demands import Proof
 from quorate.model.views import Risk

@@ -11,8 +11,8 @@ from tests.support.repository import ROOT
 from tests.support.shipped import NAMES, source_of
 from tests.support.terminal import Cli, cli_for
 
-from quorate.cli import contract_vectors as cli_contract_vectors
-from quorate.cli.contract_prices import prices_of, tariff
+from quorate.cli.contracts import vectors as cli_contract_vectors
+from quorate.cli.contracts.prices import prices_of, tariff
 from quorate.language import reference
 from quorate.language.compiler.program import compile_contract
 from quorate.language.host import Call, Context

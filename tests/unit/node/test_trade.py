@@ -16,7 +16,7 @@ from quorate.model.codec import encode
 from quorate.model.identity import Suite
 from quorate.model.transaction import Standing, StandingEntry
 from quorate.model.units import Millis, NodeId
-from quorate.node.roles.requester.trade import Trade
+from quorate.node.roles.requester.buying.trade import Trade
 
 SCORE = 5_000
 

@@ -9,7 +9,7 @@ from quorate.doors.verbs.table import RESERVATIONS, Caller, Scope, digest_named,
 from quorate.model.holding import ReservationList, ReservationOrder, ReservationView, ReservationWish
 
 if TYPE_CHECKING:
-    from quorate.node.roles.requester.reservations import ReservationDesk
+    from quorate.node.roles.requester.buying.reservations import ReservationDesk
 
 
 class ReservationName(Parameters, frozen=True):

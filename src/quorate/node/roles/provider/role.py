@@ -26,7 +26,7 @@ from quorate.jobs.member.state import LeaseStage, brief_of
 from quorate.jobs.member.statements import claim, nothing_runs
 from quorate.mail.nouns import EVENTS, VALUES
 from quorate.mail.postbox import Letter
-from quorate.market.answering import Seller
+from quorate.market.asks.answering import Seller
 from quorate.model.assignment import Assignment, Brief, CancelOrder
 from quorate.model.claim import (
     INLINE_BYTES_MAX,
@@ -63,21 +63,21 @@ from quorate.node.complaints import ends_node
 from quorate.node.host import Machines
 from quorate.node.retention.heads import hold_head_after, hold_until_newer_head
 from quorate.node.role import LetterReader, Role, RoleCondition
-from quorate.node.roles.provider.answers import Answers
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.checking import refusal_of
-from quorate.node.roles.provider.earning import Earning
 from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.functions import SoldFunctions
 from quorate.node.roles.provider.held import HeldBlobs
 from quorate.node.roles.provider.lease_kind import LEASE
-from quorate.node.roles.provider.prices import OwnPrices
 from quorate.node.roles.provider.promise import Promise
 from quorate.node.roles.provider.pulses import Pulses
 from quorate.node.roles.provider.runs import Ended, Runs, named
+from quorate.node.roles.provider.selling.answers import Answers
+from quorate.node.roles.provider.selling.earning import Earning
+from quorate.node.roles.provider.selling.prices import OwnPrices
+from quorate.node.roles.provider.selling.ways import Ways
 from quorate.node.roles.provider.sessions import WithSessions
 from quorate.node.roles.provider.stages import LeaseSpans
-from quorate.node.roles.provider.ways import Ways
 from quorate.node.rows import pack
 from quorate.node.shell import Shell
 from quorate.node.telemetry.meters import by_stage

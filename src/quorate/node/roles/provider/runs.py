@@ -27,7 +27,7 @@ from quorate.node.bandwidth import bandwidth_of
 from quorate.node.roles.provider.data import DataUnavailable, MemberData, wanted_set
 from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.held import HeldBlobs
-from quorate.node.roles.provider.holds import Holds, NoSlot
+from quorate.node.roles.provider.selling.holds import Holds, NoSlot
 from quorate.node.shell import Shell
 from quorate.privacy.tier import Place
 from quorate.privacy.tiers import tier_of

@@ -13,8 +13,8 @@ from quorate.execute.kinds import blobs_of
 from quorate.jobs.requester.state import JobState
 from quorate.model.units import Digest
 from quorate.node.host import Ageing, Needs
-from quorate.node.roles.requester.asks import ANSWER_ROWS
-from quorate.node.roles.requester.trade import Trade
+from quorate.node.roles.requester.buying.asks import ANSWER_ROWS
+from quorate.node.roles.requester.buying.trade import Trade
 from quorate.node.roles.requester.views import quoted_by
 from quorate.node.rows import pack
 

@@ -49,25 +49,25 @@ from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after
 from quorate.node.role import LetterReader, Role, RoleCondition
 from quorate.node.roles.requester.ageing import delivered, job_ageing
-from quorate.node.roles.requester.asks import Asks
-from quorate.node.roles.requester.auctions import Auctions
+from quorate.node.roles.requester.buying.asks import Asks
+from quorate.node.roles.requester.buying.auctions import Auctions
+from quorate.node.roles.requester.buying.experience import OwnExperience
+from quorate.node.roles.requester.buying.finder import Finder
+from quorate.node.roles.requester.buying.offers import Offers
+from quorate.node.roles.requester.buying.paying import Paying
+from quorate.node.roles.requester.buying.reservations import ReservationDesk
+from quorate.node.roles.requester.buying.sellers import sellers
+from quorate.node.roles.requester.buying.spot import SpotMarks
+from quorate.node.roles.requester.buying.trade import Trade
 from quorate.node.roles.requester.challenges import EvidenceDesk
 from quorate.node.roles.requester.chronicle import Chronicle
 from quorate.node.roles.requester.contracts import ContractDesk
-from quorate.node.roles.requester.experience import OwnExperience
-from quorate.node.roles.requester.finder import Finder
 from quorate.node.roles.requester.here import OwnWorkers
 from quorate.node.roles.requester.history import JobHistory, listing
 from quorate.node.roles.requester.juries import Juries
 from quorate.node.roles.requester.lending import Lending
 from quorate.node.roles.requester.live import LiveJobs
-from quorate.node.roles.requester.offers import Offers
 from quorate.node.roles.requester.parcels import Parcels
-from quorate.node.roles.requester.paying import Paying
-from quorate.node.roles.requester.reservations import ReservationDesk
-from quorate.node.roles.requester.sellers import sellers
-from quorate.node.roles.requester.spot import SpotMarks
-from quorate.node.roles.requester.trade import Trade
 from quorate.node.roles.requester.waiting import Waiting
 from quorate.node.shell import Shell
 from quorate.node.telemetry.meters import by_stage

@@ -25,7 +25,7 @@ from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
 from quorate.model.submission import Draw, Draws
 from quorate.model.units import Digest, MicroCredits, Millis
 from quorate.model.views import VERIFYING, JobView, NetworkView, NoteView, SpotMark
-from quorate.node.roles.requester.trade import Trade
+from quorate.node.roles.requester.buying.trade import Trade
 from quorate.node.shell import Shell
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of

@@ -27,8 +27,8 @@ from quorate.model.signature import Stamp
 from quorate.model.transaction import AskOffer
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.board import BoardReply
-from quorate.node.roles.requester.asks import ANSWER_ROWS
-from quorate.node.roles.requester.trade import Trade
+from quorate.node.roles.requester.buying.asks import ANSWER_ROWS
+from quorate.node.roles.requester.buying.trade import Trade
 from quorate.node.rows import pack, unpack
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn

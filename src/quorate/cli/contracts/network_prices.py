@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.cli.contract_prices import Tariff, tariff
+from quorate.cli.contracts.prices import Tariff, tariff
 from quorate.cli.render import short
 from quorate.client.client import Client
 from quorate.client.drafting.defaults import TRUST

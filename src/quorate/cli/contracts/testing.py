@@ -14,7 +14,7 @@ from quorate.cli.help_pages import epilogue
 from quorate.doors import problems
 
 if TYPE_CHECKING:
-    from quorate.cli.contract_tests import TestResults
+    from quorate.cli.contracts.test_runner import TestResults
 
 app = App(
     name="test",
@@ -47,7 +47,7 @@ def run_beside(
     engine
         Which engine runs the contract. All engines give the same results and cycles; the reference is the slowest.
     """
-    from quorate.cli.contract_tests import run_tests
+    from quorate.cli.contracts.test_runner import run_tests
     from quorate.execute.contracts.engines import ENGINES
 
     report = run_tests(source, ENGINES[engine]())

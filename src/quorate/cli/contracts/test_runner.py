@@ -16,7 +16,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import NamedTuple
 
-from quorate.cli.contract_inputs import read_text
+from quorate.cli.contracts.inputs import read_text
 from quorate.errors import InvalidField
 from quorate.execute.contracts.engines import CallEngine
 from quorate.execute.contracts.replica import Cost, Replica

@@ -56,7 +56,7 @@ async def on_reserved(client: Client, draft: Draft, key: str, output: OutputOpti
     """Reserves machines if the draft needs them, and says so."""
 
     def told(view: ReservationView, is_new: bool) -> None:
-        from quorate.cli.reservations import reserved_lines
+        from quorate.cli.market.reservations import reserved_lines
 
         foreground.on_interruption("interrupted; the reservation stays: quorate reservation list")
         for name, text in () if output.json else reserved_lines(view, is_new):

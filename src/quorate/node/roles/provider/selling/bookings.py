@@ -29,7 +29,7 @@ UNPAID_MS = 30_000
 BOOKINGS_MAX = 256
 
 
-class BookingRow(msgspec.Struct, frozen=True):
+class Booked(msgspec.Struct, frozen=True):
     node: NodeId
     requester: NodeId
     hold: Hold
@@ -49,7 +49,7 @@ class Bookings:
         free_for: Callable[[Hold], int],
     ) -> None:
         self._node, self._channels, self._given, self._free_for = node, channels, given, free_for
-        self._bookings = {key: unpack(row, BookingRow) for key, row in node.ports.store.scan(ROWS)}
+        self._bookings = {key: unpack(row, Booked) for key, row in node.ports.store.scan(ROWS)}
         node.read(KeepMachines, self._asked_to_keep)
 
     def kept(self) -> dict[bytes, Hold]:
@@ -61,7 +61,7 @@ class Bookings:
                 self._node.put(partial(_forget, key))
         return {key: booking.hold for key, booking in self._bookings.items()}
 
-    def _paid_until_ms(self, booking: BookingRow) -> int:
+    def _paid_until_ms(self, booking: Booked) -> int:
         channel, hold = self._channels.machines.live.get(booking.channel), booking.hold
         if channel is None or channel.stage != "open":
             return 0
@@ -78,7 +78,7 @@ class Bookings:
         )
         return next((key for key in fitting if self._paid_micro(self._bookings[key])), b"")
 
-    def _paid_micro(self, booking: BookingRow) -> int:
+    def _paid_micro(self, booking: Booked) -> int:
         return self._channels.machines.live[booking.channel].paid_micro
 
     def refusal(self, state: LeaseState) -> str:
@@ -139,9 +139,7 @@ class Bookings:
             return "the channel holds less than the price"
         if refusal := self._unbookable(offer.hold):
             return refusal
-        booking = BookingRow(
-            node, channel.opened.payer, offer.hold, offer.prices.per_minute_micro, wish.channel, now_ms
-        )
+        booking = Booked(node, channel.opened.payer, offer.hold, offer.prices.per_minute_micro, wish.channel, now_ms)
         turn.put(self._bookings, wish.offer, booking)
         turn.save(ROWS, wish.offer, pack(booking))
         return ""

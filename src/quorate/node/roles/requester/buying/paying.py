@@ -24,7 +24,7 @@ from quorate.model.job import JobCore
 from quorate.model.units import NodeId
 from quorate.node.channels import ChannelSide
 from quorate.node.host import Machines
-from quorate.node.roles.requester.trade import Trade
+from quorate.node.roles.requester.buying.trade import Trade
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 from quorate.verify.methods import method_of

@@ -13,7 +13,7 @@ from typing import Literal, TypeAlias
 import msgspec
 
 from quorate.crypto.digests import value_digest
-from quorate.market.asking import commitment_to
+from quorate.market.asks.asking import commitment_to
 from quorate.model.ask import Ask, Bid, BidsClosed
 from quorate.model.effects import Send
 from quorate.model.offer import Offer

@@ -12,7 +12,7 @@ from cyclopts import App, Parameter
 import quorate
 from quorate import errors
 from quorate.cli import render
-from quorate.cli.contract_inputs import read_text
+from quorate.cli.contracts.inputs import read_text
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.doors import problems

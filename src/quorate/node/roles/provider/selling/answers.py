@@ -1,4 +1,4 @@
-"""Carries out the machine in `market/bidding.py`: a provider answers asks, and later knows its answers again."""
+"""Carries out the machine in `market/asks/bidding.py`: a provider answers asks, and later knows its answers again."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ import msgspec
 
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.mail.postbox import Letter
-from quorate.market import answering, bidding
-from quorate.market.answering import Seller
-from quorate.market.bidding import Bidding, BidEvent, Show
+from quorate.market.asks import answering, bidding
+from quorate.market.asks.answering import Seller
+from quorate.market.asks.bidding import Bidding, BidEvent, Show
 from quorate.model.agreement import Roster
 from quorate.model.ask import Ask, AskReply, BidsClosed
 from quorate.model.buying import Way

@@ -12,7 +12,7 @@ from quorate.errors import InvalidField
 from quorate.jobs.requester.state import JobState
 from quorate.model.views import SpotMark
 from quorate.node.retention.calendar import YEAR_DAYS
-from quorate.node.roles.requester.experience import OwnExperience
+from quorate.node.roles.requester.buying.experience import OwnExperience
 from quorate.node.rows import pack, unpack
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn

@@ -30,9 +30,9 @@ from quorate.model.job import JobCore
 from quorate.model.offer import Offer
 from quorate.model.units import Digest, Fuel, MicroCredits, Millis, NodeId
 from quorate.node.channels import ChannelSide
-from quorate.node.roles.requester.finder import Finder
-from quorate.node.roles.requester.offers import Offers
-from quorate.node.roles.requester.trade import Trade
+from quorate.node.roles.requester.buying.finder import Finder
+from quorate.node.roles.requester.buying.offers import Offers
+from quorate.node.roles.requester.buying.trade import Trade
 from quorate.node.rows import pack, unpack
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn, in_turn

@@ -10,8 +10,8 @@ from cyclopts import Group, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.contract_inputs import arguments_of, read_file
-from quorate.cli.contract_outcomes import exit_code, plain, show
+from quorate.cli.contracts.inputs import arguments_of, read_file
+from quorate.cli.contracts.outcomes import exit_code, plain, show
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
 from quorate.cli.help_pages import ASKED, ENDED, PAID, WORLD, epilogue

@@ -10,7 +10,7 @@ from collections.abc import Callable
 import msgspec
 
 from quorate.errors import InvalidField, TooFast
-from quorate.market.answering import Seller
+from quorate.market.asks.answering import Seller
 from quorate.market.repricing import FINE, PRICE_MAX, PriceRule, first_tariff, followed, prices_at
 from quorate.model.offer import Offer, Prices
 from quorate.model.price_views import PriceOrder, PriceView

@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from quorate.crypto.digests import body_digest, remembered_digest
-from quorate.market.asking import AskState
-from quorate.market.auction import Tender, next_best, teams
+from quorate.market.asks.asking import AskState
+from quorate.market.asks.auction import Tender, next_best, teams
 from quorate.market.book import Listing
 from quorate.market.matching import Match, MatchRequest, NoMatch, Removal, Scores, match, terms_among
 from quorate.market.pricing import job_price_at_most, priced, prices_for

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from quorate.jobs.member.lease import LeaseState
-from quorate.market.answering import Seller
+from quorate.market.asks.answering import Seller
 from quorate.market.pricing import in_tiers, price_at_most
 from quorate.market.reserving import for_nothing, stoppable
 from quorate.model.ask import Ask
 from quorate.model.offer import Offer
 from quorate.node.channels import ChannelSide
-from quorate.node.roles.provider.answers import Answers
-from quorate.node.roles.provider.bookings import Bookings
-from quorate.node.roles.provider.favours import Favours
-from quorate.node.roles.provider.holds import Holds
+from quorate.node.roles.provider.selling.answers import Answers
+from quorate.node.roles.provider.selling.bookings import Bookings
+from quorate.node.roles.provider.selling.favours import Favours
+from quorate.node.roles.provider.selling.holds import Holds
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 

@@ -57,7 +57,7 @@ def add(
     budget
         The most that all minutes may cost, in micro-credits (default 100,000,000).
     """
-    from quorate.cli.buying import moment_of
+    from quorate.cli.market.buy_options import moment_of
     from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
 
     now = datetime.now().astimezone()

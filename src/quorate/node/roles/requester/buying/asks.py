@@ -1,4 +1,4 @@
-"""Carries out the machine in `market/asking.py` for the jobs that do not buy at the standing prices.
+"""Carries out the machine in `market/asks/asking.py` for the jobs that do not buy at the standing prices.
 
 Such a job stays in its stage `matching` until its ask is answered. The node asks those providers whose standing offers
 fit the job. Only the auction of a public job is shown to anybody else.
@@ -15,9 +15,9 @@ from quorate.crypto.wrapping import check_seal_public
 from quorate.jobs.explain import removal_note
 from quorate.jobs.requester.state import Matched, Note, Unmatched
 from quorate.mail.postbox import Letter
-from quorate.market import asking
-from quorate.market.asking import AskEvent, AskState, Bidder, Invited, Seated, Spoken, Struck, wanted_of
-from quorate.market.awarding import at_any_price, award, highest_winning
+from quorate.market.asks import asking
+from quorate.market.asks.asking import AskEvent, AskState, Bidder, Invited, Seated, Spoken, Struck, wanted_of
+from quorate.market.asks.awarding import at_any_price, award, highest_winning
 from quorate.market.book import Listing
 from quorate.market.matching import OPENING_MARGIN_MS, Match, MatchRequest, NoMatch, Removal, Scores, match
 from quorate.market.pricing import job_price_at_most, prices_for

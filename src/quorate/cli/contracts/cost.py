@@ -10,14 +10,14 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import render
-from quorate.cli.contract_inputs import NO_ONE, context_of, load_or_compile, local_arguments, read_state
+from quorate.cli.contracts.inputs import NO_ONE, context_of, load_or_compile, local_arguments, read_state
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.doors import problems
 from quorate.errors import InvalidField
 
 if TYPE_CHECKING:
-    from quorate.cli.contract_prices import Tariff
+    from quorate.cli.contracts.prices import Tariff
     from quorate.client.client import Client
     from quorate.language.host import CallEnd
     from quorate.language.verify import VerifiedContract
@@ -104,7 +104,7 @@ def cost(
 
 
 def _tariffs(base: int, per_mega_cycle: int | None) -> list[Tariff]:
-    from quorate.cli.contract_prices import tariff
+    from quorate.cli.contracts.prices import tariff
 
     for field, amount in (("price_base", base), ("price_per_mega_cycle", per_mega_cycle or 0)):
         if not 0 <= amount <= PRICE_MAX:
@@ -117,8 +117,8 @@ def _tariffs(base: int, per_mega_cycle: int | None) -> list[Tariff]:
 
 
 def _tariffs_of_network(contract: VerifiedContract) -> list[Tariff]:
+    from quorate.cli.contracts.network_prices import tariffs_of_network
     from quorate.cli.foreground import with_client
-    from quorate.cli.network_prices import tariffs_of_network
     from quorate.language.binary import encode
     from quorate.language.declaration import contract_of
 
@@ -156,7 +156,7 @@ def _say_all(contract: VerifiedContract, tariffs: list[Tariff], output: OutputOp
 
 
 def _range(tariff: Tariff, least: int | None, most: int) -> str:
-    from quorate.cli.contract_prices import prices_of
+    from quorate.cli.contracts.prices import prices_of
 
     (low,), (high,) = prices_of(least, most, [tariff]), prices_of(most, most, [tariff])
     return f"{_known(low)} to {high}" if low != high else str(low)
@@ -164,14 +164,14 @@ def _range(tariff: Tariff, least: int | None, most: int) -> str:
 
 def _priced(tariffs: list[Tariff], limit: int, *cycles: int | None) -> list[dict[str, object]]:
     """What each provider asks for so many cycles, in micro-credits."""
-    from quorate.cli.contract_prices import prices_of
+    from quorate.cli.contracts.prices import prices_of
 
     asked = [prices_of(one, limit, tariffs) for one in cycles]
     return [{"provider": one.provider, "micro": [row[i] for row in asked]} for i, one in enumerate(tariffs)]
 
 
 def _say_call(function: str, outcome: CallEnd, limit: int, tariffs: list[Tariff], output: OutputOptions) -> None:
-    from quorate.cli.contract_prices import prices_of
+    from quorate.cli.contracts.prices import prices_of
 
     if output.json:
         told = {"function": function, "status": outcome.status.value, "trap": outcome.trap.name, "code": outcome.code}

@@ -21,8 +21,8 @@ from quorate.model.finding import KNOWN_MAX, WANTED
 from quorate.model.job import JobCore
 from quorate.model.units import Millis, NodeId
 from quorate.node.board import BoardReply
-from quorate.node.roles.requester.offers import Offers
-from quorate.node.roles.requester.trade import Trade
+from quorate.node.roles.requester.buying.offers import Offers
+from quorate.node.roles.requester.buying.trade import Trade
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 

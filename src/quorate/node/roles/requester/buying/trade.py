@@ -14,7 +14,7 @@ from quorate.jobs.explain import removal_note
 from quorate.jobs.holding import as_held
 from quorate.jobs.quote import quoted
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
-from quorate.market.awarding import foreseen
+from quorate.market.asks.awarding import foreseen
 from quorate.market.book import Book, Listing
 from quorate.market.experience import STRANGER
 from quorate.market.finding import Wanted
@@ -31,7 +31,7 @@ from quorate.model.submission import QuoteRequest
 from quorate.model.transaction import AskStanding, Standing
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.views import Quote
-from quorate.node.roles.requester.spreader import Spreader
+from quorate.node.roles.requester.buying.spreader import Spreader
 
 ASK_EVERY_MS = 1_000
 WEIGH_EVERY_MS = 200

@@ -8,7 +8,7 @@ from quorate.jobs.requester.state import Unmatched
 from quorate.market.book import Listing
 from quorate.model.job import JobCore
 from quorate.model.units import NodeId
-from quorate.node.roles.requester.reservations import ReservationDesk
+from quorate.node.roles.requester.buying.reservations import ReservationDesk
 
 NO_RESERVATION = "you have no reservation with these times and machines; fix: quorate reservation list"
 

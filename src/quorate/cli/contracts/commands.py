@@ -1,5 +1,5 @@
 """`quorate contract`: contracts of the contract machine. The commands in this file work on this machine and send
-nothing. Those that need a network are in `contract_calls.py`.
+nothing. Those that need a network are in `calls.py`.
 
 Contracts run here on the reference interpreter. It decides what a contract does and what it costs.
 """
@@ -12,9 +12,9 @@ from typing import Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import contract_calls as calls
 from quorate.cli import render
-from quorate.cli.contract_inputs import (
+from quorate.cli.contracts import calls
+from quorate.cli.contracts.inputs import (
     NO_ONE,
     context_of,
     load_contract,
@@ -23,7 +23,7 @@ from quorate.cli.contract_inputs import (
     read_text,
     write_file,
 )
-from quorate.cli.contract_outcomes import exit_code, plain, show
+from quorate.cli.contracts.outcomes import exit_code, plain, show
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.doors import problems
@@ -40,10 +40,10 @@ app = App(
     ),
 )
 
-app.command("quorate.cli.contract_test:app", name="test", help="Run the tests that lie beside a contract.")
-app.command("quorate.cli.contract_cost:app", name="cost", help="What calls of a contract cost, in cycles.")
+app.command("quorate.cli.contracts.testing:app", name="test", help="Run the tests that lie beside a contract.")
+app.command("quorate.cli.contracts.cost:app", name="cost", help="What calls of a contract cost, in cycles.")
 app.command(
-    "quorate.cli.contract_vectors:app", name="verify-vectors", help="Hold this machine's engines to the vectors."
+    "quorate.cli.contracts.vectors:app", name="verify-vectors", help="Hold this machine's engines to the vectors."
 )
 
 

@@ -1,0 +1,1 @@
+"""`quorate contract`. `commands` lists its commands."""

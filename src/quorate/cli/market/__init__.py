@@ -1,0 +1,1 @@
+"""The commands of the market, and what `--buy` adds to `quorate run`."""
