@@ -2197,7 +2197,7 @@ type Renewed struct {
 func (Renewed) ValueNoun() string { return "renewed" }
 
 // `kind` says what the account did. All but attempted and dissented change the score of its operator. `absent` stands
-// for one hour.
+// for one hour. An account is `cleared` if the jury that had refuted it is refuted in turn.
 type ReputationEvent struct {
 	Account Digest `json:"account"`
 	Kind    string `json:"kind"`

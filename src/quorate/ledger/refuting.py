@@ -1,7 +1,8 @@
 """What follows when a jury has another result than the job that it judged (docs/adr/0118).
 
 The members that had agreed on the first result lose their bonds, and their operators their scores. This happens once
-for a job. The same result changes nothing, and neither does a jury without a quorum.
+for a job. The same result changes nothing, and neither does a jury without a quorum. If the first job was itself a
+jury, those whom it had refuted are cleared.
 
 A contract keeps its state. Money may have left it, and later calls have built on it, so nothing could be taken back
 without harming others. Its panel is drawn anew.
@@ -53,6 +54,7 @@ def ruled(state: State, escrow: Escrow, vote: Vote | None, settlement: Settlemen
         state = credited(state, paid.account, paid.amount_micro)
         state = noted(state, paid.account, movement(state, paid.amount_micro, "bond", dispute.job, paid.source))
     scores = tuple(ReputationEvent(member, "refuted") for member in dispute.members)
+    scores += tuple(ReputationEvent(member, "cleared") for member in _refuted_by(first))
     state = with_reputation(state, scores)
     if first:
         slashed = tuple(dict.fromkeys((*first.slashed, *dispute.members)))
@@ -64,3 +66,8 @@ def ruled(state: State, escrow: Escrow, vote: Vote | None, settlement: Settlemen
         settlement, payments=(*settlement.payments, *payments), reputation=(*settlement.reputation, *scores)
     )
     return Ruled(replace(state, cases=state.cases.put(dispute.job, record)), settlement, (event,))
+
+
+def _refuted_by(escrow: Escrow | None) -> tuple[NodeId, ...]:
+    events = escrow.settlement.reputation if escrow and escrow.settlement else ()
+    return tuple(event.account for event in events if event.kind == "refuted")

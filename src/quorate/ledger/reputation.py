@@ -6,6 +6,7 @@ All machines of an operator share it, so a new machine inherits it and a new key
     absent, for one hour   takes 1/16, rounded up, but never below the gate: whoever was only away may come back
     withheld               halves it
     refuted, equivocated   set it to 0
+    cleared                raises it to 500, so that a false jury does not shut an operator out for ever
 
 Dissent and attempts without a quorum change nothing, because they prove no fault (R7).
 """
@@ -37,6 +38,8 @@ def moved(score: int, kind: str, gate: int) -> int:
         return score + -(-(SCORE_MAX - score) // AGREED_SHARE)
     if kind == "absent":
         return max(min(score, gate), score + score // -ABSENT_SHARE)
+    if kind == "cleared":
+        return max(score, SCORE_AT_START)
     if kind == "withheld":
         return score // 2
     return 0 if kind in ("refuted", "equivocated") else score

@@ -24,10 +24,10 @@ class Payment(Part, frozen=True):
 
 class ReputationEvent(Part, frozen=True):
     """`kind` says what the account did. All but attempted and dissented change the score of its operator. `absent`
-    stands for one hour."""
+    stands for one hour. An account is `cleared` if the jury that had refuted it is refuted in turn."""
 
     account: Node
-    kind: Literal["agreed", "attempted", "dissented", "withheld", "equivocated", "refuted", "absent"]
+    kind: Literal["agreed", "attempted", "dissented", "withheld", "equivocated", "refuted", "cleared", "absent"]
 
 
 class CallSettled(Part, frozen=True):

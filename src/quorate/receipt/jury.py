@@ -21,7 +21,7 @@ LEDGER_SAYS = (
 def without_refutation(exam: Exam, settlement: Settlement) -> Settlement:
     """Checks the lost bonds and scores. Returns the rest, which is the settlement of an ordinary job."""
     dispute, vote = exam.job.core.disputes, exam.receipt.verdict.vote
-    scores = tuple(event for event in settlement.reputation if event.kind == "refuted")
+    scores = tuple(event for event in settlement.reputation if event.kind in ("refuted", "cleared"))
     if not scores:
         return settlement
     require(dispute is not None, "the settlement refutes members, and the job is no jury")
@@ -29,7 +29,9 @@ def without_refutation(exam: Exam, settlement: Settlement) -> Settlement:
     differs = settlement.accepted and (vote is None or dispute.is_refuted_by(vote))
     require(differs, "the settlement refutes a result that the jury did not contradict")
     accused = tuple(ReputationEvent(member, "refuted") for member in dispute.members)
-    require(scores == accused, "the settlement refutes others than those who had agreed")
+    require(scores[: len(accused)] == accused, "the settlement refutes others than those who had agreed")
+    cleared = tuple(ReputationEvent(member, "cleared") for member in dispute.harmed)
+    require(scores[len(accused) :] in ((), cleared), "the settlement refutes or clears others than the dispute names")
     taken = tuple(paid for paid in settlement.payments if paid.reason == "slash" and paid.source in dispute.members)
     lost = {member: sum(paid.amount_micro for paid in taken if paid.source == member) for member in dispute.members}
     require(max(lost.values()) <= exam.agreement.bond_micro, "a member loses more than its bond")

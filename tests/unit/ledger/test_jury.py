@@ -219,7 +219,7 @@ def test_a_refuted_call_keeps_its_effect_and_loses_its_panel() -> None:
 
 
 def test_colluders_with_the_threshold_of_a_jury_take_an_honest_bond_and_an_appeal_takes_theirs() -> None:
-    world = town(11)
+    world = town(11, gate=200)
     honest = settled(world, "right")
     (victim,), jury = honest.cohort(), jury_of(honest)
     decided(jury, "agreed among us")
@@ -228,7 +228,8 @@ def test_colluders_with_the_threshold_of_a_jury_take_an_honest_bond_and_an_appea
     appeal = jury_of(jury)
     paid = decode(decided(appeal, "right").events[0].event, Settlement).paid_micro
     assert standing(world, jury.members) == [(20_000 - BOND, 0)] * 3
-    assert (world.balance(victim), world.score(victim)) == (had + 3 * BOND - paid, 0)
+    assert (world.balance(victim), world.score(victim)) == (had + 3 * BOND - paid, 500)
+    world.stand(world.identities[victim], capabilities=CAPABLE, issued_ms=world.now + 1)
 
 
 def test_colluders_who_order_the_jobs_themselves_see_each_draw_for_the_price_of_one_run() -> None:

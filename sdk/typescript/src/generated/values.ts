@@ -2437,11 +2437,11 @@ export interface Renewed {
 
 /**
  * `kind` says what the account did. All but attempted and dissented change the score of its operator. `absent` stands
- * for one hour.
+ * for one hour. An account is `cleared` if the jury that had refuted it is refuted in turn.
  */
 export interface ReputationEvent {
   readonly account: Uint8Array;
-  readonly kind: "absent" | "agreed" | "attempted" | "dissented" | "equivocated" | "refuted" | "withheld";
+  readonly kind: "absent" | "agreed" | "attempted" | "cleared" | "dissented" | "equivocated" | "refuted" | "withheld";
 }
 
 /**
