@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Final, Literal
+from typing import Annotated, Final, Literal, NamedTuple
 
 import msgspec
 
@@ -18,13 +18,38 @@ BATCH_JOBS_MAX = 256
 MACHINES_MAX = 64
 Jobs = Annotated[int, msgspec.Meta(ge=1, le=BATCH_JOBS_MAX)]
 MachineCount = Annotated[int, msgspec.Meta(ge=0, le=MACHINES_MAX)]
+HoldKind = Literal["firm", "reserved", "stoppable"]
+
+
+class WayTraits(NamedTuple):
+    """`terms` are the fields of `Buy` that a user may give, and `needed` those that must be given. If a way
+    `is_of_one`, one provider runs the job unless the user names a proof. If it `is_free`, an offer with a price for the
+    job is refused."""
+
+    terms: tuple[str, ...]
+    needed: tuple[str, ...] = ()
+    hold: HoldKind = "firm"
+    is_of_one: bool = False
+    is_free: bool = False
+
+
+WAYS: Final[dict[str, WayTraits]] = {
+    NOW: WayTraits(()),
+    "negotiate": WayTraits(("price_micro", "answer_ms"), needed=("price_micro",)),
+    "auction": WayTraits(("price_micro", "answer_ms", "jobs")),
+    "stoppable": WayTraits(("price_micro", "answer_ms"), hold="stoppable", is_of_one=True),
+    "reserved": WayTraits(
+        ("answer_ms", "from_ms", "until_ms", "machines"), hold="reserved", is_of_one=True, is_free=True
+    ),
+    "friend": WayTraits(("answer_ms",), is_of_one=True, is_free=True),
+}
 
 
 class Hold(Part, frozen=True):
     """A `firm` job runs to its end. A `stoppable` one may be stopped after a notice. With `reserved`, so many
     `machines` are kept from `from_ms` until `until_ms`. These three fields are 0 for the other kinds."""
 
-    kind: Literal["firm", "reserved", "stoppable"]
+    kind: HoldKind
     from_ms: Ms
     until_ms: Ms
     machines: MachineCount
@@ -54,6 +79,7 @@ class Buy(Part, frozen=True):
     @property
     def hold(self) -> Hold:
         """What the offers for this job must say."""
-        if self.way == "reserved":
-            return Hold(kind="reserved", from_ms=self.from_ms, until_ms=self.until_ms, machines=self.machines)
-        return STOPPABLE if self.way == "stoppable" else FIRM
+        kind = WAYS[self.way].hold
+        if kind == "reserved":
+            return Hold(kind=kind, from_ms=self.from_ms, until_ms=self.until_ms, machines=self.machines)
+        return STOPPABLE if kind == "stoppable" else FIRM

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from quorate.market.finding import Ring, topic
+from quorate.market.finding import topic
 from quorate.model.units import Millis, NodeId
 from quorate.node.membership import Membership
 from quorate.ports import Transport
@@ -53,7 +53,3 @@ class Board:
 
         await self._transport.ask(pattern, answered, ANSWER_WAIT_MS)
         return list(replies.values())
-
-    async def ask_everywhere(self, subject: str) -> list[BoardReply]:
-        """For a subject that few answer."""
-        return await self.ask(Ring().pattern(subject))

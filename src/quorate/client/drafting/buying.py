@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TypedDict, cast
 
 from quorate.errors import ContradictoryOptions, InvalidField
-from quorate.model.buying import ANSWER_MS, BATCH_JOBS_MAX, MACHINES_MAX, NOW, Buy, Way
+from quorate.model.buying import ANSWER_MS, BATCH_JOBS_MAX, MACHINES_MAX, NOW, WAYS, Buy, Way
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, MicroCredits, Millis
 
 
@@ -18,27 +18,17 @@ class BuyTerms(TypedDict, total=False):
     machines: int | None
 
 
-TERMS: dict[str, tuple[str, ...]] = {
-    NOW: (),
-    "negotiate": ("price_micro", "answer_ms"),
-    "auction": ("price_micro", "answer_ms", "jobs"),
-    "stoppable": ("price_micro", "answer_ms"),
-    "reserved": ("answer_ms", "from_ms", "until_ms", "machines"),
-    "friend": ("answer_ms",),
-}
-"""The terms that each way has."""
-NEEDED = {"negotiate": "price_micro"}
 MOST = {"answer_ms": HOUR_MS, "jobs": BATCH_JOBS_MAX, "machines": MACHINES_MAX}
 
 
 def buy_of(way: str, terms: BuyTerms) -> Buy | None:
     """None buys at the standing prices. Raises a UserError."""
-    if way not in TERMS:
-        raise InvalidField(repr(way)[:40], field="buy", limit=", ".join(TERMS), fix="choose one of them")
+    if way not in WAYS:
+        raise InvalidField(repr(way)[:40], field="buy", limit=", ".join(WAYS), fix="choose one of them")
     given = {name: amount for name, amount in terms.items() if amount is not None}
     amounts = {name: _checked(way, name, amount) for name, amount in given.items()}
-    if way in NEEDED and NEEDED[way] not in amounts:
-        raise InvalidField("missing", field=NEEDED[way], fix=f"buy {way} needs it")
+    if missing := [name for name in WAYS[way].needed if name not in amounts]:
+        raise InvalidField("missing", field=missing[0], fix=f"buy {way} needs it")
     if way == NOW:
         return None
     return Buy(
@@ -48,18 +38,18 @@ def buy_of(way: str, terms: BuyTerms) -> Buy | None:
         jobs=amounts.get("jobs", 1),
         from_ms=Millis(amounts.get("from_ms", 0)),
         until_ms=Millis(amounts.get("until_ms", 0)),
-        machines=amounts.get("machines", 1 if "machines" in TERMS[way] else 0),
+        machines=amounts.get("machines", 1 if "machines" in WAYS[way].terms else 0),
     )
 
 
 def is_of_one(buy: Buy | None) -> bool:
     """Whether one provider runs the job unless the user names a proof. In a quorum, no save could go on."""
-    return buy is not None and buy.way in ("friend", "reserved", "stoppable")
+    return buy is not None and WAYS[buy.way].is_of_one
 
 
 def _checked(way: str, name: str, amount: object) -> int:
-    if name not in TERMS[way]:
-        ways = " or ".join(other for other, names in TERMS.items() if name in names)
+    if name not in WAYS[way].terms:
+        ways = " or ".join(other for other, traits in WAYS.items() if name in traits.terms)
         fix = f"buy {ways}, or leave it out" if ways else "leave it out"
         raise ContradictoryOptions(f"given with buy {way}", field=name, fix=fix)
     most = MOST.get(name, AMOUNT_MAX)

@@ -13,6 +13,7 @@ from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.run import RunRequest
 from quorate.client.keyring import keyring_of
 from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.model.buying import WAYS
 from quorate.model.demands import ProofMethod
 from quorate.model.units import HOUR_MS, MIB
 from quorate.node.config import home_folder
@@ -78,7 +79,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     def applied(self, builder: Builder) -> Builder:
         builder.operators(*self.operators).name(self.name).allow(*self.allow)
-        if self.buy in ("stoppable", "reserved"):
+        if self.buy in WAYS and WAYS[self.buy].hold != "firm":
             fix = "run a script with quorate run, or a draft with Client.run"
             raise ContradictoryOptions("a call of a function cannot go on after a stop", field="buy", fix=fix)
         builder.buy(self.buy, price_micro=self.price)

@@ -10,7 +10,7 @@ import msgspec
 from quorate.market.pricing import in_tiers, price_at_most
 from quorate.market.repricing import PriceRule, bid_level, prices_at
 from quorate.model.ask import Ask
-from quorate.model.buying import FIRM
+from quorate.model.buying import WAYS
 from quorate.model.offer import Offer, Prices
 from quorate.model.units import CLOCK_SKEW_MS_MAX, HOUR_MS
 
@@ -34,7 +34,7 @@ def unanswerable(ask: Ask, standing: Offer, now_ms: int) -> str:
         return "the ask is over"
     if ask.holds_until_ms > now_ms + 2 * HOUR_MS:
         return "an offer holds for two hours at most"
-    if ask.hold.kind != (ask.way if ask.way in ("stoppable", "reserved") else FIRM.kind):
+    if ask.hold.kind != WAYS[ask.way].hold:
         return f"buy {ask.way} has no hold {ask.hold.kind}"
     offered = {*standing.capabilities, *(tier.name for tier in standing.tiers)}
     if lacking := [word for word in (*wanted.capabilities, *wanted.privacy) if word not in offered]:

@@ -3,7 +3,7 @@
     asking ──closing──▶ opening ──all opened, or the time is over──▶ answered ──the offers end──▶ done
        └── no auction: the replies are the offers ──────────────────────▲
 
-The machine only collects offers. `market.awarding` makes rosters of them. Every letter is sent after the save, so a
+The machine only collects offers. `awarding.py` makes rosters of them. Every letter is sent after the save, so a
 restarted node repeats the same ask and the same closing.
 """
 

@@ -19,6 +19,7 @@ from quorate.market.book import Listing
 from quorate.market.matching import Match, MatchRequest, NoMatch, Removal, Scores, match, terms_among
 from quorate.market.pricing import job_price_at_most, priced, prices_for
 from quorate.model.ask import Ask
+from quorate.model.buying import WAYS
 from quorate.model.codec import decode
 from quorate.model.offer import Offer
 from quorate.model.units import AMOUNT_MAX, ROUNDS_MAX, MicroCredits
@@ -89,7 +90,7 @@ def _counting(request: MatchRequest, asking: AskState) -> tuple[list[Listing], l
             continue
         offer = decode(one.offer.body, Offer)
         cost = job_price_at_most(prices_for(request.job.core, offer), request.job)
-        if asking.ask.way in ("friend", "reserved") and (cost or offer.prices.attempt_micro):
+        if WAYS[asking.ask.way].is_free and (cost or offer.prices.attempt_micro):
             lost.append(Removal(one.provider, "price", f"asks money for a job that buys {asking.ask.way}"))
         elif most and cost > most:
             lost.append(Removal(one.provider, "price", f"asks {cost:,} micro-credits a run, the limit is {most:,}"))

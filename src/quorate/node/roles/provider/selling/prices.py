@@ -1,4 +1,4 @@
-"""Keeps a provider's tariff (`market/repricing.py`), measures how busy it is, and has each new price offered.
+"""Keeps a provider's price rule (`market/repricing.py`), measures how busy it is, and has each new price offered.
 
 An offer is binding until it expires. So a new price never changes what an earlier offer has promised.
 """
