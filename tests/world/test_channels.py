@@ -116,6 +116,22 @@ def test_a_channel_pays_for_a_spot_job_whose_check_gets_an_escrow() -> None:
     play(story, providers=3)
 
 
+def test_a_spot_check_that_found_no_ledger_is_made_at_the_next_opening() -> None:
+    async def story(world: World) -> None:
+        await opened(world)
+        await world.computers["sequencer"].kill()
+        await asyncio.sleep(4)
+        client = owner(world, "Minimal")
+        result = await client.run(reverse(b"abc").proof("spot", one_in=1).build())
+        assert result.check_line.startswith("not checked")
+        await world.computers["sequencer"].start()
+        await asyncio.sleep(5)
+        again = await client.result(result.job)
+        assert again.is_checked, again.check_line
+
+    play(story, providers=2)
+
+
 def test_work_goes_on_without_the_ledger_and_a_quorum_is_refused_by_name() -> None:
     async def story(world: World) -> None:
         channel, before = await opened(world)

@@ -25,7 +25,7 @@ from quorate.crypto.digests import blob_digest, body_digest, digest
 from quorate.crypto.signing import Identity
 from quorate.doors import verbs
 from quorate.doors.problems import error_named
-from quorate.errors import BadCommitment, QuorateError, WrongResult
+from quorate.errors import BadCommitment, JobError, QuorateError, WrongResult
 from quorate.execute.kinds import kind_of
 from quorate.market.placing import beyond_class, hindrance
 from quorate.model.codec import decode
@@ -51,6 +51,8 @@ class Buyer(Protocol):
     async def quote(self, draft: Draft) -> Quote: ...
 
     async def submit(self, draft: Draft, key: str = "") -> str: ...
+
+    async def knows(self, key: str, draft: Draft) -> bool: ...
 
     async def wait(self, job: str, *, final: bool = True) -> Result: ...
 
@@ -145,6 +147,13 @@ class SpotChecks:
         """The key makes sure that an interrupted check is not paid for twice."""
         if (quote := await self._buyer.quote(draft)).error:
             raise error_named(quote.error, quote.detail)
+        while await self._buyer.knows(key, draft):
+            with contextlib.suppress(JobError):  # a check that has failed must not keep the job unchecked for ever
+                return await self._bought(draft, key)
+            key = digest("spot again", key.encode()).hex()
+        return await self._bought(draft, key)
+
+    async def _bought(self, draft: Draft, key: str) -> tuple[str, Sequence[Element]]:
         job = await self._buyer.submit(draft, key)
         elements = (await self._buyer.wait(job, final=False)).elements()
         return (await self._buyer.status(job)).operator, elements
