@@ -17,7 +17,7 @@ from quorate.node.config import NodeConfig
 from quorate.node.roles.provider.memory import within_caps
 from quorate.node.site import localnet
 from quorate.node.site.caps import NodeCaps
-from quorate.node.site.configs import Switches
+from quorate.node.site.configs import Switches, configure, first_config, save_config
 from quorate.node.site.extras import Extras
 
 SPIN = '(module (func (export "run") (loop (br 0))))'
@@ -68,3 +68,14 @@ def test_caps_that_cannot_be_kept_are_refused_before_anything_is_made(
 def test_a_profile_cannot_hold_guests_on_a_cluster() -> None:
     with pytest.raises(ContradictoryOptions, match="Ray"):
         Extras(ray="127.0.0.1:1", caps=SMALL.caps).check("provider")
+
+
+def test_a_promise_of_uptime_is_kept_at_the_joining_and_only_by_a_provider(tmp_path: Path) -> None:
+    promising = Extras(uptime_per_mille=990)
+    assert promising.added_to(first_config(tmp_path, "provider-1")).uptime_per_mille == 990
+    with pytest.raises(ContradictoryOptions, match="only a provider"):
+        promising.check("requester")
+    (tmp_path / "node").mkdir()
+    save_config(first_config(tmp_path, "node"))
+    with pytest.raises(ContradictoryOptions, match="only a provider"):
+        configure(tmp_path, Switches(uptime_per_mille=990))

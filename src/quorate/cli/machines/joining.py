@@ -73,6 +73,8 @@ class JoinOptions(DoorOptions, CapOptions):
     """With --role requester: run your jobs on this machine, free, unless you ask for a proof."""
     device_class: DeviceClass = "Gateway"
     """The class of this machine. A Minimal node buys every job."""
+    uptime: float = 0
+    """Promise to be there in so many percent of all hours, such as 99. Further missed hours cost score and stake."""
 
 
 USUAL = JoinOptions()
@@ -101,7 +103,7 @@ def join(
         Only become a member. Then start it with quorate node start, or by systemd.
     """
     from quorate.node.config import home_folder
-    from quorate.node.site import control, extras, joining
+    from quorate.node.site import configs, control, extras, joining
 
     home, invited = home_folder(), read_invitation(invitation)
     wishes = joining.Wishes(options.role, options.name, "" if options.listen == "none" else options.listen, options.hub)
@@ -112,6 +114,7 @@ def join(
             caps=options.caps(),
             runs_jobs=options.runs_jobs,
             device_class=options.device_class,
+            uptime_per_mille=configs.promised_per_mille(options.uptime),
         )
     )
     welcome = become_member(home, invited, wishes)

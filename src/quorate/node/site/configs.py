@@ -20,7 +20,7 @@ from quorate.node.config import NodeConfig, TcpDoor, load_config
 from quorate.node.home import is_local, start_command, stop_command
 from quorate.node.roles.provider.memory import slots_for_each
 from quorate.node.site.caps import NO_CAPS, NodeCaps
-from quorate.node.site.extras import check_door, prepare_workers, require_owner
+from quorate.node.site.extras import check_door, prepare_workers, require_owner, require_provider
 
 KEEP_DAYS_MAX = 36_500
 LEDGER_FOLDERS = ("sequencer", "validator")
@@ -122,6 +122,7 @@ def configure(home: Path, switches: Switches) -> list[NodeConfig]:
         placed = [_placed(home / name / "config.json") for name in process_names(home)]
     configs = [replace(config, home=str(home), **changed) for config in caps.given_to(placed)]
     configs = [replace(config, **own) if config.name == "node" else config for config in configs]
+    require_provider(switches.uptime_per_mille, [role for config in configs for role in config.roles])
     for config in configs:
         check_door(config.door)
         require_owner(config.runs_jobs, config.roles)

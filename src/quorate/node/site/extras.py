@@ -33,6 +33,7 @@ class Extras:
     caps: NodeCaps = NO_CAPS
     runs_jobs: bool = False
     device_class: DeviceClass = "Gateway"
+    uptime_per_mille: int = 0
 
     def check(self, role: str) -> None:
         """Tries each, before anything is made or an invitation is spent."""
@@ -44,6 +45,7 @@ class Extras:
         if self.ray and has_profile:
             raise no_profile_on_ray()
         require_owner(self.runs_jobs, (role,))
+        require_provider(self.uptime_per_mille, (role,))
         if self.ray:
             from quorate.execute.cluster.engine import require_cluster
 
@@ -60,7 +62,7 @@ class Extras:
         if self.bucket:
             (config.folder / BUCKET_KEY).unlink(missing_ok=True)  # of a join that was interrupted
             write_secret(config.folder / BUCKET_KEY, self.credentials)
-        (config,) = self.caps.given_to([config])
+        (config,) = self.caps.given_to([replace(config, uptime_per_mille=self.uptime_per_mille)])
         config = replace(config, sim_enclave=self.sim_enclave, runs_jobs=self.runs_jobs, device_class=self.device_class)
         prepare_workers(config)
         return replace(
@@ -81,6 +83,11 @@ def prepare_workers(config: NodeConfig) -> None:
 def require_owner(runs_jobs: bool, roles: Sequence[str]) -> None:
     if runs_jobs and "requester" not in roles:
         raise ContradictoryOptions("only a requester's node has jobs of its own", field="runs-jobs", fix="leave it out")
+
+
+def require_provider(uptime_per_mille: int | None, roles: Sequence[str]) -> None:
+    if uptime_per_mille and "provider" not in roles:
+        raise ContradictoryOptions("only a provider promises it", field="uptime", fix="leave it out")
 
 
 def check_door(door: TcpDoor | None) -> None:
