@@ -1,10 +1,10 @@
-"""Functions in each way to pay and to buy."""
+"""Functions, proofs and the ways to buy in one job."""
 
 from __future__ import annotations
 
 from tests.world.test_channels import close_and_compare, opened, paid
 from tests.world.test_functions import bought, call, sell, sold
-from tests.world.test_placing import owner
+from tests.world.test_placing import owner, reverse
 from tests.world.world import World, play
 
 from quorate.model.offer import prices_of
@@ -38,3 +38,8 @@ def test_a_function_that_is_not_exact_is_checked_by_another_operator() -> None:
         assert result.is_checked, result.check_line
 
     play(story, providers=2)
+
+
+def test_a_stoppable_draft_does_not_take_the_proof_from_the_next_one_of_its_builder() -> None:
+    builder = reverse(b"abc")
+    assert [builder.buy(way).build().proof.method for way in ("stoppable", "now")] == ["trust", "rerun"]

@@ -9,6 +9,7 @@ Longer than 500 lines because `Builder` has one short method for each part of a 
 
 from __future__ import annotations
 
+import copy
 import os
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Literal, Unpack
@@ -400,8 +401,8 @@ class Builder:
         if self._module is None:
             raise InvalidField("missing", field="wasm", fix="give a module: .wasm(bytes or path)")
         self._refuse_unused()
-        if is_of_one(self._rest.get("buy")) and self._replicas is None:
-            self._method = self._method or TRUST.method
+        if is_of_one(self._rest.get("buy")) and self._replicas is None and self._method is None:
+            return copy.copy(self).proof(TRUST.method).build()  # a copy, so that the next draft keeps its proof
         given = self._input or Given(False, b"", 1, False)
         limits, rest = self._limited(given.elements), dict(self._rest)
         _check_media(given.items, rest.get("input_media", ""), rest.get("output_media", ""))
