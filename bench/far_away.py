@@ -44,7 +44,7 @@ def far_requester(lan: Lan) -> Host:
     founder.quorate("network", "create", "--listen", f"{founder.address}:7700")
     for provider in providers:
         join(provider, invitation(founder))
-    join(requester, invitation(founder), "--role", "requester")
+    join(requester, invitation(founder), "--role", "requester", "--no-runs-jobs")
     await_providers(requester, *(provider.name for provider in providers))
     return requester
 

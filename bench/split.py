@@ -88,7 +88,7 @@ def over_a_link(model: bytes, mbit: int, round_trip_ms: int) -> str:
         requester = lan.host("c", delay_ms=round_trip_ms // 2, bytes_per_s=mbit * 125_000)
         founder.quorate("network", "create", "--listen", f"{founder.address}:7700")
         join(provider, invitation(founder))
-        join(requester, invitation(founder), "--role", "requester")
+        join(requester, invitation(founder), "--role", "requester", "--no-runs-jobs")
         await_providers(requester, provider.name)
         split_ms, whole_ms = compared(requester.home, model, PAIRS_FAR)
     return f"{split_ms / whole_ms:.2f} x ({split_ms:.0f} ms by {whole_ms:.0f} ms)"

@@ -212,7 +212,7 @@ def test_a_restored_validator_signs_no_height_twice(sites: Path, client: Quorate
 if LONG > 1:
 
     def test_all_others_start_again_and_work_without_the_founder(sites: Path, client: Quorate) -> None:
-        answer(sites / "u", "node", "join", invitation(sites / "a"), "--role", "requester")
+        answer(sites / "u", "node", "join", invitation(sites / "a"), "--role", "requester", "--no-runs-jobs")
         others = [sites / name for name in (*JOINED, *"pqru")]
         with connect(sites / "u") as user:
             until(lambda: user.node_state().offers == 3, WAIT_S, 0.2)

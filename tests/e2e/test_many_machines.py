@@ -25,6 +25,7 @@ from quorate import Quorate
 
 pytestmark = pytest.mark.skipif(bool(lacking()), reason=lacking())
 
+BUYER = ("--role", "requester", "--no-runs-jobs")
 JOBS = 50
 ADVICE = "WireGuard or Tailscale"
 
@@ -53,7 +54,7 @@ def test_a_network_grows_and_loses_members_while_it_works(lan: Lan) -> None:
     is_refused(d.tries("node", "join", first), "InvitationRefused")
     assert not list(d.home.rglob("*.key"))
     is_refused(b.tries("node", "join", first), "AlreadyJoined")
-    join(laptop, invitation(a), "--role", "requester")
+    join(laptop, invitation(a), *BUYER)
     all_serve(laptop, "b", "c")
     join(d, invitation(a))
     await_providers(a, "b", "c", "d")
@@ -129,9 +130,9 @@ def test_providers_behind_nats_serve_all_but_a_requester_behind_another(lan: Lan
     join(lan.behind_nat("b"), create(founder, founder.address))
     join(lan.behind_nat("c"), invitation(founder), "--listen", "none")
     all_serve(founder, "b", "c")
-    all_serve(join(lan.host("later"), invitation(founder), "--role", "requester"), "b", "c")
+    all_serve(join(lan.host("later"), invitation(founder), *BUYER), "b", "c")
 
-    laptop = join(lan.behind_nat("laptop"), invitation(founder), "--role", "requester")
+    laptop = join(lan.behind_nat("laptop"), invitation(founder), *BUYER)
     with quorate.connect(laptop.home) as client:
         until(lambda: "2 more cannot be reached" in client.quote(private(b"")).detail, PATIENCE_S, 0.2)
     is_refused(laptop.tries("run", str(guests.ANSWER)), "CohortTooLarge", ADVICE)
@@ -145,7 +146,7 @@ def test_hubs_carry_a_job_between_two_nats(lan: Lan) -> None:
     founder = lan.host("founder")
     made = founder.asks("network", "create", "--listen", f"{founder.address}:7700", "--hubs")
     join(lan.behind_nat("b"), made["invitation"])
-    laptop = join(lan.behind_nat("laptop"), invitation(founder), "--role", "requester")
+    laptop = join(lan.behind_nat("laptop"), invitation(founder), *BUYER)
     all_serve(laptop, "b", given=os.urandom(200_000))
 
 
@@ -169,7 +170,7 @@ def test_validators_halt_in_a_partition_and_go_on_when_it_heals(lan: Lan) -> Non
 def test_a_network_without_ipv4(lan: Lan) -> None:
     """The long mode has twenty providers."""
     founder, names = lan.host("founder", ipv4=False), [f"p{number}" for number in range(20 if LONG > 1 else 1)]
-    laptop = join(lan.host("laptop", ipv4=False), create(founder, f"[{founder.address6}]"), "--role", "requester")
+    laptop = join(lan.host("laptop", ipv4=False), create(founder, f"[{founder.address6}]"), *BUYER)
     for name in names:
         join(lan.host(name, ipv4=False), invitation(founder))
     await_providers(laptop, *names)

@@ -17,6 +17,7 @@ from tests.support.repository import ROOT
 from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_address
 
 from quorate import connect
+from quorate.cli.machines.joining import JoinOptions
 from quorate.errors import (
     AlreadyJoined,
     ContradictoryOptions,
@@ -34,6 +35,7 @@ from quorate.node.site.joining import Wishes, join
 from quorate.node.site.processes import recorded
 
 EXAMPLE = ROOT / "examples" / "aggregation"
+SUMS = (str(EXAMPLE / "aggregation.wasm"), "--input", str(EXAMPLE / "input.json"))
 JOIN = [sys.executable, "-m", "quorate", "node", "join"]
 
 
@@ -52,8 +54,7 @@ def sites() -> Iterator[Path]:
 
 def run_a_job(home: Path) -> None:
     until(lambda: (view := control.node_view(home)) and view.offers and view.peers >= 2, 120, 0.1)
-    job = (str(EXAMPLE / "aggregation.wasm"), "--input", str(EXAMPLE / "input.json"), "--proof", "trust")
-    done = quorate(home, "run", *job, timeout_s=COMMAND_S)
+    done = quorate(home, "run", *SUMS, "--proof", "trust", timeout_s=COMMAND_S)
     assert '"sum":752200' in done.stdout, done.stderr
 
 
@@ -78,7 +79,22 @@ def test_a_requester_joins_and_gets_a_valid_receipt(sites: Path) -> None:
     run_a_job(home)
     answer(home, "receipt", "--out", receipt)
     assert quorate(home, "verify", receipt).stdout.startswith("valid")
+    assert quorate(home, "run", *SUMS, timeout_s=COMMAND_S).stderr.endswith(", here, free\n")
     control.down(home)
+
+
+def test_a_joined_provider_runs_the_job_of_its_owner_but_buys_none(sites: Path) -> None:
+    done = quorate(sites / "b", "run", *SUMS, timeout_s=COMMAND_S)
+    assert '"sum":752200' in done.stdout, done.stderr
+    assert done.stderr.endswith(", here, free\n")
+    is_refused(quorate(sites / "b", "run", *SUMS, "--proof", "trust"), "MissingKey", "cannot buy")
+
+
+def test_a_requester_on_a_small_board_gets_no_workers() -> None:
+    assert JoinOptions(role="requester").has_own_workers()
+    assert not JoinOptions(role="requester", profile="pi-zero-2w").has_own_workers()
+    assert not JoinOptions(role="requester", device_class="Minimal").has_own_workers()
+    assert not JoinOptions(role="requester", runs_jobs=False).has_own_workers()
 
 
 def test_a_provider_has_a_door_of_its_owner_and_takes_no_jobs_there(sites: Path) -> None:

@@ -17,6 +17,8 @@ from quorate.client.result_files import save_files
 from quorate.doors.problems import exit_code
 from quorate.errors import ContradictoryOptions, UserError, WorldError
 from quorate.model.network import LIMITS_MAX
+from quorate.model.offer import tiers_of
+from quorate.model.program import TIER_LIMITS
 from quorate.node.config import home_folder, load_config
 from quorate.verify.methods import OWN
 
@@ -40,8 +42,20 @@ class _Terms(NamedTuple):
     job: str = ""
 
 
+def _network_options(options: JobOptions, *others: str) -> list[str]:
+    return [name for name in (*FOR_NETWORKS, *others) if getattr(options, name) != getattr(JobOptions, name)]
+
+
+def is_on_own_server(options: JobOptions, key: str) -> bool:
+    """Whether a job that asks for nothing of a network was typed on a joined provider that is no small board. Such a
+    node takes no jobs of its owner, so the command stands in for it."""
+    config = load_config(home_folder() / "node" / "config.json")
+    is_small = config.device_profile or len(tiers_of(config.device_class)) < len(TIER_LIMITS)
+    return "provider" in config.roles and not (is_small or config.ray or key or _network_options(options, "privacy"))
+
+
 def refuse_network_options(options: JobOptions, key: str, *others: str) -> None:
-    given = [name for name in (*FOR_NETWORKS, *others) if getattr(options, name) != getattr(JobOptions, name)]
+    given = _network_options(options, *others)
     if given or key:
         field = given[0].rstrip("_").replace("_", "-") if given else "key"
         raise ContradictoryOptions("given with --here, which asks no providers", field=field, fix="give one of them")

@@ -20,6 +20,7 @@ from quorate.cli.options import CLOCKS, WHAT, JobOptions, per_mille
 from quorate.cli.quoting import fitted_soon, print_quote_of
 from quorate.cli.results import Out
 from quorate.cli.watching import Teller, ending, follow, passing_teller
+from quorate.node.home import has_no_user, home_path
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -102,6 +103,10 @@ def run(
             else verbs.run(verbs.call_of(options, words), output, key)
         )
     where = destination(out, older=options.wasm is not None)
+    if not here and has_no_user(home_path()):
+        from quorate.cli.here import is_on_own_server
+
+        here = is_on_own_server(options, key)
     if here:
         from quorate.cli.here import forced_here, is_for_node, stand_in
 

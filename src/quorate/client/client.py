@@ -102,7 +102,8 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
     genesis = load_genesis(folder)
     if user == USER and spans_machines(str(folder)) and not (folder / USER).exists():
         fix = "under another QUORATE_HOME: quorate node join INVITATION --role requester"
-        raise MissingKey(f"the node under {folder} has not joined as a requester", field="QUORATE_HOME", fix=fix)
+        said = f"the node under {folder} has not joined as a requester, so it cannot buy"
+        raise MissingKey(said, field="QUORATE_HOME", fix=fix)
     keyring = keyring_of(folder, user)
     notary = Notary(keyring.identity(), genesis, secrets.token_bytes)
     courier = courier_for(folder, user)

@@ -27,6 +27,12 @@ def spans_machines(home: str) -> bool:
     return os.path.exists(os.path.join(home, "network.cbor")) and not is_local(home)
 
 
+def has_no_user(home: str) -> bool:
+    """Whether this machine has joined in a role that submits no jobs, such as that of a provider."""
+    has_node = os.path.exists(os.path.join(home, "node", "config.json"))
+    return has_node and spans_machines(home) and not os.path.exists(os.path.join(home, "client"))
+
+
 def is_of_tenant(home: str) -> bool:
     """Whether `quorate tenant join` has made this home: it has keys and the address of a door, but no node."""
     return os.path.exists(os.path.join(home, "client", "door.json")) and not os.path.isdir(os.path.join(home, "node"))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Literal
 
@@ -66,6 +66,8 @@ class ExtraOptions(DoorOptions):
 
     bucket: str = ""
     """Copy blobs to s3://BUCKET or https://HOST/BUCKET, with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."""
+    runs_jobs: bool = False
+    """Run your own jobs on this machine, free, unless you ask for a proof. They then run beside the network's keys."""
 
 
 USUAL_RULES = RuleOptions()
@@ -93,7 +95,7 @@ def create(
 ) -> int:
     """Create a network and start it: the ledger, your node and the authority that admits other machines.
 
-    It prints the line with which the first machine joins. This machine runs no jobs itself.
+    It prints the line with which the first machine joins. This machine runs no jobs of others.
 
     Parameters
     ----------
@@ -124,7 +126,7 @@ def create(
         validators=_has_validators(rules),
         consensus_key=rules.consensus_key,
         hubs=rules.hubs,
-        extras=extras_of(extras.bucket, door=extras.tcp_door()),
+        extras=replace(extras_of(extras.bucket, door=extras.tcp_door()), runs_jobs=extras.runs_jobs),
         puzzle_bits=up_to(PUZZLE_BITS_MAX, rules.puzzle_bits, "puzzle-bits"),
     )
     home = home_folder()
@@ -143,6 +145,8 @@ def create(
     say_door(home)
     say_invitation(made)
     render.note("for each further operator: quorate network invite; a vote needs three")
+    if not extras.runs_jobs:
+        render.note("this node buys all your jobs; to run them here: quorate node stop, then node start --runs-jobs")
     if founding.validators:
         render.note("for each further validator: quorate ledger invite; with four, one may fail")
     if extras.bucket:

@@ -17,7 +17,7 @@ from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.cli.machines.founding import no_main_network
 from quorate.cli.machines.running import INVITATION_VARIABLE, say_node
-from quorate.model.offer import DeviceClass
+from quorate.model.offer import DeviceClass, tiers_of
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -69,10 +69,21 @@ class JoinOptions(DoorOptions, CapOptions):
     """Run guests on the Ray cluster at HOST:PORT. Whoever can use it can read jobs and take this node's keys."""
     sim_enclave: bool = False
     """Offer a SIMULATED enclave. It protects nothing from you; only jobs that allow it by name use it."""
-    runs_jobs: bool = False
-    """With --role requester: run your jobs on this machine, free, unless you ask for a proof."""
+    runs_jobs: Annotated[bool | None, Parameter(negative="--no-runs-jobs")] = None
+    """With --role requester: run your jobs on this machine, free, unless you ask for a proof (default: yes, but not
+    with a --profile)."""
     device_class: DeviceClass = "Gateway"
     """The class of this machine. A Minimal node buys every job."""
+
+    def has_own_workers(self) -> bool:
+        """A requester's node runs what it can. A small board buys, and so does a machine without a jail."""
+        from quorate.execute.report import machine_report
+        from quorate.model.profiles import profile_named
+
+        if self.runs_jobs is not None:
+            return self.runs_jobs
+        is_small = not tiers_of(self.device_class) or any(map(profile_named, self.caps().profiles))
+        return self.role == "requester" and not is_small and machine_report()["can_execute"]
 
 
 USUAL = JoinOptions()
@@ -110,7 +121,7 @@ def join(
             extras.extras_of(options.bucket, options.ray, options.tcp_door()),
             sim_enclave=options.sim_enclave,
             caps=options.caps(),
-            runs_jobs=options.runs_jobs,
+            runs_jobs=options.has_own_workers(),
             device_class=options.device_class,
         )
     )
