@@ -10,11 +10,14 @@ import msgspec
 import pytest
 from tests.support.long_mode import FULL, sample
 from tests.world.enclaves import enclave_draft
+from tests.world.guests import PROGRAM
 from tests.world.tenants import person
 from tests.world.test_placing import owner, reverse
 from tests.world.weather import Weather
 from tests.world.world import World, play
 
+from quorate import Job, ResourceLimits
+from quorate.cli.quoting import unused_channel
 from quorate.client.draft import Draft
 from quorate.errors import JobError, LedgerHalted, TooFewCredits, UnknownAccount, UnknownChannel
 from quorate.ledger.blocks import Block
@@ -185,6 +188,20 @@ def test_a_job_takes_an_escrow_if_the_channel_is_too_small_or_its_provider_is_si
         assert "is passed over" in " ".join(note.text for note in (await world.customers[0].status(job)).notes)
         assert (paid(world), len(world.money.settlements)) == (0, 2)
         await world.computers["p00"].start()
+
+    play(story, providers=2)
+
+
+def test_the_prompt_names_the_budget_with_which_a_job_fits_a_small_channel() -> None:
+    async def story(world: World) -> None:
+        client, usual = world.customers[0], Job.builder().wasm(PROGRAM).proof("trust").public_input(b"abc")
+        assert await unused_channel(client, await client.fit(usual.build())) == ""
+        await opened(world, 5_000)
+        assert (await unused_channel(client, await client.fit(usual.build()))).endswith("add --budget 5000")
+        small = await client.fit(usual.budget(5_000).limits(ResourceLimits(fuel=10**8)).build())
+        assert await unused_channel(client, small) == ""
+        await world.result(await world.submit(small.draft))
+        assert paid(world)
 
     play(story, providers=2)
 

@@ -11,7 +11,9 @@ from tests.world.guests import PROGRAM
 from tests.world.test_contract_calls import KEEPER
 from tests.world.world import LIMITS, World, play
 
-from quorate import Job, errors
+from quorate import Job, ResourceLimits, errors
+from quorate.cli.naming import member_names, named
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
 from quorate.model.codec import decode
 from quorate.model.scores import NEWEST
 from quorate.model.settlement import Settlement
@@ -47,6 +49,7 @@ def test_a_third_party_has_a_liar_refuted_by_the_three_others(validators: int) -
         had = [(await one.account()).balance_micro for one in (victim, accuser)]
         jury = await accuser.wait_settled(await accuser.dispute(job))
         assert (jury.refuted, jury.jurors, jury.disputes) == ((liar.hex(),), 3, job)
+        assert "p00 (operator-0) lost" in named(jury.jury_line, await member_names(accuser, jury.refuted))
         assert await world.result(jury.job, 1) == b"cba"
         has = [(await one.account()).balance_micro for one in (victim, accuser)]
         assert has == [had[0] + BOND_MICRO - jury.paid_micro, had[1]]
@@ -117,6 +120,18 @@ def test_a_jury_upholds_an_honest_call_whose_caller_is_gone_and_does_not_apply_i
         assert (head.version, head.balance_micro) == (1, 100)
 
     play(story, providers=13, nodes=2)
+
+
+def test_a_job_that_fits_the_usual_budget_can_be_disputed_without_naming_one() -> None:
+    async def story(world: World) -> None:
+        (client,), large = world.customers, ResourceLimits(run_ms=4_000, fuel=10**13)
+        job = await world.submit(Job.builder().wasm(PROGRAM).limits(large).replication(2).public_input(b"abc").build())
+        await world.result(job)
+        jury = await client.wait_settled(await client.dispute(job))
+        assert jury.is_upheld
+        assert jury.jurors * jury.price_max_micro > BUDGET_DEFAULT_MICRO
+
+    play(story, providers=7)
 
 
 def test_each_bad_dispute_has_its_error_and_costs_nothing() -> None:

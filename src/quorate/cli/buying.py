@@ -18,6 +18,8 @@ OPTION_OF_TERM = {
     "until_ms": "until",
 }
 UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
+JUST_PAST = timedelta(hours=6)
+"""A time of day that was so short a while ago is a mistake, and does not book tomorrow."""
 
 
 def give_way_to_buy(builder: Builder, options: JobOptions) -> None:
@@ -47,12 +49,13 @@ def _ms(moment: datetime | None) -> int | None:
 
 
 def moment_of(text: str, option: str, after: datetime) -> datetime:
-    """Reads +2h (later than `after`), 18:00 (on the day of `after`) or 2030-01-31T18:00, in local time."""
+    """Reads +2h (later than `after`), 18:00 (the next such time after `after`) or 2030-01-31T18:00, in local time."""
     try:
         if later := re.fullmatch(r"\+(\d{1,6})([smhd])", text):
             return after + timedelta(**{UNITS[later[2]]: int(later[1])})
         if clock := re.fullmatch(r"(\d{1,2}):(\d\d)", text):
-            return after.replace(hour=int(clock[1]), minute=int(clock[2]), second=0, microsecond=0)
+            moment = after.replace(hour=int(clock[1]), minute=int(clock[2]), second=0, microsecond=0)
+            return moment + timedelta(days=after - moment > JUST_PAST)
         return datetime.fromisoformat(text).astimezone()
     except (ValueError, OverflowError):
         fix = "give a time such as 18:00, +2h or 2030-01-31T18:00"

@@ -23,7 +23,17 @@ from quorate.cli.help_pages import ASKED, ENDED, FOUND, WORLD, epilogue
 from quorate.cli.job_verbs import JOB_VERBS
 from quorate.cli.live_log import LiveLog, work_line
 from quorate.cli.logs import LOGS_PAGE, logs
-from quorate.cli.naming import JobArgument, OfPrivacy, is_joint, is_simulated, job_named, newest_jobs, with_sender
+from quorate.cli.naming import (
+    JobArgument,
+    OfPrivacy,
+    is_joint,
+    is_simulated,
+    job_named,
+    member_names,
+    named,
+    newest_jobs,
+    with_sender,
+)
 from quorate.cli.prepared import PreparedApp
 from quorate.cli.results import RECEIPT_PAGE, RESULT_PAGE, receipt, result
 from quorate.cli.run import QUOTE_PAGE, RUN_PAGE, SUBMIT_PAGE, quote, run, submit
@@ -84,7 +94,7 @@ def status(
             work = {"progress": seen.progress, "members": [one._asdict() for one in seen.members]} if seen else {}
             render.say_json(msgspec.to_builtins(view) | work)
         else:
-            _print_view(view, client, seen)
+            _print_view(view, client, seen, await member_names(client, view.refuted))
         foreground.on_interruption(foreground.NOTHING_DONE)
         return 0
 
@@ -99,7 +109,7 @@ async def _at_work(client: Client, view: JobView) -> Live | None:
         return None
 
 
-def _print_view(view: JobView, client: Client, seen: Live | None) -> None:
+def _print_view(view: JobView, client: Client, seen: Live | None, names: dict[str, str]) -> None:
     render.say(f"job: {view.job}")
     if name := view.name or client.name_of(view.job):
         render.say(f"name: {render.printable(name)}")
@@ -120,7 +130,7 @@ def _print_view(view: JobView, client: Client, seen: Live | None) -> None:
     if view.agreed > 1:
         render.say(f"vote: {view.vote_line}")
     if view.jury_line:
-        render.say(f"jury: {view.jury_line}")
+        render.say(f"jury: {named(view.jury_line, names)}")
     if view.settled and view.price_max_micro:
         render.say(f"paid: {render.money(view.paid_micro)}")
     elif view.price_max_micro:

@@ -10,6 +10,7 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.naming import member_names, named
 from quorate.cli.options import whole_number
 from quorate.cli.watching import ending
 
@@ -51,11 +52,11 @@ def dispute(
     job
         Your job, or the beginning of its id; or the whole id of anybody's job.
     budget
-        The most that the jury may cost, in micro-credits.
+        The most that the jury may cost, in micro-credits (default 100,000,000 for each juror).
     """
 
     async def work(client: Client) -> int:
-        jury = await (client.dispute(job) if budget is None else client.dispute(job, budget))
+        jury = await client.dispute(job, budget)
         foreground.follow(jury)
         view = await client.wait_settled(jury)
         if not view.has_result and (error := ending(view)):
@@ -63,7 +64,7 @@ def dispute(
         if output.json:
             render.say_json(view)
             return 0
-        render.say(view.jury_line)
+        render.say(named(view.jury_line, await member_names(client, view.refuted)))
         back = "; the bonds pay it back" if view.refuted else ""
         render.say_field("paid", f"{render.money(view.paid_micro)} to the jury{back}")
         render.say_field("result", f"quorate result {render.short(jury)}")

@@ -1,8 +1,10 @@
-"""How a user names a job at the prompt: by its id, by the beginning of it, or not at all for the newest."""
+"""How a user names a job at the prompt: by its id, by the beginning of it, or not at all for the newest.
+And how the prompt names a member: by its name and its operator."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import re
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import Parameter
@@ -83,6 +85,21 @@ def with_sender(job: str | None, work: Callable[[Client], Awaitable[int]]) -> in
             return await work(client)
 
     return foreground.run(inside)
+
+
+async def member_names(client: Client, ids: Iterable[str]) -> dict[str, str]:
+    """What people call these accounts, by the beginning of the id that a line shows. Users have no names."""
+    wanted = set(filter(None, ids))
+    members = await client.members() if wanted else ()
+    return {
+        one.id[:8]: f"{one.name} ({one.operator})" if one.operator else one.name
+        for one in members
+        if one.id in wanted and one.name
+    }
+
+
+def named(line: str, names: Mapping[str, str]) -> str:
+    return re.sub(r"\b[0-9a-f]{8}\b", lambda short: names.get(short[0], short[0]), line)
 
 
 def crowd_as_data(client: Client) -> dict[str, Any]:

@@ -42,6 +42,29 @@ async def _fitted(client: Client, draft: Draft) -> Fitted:
     return fitted
 
 
+async def unused_channel(client: Client, fitted: Fitted) -> str:
+    """Says why no open channel pays for a job of one provider, if they are all too small. Else it is empty."""
+    from quorate.verify.methods import method_of
+
+    draft = fitted.draft
+    if draft.is_here or draft.buy or draft.call or method_of(draft.proof).places > 1:
+        return ""
+    needs = {one.provider: one.most_micro + one.attempt_micro for one in fitted.quote.offers}
+    own = []
+    with contextlib.suppress(errors.NotAllowed):
+        own = [one for one in await client.channels.list() if one.payer == client.parties.requester.hex()]
+        booked = {(one.provider, one.total_micro) for one in await client.reservations.list()} if own else set()
+        own = [one for one in own if (one.payee, one.amount_micro) not in booked]  # these pay for no job
+    usable = [one for one in own if one.stage == "open" and one.payee in needs]
+    if not usable or any(one.left_micro >= needs[one.payee] for one in usable):
+        return ""
+    best = max(usable, key=lambda one: one.left_micro)
+    return (
+        f"not used: that of {best.payee_name or best.payee[:8]} has {best.left_micro:,} left, and this job may cost "
+        f"{needs[best.payee]:,}; add --budget {best.left_micro}"
+    )
+
+
 async def print_quote_of(client: Client, draft: Draft, share: int, details: bool, output: OutputOptions) -> int:
     """`share` is that of the colluders, in thousandths. The answer is the exit code."""
     fitted = draft

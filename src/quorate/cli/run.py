@@ -17,7 +17,7 @@ from quorate.cli.help_pages import ASKED, ENDED, FILES, PAID, WORLD, epilogue
 from quorate.cli.live_log import LiveLog
 from quorate.cli.naming import crowd_as_data
 from quorate.cli.options import CLOCKS, WHAT, JobOptions, per_mille
-from quorate.cli.quoting import fitted_soon, print_quote_of
+from quorate.cli.quoting import fitted_soon, print_quote_of, unused_channel
 from quorate.cli.results import Out
 from quorate.cli.watching import Teller, ending, follow, passing_teller
 from quorate.node.home import has_no_user, home_path
@@ -209,9 +209,11 @@ async def submitted(client: Client, draft: Draft, key: str, output: OutputOption
         draft = await on_reserved(client, (await fitted_soon(client, draft)).draft, key, output)
     known = bool(key) and await client.knows(key, draft)  # then it does not matter who could run it now
     if not known:
-        draft, quoted = await fitted_soon(client, draft)
+        draft, quoted = fitted = await fitted_soon(client, draft)
         if not output.json:
             announce(draft, quoted)
+            if why := await unused_channel(client, fitted):
+                render.note_field("channel", why)
     foreground.on_interruption("interrupted while submitting; quorate list shows whether the job was taken")
     job = await client.submit(draft, key)
     foreground.follow(job)

@@ -15,7 +15,7 @@ from quorate.client.channels import BlockingChannels
 from quorate.client.client import COLLUDERS_PER_MILLE, Client, Home, aconnect
 from quorate.client.datasets import AddedData, DataProgress, DataView
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
+from quorate.client.drafting.defaults import Fitted
 from quorate.client.drafting.files import Named
 from quorate.client.grants import BlockingGranting
 from quorate.client.keyring import USER
@@ -292,7 +292,7 @@ class Quorate:
     def deploy(self, program: bytes, state: bytes = EMPTY_STATE, proof: Proof | None = None) -> str:
         return self._run(self._client.deploy(program, state, proof))
 
-    def dispute(self, job: str, budget_micro: int = BUDGET_DEFAULT_MICRO) -> str:
+    def dispute(self, job: str, budget_micro: int | None = None) -> str:
         return self._run(self._client.dispute(job, budget_micro))
 
     def scores(self) -> dict[str, int]:

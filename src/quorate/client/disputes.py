@@ -34,15 +34,19 @@ class Disputing:
     _notary: Notary
     _draw: Callable[[int], bytes]
 
-    async def dispute(self, job: str, budget_micro: int = BUDGET_DEFAULT_MICRO) -> str:
+    async def dispute(self, job: str, budget_micro: int | None = None) -> str:
         """Has a settled public job judged by a jury, and returns the id of the jury's job. You pay the jury, and get
         that back if it refutes the result. Name the job of somebody else by its whole id. Raises NotDisputable,
-        DisputeTooLate, NeverSettled, AlreadyRefuted, JuryTooSmall and UnaffordableJob; nothing is charged then."""
+        DisputeTooLate, NeverSettled, AlreadyRefuted, JuryTooSmall and UnaffordableJob; nothing is charged then.
+
+        Each juror needs the limits of the first job. So by default each has the usual budget of a job."""
         verbs.require_job_id(named := job.strip().lower())
         case = (await self._courier.ask(verbs.disputes.case, verbs.JobName(named))).case
         if case is None or not body_digest("job", case.job).hex().startswith(named):
             raise BadCommitment("the node has shown another job", field="job")
         most = case.proof.replicas * (case.price_max_micro + case.attempt_max_micro)
+        if budget_micro is None:
+            budget_micro = case.proof.replicas * BUDGET_DEFAULT_MICRO
         if most > budget_micro:
             said = f"the jury may cost up to {most:,} micro-credits"
             raise UnaffordableJob(said, field="budget", limit=f"{budget_micro:,}", fix=f"give a budget of {most}")

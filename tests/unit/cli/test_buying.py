@@ -51,3 +51,9 @@ def test_a_wrong_term_is_refused_by_its_name(tmp_path: Path, options: dict[str, 
 def test_a_time_is_read(text: str, hour: int) -> None:
     noon = datetime(2030, 1, 31, 12, tzinfo=UTC)
     assert moment_of(text, "until", noon) == noon.replace(hour=hour)
+
+
+def test_a_time_of_the_night_is_tomorrow_but_one_just_past_is_not() -> None:
+    evening = datetime(2030, 1, 30, 22, tzinfo=UTC)
+    assert moment_of("02:00", "until", evening) == datetime(2030, 1, 31, 2, tzinfo=UTC)
+    assert moment_of("21:00", "from", evening) < evening

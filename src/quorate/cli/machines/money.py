@@ -14,6 +14,7 @@ from quorate.cli import foreground, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.scores import show_scores
+from quorate.cli.naming import member_names, named
 from quorate.cli.options import whole_number
 
 if TYPE_CHECKING:
@@ -110,13 +111,15 @@ def _done(
     """Asks, and shows the account. A command that moves money has a `headline`."""
     from quorate.client.client import aconnect
 
-    async def asked() -> AccountView:
+    async def asked() -> tuple[AccountView, dict[str, str]]:
         async with await aconnect(user=folder_of(of)) as client:
             if headline:
                 foreground.on_interruption("interrupted; quorate account shows whether the money has moved")
-            return await ask(client)
+            view = await ask(client)
+            others = () if headline or output.json else (moved.other for moved in view.movements)
+            return view, await member_names(client, others)
 
-    view = foreground.run(asked)
+    view, names = foreground.run(asked)
     if output.json:
         render.say_json(view)
         return 0
@@ -129,11 +132,11 @@ def _done(
         render.say_field("name", f"{view.name}, {'former ' * view.removed}{role}")
     _say_money(view)
     if not headline:
-        _say_record(view)
+        _say_record(view, names)
     return 0
 
 
-def _say_record(view: AccountView) -> None:
+def _say_record(view: AccountView, names: dict[str, str]) -> None:
     if view.operator:
         render.say_field("score", f"{view.reputation:,} of 10,000 ({view.operator})")
     if promised := view.uptime.promised_per_mille:
@@ -143,7 +146,7 @@ def _say_record(view: AccountView) -> None:
         render.say_field("earned", ", ".join(f"{one.earned_micro:,} by {one.name}" for one in view.machines))
     for moved in view.movements:
         job = f"job {moved.job[:8]}" if moved.job else ""
-        render.say(f"{moved.amount_micro:<+9,} {job:<14} {moved.line}")
+        render.say(f"{moved.amount_micro:<+9,} {job:<14} {named(moved.line, names)}")
 
 
 def folder_of(of: str) -> str:

@@ -126,7 +126,9 @@ class Paying(ChannelSide):
         if is_full and (may_wait or self.halt()):
             return Unmatched("MatchTimeout", "what is left in the channel is held for other jobs")
         if self.of(state.value.core) and self.halt():
-            return Unmatched("MatchTimeout", "no open channel can pay for this job, and the ledger cannot be reached")
+            left = max(one.left_micro for one in self.of(state.value.core))
+            said = f"no open channel can pay for this job (the largest has {left:,} left; a lower budget may fit)"
+            return Unmatched("MatchTimeout", f"{said}, and the ledger cannot be reached")
         return None
 
     def _ranked(self, state: JobState, usable: Iterable[ChannelState]) -> list[tuple[ChannelState, Listing]]:
