@@ -47,11 +47,11 @@ async def unused_channel(client: Client, fitted: Fitted) -> str:
     from quorate.verify.methods import method_of
 
     draft = fitted.draft
-    if draft.is_here or draft.buy or draft.call or method_of(draft.proof).places > 1:
+    if draft.is_here or draft.buy or draft.call or method_of(draft.proof).places > 1 or crowd_as_data(client):
         return ""
     needs = {one.provider: one.most_micro + one.attempt_micro for one in fitted.quote.offers}
     own = []
-    with contextlib.suppress(errors.NotAllowed):
+    with contextlib.suppress(errors.UserError, errors.WorldError):  # a note must not cost the job
         own = [one for one in await client.channels.list() if one.payer == client.parties.requester.hex()]
         booked = {(one.provider, one.total_micro) for one in await client.reservations.list()} if own else set()
         own = [one for one in own if (one.payee, one.amount_micro) not in booked]  # these pay for no job
