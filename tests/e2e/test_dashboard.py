@@ -17,6 +17,7 @@ from typing import Any
 
 import httpx2
 import pytest
+from msgspec.structs import replace
 from tests.support import guests
 from tests.support.commands import is_refused, quorate
 from tests.support.dashboards import PATIENCE_S, Dashboard, dashboard, words
@@ -28,6 +29,7 @@ from tests.support.sites import answer, homes, invitation, unused_address
 
 from quorate import Job, Quorate, ResourceLimits, aconnect, connect
 from quorate.attestation.simulated_chip import SimulatedChip
+from quorate.dashboard import job_words
 from quorate.dashboard.app import BUTTONS, PAGES
 from quorate.dashboard.jinja_pages import MENU
 from quorate.dashboard.opening import checked
@@ -146,6 +148,24 @@ def test_a_public_result_is_disputed_with_one_button(board: Dashboard, client: Q
     jury = client.wait_settled(client.list(1)[0].job, PATIENCE_S)
     assert f"jury of 3 upheld job {job[:12]}" in board.read(f"/jobs/{jury.job}")
     assert "paid to its members" in board.read("/ledger", "movements")
+    refuted = replace(client.status(job), refuted_by=jury.job)
+    assert (job_words.tone(refuted), job_words.state(refuted)) == ("bad", "refuted")
+    steps = job_words.steps(replace(client.timeline(job), job=replace(refuted, proof="own")))
+    assert [step.name for step in steps if step.state != "skipped"] == ["submit", "execute", "return"]
+
+
+def test_the_market_on_the_pages(board: Dashboard, client: Quorate, network: Network) -> None:
+    channel = client.channels.open("provider-1", 5_000_000).channel
+    job = client.wait_settled(client.submit(guests.spin(11).proof("trust").replication(1).build()), PATIENCE_S).job
+    assert "to provider-1" in board.read("/ledger", "channels")
+    client.channels.close(channel)
+    assert "Dispute" not in board.read(f"/jobs/{job}")
+    assert "escrow" not in board.read(f"/jobs/{job}", "cost")
+    client.add_friend("provider-2", vouch=True)
+    assert "Friend provider-2: you vouch for it." in board.read("/", "node")
+    answer(network.home, "function", "add", "search")
+    until(lambda: "Functions for sale" in board.read("/prices"), PATIENCE_S, 0.5)
+    assert "a call" in board.read("/prices", "functions")
 
 
 def test_a_failed_job_names_its_fix_and_lists_filter(board: Dashboard, jobs: dict[str, str]) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import sys
 from collections.abc import Iterator
@@ -269,7 +270,8 @@ def test_the_readme_word_for_word_with_the_packed_package(monkeypatch: pytest.Mo
         run_document(SDK / "README.md", checkout, os.environ, frozenset({down}))
         for name in ("all.mjs", "all.mts"):
             (folder / name).write_text("\n".join(scripts))
-        assert "[ 'one', 'two' ]\ntrue\njob: " in run("node", "all.mjs", folder=folder)
+        said = run("node", "all.mjs", folder=folder)
+        assert re.search(r"\[ 'one', 'two' \]\ntrue\npaid 110, left \d+\njob: ", said)
         types = ("--types", "node", "--typeRoots", SDK / "node_modules/@types")
         run(TOOLS / "tsc", "--strict", "--noEmit", "--module", "nodenext", *types, "all.mts", folder=folder)
         run(*down.split())

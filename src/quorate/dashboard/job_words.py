@@ -20,6 +20,7 @@ from quorate.verify.methods import method_named
 KEY_LATE_MS = 5_000
 """The client that sent a job hands out its key at once. After this time, it has probably gone."""
 WENT_WRONG = {"failed": "The job failed", "timed_out": "The job ran out of time", "rejected": "The job was refused"}
+STEPS_OF_BUYING = ("match", "distribute", "verify", "settle")
 LIMITS = {
     "out_of_fuel": "Ran out of fuel",
     "memory_limit": "Ran out of memory",
@@ -45,9 +46,15 @@ def waits_for_key(job: JobView) -> bool:
 def tone(job: JobView) -> Tone:
     if not job.ended:
         return "warn" if waits_for_key(job) else "busy"
+    if job.refuted_by:
+        return "bad"
     if job.check in ("wrong", "doubted"):
         return "warn"
     return "bad" if job.state in WENT_WRONG else "good" if job.state == "completed" else "plain"
+
+
+def state(job: JobView) -> str:
+    return "refuted" if job.refuted_by else job.doing
 
 
 def headline(job: JobView, caps: JobLimits) -> Headline:
@@ -90,8 +97,11 @@ def steps(timeline: Timeline) -> list[StepView]:
     tier = tier_called(job.privacy)
     sent = "split into shares" if tier.is_joint else "sealed" if tier.wraps_keys else "public"
     details = {"submit": sent, "settle": f"{job.paid_micro:,} paid" if job.settled else ""}
+    is_here = not method_named(job.proof).is_bought
     return [
-        replace(step, state="failed", detail=job.outcome.replace("_", " "))
+        replace(step, state="skipped", detail="")
+        if is_here and step.name in STEPS_OF_BUYING
+        else replace(step, state="failed", detail=job.outcome.replace("_", " "))
         if step.name == "execute" and job.program_failed
         else replace(step, detail=step.detail or details.get(step.name, ""))
         for step in timeline.steps

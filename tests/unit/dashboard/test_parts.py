@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from tests.support import guests
 from tests.support.dashboards import words
 
 from quorate.dashboard import charts
@@ -10,6 +11,7 @@ from quorate.dashboard.entry import Doorkeeper
 from quorate.dashboard.jinja_pages import html_of
 from quorate.dashboard.opening import TEXT_BYTES_MAX, end_of, excerpt
 from quorate.dashboard.page import Headline, Page
+from quorate.dashboard.pages.submit import price_headline
 from quorate.errors import NotSignedIn
 from quorate.model.views import LedgerView, ValidatorView
 from quorate.model.watch_views import ProviderView
@@ -42,6 +44,11 @@ def test_a_chart_invents_no_value() -> None:
     assert [charts.top(values) for values in ([], [None, 5], [21], [10**18])] == [4, 8, 40, 12 * 10**17]
 
 
+def test_the_price_of_a_job_that_runs_here_names_no_provider() -> None:
+    assert price_headline(guests.spin(1).away().build(), 5).sentence.startswith("This costs at most 5")
+    assert price_headline(guests.spin(1).here().build(), 0).sentence == "Your own node runs this, free"
+
+
 def test_a_simulated_provider_is_marked() -> None:
     numbers = ("absent_since_ms", "busy", "reputation", "slots", "base_micro", "per_mega_fuel_micro", "attempt_micro")
     numbers += ("cpu_cores", "storage_bytes", "bandwidth_bytes_per_s", "fuel_per_s")
@@ -56,6 +63,7 @@ def test_a_simulated_provider_is_marked() -> None:
 def test_a_ledger_of_validators_names_the_one_that_is_missing() -> None:
     seats = (ValidatorView("ab" * 32, "", "north", 1_000, False),)
     facts = {"ledger": LedgerView("validators", 2, seats, 0, "", "", 0), "account": None, "paid": ()}
+    facts["channels"] = ()
     facts["network"] = {"name": "n", "network": "", "ledger_height": 7}
     facts["counts"] = {"escrow_micro": 0, "total": {"paid_micro": 0}}
     page = html_of(Page("ledger", Headline("bad", ""), facts)).decode()

@@ -13,9 +13,10 @@ from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.money import Amount
 from quorate.cli.options import whole_number
 from quorate.client.friends import node_named
+from quorate.client.wording.friends import friend_line
 from quorate.doors.verbs import Verb
 from quorate.doors.verbs import friends as verbs
-from quorate.model.friends import FriendList, FriendOrder, FriendView, Repayment
+from quorate.model.friends import FriendList, FriendOrder, Repayment
 
 Question = TypeVar("Question")
 NodeName = Annotated[str, Parameter(help="A name or an id from `quorate network members`.")]
@@ -88,18 +89,5 @@ def _shown(of: str, output: OutputOptions, verb: Verb[Question, FriendList], que
     else:
         width = max(len(view.name) for view in views)
         for view in views:
-            render.say(f"{view.name:{width}}   {_line(view)}")
+            render.say(f"{view.name:{width}}   {friend_line(view)}")
     return 0
-
-
-def _line(view: FriendView) -> str:
-    parts = {
-        "free": view.free,
-        f"credit {view.credit_micro:,}, {view.left_micro:,} left": view.credit_micro,
-        f"{view.vouched_by} vouches for it": view.vouched_by,
-        f"owes {view.owes_micro:,}": view.owes_micro,
-        "did not pay, so whoever vouched owes it": view.defaulted,
-        "you vouch for it": view.vouch,
-        f"says that you owe {view.you_owe_micro:,}": view.you_owe_micro,
-    }
-    return "; ".join(part for part, applies in parts.items() if applies)

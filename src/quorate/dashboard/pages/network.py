@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from quorate.client.wording.friends import friend_line
 from quorate.client.wording.units import duration, file_size, plural, short
 from quorate.dashboard import job_words
 from quorate.dashboard.page import Asking, Care, Headline, Page, done, if_allowed, sentence
@@ -21,12 +22,13 @@ async def show(asking: Asking) -> Page:
     caller = await if_allowed(client.access.caller())  # a node without tenants has only its owner
     may_operate = caller is None or "node:operate" in caller.scopes
     backups = await if_allowed(client.backups()) if may_operate else None
+    friends = await if_allowed(client.friends()) if may_operate else None
     own = {
         "node": node,
         "may_operate": may_operate,
         "is_owner": caller is None or caller.via == "socket",
         "backups": backups or (),
-        "friends": await if_allowed(client.friends()) if may_operate else None,
+        "friends": [(one.name, friend_line(one)) for one in friends or ()],
         "reservations": await if_allowed(client.reservations.list()) if "requester" in node.roles else None,
         "price": await if_allowed(client.price()) if may_operate and "provider" in node.roles else None,
     }

@@ -55,9 +55,15 @@ async def quote(asking: Asking) -> Page:
         draft, found = await _fitted(asking, notes)
     except UserError as fault:
         return _page(Headline("bad", "This job cannot be sent", str(fault)))
-    readers = draft.tier.words.note.format(providers="the providers that run it")
-    headline = Headline("good", f"This costs at most {money(_most(found))}", f"Input and result: {readers}.")
+    headline = price_headline(draft, _most(found))
     return _page(headline, quote=found, most=_most(found), notes=notes, key=secrets.token_hex(16))
+
+
+def price_headline(draft: Draft, most_micro: int) -> Headline:
+    if draft.is_here:
+        return Headline("good", "Your own node runs this, free", "It reads input and result. Nobody checks the result.")
+    readers = draft.tier.words.note.format(providers="the providers that run it")
+    return Headline("good", f"This costs at most {money(most_micro)}", f"Input and result: {readers}.")
 
 
 async def send(asking: Asking) -> Elsewhere:
