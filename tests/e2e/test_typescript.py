@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import sys
 from collections.abc import Iterator
@@ -140,6 +141,23 @@ def test_a_contract_is_deployed_and_called(network: Network) -> None:
     assert network.client().contract(contract).head.balance_micro == 100
 
 
+def test_a_function_is_called_by_its_name(network: Network, tenant: Given) -> None:
+    for name in ("search", "matmul"):
+        command(network.home, "function", "add", name)
+    until(lambda: len(network.client().market(function="matmul").offers) == 4, 120, 0.5)
+    in_node("stories", "functions", tenant)
+
+
+@pytest.mark.parametrize("story", ["channel", "auction"])
+def test_a_sealed_job_is_bought_by(story: str, owner: Given) -> None:
+    in_node("stories", story, owner)
+
+
+def test_a_jury_is_called_and_only_python_calls_its_receipt_valid(network: Network, owner: Given) -> None:
+    receipt = in_node("stories", "dispute", owner)
+    assert check_json(receipt.encode(), network=value_digest(network.genesis)).outcome == "valid"
+
+
 def test_both_kinds_of_contracts_declare_the_same_as_in_python() -> None:
     codes = (CALLED, CALLED_WASM)
     assert in_node("stories", "declared", [code.hex() for code in codes]) == [
@@ -252,7 +270,8 @@ def test_the_readme_word_for_word_with_the_packed_package(monkeypatch: pytest.Mo
         run_document(SDK / "README.md", checkout, os.environ, frozenset({down}))
         for name in ("all.mjs", "all.mts"):
             (folder / name).write_text("\n".join(scripts))
-        assert "[ 'one', 'two' ]\ntrue\njob: " in run("node", "all.mjs", folder=folder)
+        said = run("node", "all.mjs", folder=folder)
+        assert re.search(r"\[ 'one', 'two' \]\ntrue\npaid 110, left \d+\njob: ", said)
         types = ("--types", "node", "--typeRoots", SDK / "node_modules/@types")
         run(TOOLS / "tsc", "--strict", "--noEmit", "--module", "nodenext", *types, "all.mts", folder=folder)
         run(*down.split())
