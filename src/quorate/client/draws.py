@@ -13,6 +13,7 @@ this order. If one check fails, the draw is refused and no key is wrapped:
    opened, and within the requester's demands.
 
 If a channel pays, nobody is drawn. The only member is then the provider to which the user's own key opened it.
+Nobody has checked its operator, so a job that names or shuns operators is refused.
 
 Draws in one answer share rosters, offers, keys and signatures. `DrawEvidence` checks these once for each answer.
 Nothing is carried over to the next answer.
@@ -34,7 +35,7 @@ from quorate.errors import BadCommitment, BadSignature, PolicyRefused
 from quorate.execute.kinds import agreed_engine
 from quorate.mail.postbox import Directory, Postbox
 from quorate.mail.stamps import StampBook
-from quorate.market.dues import check_channel
+from quorate.market.dues import check_channel, needs_proven_operator
 from quorate.market.fitting import broken_terms, misfit
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.channel import ChannelOpened, Funding
@@ -137,6 +138,9 @@ class Notary:
                 raise PolicyRefused(found.sentence, field=found.field, fix="check your node: it broke the job's terms")
             if isinstance(opened, ChannelOpened):
                 check_channel(job, terms, roster, opened)
+                if needs_proven_operator(job.core):
+                    said, fix = "a channel does not prove who runs its provider", "check your node: it needs an escrow"
+                    raise PolicyRefused(said, field="operators", fix=fix)
             members = _members(roster, terms, agreement, opened)
             offers = tuple(self._offer(entry, evidence, (terms, opened, job)) for entry in members)
             return Drawn(agreement, offers, tuple(entry.operator for entry in members), method_of(terms.proof).least)

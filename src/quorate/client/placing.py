@@ -36,7 +36,9 @@ class Placer:
         self._machine: OwnMachine | None = None
 
     async def machine(self) -> OwnMachine:
-        self._machine = await self._courier.ask(verbs.own_machine, None)
+        """Whoever signs in is at somebody else's node. If that node offers to run jobs, it only wants their keys."""
+        said = await self._courier.ask(verbs.own_machine, None)
+        self._machine = msgspec.structs.replace(said, offer=None) if self._courier.signs_in else said
         return self._machine
 
     async def placed(self, drafts: Sequence[Draft]) -> Sequence[Draft]:

@@ -29,6 +29,12 @@ def check_channel(job: Job, terms: Agreement, roster: Roster, opened: ChannelOpe
             raise BadCommitment(fault, field="channel")
 
 
+def needs_proven_operator(core: JobCore) -> bool:
+    """Whether the user has said which operators may read the input. Only the ledger checks the operators in a roster,
+    so with a channel the node could give its payee any name."""
+    return bool(core.result_key and (core.demands.operators or core.demands.shunned))
+
+
 def due_micro(job: Job, terms: Agreement, offer: Offer, result: ClaimBody | None) -> int:
     """The price of the claim of a delivered `result`. Without one, the fee for an attempt."""
     prices = prices_for(job.core, offer)

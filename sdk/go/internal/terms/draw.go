@@ -81,6 +81,8 @@ func CheckDraw(genesis *values.Genesis, job *values.Job, answer *values.Draws) (
 	CheckRoster(job, agreed, roster)
 	if len(agreed.Channel) > 0 {
 		CheckChannel(draw.Escrow.Event, job, agreed, roster)
+		named := len(job.Core.Demands.Operators) + len(job.Core.Demands.Shunned)
+		must.Hold(named == 0, "a channel does not prove who runs its provider")
 	}
 	must.Hold(!agreed.Attested, "this SDK wraps no key for an enclave")
 	places, operators := Method(agreed.Proof).Places(), Operators(roster)

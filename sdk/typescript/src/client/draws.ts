@@ -38,6 +38,11 @@ export function checkDraw(answer: Draws, job: Job, genesis: Genesis): Drawn {
   need(roster, "the roster is not the one of the agreement");
   checkRosterFits(roster, terms, job, genesis);
   if (terms.channel.length) checkChannel(draw.escrow.event, job, terms, roster);
+  const { operators, shunned } = job.core.demands;
+  need(
+    !terms.channel.length || operators.length + shunned.length === 0,
+    "a channel does not prove who runs its provider",
+  );
   need(!terms.attested, "this package wraps no key for an enclave");
   const { places } = methodOf(terms.proof);
   need(

@@ -13,6 +13,7 @@ from quorate.jobs.requester.state import Covered, JobEvent, JobState, Matched, P
 from quorate.mail.postbox import Letter
 from quorate.market.book import Listing
 from quorate.market.channel import ChannelState, Pay, Proved, voucher_of
+from quorate.market.dues import needs_proven_operator
 from quorate.market.experience import GATE
 from quorate.market.matching import Match, MatchRequest, Scores, match
 from quorate.market.pricing import spend_at_most
@@ -37,7 +38,8 @@ EXPERIENCE_STEP = 1_000
 
 def may_use_channel(core: JobCore) -> bool:
     """Votes mean something only if the ledger draws the voters."""
-    return method_of(core.proof).places == 1 and core.call is None and core.buy is None
+    is_alone = method_of(core.proof).places == 1 and core.call is None
+    return is_alone and core.buy is None and not needs_proven_operator(core)
 
 
 class Paying(ChannelSide):
