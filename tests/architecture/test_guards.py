@@ -10,7 +10,7 @@ DESK_CHECKS_THE_CALLER = {
     "add_tenant", "set_tenant", "remove_tenant", "invite_person", "remove_person", "new_token", "revoke_token",
     "access_log", "resume_tenant", "granted_data", "close_channel",
 }  # fmt: skip
-ABOUT_ANY_ACCOUNT = {"account", "score_feed", "grantee"}
+ABOUT_ANY_ACCOUNT = {"grantee"}
 ABOUT_THE_NODE = {"open_ticket_sale", "set_ticket_terms", "market"}
 
 

@@ -17,7 +17,9 @@ from msgspec.structs import replace
 from quorate.crypto.digests import blob_digest, body_digest
 from quorate.crypto.signing import node_id
 from quorate.doors.verbs.blobs import BlobName, NamedBlob, digests_named
+from quorate.doors.verbs.disputes import FeedPlace
 from quorate.doors.verbs.jobs import JobName, receipt, require_job_id, result
+from quorate.doors.verbs.money import AccountName
 from quorate.doors.verbs.table import GRANTS, GUARDS, REGISTRY, TENANTS, Guard, Visit, digest_named
 from quorate.errors import InvalidField, NotAllowed, UnknownBlob, UnknownContract, UnknownData, UnknownJob
 from quorate.model.codec import decode
@@ -26,7 +28,8 @@ from quorate.model.dataset import DataOrder
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.grant import Grantee, GrantOrder
 from quorate.model.job import Job, JobCore
-from quorate.model.money import MoneyOrder
+from quorate.model.money import AccountView, MoneyOrder
+from quorate.model.scores import ScoreFeed
 from quorate.model.submission import Await, DeployOrder, JobIds, QuoteRequest, Submission, Wraps
 from quorate.model.transaction import AskContract, ContractHead
 from quorate.model.units import DIGEST_BYTES, Digest, JobId
@@ -258,6 +261,21 @@ async def _deployment(visit: Visit, ask: DeployOrder) -> ContractHead:
 async def _money(visit: Visit, ask: MoneyOrder) -> Any:
     _require_signers(visit, "transaction", ask.transaction.signer)
     return await visit.run(ask)
+
+
+@guards(AccountName)
+async def _account(visit: Visit, ask: AccountName) -> AccountView:
+    """The movements of a provider name the jobs and accounts of its buyers."""
+    view: AccountView = await visit.run(ask)
+    return view if visit.caller.sees(bytes.fromhex(view.account)) else replace(view, movements=())
+
+
+@guards(FeedPlace)
+async def _scores(visit: Visit, ask: FeedPlace) -> ScoreFeed:
+    """Scores can be recomputed without the ids of the jobs."""
+    page: ScoreFeed = await visit.run(ask)
+    shown = (one if is_own(visit, "job", bytes.fromhex(one.job)) else replace(one, job="") for one in page.changes)
+    return replace(page, changes=tuple(shown))
 
 
 # Grants
