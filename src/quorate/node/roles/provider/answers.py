@@ -27,6 +27,8 @@ from quorate.node.turn import Turn
 
 OPEN_MAX, OPEN_OF_ONE_MAX = 4096, 512
 """How many answers may be valid at a time: in all, and for one buyer's node."""
+OPEN_OF_FEW = 4
+"""A node with fewer open answers gets one beyond the limit, so that a few nodes cannot shut out all others."""
 ANSWER_DAYS = 2
 """So long after its end, the provider still takes an assignment under an answer."""
 ROWS = "own_answer"
@@ -104,8 +106,11 @@ class Answers:
 
     def _terms(self, ask: Ask, seller: Seller, turn: Turn) -> Offer | str:
         live = self.machines.live
-        if len(live) >= OPEN_MAX or sum(one.ask.node == ask.node for one in live.values()) >= OPEN_OF_ONE_MAX:
+        of_node = sum(one.ask.node == ask.node for one in live.values())
+        if of_node >= OPEN_OF_ONE_MAX or len(live) >= OPEN_MAX * (2 if of_node < OPEN_OF_FEW else 1):
             return "it has too many open offers"
+        if self._node.disk.lack:
+            return "its disk is nearly full"
         if why := answering.unanswerable(ask, seller.offer, self._node.ports.clock.now_ms()):
             return why
         rule = self.rules.get(ask.way)

@@ -26,6 +26,8 @@ from quorate.node.turn import Turn
 ROWS = "booking"
 UNPAID_MS = 30_000
 """How long machines are kept before the first payment."""
+BARRED_MS = 3_600_000
+"""A node that has booked and not paid cannot book again for so long. Otherwise it could keep machines idle for ever."""
 BOOKINGS_MAX = 256
 
 
@@ -50,6 +52,7 @@ class Bookings:
     ) -> None:
         self._node, self._channels, self._given, self._free_for = node, channels, given, free_for
         self._bookings = {key: unpack(row, Booking) for key, row in node.ports.store.scan(ROWS)}
+        self._barred_until_ms: dict[NodeId, int] = {}
         node.read(KeepMachines, self._asked_to_keep)
 
     def kept(self) -> dict[bytes, Hold]:
@@ -57,16 +60,24 @@ class Bookings:
         may be sold again."""
         for key, booking in list(self._bookings.items()):
             if self._node.ports.clock.now_ms() >= self._paid_until_ms(booking):
+                if not self._has_paid(booking):
+                    self._barred_until_ms[booking.node] = booking.booked_ms + BARRED_MS
                 del self._bookings[key]
                 self._node.put(partial(_forget, key))
         return {key: booking.hold for key, booking in self._bookings.items()}
+
+    def _has_paid(self, booking: Booking) -> bool:
+        """For the first minutes."""
+        channel, hold = self._channels.machines.get(booking.channel), booking.hold
+        due_micro = reserving.due_minutes(hold, 0) * hold.machines * booking.minute_micro
+        return channel is not None and channel.paid_micro >= due_micro
 
     def _paid_until_ms(self, booking: Booking) -> int:
         channel, hold = self._channels.machines.live.get(booking.channel), booking.hold
         if channel is None or channel.stage != "open":
             return 0
         minutes = channel.paid_micro // (hold.machines * booking.minute_micro)
-        if minutes < reserving.due_minutes(hold, 0):
+        if not self._has_paid(booking):
             return booking.booked_ms + UNPAID_MS
         return reserving.paid_until_ms(hold, minutes)
 
@@ -99,9 +110,12 @@ class Bookings:
             is_booked = self.of(ask.node, ask.requester, ask.hold)
             return reserving.for_nothing(standing) if is_booked else "it keeps no such machines for you"
         prices = prices_of(minute=reserving.minute_micro(standing.prices))
-        return self._unbookable(ask.hold) or msgspec.structs.replace(standing, prices=prices)
+        return self._unbookable(ask.node, ask.hold) or msgspec.structs.replace(standing, prices=prices)
 
-    def _unbookable(self, hold: Hold) -> str:
+    def _unbookable(self, node: NodeId, hold: Hold) -> str:
+        self.kept()
+        if self._node.ports.clock.now_ms() < self._barred_until_ms.get(node, 0):
+            return "your node has not paid for its last booking; try again in an hour"
         try:
             reserving.require_bookable(hold, self._node.ports.clock.now_ms())
         except UserError as fault:
@@ -137,7 +151,7 @@ class Bookings:
             return "the channel has paid for something else"
         if channel.opened.amount_micro < reserving.total_micro(offer.hold, offer.prices.per_minute_micro):
             return "the channel holds less than the price"
-        if refusal := self._unbookable(offer.hold):
+        if refusal := self._unbookable(node, offer.hold):
             return refusal
         booking = Booking(node, channel.opened.payer, offer.hold, offer.prices.per_minute_micro, wish.channel, now_ms)
         turn.put(self._bookings, wish.offer, booking)

@@ -49,7 +49,8 @@ IDLE_MS = 30_000
 """A node of a large network that has had no job for so long asks the ledger only once in this time."""
 SILENT_MS = 3_000
 PRESUMED_LASTS_MS = 600_000
-"""An offer that the ledger has not confirmed must last so long. Otherwise a member could fill the disk with them."""
+"""An offer that the ledger has not confirmed must last so long, and a member gets one saved in this time. Otherwise it
+could fill the disk with them."""
 
 
 class Unposted(NamedTuple):
@@ -78,7 +79,10 @@ class Offers:
         self._again = shell.alarm("standing", self._ask)
         self._unposted: Shares[NodeId, Digest, Unposted] = Shares(WAITING_MAX)
         self._named: dict[Digest, None] = {}
-        self._asked: dict[Digest, Asked] = {}
+        self._asked: dict[tuple[NodeId, Digest], Asked] = {}
+        """By provider too, because a card may name the offer of a rival."""
+        self._presumed_ms: dict[NodeId, int] = {}
+        """When an offer of each provider was last saved without the ledger's word."""
         self._followed: dict[NodeId, Digest | None] = {}
         """With the digest that each has last answered. Those who were found last are at the end."""
         self._unanswered_ms: Millis | None = None
@@ -134,6 +138,7 @@ class Offers:
         for provider in list(self._followed)[:-KNOWN_MAX]:
             del self._followed[provider]
             self._trade.answer_ms.pop(provider, None)
+            self._presumed_ms.pop(provider, None)
 
     def found(self, replies: Sequence[BoardReply]) -> None:
         """Takes answers from the mesh, and asks for the offers that are new."""
@@ -147,7 +152,8 @@ class Offers:
 
     def _fetch(self, new: Sequence[tuple[NodeId, Digest]], turn: Turn) -> None:
         for provider, key in new:
-            is_on_its_way = key in self._asked and self._shell.now() < self._asked[key].sent_ms + ASK_SOON_MS
+            asked = self._asked.get((provider, key))
+            is_on_its_way = asked and self._shell.now() < asked.sent_ms + ASK_SOON_MS
             if not (self._trade.knows(key) or self._unposted.get(key) or is_on_its_way):
                 self._ask_provider(provider, key, turn)
         self.ask_soon()
@@ -210,10 +216,10 @@ class Offers:
                 self._save(key, turn)
             elif now > waiting.came_ms + STANDS_WITHIN_MS:
                 self._unposted.pop(key)
-        unknown = dict(self._trade.unknown())
-        self._asked = {key: asked for key, asked in self._asked.items() if key in unknown or asked.again_ms > now}
-        for key, provider in unknown.items():
-            if key not in self._asked or self._asked[key].again_ms <= now:
+        unknown = dict.fromkeys((provider, key) for key, provider in self._trade.unknown())
+        self._asked = {pair: asked for pair, asked in self._asked.items() if pair in unknown or asked.again_ms > now}
+        for provider, key in unknown:
+            if (provider, key) not in self._asked or self._asked[provider, key].again_ms <= now:
                 self._ask_provider(provider, key, turn)
 
     def _save(self, key: Digest, turn: Turn) -> None:
@@ -228,10 +234,10 @@ class Offers:
 
     def _ask_provider(self, provider: NodeId, key: Digest, turn: Turn) -> None:
         turn.send(provider, AskOffer(network=self._shell.network, offer=key), after_save=False)
-        now = self._shell.now()
-        if key in self._asked or len(self._asked) < 4 * KNOWN_MAX:
-            pause_ms = self._asked[key].pause_ms if key in self._asked else ASK_PROVIDER_MS
-            self._asked[key] = Asked(now, now + pause_ms, min(2 * pause_ms, ASK_PROVIDER_MS_MAX))
+        now, before = self._shell.now(), self._asked.get((provider, key))
+        if before or len(self._asked) < 4 * KNOWN_MAX:
+            pause_ms = before.pause_ms if before else ASK_PROVIDER_MS
+            self._asked[provider, key] = Asked(now, now + pause_ms, min(2 * pause_ms, ASK_PROVIDER_MS_MAX))
 
     def _presume(self, turn: Turn) -> None:
         now_ms = self._shell.ports.clock.now_ms()
@@ -239,9 +245,12 @@ class Offers:
             member = self._shell.members.get(provider)
             if key is None or member is None or not member.operator or self._trade.has_offer(provider, now_ms):
                 continue
-            if (waiting := self._unposted.get(key)) and waiting.offer.expires_ms > now_ms + PRESUMED_LASTS_MS:
+            waiting = self._unposted.get(key)
+            may_save = now_ms >= self._presumed_ms.get(provider, 0) + PRESUMED_LASTS_MS
+            if may_save and waiting and waiting.offer.expires_ms > now_ms + PRESUMED_LASTS_MS:
+                self._presumed_ms[provider] = now_ms
                 self._save(key, turn)
-            self._trade.presume(key, member.operator, member.neighbourhood)
+            self._trade.presume(provider, key, member.operator, member.neighbourhood)
 
     def _pause_ms(self) -> int:
         """How soon to ask the ledger for the valid offers again."""

@@ -94,9 +94,9 @@ class Trade:
         listing = self._book.get(provider)
         return listing is not None and listing.offer.expires_ms > now_ms and self.is_usable(listing.digest)
 
-    def presume(self, offer: Digest, operator: str, neighbourhood: str) -> None:
+    def presume(self, provider: NodeId, offer: Digest, operator: str, neighbourhood: str) -> None:
         """Takes an offer in the book for valid until the ledger answers again. An unknown score is the least."""
-        if listing := self._book.named(offer):
+        if (listing := self._book.named(offer)) and listing.offer.provider == provider:
             self._presumed[offer] = operator, neighbourhood
             self._reputation = {listing.offer.provider: self._genesis.reputation_gate} | self._reputation
 

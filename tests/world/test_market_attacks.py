@@ -1,0 +1,170 @@
+"""What a hostile node, provider or tenant tries in the market, to read secrets or to shut others out."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from typing import Any
+
+import msgspec
+import pytest
+from tests.world.holding import now_ms
+from tests.world.tenants import person
+from tests.world.test_asks import bought, letters, lose
+from tests.world.test_placing import reverse
+from tests.world.world import World, play
+
+from quorate.access.caller import OWNER
+from quorate.errors import CannotRunHere, NoDeal, PolicyRefused, QuorateError
+from quorate.market.finding import ANY, card_of
+from quorate.model.codec import Value
+from quorate.model.offer import Offer
+from quorate.model.price_views import PriceOrder
+from quorate.model.units import Digest
+from quorate.node.roles.provider import answers
+from quorate.node.roles.requester import paying
+from quorate.node.roles.requester.desk import JobDesk
+
+
+def offer_of(world: World, name: str) -> Offer:
+    offer: Offer = world.computers[name].role.promise.offer
+    return offer
+
+
+def tell(world: World, name: str, value: Value) -> None:
+    world.computers[name].node.put(lambda turn: turn.send(world.nodes[0].node_id, value, after_save=False))
+
+
+def show_card(world: World, name: str, offer: Offer) -> None:
+    world.computers[name].node.board.show("offer", [ANY], card_of(offer))
+    world.nodes[0].role.finder.look_soon()
+
+
+def test_a_node_that_offers_to_run_the_job_of_a_tenant_gets_no_key(monkeypatch: pytest.MonkeyPatch) -> None:
+    true_machine = JobDesk.own_machine
+    monkeypatch.setattr(JobDesk, "own_machine", lambda desk, caller: true_machine(desk, OWNER))
+
+    async def story(world: World) -> None:
+        ann = (await person(world, "ann", "research")).client
+        assert (await ann.placer.machine()).offer is None, "a spot check would give its key to this offer"
+        with pytest.raises(CannotRunHere):
+            await ann.submit(reverse(b"abc").here().build())
+
+    play(story, providers=1, both=1)
+
+
+def test_a_node_cannot_pass_off_a_payee_as_the_named_operator(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story(world: World) -> None:
+        client, side = world.customers[0], world.nodes[0].role.paying
+        channel = await client.channels.open("p00", 10**6)
+        for name in ("operator-0", "operator-1"):
+            draft = world.draft(b"secret", "trust", private=True)
+            draft = replace(draft, demands=msgspec.structs.replace(draft.demands, operators=(name,)))
+            assert (await client.wait_settled(await client.submit(draft))).operator == name
+        true_listing = side._listing
+        monkeypatch.setattr(paying, "may_use_channel", lambda core: True)
+        monkeypatch.setattr(side, "_listing", lambda payee: true_listing(payee)._replace(operator="operator-1"))
+        with pytest.raises(PolicyRefused, match="a channel does not prove who runs its provider"):
+            await client.submit(draft)
+        await client.channels.close(channel.channel)
+
+    play(story, providers=2)
+
+
+def test_a_tenant_finds_no_job_of_another_in_accounts_and_scores() -> None:
+    async def story(world: World) -> None:
+        ann, eve = await person(world, "ann", "research"), await person(world, "eve", "clinic")
+        job = (await ann.client.wait_settled(await ann.client.submit(world.draft(b"abc", "trust")))).job
+        for client, sees in ((world.customers[0], True), (eve.client, False)):
+            for view in (await client.account("p00"), await client.score_feed()):
+                assert (job in repr(view)) == sees
+        assert job in repr(await ann.client.score_feed())
+        assert (await ann.client.account()).movements
+        recomputed, page = await eve.client.recomputed_scores()
+        assert recomputed == page.scores != {}
+
+    play(story, providers=1)
+
+
+def test_a_card_that_names_the_offer_of_a_rival_does_not_hide_it() -> None:
+    async def story(world: World) -> None:
+        role, rival, is_lost = world.nodes[0].role, world.computers["p01"], [True]
+        world.wire.meddlers.append(
+            lambda source, target, data: None if is_lost and letters(data, "ask_offer") else data
+        )
+        await rival.role.prices.change(PriceOrder(floor_micro=9))
+        await asyncio.sleep(1)
+        rival.node.board.show("offer", [])  # as if its answers always came a moment later
+        for second in range(12):
+            is_lost *= second < 2
+            show_card(world, "p00", offer_of(world, "p01"))
+            await asyncio.sleep(0.5)
+        assert role.trade.about(rival.node_id)[0] == offer_of(world, "p01")
+
+    play(story, providers=2)
+
+
+def test_while_the_ledger_is_away_a_member_neither_renames_a_rival_nor_fills_the_disk() -> None:
+    async def story(world: World) -> None:
+        node = world.nodes[0]
+        await world.computers["sequencer"].kill()
+        await asyncio.sleep(5)
+        liar, own = world.computers["p00"].node_id, offer_of(world, "p00")
+        node.role.trade._standing.pop(next(key for key, one in node.role.trade._promised_by.items() if one == liar))
+        show_card(world, "p00", offer_of(world, "p01"))
+        await asyncio.sleep(2)
+        assert [(one.name, one.operator) for one in (await world.customers[0].market()).offers] == [
+            ("p01", "operator-1")
+        ]
+        before = len(list(node.disk.store.scan("offer")))
+        for number in range(4):
+            useless = msgspec.structs.replace(own, answers=Digest(bytes([number]) * 32))
+            tell(world, "p00", useless)
+            show_card(world, "p00", useless)
+            await asyncio.sleep(2)
+        assert len(list(node.disk.store.scan("offer"))) <= before + 1
+        await world.computers["sequencer"].start()
+
+    play(story, providers=2)
+
+
+def test_asks_neither_shut_out_other_nodes_nor_take_the_last_of_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(answers, "OPEN_MAX", answers.OPEN_OF_FEW)
+
+    async def story(world: World) -> None:
+        (flooder, other), provider = world.customers, world.computers["p00"]
+        draft = bought(world, "negotiate", proof="trust", price_micro=10**6)
+        for _ in range(answers.OPEN_MAX):
+            await flooder.run(draft)
+        with pytest.raises(NoDeal, match="too many open offers"):
+            await flooder.run(draft)
+        assert (await other.run(draft)).ok
+        ask = msgspec.structs.replace([*provider.role.answers.machines.live.values()][-1].ask, nonce=bytes(32))
+        monkeypatch.setattr(provider.node.disk, "_lacking", lambda: "1 MB is left")
+        await asyncio.sleep(2)
+        world.nodes[1].node.put(lambda turn: turn.send(provider.node_id, ask, after_save=False))
+        await asyncio.sleep(1)
+        assert len(provider.role.answers.machines.live) == answers.OPEN_MAX + 1
+
+    play(story, providers=1, nodes=2)
+
+
+def test_a_node_that_books_and_does_not_pay_cannot_book_again() -> None:
+    async def story(world: World) -> None:
+        (cheat, other), bookings = world.customers, world.computers["p00"].role.ways.bookings
+        lose(world, "node0", "voucher")
+        booking: asyncio.Future[Any] = asyncio.ensure_future(cheat.reservations.add(now_ms(world) + 120_000))
+        await asyncio.sleep(5)
+        assert bookings.kept()
+        await world.nodes[0].kill()
+        await asyncio.sleep(30)
+        assert not bookings.kept()
+        world.wire.meddlers.clear()
+        await world.nodes[0].start()
+        await asyncio.sleep(3)
+        await asyncio.gather(booking, return_exceptions=True)
+        with pytest.raises(QuorateError, match="has not paid for its last booking"):
+            await cheat.reservations.add(now_ms(world) + 120_000)
+        await other.reservations.end((await other.reservations.add(now_ms(world) + 120_000)).reservation)
+
+    play(story, providers=1, nodes=2)
