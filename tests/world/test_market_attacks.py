@@ -21,8 +21,8 @@ from quorate.model.codec import Value
 from quorate.model.offer import Offer
 from quorate.model.price_views import PriceOrder
 from quorate.model.units import Digest
-from quorate.node.roles.provider import answers
-from quorate.node.roles.requester import paying
+from quorate.node.roles.provider.selling import answers
+from quorate.node.roles.requester.buying import paying
 from quorate.node.roles.requester.desk import JobDesk
 
 

@@ -31,7 +31,7 @@ BARRED_MS = 3_600_000
 BOOKINGS_MAX = 256
 
 
-class Booking(msgspec.Struct, frozen=True):
+class Booked(msgspec.Struct, frozen=True):
     node: NodeId
     requester: NodeId
     hold: Hold
@@ -51,7 +51,7 @@ class Bookings:
         free_for: Callable[[Hold], int],
     ) -> None:
         self._node, self._channels, self._given, self._free_for = node, channels, given, free_for
-        self._bookings = {key: unpack(row, Booking) for key, row in node.ports.store.scan(ROWS)}
+        self._bookings = {key: unpack(row, Booked) for key, row in node.ports.store.scan(ROWS)}
         self._barred_until_ms: dict[NodeId, int] = {}
         node.read(KeepMachines, self._asked_to_keep)
 
@@ -66,13 +66,13 @@ class Bookings:
                 self._node.put(partial(_forget, key))
         return {key: booking.hold for key, booking in self._bookings.items()}
 
-    def _has_paid(self, booking: Booking) -> bool:
+    def _has_paid(self, booking: Booked) -> bool:
         """For the first minutes."""
         channel, hold = self._channels.machines.get(booking.channel), booking.hold
         due_micro = reserving.due_minutes(hold, 0) * hold.machines * booking.minute_micro
         return channel is not None and channel.paid_micro >= due_micro
 
-    def _paid_until_ms(self, booking: Booking) -> int:
+    def _paid_until_ms(self, booking: Booked) -> int:
         channel, hold = self._channels.machines.live.get(booking.channel), booking.hold
         if channel is None or channel.stage != "open":
             return 0
@@ -89,7 +89,7 @@ class Bookings:
         )
         return next((key for key in fitting if self._paid_micro(self._bookings[key])), b"")
 
-    def _paid_micro(self, booking: Booking) -> int:
+    def _paid_micro(self, booking: Booked) -> int:
         return self._channels.machines.live[booking.channel].paid_micro
 
     def refusal(self, state: LeaseState) -> str:
@@ -153,7 +153,7 @@ class Bookings:
             return "the channel holds less than the price"
         if refusal := self._unbookable(node, offer.hold):
             return refusal
-        booking = Booking(node, channel.opened.payer, offer.hold, offer.prices.per_minute_micro, wish.channel, now_ms)
+        booking = Booked(node, channel.opened.payer, offer.hold, offer.prices.per_minute_micro, wish.channel, now_ms)
         turn.put(self._bookings, wish.offer, booking)
         turn.save(ROWS, wish.offer, pack(booking))
         return ""
