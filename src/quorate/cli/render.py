@@ -200,7 +200,7 @@ def _say_records(titles: Sequence[str], rows: Sequence[Sequence[object]], stream
 def _cell(item: object) -> Text:
     from rich.text import Text
 
-    text = str(item)
+    text = re.sub(CONTROLS, "?", str(item))  # any member of the network may have written it
     return Text(text, style=MARKS.get(text, ""))
 
 

@@ -23,3 +23,8 @@ def test_a_terminal_gets_colours_but_no_other_order_and_a_pipe_gets_everything(w
         assert screen.readline().decode() == "?]52;c;cm0=??2J\x1b[31mrot\tü\x1b[0m\n"
     write(HOSTILE)
     assert HOSTILE in "".join(capsys.readouterr())
+
+
+def test_a_table_passes_no_order_of_a_provider_to_the_terminal(capsys) -> None:
+    render.say_table(("stated region",), [(HOSTILE,)])
+    assert "?]52;c;cm0=??2J?[31mrot" in capsys.readouterr().out
