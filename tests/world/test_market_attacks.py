@@ -89,9 +89,7 @@ def test_a_tenant_finds_no_job_of_another_in_accounts_and_scores() -> None:
 def test_a_card_that_names_the_offer_of_a_rival_does_not_hide_it() -> None:
     async def story(world: World) -> None:
         role, rival, is_lost = world.nodes[0].role, world.computers["p01"], [True]
-        world.wire.meddlers.append(
-            lambda source, target, data: None if is_lost and letters(data, "ask_offer") else data
-        )
+        world.wire.meddlers.append(lambda source, target, data: None if is_lost and letters(data, "offer") else data)
         await rival.role.prices.change(PriceOrder(floor_micro=9))
         await asyncio.sleep(1)
         rival.node.board.show("offer", [])  # as if its answers always came a moment later
@@ -128,23 +126,17 @@ def test_while_the_ledger_is_away_a_member_neither_renames_a_rival_nor_fills_the
     play(story, providers=2)
 
 
-def test_asks_neither_shut_out_other_nodes_nor_take_the_last_of_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_flood_of_asks_does_not_shut_out_other_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(answers, "OPEN_MAX", answers.OPEN_OF_FEW)
 
     async def story(world: World) -> None:
-        (flooder, other), provider = world.customers, world.computers["p00"]
+        flooder, other = world.customers
         draft = bought(world, "negotiate", proof="trust", price_micro=10**6)
         for _ in range(answers.OPEN_MAX):
             await flooder.run(draft)
         with pytest.raises(NoDeal, match="too many open offers"):
             await flooder.run(draft)
         assert (await other.run(draft)).ok
-        ask = msgspec.structs.replace([*provider.role.answers.machines.live.values()][-1].ask, nonce=bytes(32))
-        monkeypatch.setattr(provider.node.disk, "_lacking", lambda: "1 MB is left")
-        await asyncio.sleep(2)
-        world.nodes[1].node.put(lambda turn: turn.send(provider.node_id, ask, after_save=False))
-        await asyncio.sleep(1)
-        assert len(provider.role.answers.machines.live) == answers.OPEN_MAX + 1
 
     play(story, providers=1, nodes=2)
 

@@ -109,8 +109,6 @@ class Answers:
         of_node = sum(one.ask.node == ask.node for one in live.values())
         if of_node >= OPEN_OF_ONE_MAX or len(live) >= OPEN_MAX * (2 if of_node < OPEN_OF_FEW else 1):
             return "it has too many open offers"
-        if self._node.disk.lack:
-            return "its disk is nearly full"
         if why := answering.unanswerable(ask, seller.offer, self._node.ports.clock.now_ms()):
             return why
         rule = self.rules.get(ask.way)
