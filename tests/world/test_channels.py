@@ -11,12 +11,15 @@ import pytest
 from tests.support.long_mode import FULL, sample
 from tests.support.values import made
 from tests.world.enclaves import enclave_draft
+from tests.world.guests import PROGRAM
 from tests.world.holding import now_ms
 from tests.world.tenants import person
 from tests.world.test_placing import owner, reverse
 from tests.world.weather import Weather
 from tests.world.world import World, play
 
+from quorate import Job, ResourceLimits
+from quorate.cli.quoting import unused_channel
 from quorate.client.draft import Draft
 from quorate.errors import JobError, LedgerHalted, TooFewCredits, UnknownAccount, UnknownChannel
 from quorate.ledger.blocks import Block
@@ -120,6 +123,22 @@ def test_a_channel_pays_for_a_spot_job_whose_check_gets_an_escrow() -> None:
     play(story, providers=3)
 
 
+def test_a_spot_check_that_found_no_ledger_is_made_at_the_next_opening() -> None:
+    async def story(world: World) -> None:
+        await opened(world)
+        await world.computers["sequencer"].kill()
+        await asyncio.sleep(4)
+        client = owner(world, "Minimal")
+        result = await client.run(reverse(b"abc").proof("spot", one_in=1).build())
+        assert result.check_line.startswith("not checked")
+        await world.computers["sequencer"].start()
+        await asyncio.sleep(5)
+        again = await client.result(result.job)
+        assert again.is_checked, again.check_line
+
+    play(story, providers=2)
+
+
 def test_work_goes_on_without_the_ledger_and_a_quorum_is_refused_by_name() -> None:
     async def story(world: World) -> None:
         channel, before = await opened(world)
@@ -189,6 +208,20 @@ def test_a_job_takes_an_escrow_if_the_channel_is_too_small_or_its_provider_is_si
         assert "is passed over" in " ".join(note.text for note in (await world.customers[0].status(job)).notes)
         assert (paid(world), len(world.money.settlements)) == (0, 2)
         await world.computers["p00"].start()
+
+    play(story, providers=2)
+
+
+def test_the_prompt_names_the_budget_with_which_a_job_fits_a_small_channel() -> None:
+    async def story(world: World) -> None:
+        client, usual = world.customers[0], Job.builder().wasm(PROGRAM).proof("trust").public_input(b"abc")
+        assert await unused_channel(client, await client.fit(usual.build())) == ""
+        await opened(world, 5_000)
+        assert (await unused_channel(client, await client.fit(usual.build()))).endswith("add --budget 5000")
+        small = await client.fit(usual.budget(5_000).limits(ResourceLimits(fuel=10**8)).build())
+        assert await unused_channel(client, small) == ""
+        await world.result(await world.submit(small.draft))
+        assert paid(world)
 
     play(story, providers=2)
 
