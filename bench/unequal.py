@@ -3,7 +3,8 @@
 The providers have device profiles and different slots. Together they may use 1.55 cores. The lower bound is the
 processor time of all guests, as one run on a whole core shows it, divided by these cores. It leaves out all messages,
 the start of workers and that a job cannot be split. Meanwhile the script watches whether a node goes over its caps.
-`ratio_of_placement` is what the ratio would be if each provider got its whole share, so a busy machine hardly changes it.
+`ratio_of_placement` is what the ratio would be if each provider got its whole share, so a busy machine hardly changes
+it.
 """
 
 from __future__ import annotations
