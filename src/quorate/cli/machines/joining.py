@@ -74,6 +74,8 @@ class JoinOptions(DoorOptions, CapOptions):
     with a --profile)."""
     device_class: DeviceClass = "Gateway"
     """The class of this machine. A Minimal node buys every job."""
+    uptime: float = 0
+    """Promise to be there in so many percent of all hours, such as 99. Further missed hours cost score and stake."""
 
     def has_own_workers(self) -> bool:
         """A requester's node runs what it can. A small board buys, and so does a machine without a jail."""
@@ -112,7 +114,7 @@ def join(
         Only become a member. Then start it with quorate node start, or by systemd.
     """
     from quorate.node.config import home_folder
-    from quorate.node.site import control, extras, joining
+    from quorate.node.site import configs, control, extras, joining
 
     home, invited = home_folder(), read_invitation(invitation)
     wishes = joining.Wishes(options.role, options.name, "" if options.listen == "none" else options.listen, options.hub)
@@ -123,6 +125,7 @@ def join(
             caps=options.caps(),
             runs_jobs=options.has_own_workers(),
             device_class=options.device_class,
+            uptime_per_mille=configs.promised_per_mille(options.uptime),
         )
     )
     welcome = become_member(home, invited, wishes)
