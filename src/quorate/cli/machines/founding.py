@@ -119,9 +119,8 @@ def create(
     if mainnet:
         raise no_main_network()
     if not listen:
-        raise errors.InvalidField(
-            "missing", field="listen", fix="add an address of this machine: --listen 10.0.0.1:7700"
-        )
+        fix = "add an address of this machine: --listen 10.0.0.1:7700"
+        raise errors.InvalidField("missing", field="listen", fix=fix)
     founding = rules_of(rules.threshold, rules.reputation_gate, rules.draw_blocks, rules.fee_per_mille)._replace(
         validators=_has_validators(rules),
         consensus_key=rules.consensus_key,
