@@ -13,7 +13,9 @@ from quorate.cli.main import main
 from quorate.errors import AlreadyJoined, InvalidField, NameTaken, PortTaken
 from quorate.model.endpoints import parse_endpoint
 from quorate.node.addresses import in_a_row, kept_or_free
+from quorate.node.config import load_config
 from quorate.node.site.configs import AS_BEFORE, configure
+from quorate.node.site.extras import Extras
 from quorate.node.site.founding import Founding, create, found
 
 
@@ -121,3 +123,8 @@ def test_local_providers_pass_the_rules_of_admission(home: Path, name: str, refu
 def test_a_start_names_no_operators(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["node", "start", "--operators", "acme"]) != 0
     assert "only a new local network" in capsys.readouterr().err
+
+
+def test_a_founder_may_run_its_own_jobs(tmp_path: Path) -> None:
+    found(tmp_path, unused_address(), founding=Founding(extras=Extras(runs_jobs=True)))
+    assert load_config(tmp_path / "node" / "config.json").runs_jobs

@@ -153,7 +153,8 @@ def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genes
     for name in own:
         key_pem = tls_key_in(home / name).public_pem
         (home / name / "tls.pem").write_bytes(authority.issue(identities[name].node_id, key_pem, lifetime, os.urandom))
-    write_secret(home / "artefact.key", os.urandom(32))
+    if not (home / "artefact.key").exists():  # a founder's node that runs jobs has made it
+        write_secret(home / "artefact.key", os.urandom(32))
     genesis = _genesis(home.name, identities, now, founding)
     for name in names:
         if name not in own:
