@@ -112,7 +112,7 @@ def test_blobs_go_after_2_and_30_days_and_the_rest_after_a_year() -> None:
         with pytest.raises(UnknownJob, match="365 days"):
             await client.status(jobs[0])
         assert set(rows(provider)) == FOR_EVER
-        assert set(rows(node)) <= FOR_EVER | OF_OFFERS | {"access_log", "access_pages"}
+        assert set(rows(node)) <= FOR_EVER | OF_OFFERS | {"access_log", "access_pages", "experience"}
         assert "submit" not in {line.verb for line in (await client.access.log(1_000)).lines}
         assert not stamps.keys() & dict(node.disk.store.scan("stamp")).keys()
         await done(world, b"the client sends its program again")

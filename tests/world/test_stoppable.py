@@ -103,7 +103,7 @@ def test_no_jury_judges_where_a_job_was_stopped() -> None:
         await operator(world, busy(world)).drain()
         await client.wait(job)
         news = news_of(world.money.state, now_ms(world), bytes.fromhex(job))
-        assert (news.status, news.detail) == ("not_disputable", "inexact")
+        assert (news.status, news.detail) == ("not_disputable", "stoppable")
 
     play(story, providers=5)
 

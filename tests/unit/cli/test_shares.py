@@ -79,6 +79,7 @@ def test_each_option_of_a_job_changes_the_draft_or_is_refused_by_name() -> None:
     texts = {"operators": "a,b,c", "allow": ("own-sequencer",), "region": ("eu",), "no_ray": True, "places": ("1",)}
     texts |= {"range": ("debt=0,9000",), "name": "March"}
     elsewhere = ("privacy", "file", "arg", "secret", "entry", "categories", "decimal", "gpu_units")
+    elsewhere += ("away",)  # a job on shares is always bought
     for name in (field.name for field in dataclasses.fields(OPTIONS) if field.name not in elsewhere):
         options = dataclasses.replace(OPTIONS, **{name: texts.get(name, 7)})
         if name in HONOURED:

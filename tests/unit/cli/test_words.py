@@ -218,7 +218,7 @@ def test_doctor_refuses_a_machine_that_lacks_what_policy_demands(run: Cli, monke
 
 def test_doctor_lists_the_layers_that_held_in_the_self_test(monkeypatch: pytest.MonkeyPatch) -> None:
     async def shown(home: Path) -> Passed:
-        return Passed(("wasm:pure",), 1, "engine", ("rlimits", "seccomp"))
+        return Passed(("wasm:pure",), 1, "engine", ("rlimits", "seccomp"), 10**9)
 
     monkeypatch.setattr(doctor, "_shown", shown)
     layers = doctor.examine()["layers"]

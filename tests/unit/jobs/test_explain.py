@@ -33,7 +33,7 @@ def test_it_names_the_rule_that_removed_each_node(town: Town) -> None:
     assert {item.node for item in said.removed} == {who.node_id.hex()[:8] for who in town.providers}
     assert {(item.rule, item.why) for item in said.removed} == {("region", "is in local, the job allows elsewhere")}
     assert (said.clock, said.error) == ("match", "CohortTooLarge")
-    assert not any("removed" in line.text for line in said.notes)
+    assert not any(line.text.startswith("rule ") for line in said.notes)
 
 
 def test_every_rule_is_recognised_in_the_notes() -> None:
