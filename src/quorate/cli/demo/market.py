@@ -151,8 +151,19 @@ def _channel(prompt: Prompt) -> int:
             jobs += 1
             time.sleep(PAUSE_S)
     prompt.tell.line(f"{jobs} such jobs were run and paid. Now the sequencer is back")
-    prompt.show("channel close provider-1", expect="has ended")
+    prompt.show("channel close provider-1")
+    _await_refund(prompt.home)
     return jobs
+
+
+def _await_refund(home: Path) -> None:
+    """The provider may need longer than the command waits to find the sequencer again."""
+    until = time.monotonic() + COMMAND_S_MAX
+    with connect(home) as client:
+        while client.account().channels_micro:
+            if time.monotonic() > until:
+                raise errors.WorldError(f"the channel is still open after {COMMAND_S_MAX} s", field="demo")
+            time.sleep(PAUSE_S)
 
 
 @contextlib.contextmanager
