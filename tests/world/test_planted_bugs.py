@@ -205,7 +205,7 @@ BUGS = (
     Planted(bond_kept, HONEST, ("an escrow pays out what it holds", "the ledger's invariants")),
     Planted(settled_twice, HONEST, ("one terminal transaction for each agreement", "every escrow is settled")),
     Planted(dissent_is_slashed, FORCING, ("no honest party is slashed",)),
-    Planted(timers_forgotten, KILLING, ("everything comes to its end",)),
+    Planted(timers_forgotten, REPEATING, ("everything comes to its end",)),
     Planted(terminal_state_moves, HONEST, ("states move along the allowed graph",)),
     Planted(submission_forgotten, KILLING, ("an acknowledged job is never lost",)),
 )
