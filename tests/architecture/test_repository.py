@@ -24,8 +24,13 @@ BYTES_MAX = 2_000_000
 
 
 def texts() -> list[Path]:
-    """Files that people read: those that decode as UTF-8 and hold no NUL."""
-    return [path for path in repository_files() if path.suffix != ".onnx" and b"\0" not in path.read_bytes()[:4096]]
+    """Files that may hold text: those that begin without a NUL. A small model is among them."""
+    return [path for path in repository_files() if b"\0" not in path.read_bytes()[:4096]]
+
+
+def text_of(path: Path) -> str:
+    """All must be UTF-8 but a model, which has names and notes between its numbers."""
+    return path.read_text(encoding="utf-8", errors="replace" if path.suffix == ".onnx" else "strict")
 
 
 def is_banned(path: Path) -> bool:
@@ -66,7 +71,7 @@ def test_texts_are_free_of(pattern: re.Pattern[str]) -> None:
     found = [
         f"{name_of(path)}:{number}: {line.strip()[:80]}"
         for path in texts()
-        for number, line in enumerate(path.read_text(encoding="utf-8").splitlines(), 1)
+        for number, line in enumerate(text_of(path).splitlines(), 1)
         if pattern.search(line)
     ]
     assert not found, "\n".join(found)
