@@ -9,6 +9,7 @@ from quorate.crypto.wrapping import check_seal_public
 from quorate.errors import PeerError
 from quorate.ledger.ballots import check_signatures
 from quorate.ledger.call import Done, Incoming
+from quorate.ledger.expiry import freed
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import MOVES, OFFERS, used
 from quorate.ledger.reputation import score_of
@@ -17,7 +18,6 @@ from quorate.ledger.state import (
     RETAIN_MS,
     State,
     credited,
-    freed,
     replace,
     with_account,
     withdrawn,

@@ -33,9 +33,10 @@ from quorate.ledger import (
 )
 from quorate.ledger.ballots import Verify
 from quorate.ledger.call import AuthenticatedTx, BlockContext, Done, Incoming, Rule
+from quorate.ledger.expiry import advanced
 from quorate.ledger.quotas import REFUSALS, UNRUN_JOBS, given_back, used, used_up
 from quorate.ledger.rewards import shared
-from quorate.ledger.state import RETAIN_MS, Answered, State, Told, advanced, replace, with_escrow
+from quorate.ledger.state import RETAIN_MS, Answered, State, Told, replace, with_escrow
 from quorate.ledger.status import NOT_YET, Refusal, Status
 from quorate.model.agreement import EscrowOpened
 from quorate.model.channel import DrawChannel, OpenChannel

@@ -5,19 +5,16 @@ Only accounts, their keys, the changes of members and the heads of contracts are
 they expire. Rosters are removed every hour, because an agreement can bring its roster again. Answers and settled
 escrows are removed after `RETAIN_MS`: equivocation can be punished until then, and no transfer or deposit is valid for
 longer, so a copy cannot move the money again. The mark that a job had its escrow stays until the job expires.
-Purchases and spent tickets are removed when their key ends.
+Purchases and spent tickets are removed when their key ends. `expiry.py` does all this.
 
 `digest` is a running digest. It starts with the network id and covers every transaction with its signer, status and
 events. Since the ledger is deterministic, equal digests mean equal histories and equal states. A wrong replay gives
 another digest.
-
-Longer than 500 lines because every kind of row is declared beside the one value that holds them all.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from functools import reduce
+from collections.abc import Mapping
 from typing import Any, Literal, Protocol
 
 import msgspec
@@ -28,7 +25,7 @@ from quorate.errors import InvalidField
 from quorate.ledger.ballots import Ballots, JudgedTerms
 from quorate.ledger.council import Council, first_council
 from quorate.ledger.status import Status
-from quorate.ledger.table import K, Table, V
+from quorate.ledger.table import Table
 from quorate.market.pricing import NO_METER, Meter
 from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers, Roster
 from quorate.model.call import ContractCall
@@ -41,7 +38,7 @@ from quorate.model.money import LeavingStake, Movement
 from quorate.model.network import Genesis, require_spoken
 from quorate.model.offer import Offer, Prices
 from quorate.model.settlement import Settlement
-from quorate.model.ticket import TicketKey, TicketsSold, valid_until_ms
+from quorate.model.ticket import TicketKey, TicketsSold
 from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, Digest, JobId, NodeId
 
 RETAIN_MS = DAY_MS
@@ -458,92 +455,6 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
         swept_hour=genesis.created_ms // HOUR_MS,
         past=past,
     )
-
-
-def advanced(state: State, height: int, time_ms: int) -> State:
-    """The state at the start of a block. Raises InvalidField if the height or the time of the block is too low."""
-    if height < state.height or time_ms < state.time_ms:
-        raise InvalidField(
-            f"height {height} at {time_ms} ms",
-            field="block",
-            limit=f"height {state.height} or more, {state.time_ms} ms or later",
-        )
-    if (height, time_ms) == (state.height, state.time_ms):
-        return state
-    state = replace(state, height=height, time_ms=time_ms)
-    hour = time_ms // HOUR_MS
-    state = _swept(state, hour) if hour > state.swept_hour else state
-    return state.past.over(state, height) if state.past else state
-
-
-def _swept(state: State, hour: int) -> State:
-    """Removes every row that expired before this hour. The search runs once an hour. An index of the rows by hour would
-    cost more time and memory."""
-    now = hour * HOUR_MS
-    for key, offer in [*state.offers.items()]:
-        if offer.expires_ms < now:
-            state = _without_offer(state, key, offer)
-    return replace(
-        freed(state, now),
-        rosters=Table(),
-        escrows=_without_old(state.escrows, now, lambda escrow: escrow.until_ms),
-        jobs=_without_old(state.jobs, now, lambda taken: taken.until_ms),
-        asks=_without_old(state.asks, now, lambda use: use.until_ms),
-        answered=_without_old(state.answered, now, lambda answered: answered.until_ms),
-        cases=_without_old(state.cases, now, lambda case: case.until_ms),
-        used=Table(),
-        active_hours=state.active_hours + 1,
-        swept_hour=hour,
-    )
-
-
-def freed(state: State, now_ms: int) -> State:
-    """Pays out what only had to wait."""
-    ended = [key for key, fund in state.ticket_funds.items() if valid_until_ms(fund.key.epoch) <= now_ms]
-    return reduce(_tickets_ended, ended, stake_freed(state, now_ms))
-
-
-def _tickets_ended(state: State, key: Digest) -> State:
-    """An unsigned purchase is paid back. Nobody knows whose tickets were left, so all signed ones share the fund."""
-    fund = state.ticket_funds[key]
-    share, rest = divmod(fund.left_micro, fund.sales.sold or 1)
-    for name, purchase in sorted(item for item in state.purchases.items() if item[1].key == key):
-        amount, rest = (fund.key.amount_micro, rest) if purchase.blinded else (share + rest, 0)
-        state = replace(
-            credited(state, purchase.buyer, amount),
-            purchases=state.purchases.without(name),
-            ticket_buyers=state.ticket_buyers.without((key, purchase.buyer)),
-        )
-    spent = reduce(
-        Table.without, [name for name, _ in state.spent_tickets.items() if name[0] == key], state.spent_tickets
-    )
-    return replace(state, ticket_funds=state.ticket_funds.without(key), spent_tickets=spent)
-
-
-def stake_freed(state: State, now_ms: int) -> State:
-    """Frees the leaving stake that is due. A removed account first repays what the treasury has lent it."""
-    for key in [key for key, item in state.accounts.items() if item.leaving and item.leaving[0].due_ms <= now_ms]:
-        account = state.accounts[key]
-        later = tuple(part for part in account.leaving if part.due_ms > now_ms)
-        later_micro = sum(part.amount_micro for part in later)
-        freed = account.leaving_micro - later_micro
-        repaid = min(freed, max(0, account.lent_micro - later_micro)) if account.removed else 0
-        state = with_account(state, key, leaving=later, lent_micro=account.lent_micro - repaid)
-        state = credited(state, key, freed - repaid)
-        if repaid:
-            state = credited(state, state.genesis.joining.treasury, repaid)
-    return state
-
-
-def _without_old(table: Table[K, V], now: int, until_ms: Callable[[V], int]) -> Table[K, V]:
-    for key in [key for key, value in table.items() if until_ms(value) < now]:
-        table = table.without(key)
-    return table
-
-
-def _without_offer(state: State, key: Digest, offer: Offer) -> State:
-    left = tuple(other for other in state.accounts[offer.provider].offers if other != key)
-    return replace(with_account(state, offer.provider, offers=left), offers=state.offers.without(key))
 
 
 def withdrawn(state: State, key: NodeId, issued_ms: int) -> State:

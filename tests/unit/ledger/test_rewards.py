@@ -11,9 +11,9 @@ from tests.support.ledger_world import Notes, World
 
 from quorate.cli.localnet import rules_of
 from quorate.errors import InvalidField
+from quorate.ledger.expiry import advanced
 from quorate.ledger.invariants import check
 from quorate.ledger.rewards import shared, with_fee
-from quorate.ledger.state import advanced
 from quorate.model.offer import prices_of
 from quorate.model.units import HOUR_MS
 
