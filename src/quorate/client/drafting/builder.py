@@ -9,7 +9,6 @@ Longer than 500 lines because `Builder` has one short method for each part of a 
 
 from __future__ import annotations
 
-import copy
 import os
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Literal, Unpack
@@ -17,19 +16,18 @@ from typing import TYPE_CHECKING, Any, Literal, Unpack
 import msgspec
 
 from quorate.client.draft import Draft, ResourceLimits, SplitEnds
-from quorate.client.drafting.buying import BuyTerms, buy_of, is_of_one
+from quorate.client.drafting.buying import BuyTerms, buy_of
 from quorate.client.drafting.calls import Called, called
 from quorate.client.drafting.defaults import (
     BUDGET_DEFAULT_MICRO,
     MATCH_MS,
-    QUORUM,
     TRANSFER_MS,
-    TRUST,
     VERIFY_MS,
     AskedLimits,
 )
 from quorate.client.drafting.functions import USUAL_LIMITS, voted_on
 from quorate.client.drafting.programs import check_use, linked, outline_of, program_of
+from quorate.client.drafting.proofs import AskedProof
 from quorate.client.drafting.sources import Source, content_of, module_of
 from quorate.client.elements import Given, packed, with_workspace
 from quorate.crypto.data_sealing import uses_of
@@ -43,7 +41,7 @@ from quorate.execute.functions.task import function_program
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.linking import import_name
 from quorate.model import job as model
-from quorate.model.demands import Demands, Proof, ProofMethod, Timeouts, allowed_parts, operators_named
+from quorate.model.demands import Demands, ProofMethod, Timeouts, allowed_parts, operators_named
 from quorate.model.job import JobLimits, demand_on_members
 from quorate.model.media import is_of_media, require_media
 from quorate.model.program import DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
@@ -53,7 +51,7 @@ from quorate.model.transaction import ContractHead
 from quorate.model.units import MIB, Digest, MicroCredits, Millis
 from quorate.model.workspace import RUN_INPUT, RunFile, Workspace
 from quorate.privacy.tiers import tier_named
-from quorate.verify.methods import DEFAULT_IF_RESULTS_DIFFER, METHODS, OWN, chosen, method_of, require_options
+from quorate.verify.methods import method_of, require_options
 
 if TYPE_CHECKING:
     from quorate.client.drafting.models import ModelStart
@@ -105,11 +103,7 @@ class Builder:
         self._limits: ResourceLimits | None = None
         self._usual: ResourceLimits | None = None
         self._tier: Literal["none", "light", "full"] = "none"
-        self._method: ProofMethod | None = None
-        self._replicas: int | None = None
-        self._place = ""
-        self._threshold = 0
-        self._one_in: int | None = None
+        self._proof = AskedProof()
         self._timeouts: dict[str, int] = {}
         self._rest: dict[str, Any] = {}
 
@@ -144,7 +138,8 @@ class Builder:
         from quorate.client.drafting.models import model_start
 
         memory_bytes = self._limits.memory_bytes if self._limits else 0
-        self._place = self._place or ("away" if one_in else "")  # the user has asked for a check
+        if one_in and not self._proof.place:  # the user has asked for a check
+            self.away()
         return self.started_model(model_start(model, given, one_in=one_in, memory_bytes=memory_bytes), public=public)
 
     def started_model(self, start: ModelStart, *, public: bool) -> Builder:
@@ -282,7 +277,7 @@ class Builder:
         (this client checks one in `one_in`) or `quorum` (`threshold` of the providers must agree;
         0 means the network's share)."""
         require_options(method, {"threshold": bool(threshold), "one_in": one_in is not None})
-        self._method, self._threshold, self._one_in = method, threshold, one_in
+        self._proof = self._proof._replace(method=method, threshold=threshold, one_in=one_in)
         return self
 
     def here(self) -> Builder:
@@ -293,15 +288,15 @@ class Builder:
         """The job is bought, even if your own node could run it."""
         return self._placed("away")
 
-    def _placed(self, place: str) -> Builder:
-        if self._place not in ("", place):
+    def _placed(self, place: Literal["here", "away"]) -> Builder:
+        if self._proof.place not in ("", place):
             raise ContradictoryOptions("given with here", field="away", fix="give one of them")
-        self._place = place
+        self._proof = self._proof._replace(place=place)
         return self
 
     def replication(self, replicas: int) -> Builder:
         """How many providers run the job. With more than one they vote on the result (proof quorum)."""
-        self._replicas = replicas
+        self._proof = self._proof._replace(replicas=replicas)
         return self
 
     def arguments(self, *arguments: str) -> Builder:
@@ -401,8 +396,6 @@ class Builder:
         if self._module is None:
             raise InvalidField("missing", field="wasm", fix="give a module: .wasm(bytes or path)")
         self._refuse_unused()
-        if is_of_one(self._rest.get("buy")) and self._replicas is None and self._method is None:
-            return copy.copy(self).proof(TRUST.method).build()  # a copy, so that the next draft keeps its proof
         given = self._input or Given(False, b"", 1, False)
         limits, rest = self._limited(given.elements), dict(self._rest)
         _check_media(given.items, rest.get("input_media", ""), rest.get("output_media", ""))
@@ -418,10 +411,11 @@ class Builder:
         resources = rest.pop("resources", PLAIN)
         stored_bytes = len(self._module) + len(content) + given.elements * limits.output_bytes
         kind_of(program).require_use(resources, stored_bytes)
-        timeouts, left_open = self._clocks(limits, given.elements), self._left_open()
+        timeouts = self._clocks(limits, given.elements)
         if self._asked is not None:
             rest.setdefault("budget_micro", self._asked.budget_micro(limits.fuel * given.elements))
-        proof = QUORUM if "proof" in left_open else self._proof(program, rest)
+        wish = self._proof.for_way(rest.get("buy"))
+        proof, left_open = wish.decided(program, rest, is_everyday=self._asked is not None)
         return Draft(
             program=voted_on(program) if program.function and method_of(proof).places > 1 else program,
             module=self._module,
@@ -433,53 +427,17 @@ class Builder:
             limits=limits,
             resources=resources,
             proof=proof,
-            left_open=left_open,
-            usual_proof=proof if self._is_open() else None,
+            left_open=frozenset((*self._open_limits(), *left_open)),
+            usual_proof=proof if wish.leaves_place_open(rest) else None,
             name=self._workspace.name if self._workspace else "",
             timeouts=timeouts,
             **{**_defaults(timeouts), **rest},
         )
 
-    def _named_method(self) -> ProofMethod | None:
-        """By default, a single provider runs a program on which providers cannot vote."""
-        if self._program is not None and self._program.function and self._asked and self._replicas is None:
-            return self._method  # only the offers say whether providers can vote on it
-        differs = self._program is not None and not kind_of(self._program).is_repeatable(self._program)
-        return self._method or (TRUST.method if differs and self._replicas in (None, 1) else None)
-
-    def _proof(self, program: Program, rest: dict[str, Any]) -> Proof:
-        """The one provider is checked by `spot` if results can be compared. A model's check has one number for both."""
-        name, terms = self._named_method(), rest.get("model")
-        if self._place == "here":
-            return OWN
-        is_comparable = (
-            kind_of(program).compared(program) and not rest.get("privacy") and not (terms and not terms.one_in)
-        )
-        name = DEFAULT_IF_RESULTS_DIFFER if name and not self._method and is_comparable else name
-        if not (terms and name and METHODS[name].is_checked_by_owner):
-            return chosen(name, self._replicas, self._threshold, self._one_in)
-        rest["model"] = msgspec.structs.replace(terms, one_in=self._one_in or terms.one_in)
-        return chosen(name, self._replicas, self._threshold, rest["model"].one_in)
-
-    def _is_open(self) -> bool:
-        """Whether the user has left it open where the job runs."""
-        asked = self._method or self._replicas or self._rest.get("privacy")
-        if self._place == "here" and (self._replicas or self._method not in (None, OWN.method)):
-            fix = "give one of them: a job that runs here has no proof"
-            raise ContradictoryOptions("given with here", field="proof" if self._method else "replication", fix=fix)
-        if self._place == "away" and self._method == OWN.method:
-            raise ContradictoryOptions(f"given with proof {OWN.method}", field="away", fix="give one of them")
-        return not (asked or self._place)
-
-    def _left_open(self) -> frozenset[str]:
-        if self._asked is None:
-            return frozenset()
-        limits = set(AskedLimits.__struct_fields__) - set(self._asked.named)
-        by_hand = self._limits is not None or self._tier != "none"
-        usual = self._named_method() in (None, QUORUM.method) and self._replicas is None and not self._threshold
-        usual = usual and self._place != "here"
-        unsure = ("profile",) if usual and self._method is None and self._program and self._program.function else ()
-        return frozenset((*(() if by_hand else limits), *(("proof",) if usual else ()), *unsure))
+    def _open_limits(self) -> set[str]:
+        if self._asked is None or self._limits is not None or self._tier != "none":
+            return set()
+        return set(AskedLimits.__struct_fields__) - set(self._asked.named)
 
     def _wasm_program(self, module: bytes, given: Given, arguments: tuple[str, ...]) -> Program:
         outline = outline_of(module, "module")
@@ -527,8 +485,9 @@ class Builder:
         others."""
         proof = parts.proof
         rule = f"{method_of(proof).least} of {proof.replicas} must agree"
-        here = self._place if self._place == "here" else None
-        for name, given in (("replication", self._replicas), ("proof", self._method), ("here", here)):
+        wish = self._proof
+        here = wish.place if wish.place == "here" else None
+        for name, given in (("replication", wish.replicas), ("proof", wish.method), ("here", here)):
             if given is not None:
                 raise ContradictoryOptions(
                     "given to a call of a contract", field=name, limit=f"{rule}, as its owner chose", fix="leave it out"

@@ -1,0 +1,69 @@
+"""From what a user has said about proof and place to the proof of a draft."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Literal, NamedTuple
+
+import msgspec
+
+from quorate.client.drafting.buying import is_of_one
+from quorate.client.drafting.defaults import QUORUM, TRUST
+from quorate.errors import ContradictoryOptions
+from quorate.execute.kinds import kind_of
+from quorate.model.buying import Buy
+from quorate.model.demands import Proof, ProofMethod
+from quorate.model.program import Program
+from quorate.verify.methods import DEFAULT_IF_RESULTS_DIFFER, METHODS, OWN, chosen
+
+
+class AskedProof(NamedTuple):
+    """What the user has named. `rest` always has the other fields of the draft."""
+
+    method: ProofMethod | None = None
+    replicas: int | None = None
+    threshold: int = 0
+    one_in: int | None = None
+    place: Literal["", "here", "away"] = ""
+
+    def for_way(self, buy: Buy | None) -> AskedProof:
+        """Some ways to buy take one provider, unless the user says otherwise."""
+        is_unsaid = self.replicas is None and self.method is None
+        return self._replace(method=TRUST.method) if is_unsaid and is_of_one(buy) else self
+
+    def decided(self, program: Program, rest: dict[str, Any], *, is_everyday: bool) -> tuple[Proof, tuple[str, ...]]:
+        """The proof, and what `Client.fit` may still change. A model's terms in `rest` get the same `one_in`."""
+        # Only the offers say whether providers can vote on a function.
+        is_unsure = is_everyday and bool(program.function) and self.replicas is None
+        name = self.method if is_unsure else self._method_for(program)
+        is_usual = name in (None, QUORUM.method) and self.replicas is None and not self.threshold
+        if self.place == "here":
+            return OWN, ()
+        if is_everyday and is_usual:
+            return QUORUM, ("proof", "profile") if is_unsure and self.method is None else ("proof",)
+        return self._proof(name, program, rest), ()
+
+    def leaves_place_open(self, rest: Mapping[str, Any]) -> bool:
+        """Whether the job may run here or away. Raises ContradictoryOptions."""
+        if self.place == "here" and (self.replicas or self.method not in (None, OWN.method)):
+            fix = "give one of them: a job that runs here has no proof"
+            raise ContradictoryOptions("given with here", field="proof" if self.method else "replication", fix=fix)
+        if self.place == "away" and self.method == OWN.method:
+            raise ContradictoryOptions(f"given with proof {OWN.method}", field="away", fix="give one of them")
+        return not (self.method or self.replicas or rest.get("privacy") or self.place)
+
+    def _method_for(self, program: Program) -> ProofMethod | None:
+        """By default, a single provider runs a program on which providers cannot vote."""
+        differs = not kind_of(program).is_repeatable(program)
+        return self.method or (TRUST.method if differs and self.replicas in (None, 1) else None)
+
+    def _proof(self, name: ProofMethod | None, program: Program, rest: dict[str, Any]) -> Proof:
+        """The one provider is checked by `spot` if results can be compared. A model's check has one number for both."""
+        terms = rest.get("model")
+        is_unchecked = rest.get("privacy") or (terms and not terms.one_in)
+        if name and not self.method and kind_of(program).compared(program) and not is_unchecked:
+            name = DEFAULT_IF_RESULTS_DIFFER
+        if not (terms and name and METHODS[name].is_checked_by_owner):
+            return chosen(name, self.replicas, self.threshold, self.one_in)
+        rest["model"] = msgspec.structs.replace(terms, one_in=self.one_in or terms.one_in)
+        return chosen(name, self.replicas, self.threshold, rest["model"].one_in)
