@@ -139,6 +139,19 @@ def test_a_spot_check_that_found_no_ledger_is_made_at_the_next_opening() -> None
     play(story, providers=2)
 
 
+def test_a_spot_check_is_given_up_after_three_failures() -> None:
+    async def story(world: World) -> None:
+        await opened(world)
+        await world.computers["sequencer"].kill()
+        await asyncio.sleep(4)
+        client = owner(world, "Minimal")
+        job = (await client.run(reverse(b"abc").proof("spot", one_in=1).build())).job
+        lines = [(await client.result(job)).check_line for _ in range(3)]
+        assert ["3 checks have failed" in line for line in lines] == [False, False, True]
+
+    play(story, providers=2)
+
+
 def test_work_goes_on_without_the_ledger_and_a_quorum_is_refused_by_name() -> None:
     async def story(world: World) -> None:
         channel, before = await opened(world)

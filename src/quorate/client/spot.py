@@ -25,7 +25,7 @@ from quorate.crypto.digests import blob_digest, body_digest, digest
 from quorate.crypto.signing import Identity
 from quorate.doors import verbs
 from quorate.doors.problems import error_named
-from quorate.errors import BadCommitment, JobError, QuorateError, WrongResult
+from quorate.errors import BadCommitment, JobError, JobFailed, QuorateError, WrongResult
 from quorate.execute.kinds import kind_of
 from quorate.market.placing import beyond_class, hindrance
 from quorate.model.codec import decode
@@ -40,6 +40,8 @@ from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import OWN, method_named
 
 DOUBTED = "DOUBTED: {operator} has given a wrong answer since its last right one; run this job again"
+FAILED_CHECKS_MAX = 3
+"""Each try can cost attempt fees, and only the node says that one has failed."""
 SAME = (
     *("program", "elements", "arguments", "input_media", "output_media", "limits", "resources", "data"),
     *("budget_micro", "timeouts", "regions", "demands", "started_ms"),
@@ -147,11 +149,13 @@ class SpotChecks:
         """The key makes sure that an interrupted check is not paid for twice."""
         if (quote := await self._buyer.quote(draft)).error:
             raise error_named(quote.error, quote.detail)
-        while await self._buyer.knows(key, draft):
+        for _ in range(FAILED_CHECKS_MAX):
+            if not await self._buyer.knows(key, draft):
+                return await self._bought(draft, key)
             with contextlib.suppress(JobError):  # a check that has failed must not keep the job unchecked for ever
                 return await self._bought(draft, key)
             key = digest("spot again", key.encode()).hex()
-        return await self._bought(draft, key)
+        raise JobFailed(f"{FAILED_CHECKS_MAX} checks have failed", field="proof", fix="run the job again")
 
     async def _bought(self, draft: Draft, key: str) -> tuple[str, Sequence[Element]]:
         job = await self._buyer.submit(draft, key)
