@@ -97,7 +97,7 @@ def test_the_market_demo_plays_every_scene_and_the_money_adds_up(folder: Path) -
     assert "here, free" in here["output"]
     assert " of 4 agree" in away["output"]
     assert all("market\n" in typed["output"] for typed in (here, away))
-    assert told["jobs_without_ledger"] > 1
+    assert told["channel_paid_micro"] == 110 * told["jobs_without_ledger"] > 110
     assert "a jury of 3 refuted your result" in told["commands"][-1]["output"]
     assert told["held_micro"] == told["genesis_micro"] > 0
     assert is_clean(folder)

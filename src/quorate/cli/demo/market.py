@@ -51,6 +51,7 @@ class Played:
 
     commands: list[dict[str, str]]
     jobs_without_ledger: int
+    channel_paid_micro: int
     genesis_micro: int
     held_micro: int
 
@@ -111,9 +112,9 @@ def play(home: Path, tell: Telling) -> Played:
     _here_and_away(prompt)
     _function(prompt)
     _auction(prompt)
-    jobs = _channel(prompt)
+    jobs, paid_micro = _channel(prompt)
     _jury(prompt)
-    return Played(prompt.typed, jobs, *_audit(prompt))
+    return Played(prompt.typed, jobs, paid_micro, *_audit(prompt))
 
 
 def _here_and_away(prompt: Prompt) -> None:
@@ -140,7 +141,9 @@ def _auction(prompt: Prompt) -> None:
     prompt.show(f"{RUN} --buy auction --proof trust", expect="at cobalt")
 
 
-def _channel(prompt: Prompt) -> int:
+def _channel(prompt: Prompt) -> tuple[int, int]:
+    """How many jobs ran without the ledger, and what they have cost the buyer."""
+    had_micro = _balance_without_channels(prompt.home)
     prompt.tell.step(f"A channel: paid jobs go on while the sequencer is stopped for {LEDGER_AWAY_S} s")
     prompt.show("channel open provider-1 100000")
     with _frozen(prompt.home, "sequencer"):
@@ -152,18 +155,18 @@ def _channel(prompt: Prompt) -> int:
             time.sleep(PAUSE_S)
     prompt.tell.line(f"{jobs} such jobs were run and paid. Now the sequencer is back")
     prompt.show("channel close provider-1")
-    _await_refund(prompt.home)
-    return jobs
+    return jobs, had_micro - _balance_without_channels(prompt.home)
 
 
-def _await_refund(home: Path) -> None:
-    """The provider may need longer than the command waits to find the sequencer again."""
+def _balance_without_channels(home: Path) -> int:
+    """Waits for the refund, because `channel close` can return before the channel has ended."""
     until = time.monotonic() + COMMAND_S_MAX
     with connect(home) as client:
-        while client.account().channels_micro:
+        while (account := client.account()).channels_micro:
             if time.monotonic() > until:
                 raise errors.WorldError(f"the channel is still open after {COMMAND_S_MAX} s", field="demo")
             time.sleep(PAUSE_S)
+    return account.balance_micro
 
 
 @contextlib.contextmanager
