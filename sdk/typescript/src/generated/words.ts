@@ -15,7 +15,7 @@ export const WORDS = {
   "pending": "not settled yet: the ledger has not confirmed who was paid",
   "unpinned": "no network id was given: the receipt is consistent, but nothing confirms its ledger",
   "chose": "the requester's node chose the provider; final when the channel ends",
-  "chosen": "The requester's node chose the provider, among those to which the requester had opened a channel. Nobody drew it, and it has no bond at stake.",
+  "chosen": "The requester's node chose the provider, among those to which the requester had opened a channel. Nobody drew it, and it has no bond at stake. Only that node says who its operator is.",
   "final": "final when the channel ends",
   "unpaid": "no voucher pays for this job in full",
   "vouched": "A voucher paid for the job, and the payment is final when the channel ends. The ledger has not seen the job. Nothing shows when it ran, or that the channel and the offer were still valid then.",
