@@ -72,6 +72,35 @@ def test_a_third_party_has_a_liar_refuted_by_the_three_others(validators: int) -
     play(story, providers=4, nodes=2, validators=validators, members={"wrong_byte": 1})
 
 
+def test_the_receipt_of_a_won_appeal_clears_the_victim_and_nobody_else() -> None:
+    """The world lets no honest party be slashed. So the victim has a vice that leaves its result right."""
+
+    async def story(world: World) -> None:
+        client, liars = world.customers[0], [world.computers[f"p0{number}"] for number in range(3)]
+        honest = [world.computers[f"p{number:02}"] for number in range(4, 11)]
+        for computer in honest:  # so that the liars are the only jury
+            await computer.kill()
+        await hours(3)
+        jury = await client.wait_settled(await client.dispute(await bought_from(world, 3)))
+        assert (await client.account("p03")).reputation == 0
+        for computer in honest:
+            await computer.start()
+        await asyncio.sleep(5)
+        appeal = await client.wait_settled(await client.dispute(jury.job))
+        assert set(appeal.refuted) == {liar.node_id.hex() for liar in liars}
+        assert (await client.account("p03")).reputation == 500
+        receipt = await client.receipt(appeal.job)
+        assert check(receipt, network=world.town.network).outcome == "valid"
+        assert receipt.settlement is not None
+        settlement = decode(receipt.settlement.event, Settlement)
+        *others, cleared = settlement.reputation
+        stranger = msgspec.structs.replace(cleared, account=liars[0].node_id)
+        with pytest.raises(StepFailed, match="clears others"):
+            without_refutation(Exam(receipt), msgspec.structs.replace(settlement, reputation=(*others, stranger)))
+
+    play(story, providers=11, members={"colluder": 3, "hasty_winner": 1}, longest_s=10 * HOUR_S)
+
+
 def test_a_node_that_was_away_hears_that_its_job_was_refuted_and_a_forged_settlement_is_noticed() -> None:
     async def story(world: World) -> None:
         victim, accuser = world.customers
