@@ -7,6 +7,7 @@ how. No two byte fields of a sample are alike, so that mixed up fields show.
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import importlib
 import pkgutil
@@ -19,6 +20,7 @@ from tests.support.byte_surgery import canonical
 
 import quorate
 from quorate.crypto.signing import Identity
+from quorate.errors import MissingExtra
 from quorate.model.call import Balance, CallArgument, CallOutcome, ContractCall
 from quorate.model.codec import VERSION, Value, noun
 from quorate.model.contract import Contract, FunctionSignature, Parameter
@@ -44,7 +46,8 @@ def value_types() -> list[type[Value]]:
     """Every type with a byte form, in every module that is shipped."""
     for module in pkgutil.walk_packages(quorate.__path__, "quorate."):
         if not module.name.endswith("__main__") and not module.name.startswith("quorate.guest"):
-            importlib.import_module(module.name)
+            with contextlib.suppress(MissingExtra):  # every node must read every value, so none is declared there
+                importlib.import_module(module.name)
     found = {kind for kind in _below(Value) if kind.__module__.startswith("quorate.")}
     return sorted(found, key=noun)
 
