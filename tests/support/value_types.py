@@ -20,7 +20,6 @@ from tests.support.byte_surgery import canonical
 
 import quorate
 from quorate.crypto.signing import Identity
-from quorate.errors import MissingExtra
 from quorate.model.call import Balance, CallArgument, CallOutcome, ContractCall
 from quorate.model.codec import VERSION, Value, noun
 from quorate.model.contract import Contract, FunctionSignature, Parameter
@@ -46,7 +45,9 @@ def value_types() -> list[type[Value]]:
     """Every type with a byte form, in every module that is shipped."""
     for module in pkgutil.walk_packages(quorate.__path__, "quorate."):
         if not module.name.endswith("__main__") and not module.name.startswith("quorate.guest"):
-            with contextlib.suppress(MissingExtra):  # every node must read every value, so none is declared there
+            # These need the extra for models. Every node must read every value, so none is declared there.
+            may_fail = [ImportError] if module.name.startswith("quorate.execute.models.") else []
+            with contextlib.suppress(*may_fail):
                 importlib.import_module(module.name)
     found = {kind for kind in _below(Value) if kind.__module__.startswith("quorate.")}
     return sorted(found, key=noun)
