@@ -86,22 +86,37 @@
     │   │   ├── OldFirmware           the firmware is older than the policy or the vendor demands
     │   │   ├── SimulatedEvidence     no hardware made it, and `sim-enclave` is not allowed
     │   │   └── BrokenFamily          the policy refuses this family of hardware
+    │   ├── BadText               a clause, policy or order cannot be read: names file and key
+    │   ├── TooFewSignatures      fewer authorities have signed a text than it needs
+    │   ├── StaleText             a text has a lower version than the one that stands, or an order has expired
+    │   ├── BadEvent              an event is refused: names the field
+    │   ├── EventConflict         one event id, two contents; both are kept as evidence
+    │   ├── UnknownClause         no clause, policy or order of that name here
+    │   ├── UnknownCase           no case of that id here
+    │   ├── BadCredential         a credential is altered, expired, or of an issuer that is not trusted
+    │   ├── RevokedCredential     its issuer has revoked or suspended a credential
+    │   ├── Gone                  a file of a case was deleted: names digest and date
     │   └── PolicyRefused         a policy forbids it (suite, ledger trust, simulated part)
     ├── PeerError             another party broke a rule; `evidence` holds the bytes that show it
     │   ├── MalformedBytes        not the one canonical form, over size, wrong version, unknown field
     │   ├── BadSignature          a signature, path or key that does not verify
     │   ├── BadCommitment         an opening that does not match its commitment
     │   ├── WrongResult           the client has run the model again, and got other numbers
+    │   ├── LogForked             a log has shown two histories
+    │   ├── BrokenLog             an entry of a log was edited, removed or moved: names the place
+    │   ├── BadExport             the export of a case is altered, incomplete or too large: names the file
     │   └── BadSeal               a ciphertext that does not open or is not committed to its key
     ├── JobError              the job ended without a result; the receipt says why
     │   ├── JobFailed  SessionFailed  NoEvidence  JobRejected  JobCancelled
     │   ├── StateConflict         another call was settled on the same head of a contract first
     │   ├── TransferRefused       a contract pays an id that no account has
+    │   ├── RerunDiffers          a repeated step gave another result: names the first difference
     │   └── MatchTimeout  TransferTimeout  RunTimeout  VerifyTimeout
     ├── WorldError            disk, network, clock, another process; trying again may help
     │   ├── NoNetwork             no node answers under QUORATE_HOME
     │   ├── StateUnresolved       no node that answers has a contract's program or state: try again
     │   ├── PortTaken  ClockSkew  DiskFull  NetworkRunning  Interrupted  PathTooLong
+    │   ├── QueueFull             too many cases wait: names when to come back
     │   └── UnsupportedMachine    the operating system lacks a layer that policy demands
     └── MissingExtra          an optional package is absent; names the extra (also an ImportError)
 
@@ -475,6 +490,46 @@ class UnknownFriend(UserError):
     pass
 
 
+class BadText(UserError):
+    pass
+
+
+class TooFewSignatures(UserError):
+    pass
+
+
+class StaleText(UserError):
+    pass
+
+
+class BadEvent(UserError):
+    pass
+
+
+class EventConflict(UserError):
+    pass
+
+
+class UnknownClause(UserError):
+    pass
+
+
+class UnknownCase(UserError):
+    pass
+
+
+class BadCredential(UserError):
+    pass
+
+
+class RevokedCredential(UserError):
+    pass
+
+
+class Gone(UserError):
+    pass
+
+
 class NoTicket(UserError):
     """The user has no unused ticket."""
 
@@ -635,6 +690,18 @@ class BadVoucher(PeerError):
     """The ledger would not honour the voucher."""
 
 
+class LogForked(PeerError):
+    pass
+
+
+class BrokenLog(PeerError):
+    pass
+
+
+class BadExport(PeerError):
+    pass
+
+
 class BadCommitment(PeerError):
     pass
 
@@ -669,6 +736,10 @@ class SessionFailed(JobFailed):
 
 class JobStopped(JobError):
     """Its provider has stopped a stoppable job, or its reservation has ended."""
+
+
+class RerunDiffers(JobError):
+    pass
 
 
 class JobRejected(JobError):
@@ -728,6 +799,10 @@ class ClockSkew(WorldError):
 
 
 class LedgerHalted(WorldError):
+    pass
+
+
+class QueueFull(WorldError):
     pass
 
 

@@ -35,7 +35,7 @@ Exit codes:
    70       a bug in this program
    80-89    another party broke a rule
   130       interrupted by the user
-  194-249   you can fix it, or evidence was refused
+  194-254   you can fix it, or evidence was refused
   quorate errors lists all of them"""
 
 

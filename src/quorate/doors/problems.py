@@ -14,7 +14,7 @@ Exit codes, in bands that say who is at fault:
     70       a bug in this program
     80-89    another party broke a rule
    130       interrupted by the user
-   194-249   the caller can fix it, or evidence was refused
+   194-254   the caller can fix it, or evidence was refused
 
 A code is never given to another class, even after its class is removed.
 """
@@ -165,12 +165,23 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.AboveCapacity: ErrorCodes(209, 409),
     errors.UnknownReservation: ErrorCodes(214, 404),
     errors.UnknownFriend: ErrorCodes(238, 404),
+    errors.BadText: ErrorCodes(240, 422),
+    errors.TooFewSignatures: ErrorCodes(241, 403),
+    errors.StaleText: ErrorCodes(242, 409),
+    errors.BadEvent: ErrorCodes(243, 422),
+    errors.EventConflict: ErrorCodes(244, 409),
+    errors.UnknownClause: ErrorCodes(250, 404),
+    errors.UnknownCase: ErrorCodes(251, 404),
+    errors.BadCredential: ErrorCodes(252, 422),
+    errors.RevokedCredential: ErrorCodes(253, 403),
+    errors.Gone: ErrorCodes(254, 410),
     errors.JobError: ErrorCodes(50, 410),
     errors.JobFailed: ErrorCodes(51, 410),
     errors.SessionFailed: ErrorCodes(13, 410),
     errors.OwnerWithdrew: ErrorCodes(14, 410),
     errors.NoEvidence: ErrorCodes(15, 410),
     errors.JobStopped: ErrorCodes(19, 410),
+    errors.RerunDiffers: ErrorCodes(18, 409),
     errors.JobRejected: ErrorCodes(52, 410),
     errors.JobCancelled: ErrorCodes(53, 410),
     errors.MatchTimeout: ErrorCodes(54, 410),
@@ -186,6 +197,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.ClockSkew: ErrorCodes(64, 503),
     errors.LedgerHalted: ErrorCodes(75, 503),
     errors.DiskFull: ErrorCodes(65, 507),
+    errors.QueueFull: ErrorCodes(76, 429),
     errors.NotServing: ErrorCodes(78, 503),
     errors.Interrupted: ErrorCodes(66, 503),
     errors.PathTooLong: ErrorCodes(67, 503),
@@ -199,6 +211,9 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.BadVoucher: ErrorCodes(86, 422),
     errors.BadCommitment: ErrorCodes(83, 422),
     errors.WrongResult: ErrorCodes(85, 422),
+    errors.LogForked: ErrorCodes(87, 409),
+    errors.BrokenLog: ErrorCodes(88, 422),
+    errors.BadExport: ErrorCodes(89, 422),
     errors.BadSeal: ErrorCodes(84, 422),
 }
 
