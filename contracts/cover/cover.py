@@ -1,0 +1,128 @@
+"""A cover: money that is paid once an event, when enough witnesses approve the same receiver, amount and trail.
+
+The terms are in the state that the contract is born with, and no function changes them. So there is no founding that
+a stranger could get to first. See README.md beside this file.
+"""
+
+from mhr import abort, address, buffer, digest, export, i64, limits, memory, nat, sender, set_i64, state, transfer
+
+limits(cycles=100_000, state=4_194_304, arguments=256)
+
+ID_BYTES = 16
+DIGEST_BYTES = 32
+WITNESSES_MAX = 16
+OPEN_VOTES_MAX = 1024
+"""Of one witness. Without a limit, one witness could fill the state with votes for events that it made up."""
+
+NO_WITNESS = 1
+BAD_SIZE = 2
+PAID_ALREADY = 3
+TOO_LITTLE_MONEY = 4
+OVER_THE_CAP = 5
+OTHER_RECEIVER = 6
+TOO_MANY_VOTES = 7
+
+CALLER = buffer(ID_BYTES)
+WITNESSES = buffer(ID_BYTES * WITNESSES_MAX)
+PAID = buffer(ID_BYTES + 8 + DIGEST_BYTES)
+"""Receiver, amount and trail. The state has this for each event that was paid, and a vote is its digest."""
+VOTE = buffer(DIGEST_BYTES)
+OTHER_VOTE = buffer(DIGEST_BYTES)
+KEY = buffer(1 + DIGEST_BYTES + 1)
+
+
+def paid_key(event: bytes) -> bytes:
+    assert len(event) == DIGEST_BYTES, BAD_SIZE
+    KEY[0] = 112
+    memory.copy(KEY[1:], event)
+    return KEY[: 1 + DIGEST_BYTES]
+
+
+def vote_key(event: bytes, seat: nat) -> bytes:
+    paid_key(event)
+    KEY[0] = 118
+    KEY[1 + DIGEST_BYTES] = seat & 255
+    return KEY
+
+
+def open_votes_key(seat: nat) -> bytes:
+    KEY[0] = 111
+    KEY[1] = seat & 255
+    return KEY[:2]
+
+
+def seats() -> nat:
+    return max(state.read(b"witnesses", WITNESSES), 0) // ID_BYTES
+
+
+def own_seat() -> nat:
+    sender(CALLER)
+    for seat in range(seats()):
+        if WITNESSES[seat * ID_BYTES : (seat + 1) * ID_BYTES] == CALLER:
+            return seat
+    abort(NO_WITNESS)
+    return 0
+
+
+def count_open_votes(seat: nat, more: int) -> None:
+    count = state.number(open_votes_key(seat), 0) + more
+    assert count <= OPEN_VOTES_MAX, TOO_MANY_VOTES
+    state.set_number(open_votes_key(seat), count)
+
+
+def drop_vote(event: bytes, seat: nat) -> None:
+    if vote_key(event, seat) in state:
+        del state[vote_key(event, seat)]
+        count_open_votes(seat, -1)
+
+
+def paid_before(event: bytes, to: bytes) -> int:
+    if state.read(paid_key(event), PAID) < 0:
+        return 0
+    assert PAID[:ID_BYTES] == to, OTHER_RECEIVER
+    return i64(address(PAID) + ID_BYTES)
+
+
+def equal_votes(event: bytes) -> nat:
+    count = 0
+    for seat in range(seats()):
+        if state.read(vote_key(event, seat), OTHER_VOTE) >= 0 and OTHER_VOTE == VOTE:
+            count += 1
+    return count
+
+
+@export
+def approve(event: bytes, to: bytes, amount: nat, trail: bytes) -> int:
+    """Votes that `to` gets `amount` in all for this event. It replaces the caller's earlier vote on the event. The vote
+    that makes enough pays what has not been paid yet. Returns how many votes are equal to this one."""
+    seat = own_seat()
+    assert len(to) == ID_BYTES and len(trail) == DIGEST_BYTES, BAD_SIZE
+    assert amount <= state.number(b"most", 0), OVER_THE_CAP
+    before = paid_before(event, to)
+    assert amount > before, PAID_ALREADY
+    memory.copy(PAID, to)
+    set_i64(address(PAID) + ID_BYTES, amount)
+    memory.copy(PAID[ID_BYTES + 8 :], trail)
+    digest(PAID, VOTE)
+    drop_vote(event, seat)
+    state[vote_key(event, seat)] = VOTE
+    count_open_votes(seat, 1)
+    count = equal_votes(event)
+    if count >= state.number(b"needed", WITNESSES_MAX + 1):
+        # Votes from before a payment must not count for a correction after it.
+        for other in range(seats()):
+            drop_vote(event, other)
+        state[paid_key(event)] = PAID
+        assert transfer(to, amount - before), TOO_LITTLE_MONEY
+    return count
+
+
+@export
+def retract(event: bytes) -> None:
+    """Takes the caller's vote on an event back, if it has not led to a payment."""
+    drop_vote(event, own_seat())
+
+
+@export
+def fund() -> None:
+    """Takes the deposit of the call. Anybody may add money."""
