@@ -148,6 +148,8 @@ def test_a_public_result_is_disputed_with_one_button(board: Dashboard, client: Q
     jury = client.wait_settled(client.list(1)[0].job, PATIENCE_S)
     assert f"jury of 3 upheld job {job[:12]}" in board.read(f"/jobs/{jury.job}")
     assert "paid to its members" in board.read("/ledger", "movements")
+    too_few = board.read(f"/jobs/{jury.job}")
+    assert ("Dispute" in too_few, "a jury of 7 needs" in too_few) == (False, True)
     refuted = replace(client.status(job), refuted_by=jury.job)
     assert (job_words.tone(refuted), job_words.state(refuted)) == ("bad", "refuted")
     steps = job_words.steps(replace(client.timeline(job), job=replace(refuted, proof="own")))

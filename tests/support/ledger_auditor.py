@@ -8,6 +8,14 @@ every balance with the real ledger after every step. Nothing here imports the le
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import NamedTuple
+
+
+class Verdicts(NamedTuple):
+    """What a jury has refuted: the result, and who had paid for the very first job."""
+
+    tag: bytes
+    payer: bytes
 
 
 @dataclass
@@ -23,6 +31,8 @@ class Held:
     open: bool = True
     harmed: list[bytes] = field(default_factory=list)
     """For a jury: those whom it has refuted."""
+    judged: Verdicts | None = None
+    pledge: tuple[bytes, int] | None = None
 
 
 @dataclass
@@ -47,6 +57,9 @@ class Auditor:
     contracts: dict[bytes, int] = field(default_factory=dict)
     deposits: dict[bytes, int] = field(default_factory=dict)
     channels: dict[bytes, Aside] = field(default_factory=dict)
+    leaving: dict[bytes, list[list[int]]] = field(default_factory=dict)
+    """Stake on its way back: the amount, and when it is free."""
+    pledged: int = 0
     storage: int = 0
     burnt: int = 0
     fee_per_mille: int = 0
@@ -56,7 +69,7 @@ class Auditor:
     def total(self) -> int:
         held = sum(held.amount for held in self.held.values()) + sum(self.deposits.values()) + self.storage
         held += sum(aside.amount - aside.drawn for aside in self.channels.values())
-        held += self.burnt + self.pot
+        held += self.burnt + self.pot + self.pledged + sum(part[0] for own in self.leaving.values() for part in own)
         return sum(self.balance.values()) + sum(self.stake.values()) + sum(self.contracts.values()) + held
 
     def deploy(self, payer: bytes, contract: bytes, price: int) -> None:
@@ -85,6 +98,43 @@ class Auditor:
         self.balance[who] -= amount
         self.stake[who] += amount
         return "ok"
+
+    def take(self, who: bytes, amount: int, least: int, due: int) -> str:
+        """`least` must stay."""
+        if amount == 0:
+            return "amount_zero"
+        if self.stake[who] - amount < least:
+            return "stake_too_low" if self.stake[who] < amount else "stake_in_use"
+        self.stake[who] -= amount
+        own = self.leaving.setdefault(who, [])
+        if not own or own[-1][1] != due:
+            own.append([0, due])
+        own[-1][0] += amount
+        return "ok"
+
+    def free(self, now: int) -> int:
+        """Says how much stake has come back."""
+        freed = 0
+        for who, own in self.leaving.items():
+            while own and own[0][1] <= now:
+                self.balance[who] += own[0][0]
+                freed += own.pop(0)[0]
+        return freed
+
+    def lose(self, who: bytes, most: int) -> int:
+        """Leaving stake goes first."""
+        owed = most
+        for part in self.leaving.get(who, ()):
+            part[0], owed = max(0, part[0] - owed), max(0, owed - part[0])
+        self.stake[who], owed = max(0, self.stake[who] - owed), max(0, owed - self.stake[who])
+        return most - owed
+
+    def pledge(self, key: bytes, accuser: bytes, amount: int) -> None:
+        """Only the first accuser of a job pledges."""
+        if self.held[key].pledge is None:
+            self.held[key].pledge = accuser, amount
+            self.balance[accuser] -= amount
+            self.pledged += amount
 
     def open_channel(self, key: bytes, parties: tuple[bytes, bytes, bytes], amount: int) -> str:
         if amount == 0:
@@ -177,26 +227,25 @@ class Auditor:
         if member in held.lost_bond:
             return
         held.lost_bond.add(member)
-        lost = min(self.stake[member], bond)
-        self.stake[member] -= lost
-        self.balance[held.payer] += lost
+        self.balance[held.payer] += self.lose(member, bond)
 
-    def refute(self, key: bytes, members: tuple[bytes, ...], bond: int, jury: tuple[bytes, int]) -> None:
-        """`jury` has who paid the jury, and how much."""
-        held, pot = self.held[key], 0
-        for member in set(members) - held.lost_bond:
-            lost = min(self.stake[member], bond)
-            self.stake[member] -= lost
-            pot += lost
+    def refute(self, key: bytes, members: tuple[bytes, ...], bond: int, jury: tuple[bytes, int], tag: bytes) -> None:
+        """`jury` has who paid the jury, and how much. `tag` is its result."""
+        held = self.held[key]
+        assert held.pledge
+        self.balance[held.pledge[0]] += held.pledge[1]
+        self.pledged -= held.pledge[1]
+        pot = sum(self.lose(member, bond) for member in set(members) - held.lost_bond)
         held.lost_bond.update(members)
         self.balance[jury[0]] += min(pot, jury[1])
         rest, harmed = pot - min(pot, jury[1]), held.harmed or [held.payer]
+        if held.judged and held.judged.tag != tag:
+            harmed = [held.judged.payer]
         for place, one in enumerate(harmed):
             self.balance[one] += rest // len(harmed) + (rest % len(harmed) if place == 0 else 0)
 
     def burn(self, who: bytes, amount: int) -> None:
-        self.stake[who] -= amount
-        self.burnt += amount
+        self.burnt += self.lose(who, amount)
 
     def slash_payer(self, key: bytes, harmed: list[bytes], bond: int) -> None:
         held = self.held[key]
@@ -207,7 +256,6 @@ class Auditor:
             lost, held.bond = held.bond, 0
             held.amount -= lost
         else:
-            lost = min(self.stake[held.payer], bond)
-            self.stake[held.payer] -= lost
+            lost = self.lose(held.payer, bond)
         for place, member in enumerate(harmed):
             self.balance[member] += lost // len(harmed) + (lost % len(harmed) if place == 0 else 0)

@@ -272,6 +272,7 @@ KINDS: dict[str, type[Liar]] = {
     "false_failure": FalseFailure,
     "false_lateness": FalseLateness,
     "withheld_opening": Withholder,
+    "hasty": Hasty,
     "hasty_withholder": HastyWithholder,
     "hasty_winner": HastyWinner,
     "sore_loser": SoreLoser,

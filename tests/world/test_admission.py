@@ -166,6 +166,20 @@ def test_a_refused_newcomer_spends_nothing_and_may_try_again() -> None:
     told(story)
 
 
+def test_a_provider_brings_a_user_only_with_an_invitation_for_both_roles() -> None:
+    async def story(world: World) -> None:
+        both, founder = REX._replace(role="provider"), world.customers[0]
+        for role, other in (("provider", "requester"), ("requester", "provider")):
+            with pytest.raises(errors.InvitationRefused, match=f"admits no {other}"):
+                await join(world, (await founder.invite(role=role)).line, both)
+        await join(world, (await founder.invite()).line, both)
+        node, user = (world.money.state.accounts[keys.node_id] for keys in (REX.identity, REX.user))
+        rule = world.town.genesis.joining
+        assert (node.role, node.stake_micro, user.balance_micro) == ("provider", rule.stake_micro, rule.credits_micro)
+
+    told(story)
+
+
 def test_the_desk_believes_no_check_of_the_newcomer() -> None:
     async def story(world: World) -> None:
         good, signers = request_of(world, (await world.customers[0].invite()).line, REX), [REX.identity, REX.user]
@@ -177,7 +191,7 @@ def test_the_desk_believes_no_check_of_the_newcomer() -> None:
             (errors.BadSignature, signed_request(good, [REX.identity])),
             (errors.InvalidField, signed_request(replace(good, tls_key=b"no key"), signers)),
             (errors.InvalidField, signed_request(replace(good, name="\x1b[2J"), signers)),
-            (errors.InvalidField, signed_request(replace(good, role="provider"), signers)),
+            (errors.InvalidField, signed_request(replace(good, user=None), [REX.identity])),
             (errors.InvitationRefused, signed_request(replace(good, secret=b""), signers)),
             (errors.ClockSkew, signed_request(replace(good, now_ms=0), signers)),
             (errors.WrongNetwork, signed_request(replace(good, network=bytes(32)), signers)),

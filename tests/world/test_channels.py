@@ -13,7 +13,7 @@ from tests.support.values import made
 from tests.world.enclaves import enclave_draft
 from tests.world.guests import PROGRAM
 from tests.world.holding import now_ms
-from tests.world.tenants import person
+from tests.world.tenants import person, restart
 from tests.world.test_placing import owner, reverse
 from tests.world.weather import Weather
 from tests.world.world import World, play
@@ -29,6 +29,7 @@ from quorate.model.channel import DrawChannel, Voucher
 from quorate.model.codec import decode, encode
 from quorate.model.evidence import Envelope
 from quorate.model.holding import ReservationWish
+from quorate.model.offer import prices_of
 from quorate.model.units import NodeId
 from quorate.receipt.verify import check
 
@@ -256,6 +257,14 @@ def test_a_cancelled_job_pays_the_attempt_fee() -> None:
     play(story, providers=1, weather=Weather(run_ms_min=2_000, run_ms_max=2_000))
 
 
+async def at_6000_a_job(world: World) -> None:
+    """A slice is two jobs then."""
+    promise = world.computers["p00"].role.promise
+    promise.offer = msgspec.structs.replace(promise.offer, prices=prices_of(base=6_000, attempt=20, minute=6_000))
+    world.computers["p00"].node.put(promise.renew)
+    await asyncio.sleep(3)
+
+
 def without_vouchers(source: NodeId, target: NodeId, envelope: bytes) -> bytes:
     cover = decode(envelope, Envelope)
     return encode(msgspec.structs.replace(cover, leaves=tuple(one for one in cover.leaves if one.noun != "voucher")))
@@ -263,13 +272,7 @@ def without_vouchers(source: NodeId, target: NodeId, envelope: bytes) -> bytes:
 
 def test_who_sends_no_vouchers_gets_one_slice_and_is_served_again_when_it_pays() -> None:
     async def story(world: World) -> None:
-        promise = world.computers["p00"].role.promise
-        prices = msgspec.structs.replace(
-            promise.offer.prices, base_micro=6_000, per_mega_fuel_micro=0, per_minute_micro=6_000
-        )
-        promise.offer = msgspec.structs.replace(promise.offer, prices=prices)
-        world.computers["p00"].node.put(promise.renew)
-        await asyncio.sleep(3)
+        await at_6000_a_job(world)
         channel, _ = await opened(world)
         await world.computers["sequencer"].kill()  # or the jobs would go on with escrows
         await asyncio.sleep(4)
@@ -311,15 +314,10 @@ def test_a_channel_pays_only_standing_prices() -> None:
     play(story, providers=1)
 
 
-def test_a_payer_gets_one_slice_however_many_channels_it_opens_and_closes() -> None:
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_payer_gets_one_slice_however_many_channels_it_opens_and_closes(restarts: bool) -> None:
     async def story(world: World) -> None:
-        promise = world.computers["p00"].role.promise
-        prices = msgspec.structs.replace(
-            promise.offer.prices, base_micro=6_000, per_mega_fuel_micro=0, per_minute_micro=6_000
-        )
-        promise.offer = msgspec.structs.replace(promise.offer, prices=prices)
-        world.computers["p00"].node.put(promise.renew)
-        await asyncio.sleep(3)
+        await at_6000_a_job(world)
         world.wire.meddlers.append(without_vouchers)
         node, before = world.nodes[0].node, balance(world, "p00")
         for number in range(3):
@@ -328,6 +326,9 @@ def test_a_payer_gets_one_slice_however_many_channels_it_opens_and_closes() -> N
             assert await world.post("node0", DrawChannel(node.network, bytes.fromhex(channel), None, "close")) == "ok"
             await asyncio.sleep(5)
             assert payee(world, channel).stage == "ended"
+            if restarts:
+                await restart(world, "p00")
+                await at_6000_a_job(world)
         assert (len(world.money.settlements), balance(world, "p00") - before) == (1, 6_000), "the third has an escrow"
 
     play(story, providers=1)
@@ -369,6 +370,21 @@ def test_without_its_payee_a_payer_gets_the_rest_after_the_window(monkeypatch: p
         await close_and_compare(world, channel, before)
 
     monkeypatch.setattr("tests.world.genesis.CHANNEL_WINDOW_MS", 120_000)
+    play(story, providers=1)
+
+
+@pytest.mark.parametrize(("names", "seconds"), [(("p00",), 8), (("p00", "node0"), 14)])
+def test_closing_waits_for_sides_that_find_the_ledger_again_at_different_times(names: tuple[str], seconds: int) -> None:
+    """After five seconds the payer opens its window. The payee is there, and ends the channel a little later."""
+
+    async def story(world: World) -> None:
+        channel, before = await opened(world)
+        await run(world, 2)
+        ledger, late = world.computers["sequencer"].node_id, {world.computers[name].node_id for name in names}
+        world.wire.meddlers.append(lambda source, to, data: None if {source, to} - late == {ledger} else data)
+        asyncio.get_running_loop().call_later(seconds, world.wire.meddlers.clear)
+        await close_and_compare(world, channel, before)
+
     play(story, providers=1)
 
 

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import re
 
 import pytest
 from tests.world.holding import job_of, operator
 from tests.world.tenants import restart
 from tests.world.world import World, play
 
+from quorate.cli.everywhere import PLAIN
+from quorate.cli.quoting import print_quote_of
+from quorate.cli.summary import announce
 from quorate.errors import ContradictoryOptions, InvalidField, JobRejected, NoDeal, UnknownAccount, UnknownFriend
 
 JOB = job_of(b"abc", "friend")
@@ -34,6 +38,18 @@ def test_a_job_is_free_only_while_the_operator_says_so() -> None:
             await anna.run(JOB)
 
     play(story, providers=2, nodes=2)
+
+
+def test_a_friend_is_not_told_to_pay_the_standing_price(capsys: pytest.CaptureFixture[str]) -> None:
+    async def story(world: World) -> None:
+        announce(*await world.customers[0].fit(JOB))
+        await print_quote_of(world.customers[0], JOB, 200, False, PLAIN)
+        said = capsys.readouterr()
+        for text in (said.err, said.out):
+            assert re.search(r"^price +free; on credit you would owe at most 3,100 ", text, re.MULTILINE)
+        assert "auction" not in said.out
+
+    play(story, providers=1)
 
 
 def test_credit_is_written_down_and_a_friend_of_the_friend_gets_a_tenth() -> None:

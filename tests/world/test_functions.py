@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
@@ -12,6 +13,7 @@ from tests.support.values import made, quorum
 from tests.world.world import World, play
 
 from quorate import Job
+from quorate.cli.market.function import usual_prices
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.functions import voted_on
@@ -19,10 +21,14 @@ from quorate.crypto.digests import value_digest
 from quorate.errors import ContradictoryOptions, InexactFunction, NoSuchFunction
 from quorate.execute.functions.task import function_program
 from quorate.market.matching import Match, match
+from quorate.market.pricing import price
+from quorate.market.reserving import minute_micro
+from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.offer import FunctionOffer, Prices, build_engine, prices_of
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import MIB
 from quorate.model.views import JobView
+from quorate.node.site.configs import first_config
 
 BUILD, OTHER_BUILD = b"1" * 32, b"2" * 32
 BY_MINUTE = prices_of(minute=50)
@@ -49,6 +55,18 @@ async def bought(world: World, builder: Builder) -> JobView:
     view = await client.wait_settled(await client.submit(draft))
     assert quote.least_micro <= view.paid_micro <= quote.most_micro
     return view
+
+
+def test_by_default_a_busy_minute_of_a_function_costs_as_much_as_that_of_a_program() -> None:
+    async def story(world: World) -> None:
+        await sell(world, (sold("usual", usual_prices()),))
+        assert (await bought(world, call("usual").proof("trust"))).paid_micro
+
+    config = first_config(Path(), "provider-1")
+    program = prices_of(config.base_micro, config.per_mega_fuel_micro)
+    busy = [price(prices, 60_000 * FUEL_PER_CPU_MS, 60) for prices in (usual_prices(), program)]
+    assert busy[0] / 2 < minute_micro(program) < busy[0] == busy[1]
+    play(story, providers=1)
 
 
 def test_a_call_costs_its_seconds_or_its_bytes_and_never_more_than_its_limit() -> None:

@@ -88,7 +88,9 @@ def test_the_receipt_of_a_won_appeal_clears_the_victim_and_nobody_else() -> None
         await asyncio.sleep(5)
         appeal = await client.wait_settled(await client.dispute(jury.job))
         assert set(appeal.refuted) == {liar.node_id.hex() for liar in liars}
-        assert (await client.account("p03")).reputation == 500
+        recomputed, page = await client.recomputed_scores()
+        assert recomputed == page.scores
+        assert (await client.account("p03")).reputation == recomputed["operator-3"] > 500
         receipt = await client.receipt(appeal.job)
         assert check(receipt, network=world.town.network).outcome == "valid"
         assert receipt.settlement is not None
@@ -98,7 +100,7 @@ def test_the_receipt_of_a_won_appeal_clears_the_victim_and_nobody_else() -> None
         with pytest.raises(StepFailed, match="clears others"):
             without_refutation(Exam(receipt), msgspec.structs.replace(settlement, reputation=(*others, stranger)))
 
-    play(story, providers=11, members={"colluder": 3, "hasty_winner": 1}, longest_s=10 * HOUR_S)
+    play(story, providers=11, members={"colluder": 3, "hasty": 1}, longest_s=10 * HOUR_S)
 
 
 def test_a_node_that_was_away_hears_that_its_job_was_refuted_and_a_forged_settlement_is_noticed() -> None:
@@ -141,7 +143,7 @@ def test_a_jury_upholds_an_honest_call_whose_caller_is_gone_and_does_not_apply_i
         had = (await accuser.account()).balance_micro
         jury = await accuser.wait_settled(await accuser.dispute(job))
         assert (jury.is_upheld, jury.refuted, jury.jurors) == (True, (), 9)
-        assert (await accuser.account()).balance_micro == had - jury.paid_micro
+        assert (await accuser.account()).balance_micro == had - jury.paid_micro - 4 * BOND_MICRO
         assert "upheld" in check(await accuser.receipt(jury.job), network=world.town.network).line
         await world.computers["node0"].start()
         head = (await caller.contract(contract)).head

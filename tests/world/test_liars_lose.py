@@ -54,15 +54,17 @@ def test_liars_get_no_work_in_the_end_and_a_new_name_earns_less(providers: int, 
         for name in leaving:
             await world.computers[name].stop()
         again = [await world.join(f"p{providers + number}") for number in range(NEW_NAMES)]
-        await asyncio.sleep(6)
+        await asyncio.sleep(3)
+        # Among a thousand, the buyer would hardly find them, and they would earn nothing for that reason alone.
+        world.nodes[0].role.offers.follow([one.node_id for one in again])
+        await asyncio.sleep(3)
         last = await worked(world, counted)
         assert share_of_liars(world, last) < 0.02
         earned = earnings(last)
         new, old = (
             sum(earned[one.node_id] for one in some) for some in (again, map(world.computers.__getitem__, staying))
         )
-        assert new < old
-        assert new or providers > 64, "where a roster has room for everybody, a new name does get work"
+        assert 0 < new < old
         for name in leaving:
             await world.computers[name].start()
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from dataclasses import replace
 from typing import Any
 
 import msgspec
 import pytest
 from tests.world.holding import now_ms
-from tests.world.tenants import person
+from tests.world.tenants import person, restart
 from tests.world.test_asks import bought, letters, lose
 from tests.world.test_placing import reverse
 from tests.world.world import World, play
@@ -18,9 +19,11 @@ from quorate.access.caller import OWNER
 from quorate.errors import CannotRunHere, NoDeal, PolicyRefused, QuorateError
 from quorate.market.finding import ANY, card_of
 from quorate.model.codec import Value
+from quorate.model.dispute import AskCase
+from quorate.model.friends import Tab
 from quorate.model.offer import Offer
 from quorate.model.price_views import PriceOrder
-from quorate.model.units import Digest
+from quorate.model.units import Digest, JobId, MicroCredits, NodeId
 from quorate.node.roles.provider.selling import answers
 from quorate.node.roles.requester.buying import paying
 from quorate.node.roles.requester.desk import JobDesk
@@ -141,22 +144,72 @@ def test_a_flood_of_asks_does_not_shut_out_other_nodes(monkeypatch: pytest.Monke
     play(story, providers=1, nodes=2)
 
 
-def test_a_node_that_books_and_does_not_pay_cannot_book_again() -> None:
+async def booked_without_paying(world: World, excuse: str = "") -> None:
+    """A node pays when it hears that the machines are kept."""
+    lose(world, *(("node0", "voucher") if excuse == "the voucher comes late" else ("p00", "machines_kept")))
+    booking: asyncio.Future[Any] = asyncio.ensure_future(world.customers[0].reservations.add(now_ms(world) + 120_000))
+    await asyncio.sleep(5)
+    assert world.computers["p00"].role.ways.bookings.kept()
+    await world.nodes[0].kill()
+    if excuse == "the provider was away":
+        await restart(world, "p00")
+    await asyncio.sleep(30)
+    assert not world.computers["p00"].role.ways.bookings.kept()
+    await world.nodes[0].start()
+    await asyncio.sleep(3)
+    await asyncio.gather(booking, return_exceptions=True)
+    world.wire.meddlers.clear()
+    await asyncio.sleep(10)
+
+
+def test_a_node_that_books_thrice_and_does_not_pay_cannot_book_for_an_hour() -> None:
     async def story(world: World) -> None:
-        (cheat, other), bookings = world.customers, world.computers["p00"].role.ways.bookings
-        lose(world, "node0", "voucher")
-        booking: asyncio.Future[Any] = asyncio.ensure_future(cheat.reservations.add(now_ms(world) + 120_000))
-        await asyncio.sleep(5)
-        assert bookings.kept()
-        await world.nodes[0].kill()
-        await asyncio.sleep(30)
-        assert not bookings.kept()
-        world.wire.meddlers.clear()
-        await world.nodes[0].start()
-        await asyncio.sleep(3)
-        await asyncio.gather(booking, return_exceptions=True)
-        with pytest.raises(QuorateError, match="has not paid for its last booking"):
+        cheat, other = world.customers
+        for _ in range(3):
+            await booked_without_paying(world)
+        await restart(world, "p00")
+        with pytest.raises(QuorateError, match="has not paid for 3 bookings"):
             await cheat.reservations.add(now_ms(world) + 120_000)
         await other.reservations.end((await other.reservations.add(now_ms(world) + 120_000)).reservation)
+        asyncio.get_running_loop().leap(3_600)  # type: ignore[attr-defined]
+        await asyncio.sleep(5)
+        await booked_without_paying(world)
+        assert len(list(world.computers["p00"].disk.store.scan("booking"))) == 1, "old ones are forgotten"
 
-    play(story, providers=1, nodes=2)
+    play(story, providers=1, nodes=2, longest_s=7_200)
+
+
+@pytest.mark.parametrize("excuse", ["the voucher comes late", "the provider was away"])
+def test_an_honest_node_with_bad_luck_may_book_again(excuse: str) -> None:
+    async def story(world: World) -> None:
+        for _ in range(4):
+            await booked_without_paying(world, excuse)
+
+    play(story, providers=1)
+
+
+def test_floods_of_tabs_and_of_questions_about_cases_get_few_answers() -> None:
+    async def story(world: World) -> None:
+        ledger, answers = world.computers["sequencer"].node_id, Counter[tuple[bytes, str]]()
+        job = await world.submit(world.draft(b"abc", "trust"))
+        await world.result(job)
+
+        def count(source: NodeId, target: NodeId, data: bytes) -> bytes:
+            answers.update({(target, noun): len(letters(data, noun)) for noun in ("case_news", "vouched")})
+            return data
+
+        world.wire.meddlers.append(count)
+        flooder, stranger = world.computers["p00"], world.nodes[1]
+        for number in range(100):
+            ask = AskCase(world.town.network, JobId(bytes([number]) * 32))
+            flooder.node.put(lambda turn, ask=ask: turn.send(ledger, ask, after_save=False))
+            for name in ("p00", "node1"):
+                tell(world, name, Tab(MicroCredits(number)))
+            await asyncio.sleep(0.01)
+        await world.customers[0].wait_settled(await world.customers[0].dispute(job))
+        assert 0 < answers[flooder.node_id, "case_news"] <= 12
+        assert 0 < answers[flooder.node_id, "vouched"] <= 6
+        assert not answers[stranger.node_id, "vouched"], "only a provider gives credit"
+        assert [one.name for one in await world.customers[0].friends()] == ["p00"]
+
+    play(story, providers=4, nodes=2)

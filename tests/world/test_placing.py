@@ -11,6 +11,8 @@ from tests.world.tenants import person
 from tests.world.world import World, play
 
 from quorate import Job
+from quorate.cli.everywhere import PLAIN
+from quorate.cli.quoting import print_quote_of
 from quorate.client.client import Client
 from quorate.client.draft import ResourceLimits
 from quorate.client.drafting.builder import Builder
@@ -101,6 +103,19 @@ def test_what_the_user_asks_for_is_bought() -> None:
     for wrong in (lambda job: job.proof("trust").here(), lambda job: job.here().away()):
         with pytest.raises(ContradictoryOptions, match="given with here"):
             wrong(reverse(b"")).build()  # type: ignore[no-untyped-call]
+
+
+def test_a_quote_shows_the_ways_to_buy_also_if_the_job_would_run_here(capsys: pytest.CaptureFixture[str]) -> None:
+    async def story(world: World) -> None:
+        for job, ways in (
+            (reverse(b"abc"), ["here", "now", "auction", "stoppable", "reserved"]),
+            (reverse(b"abc").here(), ["here"]),
+        ):
+            await print_quote_of(owner(world), job.build(), 200, False, PLAIN)
+            table = capsys.readouterr().out.partition("\n\n")[0]
+            assert [line.split()[0] for line in table.splitlines()[1:]] == ways
+
+    play(story, providers=2, both=1)
 
 
 def test_a_small_node_delegates_the_same_call() -> None:

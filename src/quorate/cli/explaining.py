@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 from quorate.cli import render
+from quorate.cli.summary import favour_line
 from quorate.client.wording.units import odds
 from quorate.errors import QuorateError
 from quorate.model.reach import NO_PROVIDERS
@@ -85,17 +86,17 @@ def _clock_time(time_ms: int) -> str:
     return datetime.fromtimestamp(time_ms / 1000).strftime("%H:%M:%S.") + f"{time_ms % 1000:03d}"
 
 
-def print_short_quote(found: Quote) -> None:
+def print_short_quote(found: Quote, *, as_friend: bool = False) -> None:
     """Prints price, readers and odds. If the job cannot be had, it prints who was left out."""
     if found.error:
         _print_left_out(found)
         return
+    _print_ways(found.ways)
     if found.is_here:
-        render.say_field("price", "free: it runs here, unless you say --away or ask for a proof")
+        render.say_field("price", "free: it runs here, unless you say --away or --buy, or ask for a proof")
         render.say_field("who sees", " ".join(found.who_sees))
         return
-    _print_ways(found.ways)
-    for name, text in _price_rows(found):
+    for name, text in _price_rows(found, as_friend):
         if name in ("price", "elements", "cohort", "bytes", "rounds"):
             render.say_field(name, text)
     render.say_field("who sees", " ".join(sentence.removesuffix(".") + "." for sentence in found.who_sees))
@@ -108,14 +109,14 @@ def print_short_quote(found: Quote) -> None:
     render.note("--details shows the escrow, the providers, each tier with its price, and what you still trust")
 
 
-def print_quote(found: Quote) -> None:
+def print_quote(found: Quote, *, as_friend: bool = False) -> None:
     """Prints what a job would cost, who could read what, how it could go wrong, and every privacy and proof method."""
     if found.is_here:
         print_short_quote(found)
         return
     _print_ways(found.ways)
     if not found.error:
-        for name, text in _price_rows(found):
+        for name, text in _price_rows(found, as_friend):
             render.say_field(name, text)
     render.title("Who sees what")
     for sentence in found.who_sees:
@@ -205,7 +206,7 @@ def _print_left_out(found: Quote) -> None:
             render.say_wrapped(line)
 
 
-def _price_rows(found: Quote) -> list[tuple[str, str]]:
+def _price_rows(found: Quote, as_friend: bool) -> list[tuple[str, str]]:
     rows = [
         ("price", f"{found.least_micro:,} to {render.money(found.most_micro)}"),
         ("attempts", f"at most {render.money(found.attempts_micro)} to members whose work does not count"),
@@ -219,6 +220,8 @@ def _price_rows(found: Quote) -> list[tuple[str, str]]:
         ("cohort", _cohort(found)),
         ("engine", found.engine or "any"),
     ]
+    if as_friend:
+        rows = [("price", favour_line(found)), *(row for row in rows[1:] if row[0] not in ("attempts", "escrow"))]
     if session := found.session:
         sent = f"you send {session.upload_bytes:,}; each operator sends {session.sent_bytes:,} to the other two"
         rows = [row for row in rows if row[0] != "cohort"] + [("bytes", sent), ("rounds", f"{session.rounds:,}")]

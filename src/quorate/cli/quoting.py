@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 from typing import TYPE_CHECKING
 
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
 from quorate import errors
 from quorate.cli import render
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.explaining import print_quote, print_short_quote, refusal
 from quorate.cli.naming import crowd_as_data
+from quorate.cli.summary import is_favour
 from quorate.doors.problems import exit_code
 
 if TYPE_CHECKING:
@@ -71,12 +73,16 @@ async def print_quote_of(client: Client, draft: Draft, share: int, details: bool
     with contextlib.suppress(errors.CohortTooLarge):  # the quote then says who was left out
         fitted = (await client.fit(draft)).draft
     found = await client.quote(fitted, share)
+    if found.is_here and not draft.is_here:
+        with contextlib.suppress(errors.UserError):  # then nobody sells it
+            away = await client.fit(dataclasses.replace(draft, is_placed=True))
+            found = replace(found, ways=(*found.ways, *away.quote.ways))
     if output.json:
         render.say_json(asdict(found) | crowd_as_data(client))
     elif details:
-        print_quote(found)
+        print_quote(found, as_friend=is_favour(draft))
     else:
-        print_short_quote(found)
+        print_short_quote(found, as_friend=is_favour(draft))
     error = refusal(found)
     if error is None or output.json:
         return 0 if error is None else exit_code(error)

@@ -52,7 +52,16 @@ def announce(draft: Draft, quote: Quote) -> None:
         render.note_field("model", f"{size}, not sealed: the provider can keep it")
     if draft.split:
         render.note_field("split", cut_line(draft.split.terms))
-    render.note_field("price", price_line(quote))
+    render.note_field("price", favour_line(quote) if is_favour(draft) else price_line(quote))
+
+
+def is_favour(draft: Draft) -> bool:
+    return draft.buy is not None and draft.buy.way == "friend"
+
+
+def favour_line(quote: Quote) -> str:
+    """Only the friend knows its rule, and credit is counted at the standing prices."""
+    return f"free; on credit you would owe at most {render.money(quote.most_micro)}"
 
 
 def price_line(quote: Quote) -> str:

@@ -37,6 +37,7 @@ from quorate.model.admission_views import (
 from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
+from quorate.model.dispute import Case
 from quorate.model.friends import FriendView
 from quorate.model.leaving import DepartureView, ServiceView
 from quorate.model.market_views import MarketOrder, MarketView
@@ -291,6 +292,9 @@ class Quorate:
 
     def deploy(self, program: bytes, state: bytes = EMPTY_STATE, proof: Proof | None = None) -> str:
         return self._run(self._client.deploy(program, state, proof))
+
+    def jury_terms(self, job: str) -> Case:
+        return self._run(self._client.jury_terms(job))
 
     def dispute(self, job: str, budget_micro: int | None = None) -> str:
         return self._run(self._client.dispute(job, budget_micro))

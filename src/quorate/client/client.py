@@ -101,7 +101,7 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
     folder = home_folder("" if home is None else str(home))
     genesis = load_genesis(folder)
     if user == USER and spans_machines(str(folder)) and not (folder / USER).exists():
-        fix = "under another QUORATE_HOME: quorate node join INVITATION --role requester"
+        fix = "under another QUORATE_HOME: quorate node join INVITATION --role requester, or both"
         said = f"the node under {folder} has not joined as a requester, so it cannot buy"
         raise MissingKey(said, field="QUORATE_HOME", fix=fix)
     keyring = keyring_of(folder, user)

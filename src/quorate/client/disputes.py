@@ -15,7 +15,7 @@ from quorate.crypto.digests import KEY_BYTES, body_digest
 from quorate.doors import verbs
 from quorate.errors import BadCommitment, ResultGone, UnaffordableJob
 from quorate.ledger.reputation import moved
-from quorate.market.juries import without_wishes
+from quorate.market.juries import pledge_micro, without_wishes
 from quorate.model.codec import decode, encode
 from quorate.model.demands import Timeouts
 from quorate.model.dispute import Case
@@ -35,24 +35,25 @@ class Disputing:
     _draw: Callable[[int], bytes]
 
     async def dispute(self, job: str, budget_micro: int | None = None) -> str:
-        """Has a settled public job judged by a jury, and returns the id of the jury's job. You pay the jury, and get
-        that back if it refutes the result. Name the job of somebody else by its whole id. Raises NotDisputable,
-        DisputeTooLate, NeverSettled, AlreadyRefuted, JuryTooSmall and UnaffordableJob; nothing is charged then.
+        """Has a settled public job judged by a jury, and returns the id of the jury's job. You pay the jury, and
+        pledge one bond for each member that you accuse. You get both back only if it refutes the result. Name the job
+        of somebody else by its whole id. Raises NotDisputable, DisputeTooLate,
+        NeverSettled, AlreadyRefuted, JuryTooSmall and UnaffordableJob; nothing is charged then.
 
         Each juror needs the limits of the first job. So by default each has the usual budget of a job."""
-        verbs.require_job_id(named := job.strip().lower())
-        case = (await self._courier.ask(verbs.disputes.case, verbs.JobName(named))).case
-        if case is None or not body_digest("job", case.job).hex().startswith(named):
-            raise BadCommitment("the node has shown another job", field="job")
+        case = await self.jury_terms(job)
         most = case.proof.replicas * (case.price_max_micro + case.attempt_max_micro)
         if budget_micro is None:
             budget_micro = case.proof.replicas * BUDGET_DEFAULT_MICRO
-        if most > budget_micro:
-            said = f"the jury may cost up to {most:,} micro-credits"
-            raise UnaffordableJob(said, field="budget", limit=f"{budget_micro:,}", fix=f"give a budget of {most}")
+        pledge = pledge_micro(self.genesis, case.dispute)
+        if most + pledge > budget_micro:
+            said = f"the jury may cost up to {most:,} micro-credits, and the pledge is {pledge:,}"
+            fix = f"give a budget of {most + pledge}"
+            raise UnaffordableJob(said, field="budget", limit=f"{budget_micro:,}", fix=fix)
         now_ms = time.time_ns() // 1_000_000
         # A juror may raise its price before the escrow opens.
-        copy = jury_job(case, self.parties, self.genesis, min(budget_micro, 2 * most), now_ms, self._draw(KEY_BYTES))
+        jury_micro = min(budget_micro - pledge, 2 * most)
+        copy = jury_job(case, self.parties, self.genesis, jury_micro, now_ms, self._draw(KEY_BYTES))
         body = encode(copy)
         jury = JobId(body_digest("job", body))
         (signed,), stamp = self._notary.sign_jobs([(jury, body)])
@@ -62,6 +63,14 @@ class Disputing:
             verbs.submit, Submission(orders=(order,), stamps=(stamp,), bundles=bundles, blobs=(), wait_ms=0)
         )
         return jury.hex()
+
+    async def jury_terms(self, job: str) -> Case:
+        """The terms on which the ledger would let a jury judge this job now. It is free. Raises like `dispute`."""
+        verbs.require_job_id(named := job.strip().lower())
+        case = (await self._courier.ask(verbs.disputes.case, verbs.JobName(named))).case
+        if case is None or not body_digest("job", case.job).hex().startswith(named):
+            raise BadCommitment("the node has shown another job", field="job")
+        return case
 
     async def scores(self) -> dict[str, int]:
         """The published scores, by operator. An operator that is missing still has 500."""
@@ -84,7 +93,8 @@ class Disputing:
                 raise ResultGone("the ledger has removed its oldest events", field="start", fix=fix)
             for change in page.changes:
                 old = scores.get(change.operator, SCORE_AT_START)
-                if (new := moved(old, change.kind, self.genesis.reputation_gate)) != old:
+                new = moved(old, change.kind, self.genesis.reputation_gate) if change.score is None else change.score
+                if new != old:
                     scores[change.operator] = new
             if page.scores is not None:
                 return scores, page

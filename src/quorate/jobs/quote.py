@@ -24,7 +24,7 @@ from quorate.model.job import JobCore
 from quorate.model.offer import Offer
 from quorate.model.split import split_lines
 from quorate.model.units import NodeId
-from quorate.model.views import OfferLine, Quote, Risk, Setting
+from quorate.model.views import OfferLine, Quote, Risk, Setting, WayLine
 from quorate.model.workspace import RUN_INPUT
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.session import collusion
@@ -36,6 +36,7 @@ from quorate.verify.odds import panel_odds
 PROGRAM_SEEN = "Program and arguments are not sealed: the requester's node and everyone who is asked may read them."
 PLAN_SEEN = "The plan is not sealed: the requester's node and everyone who is asked may read its public numbers."
 SEEN_HERE = "Your own node runs the job and reads it. Nothing is sent to others."
+HERE = WayLine("here", 0, 0, is_estimate=False, starts_in_ms=0, note="on your own node; nobody checks the result")
 CHECK_COSTS = "a check is free if your machine can run the job; if not, it costs one or two more jobs"
 PRICE_CHOOSES = "In an auction the price chooses: whoever wants to be a provider of your job only has to bid least."
 SCRIPT_IS_INPUT = "Script, arguments and files are part of the input. A compiled program or an image is never sealed."
@@ -99,7 +100,7 @@ def quoted_here(core: JobCore) -> Quote:
     """The quote for a job that the requester's own node runs."""
     common = {"budget_micro": core.budget_micro, "replicas": 1, "elements": core.elements, "needed": 1}
     lists = {"who_sees": (SEEN_HERE,), "privacy": (), "proof": proof_dial(core, core.proof), "sentences": ()}
-    return _unmatched(NoMatch("", "", ()), {**common, **lists, "removed": (), "is_here": True})
+    return _unmatched(NoMatch("", "", ()), {**common, **lists, "removed": (), "is_here": True, "ways": (HERE,)})
 
 
 def _checks(core: JobCore) -> tuple[str, ...]:

@@ -15,7 +15,7 @@ def way_lines(core: JobCore, quote: Quote, auction_per_mille: int) -> tuple[WayL
     """`auction_per_mille` is what the winners of this node's last auction have bid, compared with standing prices."""
     if quote.error or core.call or core.disputes or quote.session or not method_of(core.proof).is_bought:
         return ()
-    if core.buy and core.buy.hold != FIRM:
+    if core.buy and (core.buy.hold != FIRM or core.buy.way == "friend"):
         return ()  # this quote has the prices of its own way
     prices = (quote.least_micro, quote.most_micro)
     least, most = (-(-amount * auction_per_mille // 1000) for amount in prices)

@@ -82,7 +82,7 @@ def draw_all(state: State, block: BlockContext) -> tuple[State, tuple[Late, ...]
         keys = (undrawn.key,)
         state = replace(state, undrawn=state.undrawn.without(agreement), answered=_without(state, keys))
         if _is_late(state, undrawn, block.time_ms):
-            state = credited(state, undrawn.agreement.requester, undrawn.held_micro)
+            state = credited(state, undrawn.agreement.requester, undrawn.held_micro + undrawn.pledge_micro)
             state = replace(state, jobs=state.jobs.without(undrawn.agreement.job))
         else:
             state, events = drawn(state, undrawn, block)

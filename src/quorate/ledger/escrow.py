@@ -90,7 +90,7 @@ def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
     refuse_if(
         spend_at_most(agreement) > asked.job.core.budget_micro, Status.BUDGET_TOO_LOW, str(spend_at_most(agreement))
     )
-    price = undrawn.held_micro
+    price = undrawn.held_micro + undrawn.pledge_micro
     refuse_if(price > state.accounts[agreement.requester].balance_micro, Status.BALANCE_TOO_LOW, str(price))
     taken = Taken(asked.agreement_id, max(undrawn.job_expires_ms, jury.disputable_until_ms(state.genesis, agreement)))
     state = credited(used(state, UNRUN_JOBS, agreement.requester), agreement.requester, -price)
@@ -115,6 +115,7 @@ def _undrawn(state: State, call: Incoming[OpenEscrow], asked: _Asked, record: Ro
         beyond_juries=beyond,
         dispute=asked.job.core.disputes,
         meter=meter_of(asked.job),
+        pledge_micro=jury.pledge_due_micro(state, asked.job.core),
     )
 
 

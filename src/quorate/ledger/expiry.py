@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import reduce
 
+import msgspec
+
 from quorate.errors import InvalidField
 from quorate.ledger.state import State, credited, replace, with_account
 from quorate.ledger.table import K, Table, V
@@ -36,8 +38,14 @@ def _swept(state: State, hour: int) -> State:
     for key, offer in [*state.offers.items()]:
         if offer.expires_ms < now:
             state = _without_offer(state, key, offer)
+    burnt = state.council.burnt_micro + sum(case.pledge_micro for case in state.cases.values() if case.until_ms < now)
+    lost_scores = _without_old(state.lost_scores, now, lambda lost: lost[-1].until_ms)
+    for name, lost in [*lost_scores.items()]:
+        lost_scores = lost_scores.put(name, tuple(one for one in lost if one.until_ms >= now))
     return replace(
         freed(state, now),
+        council=msgspec.structs.replace(state.council, burnt_micro=burnt),
+        lost_scores=lost_scores,
         rosters=Table(),
         escrows=_without_old(state.escrows, now, lambda escrow: escrow.until_ms),
         jobs=_without_old(state.jobs, now, lambda taken: taken.until_ms),

@@ -15,11 +15,12 @@ from quorate.model.contract import ID_BYTES
 
 
 def held_micro(state: State) -> int:
-    """All money in balances, stakes, escrows, contracts, tickets and channels."""
+    """All money in balances, stakes, escrows, pledges, contracts, tickets and channels."""
     accounts = sum(item.balance_micro + item.stake_micro + item.leaving_micro for item in state.accounts.values())
     contracts = sum(record.balance_micro + record.storage_micro for record in state.contracts.values())
     escrows = sum(escrow.balance_micro + escrow.deposit_micro for escrow in state.escrows.values())
-    undrawn = sum(undrawn.held_micro for undrawn in state.undrawn.values())
+    undrawn = sum(undrawn.held_micro + undrawn.pledge_micro for undrawn in state.undrawn.values())
+    escrows += sum(case.pledge_micro for case in state.cases.values())
     unsigned = sum(state.ticket_funds[one.key].key.amount_micro for one in state.purchases.values() if one.blinded)
     tickets = unsigned + sum(fund.left_micro for fund in state.ticket_funds.values())
     channels = sum(channel.held_micro for channel in state.channels.values())

@@ -4,7 +4,8 @@
 
 Anybody may open the escrow of such a copy, and pays for it. The jury has one member of each operator, and no operator
 that had a part in the first job. The ledger draws the order of the jurors once for each job. A later dispute gets the
-same jurors, so nobody can try again until friends are drawn.
+same jurors, so nobody can try again until friends are drawn. Nor does it pay to try with one job after another: each
+draw costs a pledge, which only a refutation brings back (docs/adr/0128).
 """
 
 from __future__ import annotations
@@ -18,11 +19,12 @@ from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
 from quorate.execute.kinds import agreed_engine, kind_of
 from quorate.ledger.call import BlockContext
+from quorate.ledger.movements import movement, noted
 from quorate.ledger.panels import is_absent
-from quorate.ledger.state import RETAIN_MS, CaseRecord, Escrow, State, Undrawn, replace
+from quorate.ledger.state import RETAIN_MS, CaseRecord, Escrow, State, Undrawn, credited, replace
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.market.fitting import misfit
-from quorate.market.juries import copy_fault, jury_proof, without_wishes
+from quorate.market.juries import copy_fault, jury_proof, pledge_micro, without_wishes
 from quorate.market.majority import dear_above
 from quorate.market.pricing import price_at_most
 from quorate.model.agreement import Agreement, PanelMembers, Roster
@@ -173,11 +175,21 @@ def checked_docket(state: State, now: int, job: Job, agreement: Agreement, roste
     return docket
 
 
+def pledge_due_micro(state: State, core: JobCore) -> int:
+    """What the requester of this job must pledge. Only the first jury of a job needs a draw."""
+    return pledge_micro(state.genesis, core.disputes) if core.disputes and core.disputes.job not in state.cases else 0
+
+
 def seated(state: State, undrawn: Undrawn, block: BlockContext) -> tuple[State, PanelMembers]:
     """The jurors of an escrow whose roster has all who may be drawn. The first escrow of a case fixes their order."""
     assert undrawn.dispute is not None
     key, entries = undrawn.dispute.job, undrawn.record.roster.entries
-    record = state.cases.get(key) or _new_case(state, undrawn, block)
+    accuser, record = undrawn.agreement.requester, state.cases.get(key)
+    if record:  # another escrow of the same block may have had the draw
+        state = credited(state, accuser, undrawn.pledge_micro)
+    else:
+        record = _new_case(state, undrawn, block)
+        state = noted(state, accuser, movement(state, -record.pledge_micro, "pledge", key))
     until_ms = max(record.until_ms, disputable_until_ms(state.genesis, undrawn.agreement))
     state = replace(state, cases=state.cases.put(key, msgspec.structs.replace(record, until_ms=until_ms)))
     standing = {entry.provider for entry in entries}
@@ -198,6 +210,7 @@ def _new_case(state: State, undrawn: Undrawn, block: BlockContext) -> CaseRecord
     disputed = state.escrows.get(undrawn.dispute.agreement)
     fuel = decode(disputed.job, Job).core.fuel_most if disputed else 0
     costs = [price_at_most(prices, fuel) + prices.attempt_micro for prices in undrawn.record.prices.values()]
+    events = disputed.settlement.reputation if disputed and disputed.settlement else ()
     return CaseRecord(
         order=panel_order(undrawn.record.prices, beacon)[:COHORT_MAX],
         beacon=beacon,
@@ -206,4 +219,7 @@ def _new_case(state: State, undrawn: Undrawn, block: BlockContext) -> CaseRecord
         node=disputed.agreement.node if disputed else terms.node,
         time_ms=block.time_ms,
         until_ms=0,
+        accuser=terms.requester,
+        pledge_micro=undrawn.pledge_micro,
+        overturned=disputed.dispute if disputed and any(event.kind == "refuted" for event in events) else None,
     )

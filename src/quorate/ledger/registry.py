@@ -34,7 +34,8 @@ def register(state: State, call: Incoming[Register]) -> Done:
     for bundle in filter(None, (value.bundle, value.user)):
         _check_keys(state, bundle)
     refuse_if(value.role not in ROLES or (value.role == "validator" and not admitted), Status.ROLE_UNKNOWN, value.role)
-    refuse_if(value.user is not None and value.role != "node", Status.ROLE_UNKNOWN, "only a node has a user")
+    may_have_user = value.role in ("node", "provider")
+    refuse_if(value.user is not None and not may_have_user, Status.ROLE_UNKNOWN, "only a node or provider has a user")
     if admitted:
         return _admit(state, call)
     state = used(_with_new(state, Account(value.bundle, value.role, "", 0, 0)), REGISTRATIONS, state.network)

@@ -6,7 +6,7 @@ All machines of an operator share it, so a new machine inherits it and a new key
     absent, for one hour   takes 1/16, rounded up, but never below the gate: whoever was only away may come back
     withheld               halves it
     refuted, equivocated   set it to 0
-    cleared                raises it to 500, so that a false jury does not shut an operator out for ever
+    restored               sets it to what it would be without a refutation that an appeal has found false
 
 Dissent and attempts without a quorum change nothing, because they prove no fault (R7).
 """
@@ -15,19 +15,23 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from quorate.ledger.state import NO_UPTIME, State, replace, with_account, withdrawn
+import msgspec
+
+from quorate.ledger.stakes import stake_due_ms
+from quorate.ledger.state import NO_UPTIME, LostScore, State, replace, with_account, withdrawn
 from quorate.model.codec import noun
+from quorate.model.dispute import Refuted
 from quorate.model.ledger_events import Absent, Slashed
 from quorate.model.members import UNINVITED
 from quorate.model.network import SCORE_AT_START
 from quorate.model.settlement import ReputationEvent, Settlement
-from quorate.model.units import NodeId
+from quorate.model.units import JobId, NodeId
 
 SCORE_MAX = 10_000
 AGREED_SHARE = 64
 ABSENT_SHARE = 16
-SCORING: Mapping[str, type[Settlement | Slashed | Absent]] = {
-    noun(kind): kind for kind in (Settlement, Slashed, Absent)
+SCORING: Mapping[str, type[Settlement | Slashed | Absent | Refuted]] = {
+    noun(kind): kind for kind in (Settlement, Slashed, Absent, Refuted)
 }
 """The events that change scores, by their nouns."""
 
@@ -38,8 +42,6 @@ def moved(score: int, kind: str, gate: int) -> int:
         return score + -(-(SCORE_MAX - score) // AGREED_SHARE)
     if kind == "absent":
         return max(min(score, gate), score + score // -ABSENT_SHARE)
-    if kind == "cleared":
-        return max(score, SCORE_AT_START)
     if kind == "withheld":
         return score // 2
     return 0 if kind in ("refuted", "equivocated") else score
@@ -64,10 +66,37 @@ def with_reputation(state: State, events: tuple[ReputationEvent, ...]) -> State:
         score = moved(before, event.kind, gate)
         if score != before:
             state = replace(state, scores=state.scores.put(name, score))
+        if event.kind != "refuted" and (lost := state.lost_scores.get(name)):
+            later = (msgspec.structs.replace(one, score=moved(one.score, event.kind, gate)) for one in lost)
+            state = replace(state, lost_scores=state.lost_scores.put(name, tuple(later)))
         if score < gate <= before:
             for key in sorted(key for key, one in state.accounts.items() if scorer(key, one.operator) == name):
                 state = withdraw_unbacked(state, key)
     return state
+
+
+def with_refutation(state: State, key: NodeId, job: JobId) -> State:
+    """Takes the score of a refuted member, and remembers it for an appeal."""
+    name = scorer(key, state.accounts[key].operator)
+    lost = LostScore(job, score_of(state, key), stake_due_ms(state.genesis, state.time_ms))
+    state = replace(state, lost_scores=state.lost_scores.put(name, (*(state.lost_scores.get(name) or ()), lost)))
+    return with_reputation(state, (ReputationEvent(key, "refuted"),))
+
+
+def without_refutation(state: State, key: NodeId, job: JobId) -> State:
+    """Undoes `with_refutation`. All that has happened to the score before and since still counts."""
+    name = scorer(key, state.accounts[key].operator)
+    lost = list(state.lost_scores.get(name) or ())
+    place = next((place for place, one in enumerate(lost) if one.job == job), None)
+    if place is None:
+        return state
+    score = lost.pop(place).score
+    if place < len(lost):  # a later refutation stands, and has now taken this score
+        lost[place] = msgspec.structs.replace(lost[place], score=score)
+    else:
+        state = replace(state, scores=state.scores.put(name, score))
+    table = state.lost_scores.put(name, tuple(lost)) if lost else state.lost_scores.without(name)
+    return replace(state, lost_scores=table)
 
 
 def withdraw_unbacked(state: State, key: NodeId) -> State:

@@ -189,7 +189,8 @@ class Escrow(msgspec.Struct, frozen=True):
 class Undrawn(msgspec.Struct, frozen=True):
     """An escrow whose money is held, but whose members are not drawn yet. `record` has the providers that may be drawn.
     `panel` is what the event says about the members of a call. `price_micro` is the money without the deposit of a
-    call. `key` names the transaction that asked for the escrow."""
+    call. `key` names the transaction that asked for the escrow. `pledge_micro` is held besides, for the draw of a
+    jury."""
 
     agreement: Agreement
     agreement_id: Digest
@@ -203,6 +204,7 @@ class Undrawn(msgspec.Struct, frozen=True):
     beyond_juries: str = ""
     dispute: Dispute | None = None
     meter: Meter = NO_METER
+    pledge_micro: int = 0
 
     @property
     def deposit_micro(self) -> int:
@@ -247,7 +249,8 @@ class KeptEvent(msgspec.Struct, frozen=True):
 
 class CaseRecord(msgspec.Struct, frozen=True):
     """A job that was disputed. Its jurors are the first of `order` that stand and cost at most `cost_max_micro`. `node`
-    ran the job, and is told if it is `refuted`."""
+    ran the job, and is told if it is `refuted`. Only then does the `accuser` get its pledge back. If the job is a jury
+    that has refuted another one, it is an appeal, and `overturned` is the result that this jury threw out."""
 
     order: tuple[NodeId, ...]
     beacon: Digest
@@ -256,7 +259,19 @@ class CaseRecord(msgspec.Struct, frozen=True):
     node: NodeId
     time_ms: int
     until_ms: int
+    accuser: NodeId
+    pledge_micro: int
+    overturned: Dispute | None
     refuted: KeptEvent | None = None
+
+
+class LostScore(msgspec.Struct, frozen=True):
+    """The `score` that an operator would have if neither `job` nor any later one had been refuted. An appeal can end
+    until `until_ms`."""
+
+    job: JobId
+    score: int
+    until_ms: int
 
 
 class TicketFund(msgspec.Struct, frozen=True):
@@ -310,8 +325,8 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     escrows that get their draw in the next block. `undrawn_panels` has the contracts that get a panel there, each with
     the transactions that asked for it. `changes` has the changes of members, by their numbers. `roll` is the latest
     roll call; an answer to it counts for all earlier ones too. `scores` has those that have changed, by operator.
-    `active_hours` counts the hours that had a block. The pot has the network fees of `pot_hour`, and
-    `earners` what each was paid in it."""
+    `lost_scores` has what appeals could give back, the oldest first. `active_hours` counts the hours that had a block.
+    The pot has the network fees of `pot_hour`, and `earners` what each was paid in it."""
 
     network: Digest
     genesis: Genesis
@@ -341,6 +356,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     ticket_buyers: Table[tuple[Digest, NodeId], bool]
     spent_tickets: Table[tuple[Digest, bytes], bool]
     scores: Table[str, int]
+    lost_scores: Table[str, tuple[LostScore, ...]]
     cases: Table[JobId, CaseRecord]
     active_hours: int
     pot_micro: int
@@ -444,6 +460,7 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
         ticket_buyers=Table(),
         spent_tickets=Table(),
         scores=Table(),
+        lost_scores=Table(),
         cases=Table(),
         active_hours=0,
         pot_micro=0,

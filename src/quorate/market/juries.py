@@ -32,6 +32,12 @@ def jury_proof(genesis: Genesis, replicas: int, agreed: int) -> Proof | None:
     return Proof(method="quorum", replicas=size, threshold=max(-(-part * size // whole), agreed + 1), one_in=1)
 
 
+def pledge_micro(genesis: Genesis, dispute: Dispute) -> int:
+    """What the draw of a jury costs unless the result is refuted. It is all that a false verdict could win. So whoever
+    needs a second draw to get its friends has gained nothing."""
+    return genesis.bond_micro * len(dispute.members)
+
+
 def without_wishes(core: JobCore) -> JobCore:
     """The job without its demands on members, because nobody may choose a jury. Its storage stays: a guest that writes
     more ends in a trap."""
@@ -56,6 +62,11 @@ def copy_fault(copy: Job, first: Job) -> str:
     core = msgspec.structs.replace(core, limits=msgspec.structs.replace(core.limits, run_ms=first.core.limits.run_ms))
     copied = (name for name in core.__struct_fields__ if name not in OWN_FIELDS)
     return next((name for name in copied if getattr(core, name) != getattr(first.core, name)), "")
+
+
+def with_first_requester_harmed(dispute: Dispute) -> Dispute:
+    """For an appeal that finds a third result. Those whom the jury had refuted were wrong too, and get nothing."""
+    return msgspec.structs.replace(dispute, harmed=(dispute.sender,))
 
 
 def repayments(dispute: Dispute, accuser: NodeId, jury_micro: int, lost: Mapping[NodeId, int]) -> tuple[Payment, ...]:

@@ -9,7 +9,7 @@ import msgspec
 from quorate.model.claim import Vote
 from quorate.model.codec import Part, Value
 from quorate.model.demands import Proof
-from quorate.model.units import KIB, Bytes32, Count, Hash, Job32, Members, Micro, Ms, Node, Word
+from quorate.model.units import COHORT_MAX, KIB, Bytes32, Count, Hash, Job32, Members, Micro, Ms, Node, Word
 
 JOB_BYTES_MAX = 16 * KIB
 """The ledger keeps the body of a public job up to this size, so that anybody can copy it. Only long arguments make a
@@ -72,9 +72,17 @@ class AskExhibits(Value, frozen=True, tag="ask_exhibits"):
     job: Job32
 
 
+class RestoredScore(Part, frozen=True):
+    """An appeal has cleared `account`. Its operator now has this `score`."""
+
+    account: Node
+    score: Count
+
+
 class Refuted(Value, frozen=True, tag="refuted"):
     """Ledger event: the job `jury`, with `jurors` members, had another result than `job`. The `members` that had agreed
-    on that one lost `lost_micro` together. The settlement of the jury has the payments."""
+    on that one lost `lost_micro` together. The settlement of the jury has the payments. If `job` was itself a jury,
+    `restored` has those whom it had refuted for the right result."""
 
     network: Hash
     job: Job32
@@ -82,5 +90,6 @@ class Refuted(Value, frozen=True, tag="refuted"):
     jurors: Count
     members: Members
     lost_micro: Micro
+    restored: Annotated[tuple[RestoredScore, ...], msgspec.Meta(max_length=COHORT_MAX)]
     height: Count
     time_ms: Ms

@@ -57,6 +57,8 @@ WHY = {
     "storage": "for the place of a contract",
     "ticket": "for a ticket",
     "fee": "network fee",
+    "pledge": "pledged for a jury; it comes back only if the result is refuted",
+    "pledge back": "your pledge, because a jury refuted the result",
     "reward": "your share of the network fee",
 }
 """The reasons for a movement, and how to say each."""

@@ -45,13 +45,15 @@ class ScoreNews(Value, frozen=True, tag="score_news"):
 
 
 class ScoreChange(msgspec.Struct, frozen=True):
-    """What `account`, a machine of `operator`, did according to the event at `place`. `job` may be empty."""
+    """What `account`, a machine of `operator`, did according to the event at `place`. `job` may be empty. Only
+    the kind `restored` has a `score`: the one that an appeal has given back."""
 
     place: int
     operator: str
     account: str
     kind: str
     job: str
+    score: int | None = None
 
 
 class ScoreFeed(msgspec.Struct, frozen=True):

@@ -23,8 +23,9 @@ class Payment(Part, frozen=True):
 
 
 class ReputationEvent(Part, frozen=True):
-    """`kind` says what the account did. All but attempted and dissented change the score of its operator. `absent`
-    stands for one hour. An account is `cleared` if the jury that had refuted it is refuted in turn."""
+    """`kind` says what the account did. All but attempted, dissented and cleared change its operator's score. `absent`
+    stands for one hour. An account is `cleared` if the jury that had refuted it is refuted in turn,
+    with the account's own result. The event `Refuted` then has its new score."""
 
     account: Node
     kind: Literal["agreed", "attempted", "dissented", "withheld", "equivocated", "refuted", "cleared", "absent"]

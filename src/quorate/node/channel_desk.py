@@ -26,6 +26,8 @@ from quorate.node.turn import Turn, in_turn
 LOOK_S = 0.05
 WAIT_S = 2 * AGAIN_MS / 1000
 """Long enough for a payer to give up on its payee, and for the ledger to answer then."""
+CLOSING_S = 30.0
+"""After an outage, each side needs some seconds of its own to find the ledger again."""
 
 
 class ChannelDesk:
@@ -105,7 +107,7 @@ class ChannelDesk:
             yield from ((side, state) for state in side.machines.live.values() if _is_of(caller, state))
 
     async def close(self, caller: Caller, name: str) -> ChannelView:
-        """Returns when the channel has ended or its window has opened, or else after a while. Closing goes on."""
+        """Returns when the channel has ended, or only its window can end it, or else after a while. Closing goes on."""
         found = [
             (side, state)
             for side in self._sides
@@ -118,7 +120,11 @@ class ChannelDesk:
         ((side, state),) = found
         key = state.opened.channel
         await in_turn(self._node.put, partial(side.machines.step, key, channel.Close()))
-        return self._view(side, await self._until(side, key, lambda now: now.stage == "ended" or bool(now.ends_ms)))
+        return self._view(side, await self._until(side, key, self._is_closed, CLOSING_S))
+
+    def _is_closed(self, state: ChannelState) -> bool:
+        """An open window is not the end while the payee is there: it ends the channel as soon as it hears of it."""
+        return state.stage == "ended" or bool(state.ends_ms and self._node.presence.absence(state.opened.payee))
 
     async def close_all(self) -> None:
         """For a node that leaves."""
@@ -127,8 +133,10 @@ class ChannelDesk:
             await in_turn(self._node.put, partial(side.machines.step, key, channel.Close()))
         await asyncio.gather(*(self._until(side, key, lambda now: now.stage == "ended") for side, key in keys))
 
-    async def _until(self, side: ChannelSide, key: Digest, is_reached: Callable[[ChannelState], bool]) -> ChannelState:
-        for _ in range(int(WAIT_S / LOOK_S)):
+    async def _until(
+        self, side: ChannelSide, key: Digest, is_reached: Callable[[ChannelState], bool], wait_s: float = WAIT_S
+    ) -> ChannelState:
+        for _ in range(int(wait_s / LOOK_S)):
             if (state := side.machines.get(key)) and is_reached(state):
                 break
             await asyncio.sleep(LOOK_S)

@@ -27,6 +27,8 @@ from quorate.node.home import home_path, spans_machines
 
 SOCKET_PATH_BYTES_MAX = 107
 """`sun_path` holds 108 bytes on Linux, the last one zero."""
+BASE_MICRO, MEGA_FUEL_MICRO = 100, 10
+"""The usual prices of a run and of a million of fuel, for programs and for functions."""
 BUCKET_KEY = "bucket.key"
 BUCKET_REGION = "us-east-1"
 DOOR_URL = "door.url"
@@ -80,8 +82,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     stated_cpu_cores: Count = 0
     stated_storage_bytes: Count = 0
     stated_bandwidth_bytes_per_s: Count = 0
-    base_micro: int = 100
-    per_mega_fuel_micro: int = 10
+    base_micro: int = BASE_MICRO
+    per_mega_fuel_micro: int = MEGA_FUEL_MICRO
     attempt_micro: int = 20
     tier_per_mille: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)] = 1000
     """A job on shares, or of another named privacy tier, costs so many thousandths of these prices."""

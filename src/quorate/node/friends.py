@@ -15,6 +15,7 @@ from quorate.model.codec import decode
 from quorate.model.friends import FRIENDS_MAX, FriendList, FriendOrder, FriendView, Repayment, Tab, Vouched
 from quorate.model.members import ID_DIGITS_MIN
 from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis, NodeId
+from quorate.node.allowances import Allowances
 from quorate.node.rows import pack, unpack
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn, in_turn
@@ -36,6 +37,7 @@ class Friends:
         self.own_debts: dict[NodeId, int] = {}
         """Who has said that this node is its friend, and what this node owes there."""
         self.on_tab: Callable[[list[NodeId]], None] = lambda nodes: None
+        self._tabs = Allowances(node.now, per_s=1)
         self._telling = node.alarm("friends", self._tell)
         node.keep("friends' rows", lambda key, turn: None, self._restore)
         node.read(Tab, self._tab)
@@ -67,10 +69,14 @@ class Friends:
         turn.send(node, Tab(owed_micro=MicroCredits(owed_micro)), after_save=True)
 
     def _tab(self, letter: Letter, turn: Turn) -> None:
+        member = self._node.members.get(letter.sender)
+        if member is None or member.role != "provider":
+            return
         if letter.sender in self.own_debts or len(self.own_debts) < CREDITORS_MAX:
             self.own_debts[letter.sender] = decode(letter.body, Tab).owed_micro
-        self.on_tab([letter.sender])
-        self._send_vouched(letter.sender, turn)
+        if self._tabs.takes(letter.sender):  # a creditor repeats its tab each minute
+            self.on_tab([letter.sender])
+            self._send_vouched(letter.sender, turn)
 
     def _send_vouched(self, creditor: NodeId, turn: Turn) -> None:
         nodes = tuple(sorted(node for node, rule in self.circle.rules.items() if rule.vouch))

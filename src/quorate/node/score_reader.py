@@ -8,10 +8,11 @@ from quorate.errors import NoNetwork
 from quorate.ledger.reputation import SCORING, scorer
 from quorate.mail.postbox import Letter, Outgoing
 from quorate.model.codec import decode, noun_in
+from quorate.model.dispute import Refuted
 from quorate.model.evidence import Proven
 from quorate.model.scores import PAGE_EVENTS, AskScores, ScoreChange, ScoreFeed, ScoreNews
 from quorate.model.settlement import Settlement
-from quorate.model.units import DIGEST_BYTES
+from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.purse import Purse
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
@@ -51,11 +52,17 @@ class ScoreReader:
 
     def _changes(self, place: int, data: bytes) -> Iterator[ScoreChange]:
         event = decode(data, SCORING[noun_in(data)])
-        job = event.job.hex() if isinstance(event, Settlement) else ""
+        job = event.job.hex() if isinstance(event, Settlement | Refuted) else ""
+        if isinstance(event, Refuted):
+            for back in event.restored:
+                yield ScoreChange(place, self._scorer(back.account), back.account.hex(), "restored", job, back.score)
+            return
         for one in event.reputation:
-            member = self._node.members.get(one.account)
-            name = scorer(one.account, member.operator if member else "")
-            yield ScoreChange(place, name, one.account.hex(), one.kind, job)
+            yield ScoreChange(place, self._scorer(one.account), one.account.hex(), one.kind, job)
+
+    def _scorer(self, account: NodeId) -> str:
+        member = self._node.members.get(account)
+        return scorer(account, member.operator if member else "")
 
     def _proven(self, letter: Letter, turn: Turn) -> None:
         proven = self._node.transactions.proven(letter) if self._pages else None

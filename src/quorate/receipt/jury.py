@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import msgspec
 
-from quorate.market.juries import repayments
+from quorate.market.juries import repayments, with_first_requester_harmed
 from quorate.model.settlement import ReputationEvent, Settlement
 from quorate.receipt.exam import Exam, require, short
 
@@ -35,8 +35,10 @@ def without_refutation(exam: Exam, settlement: Settlement) -> Settlement:
     taken = tuple(paid for paid in settlement.payments if paid.reason == "slash" and paid.source in dispute.members)
     lost = {member: sum(paid.amount_micro for paid in taken if paid.source == member) for member in dispute.members}
     require(max(lost.values()) <= exam.agreement.bond_micro, "a member loses more than its bond")
-    due = repayments(dispute, exam.agreement.requester, settlement.paid_micro, lost)
-    require(taken == due, "the bonds do not pay first the jury and then the harmed")
+    # Only the ledger knows whether this is an appeal.
+    readings = (dispute,) if scores[len(accused) :] else (dispute, with_first_requester_harmed(dispute))
+    due = (repayments(one, exam.agreement.requester, settlement.paid_micro, lost) for one in readings)
+    require(taken in due, "the bonds do not pay first the jury and then the harmed")
     return msgspec.structs.replace(
         settlement,
         payments=tuple(paid for paid in settlement.payments if paid not in taken),

@@ -5,16 +5,18 @@ and every account holds exactly what a second, simple ledger says. And ten thous
 from __future__ import annotations
 
 import random
+from collections import Counter
 from collections.abc import Callable, Sequence
 
 import msgspec
 import pytest
-from tests.support.ledger_auditor import Auditor
+from tests.support.ledger_auditor import Auditor, Verdicts
 from tests.support.ledger_calls import CallDeal, Calls
 from tests.support.ledger_channels import Bursts
-from tests.support.ledger_juries import CAPABLE, accusation, votes
+from tests.support.ledger_juries import CAPABLE, accusation, case_of, votes
 from tests.support.ledger_world import BOND, Claim, Deal, Notes, World
 from tests.support.long_mode import FULL
+from tests.support.values import TRUST
 
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity
@@ -25,6 +27,7 @@ from quorate.ledger.panels import is_due
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value, decode
 from quorate.model.demands import Proof
+from quorate.model.dispute import Case
 from quorate.model.offer import prices_of
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import (
@@ -32,7 +35,9 @@ from quorate.model.transaction import (
     DepositStake,
     Equivocation,
     Expire,
+    OpenEscrow,
     Settle,
+    TakeStake,
     TransferCredits,
     WithdrawOffer,
 )
@@ -40,12 +45,14 @@ from quorate.model.units import DAY_MS, HOUR_MS, Digest
 from quorate.verify.methods import method_of
 
 OPERATIONS = 100_000 if FULL else 10_000
-ALONE = 3_000 if FULL else 1_000
-"""So many of them have a block and an audit each. The others are on channels, and come in bursts."""
-CRASHES_MAX = 6
-"""Each crash replays all blocks, so they come early. The last one is at the end."""
+ALONE = 1_000
+"""So many of them have a block and an audit each. The others share theirs with dozens."""
+CRASHES_MAX, CALM = 6, 300
+"""Each crash replays all blocks, so they come in the first operations, which are alone. The last one is at the end."""
 JOBS = 10_000 if FULL else 1_000
 MONTH_MS = 25 * DAY_MS
+Operation = tuple[Identity, Value, str]
+"""Who posts what, and the status that the auditor expects."""
 
 
 class Simulation:
@@ -68,7 +75,8 @@ class Simulation:
         self.ended: list[Deal] = []
         self.done: list[tuple[Identity, Value]] = []
         self.endings: dict[str, int] = {}
-        self.rewarded = self.refutations = self.nonce = self.crashes = self.steps = 0
+        self.kinds = Counter[str]()
+        self.rewards = self.freed = self.refutations = self.nonce = self.crashes = self.steps = 0
         for who in self.world.providers:
             self.stand(who)
         self.calls = Calls(self.world)
@@ -89,7 +97,7 @@ class Simulation:
             world.journal.truncate(lost.size_before)
         reply = world.post(who, value)
         # It dies after, before anyone was answered: the sender asks again.
-        if reply.fresh and dice > 0.98 and self.crashes < CRASHES_MAX:
+        if reply.fresh and dice > 0.98 and self.crashes < CRASHES_MAX and not self.kinds:
             world.crash()
             self.crashes += 1
             again = world.post(who, value)
@@ -110,6 +118,8 @@ class Simulation:
         assert {key: account.stake_micro for key, account in accounts.items()} == self.audit.stake
         contracts = dict(self.world.state.contracts.items())
         assert {key: record.balance_micro for key, record in contracts.items()} == self.audit.contracts
+        for key, account in accounts.items():
+            assert account.leaving_micro == sum(amount for amount, _ in self.audit.leaving.get(key, ()))
         assert held_micro(self.world.state) == self.supply == self.audit.total()
         assert min(*self.audit.balance.values(), *self.audit.stake.values()) >= 0
 
@@ -126,7 +136,7 @@ class Simulation:
     def anyone(self) -> Identity:
         return self.random.choice([*self.payers, *self.world.providers])
 
-    def transfer(self) -> None:
+    def transfer(self) -> Operation:
         payer, payee = self.anyone(), self.random.choice([self.anyone(), self.anyone(), self.world.stranger])
         amount = min(self.amount(payer.node_id), 50_000)
         value = TransferCredits(
@@ -136,9 +146,18 @@ class Simulation:
             expires_ms=self.world.now + 3_600_000,
             nonce=self.fresh_nonce(),
         )
-        self.expect(payer, value, self.audit.transfer(payer.node_id, payee.node_id, amount))
+        return payer, value, self.audit.transfer(payer.node_id, payee.node_id, amount)
 
-    def deposit(self) -> None:
+    def take(self) -> Operation:
+        world, who = self.world, self.anyone()
+        has = self.audit.stake[who.node_id]
+        amount = self.random.choice([0, has + 1, has, *(self.random.randint(0, min(has, 5_000)) for _ in range(5))])
+        stands = any(world.state.offers[one].expires_ms > world.now for one in world.state.accounts[who.node_id].offers)
+        due = (world.now + 8 * DAY_MS + 6_000) // HOUR_MS * HOUR_MS + HOUR_MS
+        value = TakeStake(world.network, amount, world.now + HOUR_MS, self.fresh_nonce())  # type: ignore[arg-type]
+        return who, value, self.audit.take(who.node_id, amount, BOND * stands, due)
+
+    def deposit(self) -> Operation:
         who = self.anyone()
         amount = min(self.amount(who.node_id), 5_000)
         value = DepositStake(
@@ -147,7 +166,7 @@ class Simulation:
             expires_ms=self.world.now + 3_600_000,
             nonce=self.fresh_nonce(),
         )  # type: ignore[arg-type]
-        self.expect(who, value, self.audit.deposit(who.node_id, amount))
+        return who, value, self.audit.deposit(who.node_id, amount)
 
     def stand(self, who: Identity, **promise: int) -> None:
         """Brings a provider's stake up to the bond, then its offer."""
@@ -436,27 +455,36 @@ class Simulation:
 
     def dispute(self) -> None:
         """A jury judges one of the last jobs or juries. It finds the same result, another one, or none."""
-        world, accuser = self.world, self.world.node.node_id
+        world = self.world
         self.renew()
         cases = [news_of(world.state, world.now, deal.agreement.job).case for deal in self.ended[-6:]]
-        if not any(cases) or self.audit.balance[accuser] < 50_000:
+        if not any(cases) or self.audit.balance[world.node.node_id] < 100_000:
             return
         case = self.random.choice([case for case in cases if case])
-        order = accusation(world, case)
-        key, caps = value_digest(order.agreement), (case.price_max_micro, case.attempt_max_micro, BOND)
-        self.expect(world.node, order, self.audit.open(key, accuser, case.proof.replicas, 1, caps))
-        jury = Deal(world, order.agreement, world.state.escrows[key].opened)
-        tags = self.random.choice([["right"], [key.hex()], [key.hex()], [*"abcdefghi"]])
-        claims, before = votes(jury, *tags), self.audit.held[key].amount
-        (self.agreed if len(tags) == 1 else self.tried)(jury, claims)
-        paid = before - self.audit.held[key].amount
-        self.audit.end(key)
-        if len(tags) == 1 and claims[0].opening.body.vote.tag != case.dispute.tag:
-            self.audit.refute(case.dispute.agreement, case.dispute.members, BOND, (accuser, paid))
-            self.audit.held[key].harmed = list(case.dispute.members)
-            self.refutations += 1
-        self.expect(jury.node, jury.settle(claims))
+        self.expect(world.node, order := self.accusing(case))
+        jury = Deal(world, order.agreement, world.state.escrows[value_digest(order.agreement)].opened)
+        self.expect(jury.node, self.judging(jury, case))
         self.ended.append(jury)
+
+    def accusing(self, case: Case) -> OpenEscrow:
+        order, accuser = accusation(self.world, case), self.world.node.node_id
+        caps = (case.price_max_micro, case.attempt_max_micro, BOND)
+        assert self.audit.open(value_digest(order.agreement), accuser, case.proof.replicas, 1, caps) == "ok"
+        self.audit.pledge(case.dispute.agreement, accuser, BOND * len(case.dispute.members))
+        return order
+
+    def judging(self, jury: Deal, case: Case) -> Settle:
+        held, dispute = self.audit.held[jury.id], case.dispute
+        tags = self.random.choice([["right"], ["right"], [jury.id.hex()], [jury.id.hex()], [*"abcdefghi"]])
+        claims, before = votes(jury, *tags), held.amount
+        (self.agreed if len(tags) == 1 else self.tried)(jury, claims)
+        paid, tag = before - held.amount, claims[0].opening.body.vote.tag
+        self.audit.end(jury.id)
+        if len(tags) == 1 and tag != dispute.tag:
+            self.audit.refute(dispute.agreement, dispute.members, BOND, (held.payer, paid), tag)
+            held.harmed, held.judged = list(dispute.members), Verdicts(dispute.tag, dispute.sender)
+            self.refutations += 1
+        return jury.settle(claims)
 
     def lapse(self) -> None:
         """A provider promises to be always there, and then misses hours in which the ledger makes blocks."""
@@ -479,7 +507,8 @@ class Simulation:
         world = self.world
         world.wait(ms)
         if self.audit.fee_per_mille and world.now // HOUR_MS > world.state.swept_hour:
-            self.rewarded += self.audit.pot
+            self.rewards += len(self.audit.earned) if self.audit.pot else 0
+            self.freed += self.audit.free(world.now)
             self.audit.reward({key: world.score(key) for key in self.audit.earned})
             assert world.status(world.node, WithdrawOffer(world.network, world.now)) == "ok"
 
@@ -502,10 +531,60 @@ class Simulation:
         )
         assert self.post(self.anyone(), value) != "ok"
 
+    # many operations in one block
+
+    def together(self, kind: str, operations: list[Operation]) -> None:
+        replies = self.world.block([self.world.tx(who, value) for who, value, _ in operations]).replies
+        assert [reply.answer.status for reply in replies] == [status for *_, status in operations]
+        self.kinds[kind] += len(operations)
+
+    def rush(self) -> None:
+        """About 250 operations of all kinds, in a random order."""
+        parts = [
+            lambda: self.together("transfer", [self.transfer() for _ in range(45)]),
+            lambda: self.together("stake", [self.random.choice([self.deposit, self.take])() for _ in range(90)]),
+            lambda: self.bursts.burst(90),
+            self.jobs_and_juries,
+        ]
+        for part in self.random.sample(parts, len(parts)):
+            part()
+        self.check()
+        self.wait(self.random.randint(0, HOUR_MS))
+
+    def jobs_and_juries(self) -> None:
+        world = self.world
+        self.renew()
+        roster, owner = world.roster(), max(self.payers, key=lambda payer: self.audit.balance[payer.node_id])
+        jobs = [world.job(proof=TRUST, requester=owner.node_id) for _ in range(6)]
+        orders = [world.order(job, world.agreement(job, roster, rounds=1), roster) for job in jobs]
+        for terms in (order.agreement for order in orders):
+            caps = (terms.price_max_micro, terms.attempt_max_micro, BOND)
+            assert self.audit.open(value_digest(terms), owner.node_id, 1, 1, caps) == "ok"
+        deals = self.opened("job", orders)
+        claims = [self.claims(deal, 1, [self.random.choice(["right", "wrong"])]) for deal in deals]
+        for deal, own in zip(deals, claims, strict=True):
+            self.agreed(deal, own)
+            self.audit.end(deal.id)
+        self.together("job", [(one.node, one.settle(own), "ok") for one, own in zip(deals, claims, strict=True)])
+        if self.audit.balance[world.node.node_id] > 100_000:
+            cases = [case_of(deal) for deal in deals[:3]]
+            juries = self.opened("jury", [self.accusing(case) for case in cases])
+            self.together("jury", [(world.node, self.judging(*pair), "ok") for pair in zip(juries, cases, strict=True)])
+
+    def opened(self, kind: str, orders: list[OpenEscrow]) -> list[Deal]:
+        world = self.world
+        self.together(kind, [(world.node, order, "ok") for order in orders])
+        return [Deal(world, one.agreement, world.state.escrows[value_digest(one.agreement)].opened) for one in orders]
+
+    @property
+    def operations(self) -> int:
+        return self.steps + self.bursts.operations + self.kinds.total()
+
     def step(self) -> None:
         operations: list[tuple[Callable[[], None], int]] = [
-            (self.transfer, 20),
-            (self.deposit, 8),
+            (lambda: self.expect(*self.transfer()), 16),
+            (lambda: self.expect(*self.deposit()), 8),
+            (lambda: self.expect(*self.take()), 4),
             (self.open, 20),
             (self.end, 19),
             (self.call, 8),
@@ -526,20 +605,24 @@ class Simulation:
 def test_money_is_conserved_over_ten_thousand_operations_with_crashes(seed: int) -> None:
     simulation = Simulation(seed, fee_per_mille=10)
     bursts = simulation.bursts
-    while simulation.steps < ALONE or simulation.steps + bursts.operations < OPERATIONS:
+    while simulation.steps < ALONE or simulation.operations < OPERATIONS:
         simulation.step()
-        if bursts.operations < (OPERATIONS - ALONE) * simulation.steps // ALONE:
-            bursts.burst(250)
-            simulation.check()
-            simulation.wait(240_000)
+        while simulation.operations < OPERATIONS * (min(simulation.steps, ALONE) - CALM) // (ALONE - CALM):
+            simulation.rush()
         if simulation.steps % 500 < 3:
             check(simulation.world.state)
+    simulation.wait(9 * DAY_MS)  # all leaving stake is free then, and all pledges that are left are burnt
+    simulation.check()
     simulation.world.crash()
     check(simulation.world.state)
     assert simulation.crashes >= 3
-    assert simulation.refutations > ALONE // 500
+    assert simulation.refutations > OPERATIONS // 200
+    least_percent = {"stake": 30, "transfer": 10, "job": 4, "jury": 2}
+    assert all(100 * simulation.kinds[kind] > share * OPERATIONS for kind, share in least_percent.items())
+    assert 0.3 < bursts.operations / OPERATIONS < 0.45
+    assert simulation.freed
     assert simulation.audit.burnt
-    assert simulation.rewarded
+    assert simulation.rewards > OPERATIONS // 100
     assert min(simulation.endings.values()) > ALONE // 200
     assert bursts.paid_exactly > OPERATIONS // 100
     assert len(bursts.statuses) == 11

@@ -12,18 +12,21 @@ from tests.support.ledger_world import BOND, LIMITS, Deal, Notes, World
 from tests.support.values import NO_DEMANDS, TRUST, made, quorum
 
 from quorate.execute.kinds import agreed_engine
+from quorate.ledger.blocks import next_context, produce
 from quorate.ledger.invariants import check
 from quorate.ledger.jury import beyond_juries, news_of
 from quorate.ledger.panels import is_due
+from quorate.ledger.reputation import with_reputation
 from quorate.ledger.state import RETAIN_MS, with_account
 from quorate.market.juries import without_wishes
+from quorate.market.pricing import escrow_micro
 from quorate.model.agreement import EscrowOpened
 from quorate.model.buying import Buy
 from quorate.model.codec import decode, encode
 from quorate.model.dispute import Refuted
 from quorate.model.program import Program
 from quorate.model.resources import PLAIN
-from quorate.model.settlement import Settlement
+from quorate.model.settlement import ReputationEvent, Settlement
 from quorate.model.transaction import Equivocation, Expire, WithdrawOffer
 from quorate.model.units import HOUR_MS, NodeId
 
@@ -215,6 +218,101 @@ def test_a_refuted_call_keeps_its_effect_and_loses_its_panel() -> None:
     check(world.state)
 
 
+@pytest.mark.parametrize("draw_blocks", [0, 1])
+def test_a_draw_costs_one_pledge_that_only_a_refutation_brings_back(draw_blocks: int) -> None:
+    world = town(8, archived=True, draw_blocks=draw_blocks)
+    upheld, refuted = settled(world, "right", k=2), settled(world)
+    had = world.balance(world.node)
+    for _ in range(2):
+        decided(jury_of(upheld), "right")
+        had -= 550
+    decided(jury_of(refuted), "a", "b", "c")
+    had -= 3 * 20
+    assert world.balance(world.node) == had - 3 * BOND
+    decided(jury_of(refuted), "right")
+    assert world.balance(world.node) == had - 2 * BOND
+    check(world.state)
+    world.crash()
+    world.wait(3 * RETAIN_MS)
+    assert world.status(world.node, WithdrawOffer(world.network, world.now)) == "ok"
+    assert (world.balance(world.node), world.state.council.burnt_micro) == (had - 2 * BOND, 2 * BOND)
+    check(world.state)
+
+
+def test_two_disputes_before_one_draw_cost_one_pledge() -> None:
+    world = town(draw_blocks=1)
+    case, had = case_of(settled(world)), world.balance(world.node)
+    orders = [world.tx(world.node, accusation(world, case)) for _ in range(2)]
+    for block in (orders, []):
+        context = next_context(world.state, world.now, b"\x0c" * 32)
+        world.state = produce(world.state, world.journal, block, context, world.signatures.verify).state
+        check(world.state)
+    held = [escrow.balance_micro for escrow in world.state.escrows.values() if escrow.dispute]
+    assert (len(held), world.balance(world.node)) == (2, had - sum(held) - BOND)
+
+
+def test_an_accuser_who_cannot_pledge_gets_no_draw() -> None:
+    world = town()
+    order = accusation(world, case_of(settled(world)))
+    needed = escrow_micro(order.agreement) + BOND
+    world.state = with_account(world.state, world.node.node_id, balance_micro=needed - 1)
+    said = world.post(world.node, order).answer
+    assert (said.status, said.detail) == ("balance_too_low", str(needed))
+
+
+def of_one_provider(world: World, *tags: str) -> list[Deal]:
+    """One settled job for each tag."""
+    victim = world.providers[0].node_id
+    world.offers = {victim: world.offers[victim]}  # the roster has nobody else
+    return [settled(world, tag) for tag in tags]
+
+
+def refuted_falsely(first: Deal) -> Deal:
+    decided(jury := jury_of(first), "agreed among us")
+    return jury
+
+
+@pytest.mark.parametrize(("other", "score"), [("", 796), ("withheld", 398), ("equivocated", 0), ("refuted", 0)])
+@pytest.mark.parametrize("is_earlier", [False, True])
+def test_a_won_appeal_lifts_no_other_penalty(other: str, score: int, is_earlier: bool) -> None:
+    world = town(14)
+    honest, second = of_one_provider(world, "right", "wrong")
+    (victim,) = honest.cohort()
+
+    def punish() -> None:
+        if other == "refuted":
+            decided(jury_of(second), "right")
+        elif other:
+            world.state = with_reputation(world.state, (ReputationEvent(victim, other),))  # type: ignore[arg-type]
+
+    punish() if is_earlier else None
+    jury = refuted_falsely(honest)
+    None if is_earlier else punish()
+    decided(jury_of(jury), "right")
+    assert world.score(victim) == score
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_two_false_juries_need_two_appeals(order: int) -> None:
+    world = town(14)
+    jobs = of_one_provider(world, "right", "right")
+    scores = []
+    for jury in [refuted_falsely(job) for job in jobs][::order]:
+        decided(jury_of(jury), "right")
+        scores.append(world.score(world.providers[0].node_id))
+    assert scores == [0, 796]
+
+
+def test_an_appeal_neither_clears_nor_pays_a_member_whose_result_was_wrong_too() -> None:
+    world = town(11, gate=200)
+    (first,) = of_one_provider(world, "wrong")
+    (liar,), jury = first.cohort(), refuted_falsely(first)
+    had = world.balance(liar), world.balance(world.requester)
+    paid = decode(decided(jury_of(jury), "right").events[0].event, Settlement).paid_micro
+    assert standing(world, (liar, *jury.members)) == [(20_000 - BOND, 0)] * 4
+    assert (world.balance(liar), world.balance(world.requester)) == (had[0], had[1] + 3 * BOND - paid)
+
+
 # What colluders can do (docs/attacks.md)
 
 
@@ -228,22 +326,29 @@ def test_colluders_with_the_threshold_of_a_jury_take_an_honest_bond_and_an_appea
     appeal = jury_of(jury)
     paid = decode(decided(appeal, "right").events[0].event, Settlement).paid_micro
     assert standing(world, jury.members) == [(20_000 - BOND, 0)] * 3
-    assert (world.balance(victim), world.score(victim)) == (had + 3 * BOND - paid, 500)
+    assert (world.balance(victim), world.score(victim)) == (had + 3 * BOND - paid, 649)
     world.stand(world.identities[victim], capabilities=CAPABLE, issued_ms=world.now + 1)
 
 
-def test_colluders_who_order_the_jobs_themselves_see_each_draw_for_the_price_of_one_run() -> None:
-    world = town(6)
+@pytest.mark.parametrize(("colluders", "gains"), [(3, False), (7, False), (9, True)])
+def test_drawing_juries_until_one_is_yours_pays_only_if_most_draws_are_yours(colluders: int, gains: bool) -> None:
+    """Of ten other operators, 3 have one jury in 120, 7 have 29 % and 9 have 70 %. They order the jobs themselves, see
+    each draw before anybody runs, and let a bad one expire."""
+    world = town(11)
     victim, *others = (who.node_id for who in world.providers)
-    world.offers = {victim: world.offers[victim]}  # the roster has nobody else
-    had, tries = world.balance(world.requester) + world.balance(world.node), 1
-    while {*(jury := jury_of(settled(world, "right"))).members} != {*others[:3]}:
-        world.now = jury.agreement.settle_by_ms + 1
-        assert world.status(world.node, Expire(network=world.network, agreement=jury.id)) == "ok"
-        tries += 1
-    decided(jury, "agreed among us")
-    assert standing(world, (victim,)) == [(20_000 - BOND, 0)]
-    assert world.balance(world.requester) + world.balance(world.node) == had - 110 * tries + BOND - 330
+    world.state = with_account(world.state, victim, stake_micro=100 * BOND)
+    ring, tries, won = (world.requester.node_id, world.node.node_id, *others[:colluders]), 40, 0
+    had = sum(map(world.balance, ring))
+    for job in of_one_provider(world, *["right"] * tries):
+        if {*(jury := jury_of(job)).members} <= {*ring}:
+            decided(jury, "agreed among us")
+            won += 1
+        else:
+            world.now = jury.agreement.settle_by_ms + 1
+            assert world.status(world.node, Expire(network=world.network, agreement=jury.id)) == "ok"
+    gain = sum(map(world.balance, ring)) - had
+    assert gain == BOND * (won - (tries - won)) - 110 * tries
+    assert (gain > 0) == gains
 
 
 def test_one_friend_in_a_jury_of_three_shields_a_liar() -> None:

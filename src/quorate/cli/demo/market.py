@@ -143,7 +143,7 @@ def _auction(prompt: Prompt) -> None:
 
 def _channel(prompt: Prompt) -> tuple[int, int]:
     """How many jobs ran without the ledger, and what they have cost the buyer."""
-    had_micro = _balance_without_channels(prompt.home)
+    had_micro = _balance(prompt.home)
     prompt.tell.step(f"A channel: paid jobs go on while the sequencer is stopped for {LEDGER_AWAY_S} s")
     prompt.show("channel open provider-1 100000")
     with _frozen(prompt.home, "sequencer"):
@@ -154,19 +154,13 @@ def _channel(prompt: Prompt) -> tuple[int, int]:
             jobs += 1
             time.sleep(PAUSE_S)
     prompt.tell.line(f"{jobs} such jobs were run and paid. Now the sequencer is back")
-    prompt.show("channel close provider-1")
-    return jobs, had_micro - _balance_without_channels(prompt.home)
+    prompt.show("channel close provider-1", expect="has ended")
+    return jobs, had_micro - _balance(prompt.home)
 
 
-def _balance_without_channels(home: Path) -> int:
-    """Waits for the refund, because `channel close` can return before the channel has ended."""
-    until = time.monotonic() + COMMAND_S_MAX
+def _balance(home: Path) -> int:
     with connect(home) as client:
-        while (account := client.account()).channels_micro:
-            if time.monotonic() > until:
-                raise errors.WorldError(f"the channel is still open after {COMMAND_S_MAX} s", field="demo")
-            time.sleep(PAUSE_S)
-    return account.balance_micro
+        return client.account().balance_micro
 
 
 @contextlib.contextmanager

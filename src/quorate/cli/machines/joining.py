@@ -55,8 +55,9 @@ join_app = App(
 class JoinOptions(DoorOptions, CapOptions):
     """The options that describe the newcomer."""
 
-    role: Literal["provider", "requester"] = "provider"
-    """A provider runs the jobs of others. A requester's node takes your jobs."""
+    role: Literal["provider", "requester", "both"] = "provider"
+    """A provider runs the jobs of others. A requester's node takes your jobs. With both, your jobs run on the machine
+    that you sell, or are bought."""
     name: str = ""
     """Its name in the network (default: the host name and the beginning of its id)."""
     listen: str | None = None
@@ -82,6 +83,9 @@ class JoinOptions(DoorOptions, CapOptions):
         from quorate.execute.report import machine_report
         from quorate.model.profiles import profile_named
 
+        if self.role == "both" and self.runs_jobs is not None:
+            what, fix = "with --role both, your jobs share the provider's workers", "leave it out; --away buys a job"
+            raise errors.ContradictoryOptions(what, field="runs-jobs", fix=fix)
         if self.runs_jobs is not None:
             return self.runs_jobs
         is_small = not tiers_of(self.device_class) or any(map(profile_named, self.caps().profiles))
@@ -117,7 +121,10 @@ def join(
     from quorate.node.site import configs, control, extras, joining
 
     home, invited = home_folder(), read_invitation(invitation)
-    wishes = joining.Wishes(options.role, options.name, "" if options.listen == "none" else options.listen, options.hub)
+    role, listen = "provider" if options.role == "both" else options.role, options.listen
+    wishes = joining.Wishes(
+        role, options.name, "" if listen == "none" else listen, options.hub, buys=role != options.role
+    )
     wishes = wishes._replace(
         extras=replace(
             extras.extras_of(options.bucket, options.ray, options.tcp_door()),

@@ -48,6 +48,9 @@ stake = App(
 @account.default
 def show(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     """Show your credits, and send some."""
+    if not output.json and _staker(of) != of:
+        _done("node", output, lambda client: client.account())
+        render.say("\nyour jobs are paid from this account:")
     return _done(of, output, lambda client: client.account())
 
 
@@ -86,7 +89,9 @@ def scores(*, recompute: bool = False, of: Owner = "", output: OutputOptions = P
 @stake.command(help_epilogue=epilogue("quorate stake add 100000", errors.TooFewCredits, *WORLD))
 def add(amount: Amount, /, *, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     """Move free credits to your stake, which answers for your jobs."""
-    return _done(of, output, lambda client: client.add_stake(amount), lambda _: f"staked {render.money(amount)}")
+    return _done(
+        _staker(of), output, lambda client: client.add_stake(amount), lambda _: f"staked {render.money(amount)}"
+    )
 
 
 @stake.command(help_epilogue=epilogue("quorate stake take 50000", errors.TooFewCredits, errors.StakeLocked, *WORLD))
@@ -99,7 +104,7 @@ def take(amount: Amount, /, *, of: Owner = "", output: OutputOptions = PLAIN) ->
         due = _local(view.leaving[-1].due_ms)
         return f"{amount:,} are yours on {due.day} {due:%B}; until then they still answer for your jobs"
 
-    return _done(of, output, lambda client: client.take_stake(amount), headline)
+    return _done(_staker(of), output, lambda client: client.take_stake(amount), headline)
 
 
 def _done(
@@ -147,6 +152,14 @@ def _say_record(view: AccountView, names: dict[str, str]) -> None:
     for moved in view.movements:
         job = f"job {moved.job[:8]}" if moved.job else ""
         render.say(f"{moved.amount_micro:<+9,} {job:<14} {named(moved.line, names)}")
+
+
+def _staker(of: str) -> str:
+    """A machine that sells and buys has two accounts. That of its node has the stake."""
+    from quorate.node.config import home_folder, load_config
+
+    path = home_folder() / "node" / "config.json"
+    return "node" if not of and path.exists() and {"provider", "requester"} <= {*load_config(path).roles} else of
 
 
 def folder_of(of: str) -> str:

@@ -86,7 +86,11 @@ def close(channel: str, /, *, of: OfProvider = "", output: OutputOptions = PLAIN
         said, fix = f"{channel} has {len(named)} channels", "give an id from quorate channel list"
         raise errors.UnknownChannel(said, field="channel", fix=fix)
     verbs.require_channel_id(named[0])
+    foreground.on_interruption("interrupted; the node goes on by itself: quorate channel list")
     view = foreground.ask(verbs.close_channel, verbs.ChannelName(named[0]), process=of)
+    while view.stage != "ended" and view.jobs_open:
+        render.note_field("waiting", f"for {render.plural(view.jobs_open, 'job')} of the channel")
+        view = foreground.ask(verbs.close_channel, verbs.ChannelName(view.channel), process=of)
     if output.json:
         render.say_json(view)
     elif view.stage == "ended":

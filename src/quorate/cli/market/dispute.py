@@ -44,15 +44,15 @@ def dispute(
 ) -> int:
     """Have a public result judged by a jury that the ledger picks.
 
-    You have a day after the settlement. You pay the jury. If it finds another result, those who had agreed on the first
-    one lose their bonds, and you get your money back from them.
+    You have a day after the settlement. You pay the jury, and pledge a bond for each member that you accuse. If the
+    jury finds another result, they lose their bonds and you get all your money back. Otherwise the pledge is burnt.
 
     Parameters
     ----------
     job
         Your job, or the beginning of its id; or the whole id of anybody's job.
     budget
-        The most that the jury may cost, in micro-credits (default 100,000,000 for each juror).
+        The most that jury and pledge may cost, in micro-credits (default 100,000,000 for each juror).
     """
 
     async def work(client: Client) -> int:
@@ -67,6 +67,8 @@ def dispute(
         render.say(named(view.jury_line, await member_names(client, view.refuted)))
         back = "; the bonds pay it back" if view.refuted else ""
         render.say_field("paid", f"{render.money(view.paid_micro)} to the jury{back}")
+        if not view.refuted:
+            render.say_field("pledge", f"{render.money(client.genesis.bond_micro)} for each accused member, once a job")
         render.say_field("result", f"quorate result {render.short(jury)}")
         render.say_field("receipt", f"quorate receipt {render.short(jury)}")
         if view.refuted and view.is_call:

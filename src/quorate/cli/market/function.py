@@ -15,11 +15,10 @@ from quorate.cli.help_pages import epilogue
 from quorate.client.wording.rates import rates
 
 if TYPE_CHECKING:
-    from quorate.model.offer import FunctionOffer
+    from quorate.model.offer import FunctionOffer, Prices
     from quorate.node.roles.provider.functions import FunctionShelf
 
 OFFERED_WITHIN_S = 20.0
-USUAL_CALL_MICRO, USUAL_MINUTE_MICRO = 100, 50
 
 app = App(
     name="function",
@@ -30,7 +29,7 @@ app = App(
 
 @app.command(
     help_epilogue=epilogue(
-        "quorate function add search\nquorate function add matmul --per-minute 50",
+        "quorate function add search\nquorate function add matmul --per-minute 3000000",
         errors.NoSuchFunction,
         errors.BrokenFunction,
         errors.InvalidField,
@@ -53,7 +52,7 @@ def add(
     """Test a function in the jail and sell it, or change its prices. Running providers offer it at once.
 
     Its package is loaded with your rights, so add only what you trust. Prices are in micro-credits and add up. Without
-    any, a call costs 100 and a minute 50.
+    any, it costs as much as a program: 100 a call, and 10 for a million of fuel. A busy minute is then 3,000,000.
 
     Parameters
     ----------
@@ -72,13 +71,20 @@ def add(
 
     given = {"base": per_call, "minute": per_minute, "mebibyte": per_mebibyte, "mega_fuel": per_mega_fuel}
     named = {what: amount for what, amount in given.items() if amount is not None}
-    function = _shelf().add(name, prices_of(**named or {"base": USUAL_CALL_MICRO, "minute": USUAL_MINUTE_MICRO}))
+    function = _shelf().add(name, prices_of(**named) if named else usual_prices())
     _wait_for_offers(name, function)
     if output.json:
         render.say_json(_plain(function))
     else:
         render.say(f"{name} is for sale: {rates(function.prices)}; {'' if function.exact else 'not '}exact")
     return 0
+
+
+def usual_prices() -> Prices:
+    from quorate.model.offer import prices_of
+    from quorate.node.config import BASE_MICRO, MEGA_FUEL_MICRO
+
+    return prices_of(BASE_MICRO, MEGA_FUEL_MICRO)
 
 
 @app.command(name="list", help_epilogue=epilogue("quorate function list\nquorate function list --json"))

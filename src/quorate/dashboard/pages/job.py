@@ -8,13 +8,25 @@ import contextlib
 from quorate.client.wording.units import short
 from quorate.dashboard import job_words, opening
 from quorate.dashboard.page import Asking, Download, Headline, Page, done, sentence
-from quorate.errors import InvalidField, MissingKey, WorldError
+from quorate.errors import (
+    DisputeTooLate,
+    InvalidField,
+    JuryTooSmall,
+    MissingKey,
+    NeverSettled,
+    NotDisputable,
+    QuorateError,
+    WorldError,
+)
 from quorate.model.owners import OWNERS_MEDIA
 from quorate.model.split import split_lines
 from quorate.model.views import JobView
 from quorate.privacy.tiers import tier_called
 from quorate.receipt.verify import STEPS, to_json
 from quorate.verify.methods import method_named
+
+JURY_TERMS_S = 2.0
+"""The page does not wait longer for a ledger that is away."""
 
 
 async def show(asking: Asking) -> Page:
@@ -43,10 +55,24 @@ async def show(asking: Asking) -> Page:
             | set(tier_called(job.privacy).simulated)
         ),
         "checks": len(STEPS),
+        "no_jury": await _why_no_jury(asking, job) if timeline.escrow_micro else None,
         "is_here": not method_named(job.proof).is_bought,
     }
     headline = _doubt(job, found) or job_words.headline(job, client.genesis.caps.limits)
     return Page("job", headline, facts, subject=name, again_s=5 if job.settled else 1)
+
+
+async def _why_no_jury(asking: Asking, job: JobView) -> str | None:
+    """Empty if the ledger would take a dispute now, else its reason. None if there is nothing to say."""
+    if not (job.is_public and job.settled and job.has_result) or job.refuted_by:
+        return None
+    try:
+        await asyncio.wait_for(asking.client.jury_terms(job.job), JURY_TERMS_S)
+    except (NotDisputable, NeverSettled, DisputeTooLate, JuryTooSmall) as fault:
+        return fault.message
+    except (QuorateError, TimeoutError):
+        return None
+    return ""
 
 
 def _doubt(job: JobView, found: opening.OpenedJob) -> Headline | None:

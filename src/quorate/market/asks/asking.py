@@ -28,6 +28,7 @@ PATIENCE_MS = 1_500
 """Outside an auction, the last providers get so long once the others have made enough offers."""
 OPENING_MS = 10_000
 """How long bidders have to open their bids. A provider that has just died is back by then."""
+DECLINED = "declined: "
 
 Loss = Literal["", "declined", "silent", "late bid", "unlisted bid", "unopened bid", "changed bid", "offer", "ledger"]
 """Why a provider that was asked has no offer that counts. `explain` prints it as the rule."""
@@ -184,7 +185,7 @@ def _said(state: AskState, said: Spoken, now: Millis) -> AskState:
         return state
     if value.offer is None:
         words = "".join(letter for letter in value.refusal if letter.isprintable())
-        return _changed(state, said.sender, loss="declined", why=f"declined: {words}")
+        return _changed(state, said.sender, loss="declined", why=DECLINED + words)
     loss, why = _fault(state.ask, bidder, value.offer, value.salt)
     return _changed(state, said.sender, loss=loss, why=why) if loss else _offered(state, bidder, value.offer, now)
 

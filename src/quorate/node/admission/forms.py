@@ -45,7 +45,7 @@ _TOLD: tuple[type[errors.QuorateError], ...] = (
 
 
 class Newcomer(NamedTuple):
-    """A machine that wants to join, with the keys that it has made. Only a requester has a `user`, who signs jobs.
+    """A machine that wants to join, with the keys that it has made. A node that buys has a `user`, who signs jobs.
     `check_terms` raises if the network does not suit it. Nothing is spent by then."""
 
     name: str

@@ -39,7 +39,8 @@ AGAIN = "join again with the same invitation,"
 
 class Wishes(NamedTuple):
     """How a machine wants to join. Without a `name` it takes its host name and the beginning of its id. With `listen`
-    None it chooses an address itself, and with an empty one it only dials out."""
+    None it chooses an address itself, and with an empty one it only dials out. A provider that `buys` also takes the
+    jobs of its owner."""
 
     role: MemberRole = "provider"
     name: str = ""
@@ -47,6 +48,7 @@ class Wishes(NamedTuple):
     hub: bool = False
     consensus_key: Path | None = None
     extras: Extras = NO_EXTRAS
+    buys: bool = False
 
 
 def join(home: Path, invitation: Invitation, wishes: Wishes) -> Welcome:
@@ -106,7 +108,7 @@ def _check_terms(wishes: Wishes, terms: DeskTerms) -> None:
 
 
 def _with_keys(home: Path, wishes: Wishes) -> Newcomer:
-    keys = newcomer_in(home / "node", wishes.role)
+    keys = newcomer_in(home / "node", wishes.role, buys=wishes.buys)
     host = "-".join(re.findall("[a-z0-9]+", socket.gethostname().partition(".")[0].lower()))[:48] or wishes.role
     name = wishes.name or f"{host}-{keys.identity.node_id.hex()[:6]}"
     return keys._replace(name=name, check_terms=partial(_check_terms, wishes))
@@ -116,7 +118,7 @@ def _config(home: Path, invitation: Invitation, wishes: Wishes, welcome: Welcome
     hubs = read_genesis(welcome.genesis).hubs
     return replace(
         first_config(home, "node"),
-        roles=(welcome.role,),
+        roles=(welcome.role, "requester") if wishes.buys else (welcome.role,),
         listen=wishes.listen or "",
         listen_is_chosen=wishes.listen is None and not hubs,
         hub=wishes.hub,

@@ -18,10 +18,10 @@ from quorate.model.units import Millis
 from quorate.node.admission.forms import Newcomer
 
 
-def newcomer_in(folder: Path, role: MemberRole) -> Newcomer:
+def newcomer_in(folder: Path, role: MemberRole, *, buys: bool = False) -> Newcomer:
     """A process with all keys of its role. It has the name of its folder."""
     identity, tls_key = identity_in(folder), tls_key_in(folder)
-    user = user_in(folder.with_name("client")) if role == "requester" else None
+    user = user_in(folder.with_name("client")) if role == "requester" or buys else None
     if role == "provider":
         worker_keys_in(folder)
     return Newcomer(folder.name, role, identity, tls_key, user)

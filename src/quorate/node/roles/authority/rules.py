@@ -109,9 +109,10 @@ def entitlement(request: JoinRequest, grants: Mapping[bytes, Grant], puzzle_bits
         raise InvitationRefused("already used", field="invitation", limit=limit, fix=ASK_FOR_ONE)
     if state != "open":
         raise InvitationRefused(state, field="invitation", fix=ASK_FOR_ONE)
-    if request.role not in grant.roles:
+    # A user gets credits, so a provider may bring one only if it could have joined as a requester too.
+    for role in sorted({request.role, *(["requester"] if request.user else [])} - {*grant.roles}):
         command = "ledger join" if grant.roles[0] == "validator" else f"node join --role {grant.roles[0]}"
-        message, fix = f"the invitation admits no {request.role}", f"quorate {command}, or ask for another invitation"
+        message, fix = f"the invitation admits no {role}", f"quorate {command}, or ask for another invitation"
         raise InvitationRefused(message, field="role", limit=" or ".join(grant.roles), fix=fix)
     return grant
 
@@ -132,8 +133,8 @@ def certificate(
 def registration(request: JoinRequest, grant: Grant | None, names: Iterable[str]) -> Register:
     """The transaction that admits a newcomer. Operator and neighbourhood never come from the request."""
     check_name(request.name, "name")
-    if (request.user is not None) != (request.role == "requester"):
-        raise InvalidField("a requester has one, and no other role has", field="user", fix="use quorate node join")
+    if request.role != "provider" and (request.user is not None) != (request.role == "requester"):
+        raise InvalidField("a requester has one, and a validator has none", field="user", fix="use quorate node join")
     if request.name in names:
         raise _name_taken(request.name)
     return Register(

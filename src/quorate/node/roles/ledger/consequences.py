@@ -17,11 +17,14 @@ from quorate.model.codec import Value, decode, noun_in
 from quorate.model.dispute import AskCase
 from quorate.model.evidence import Hello, Proven
 from quorate.model.scores import PAGE_EVENTS, SCORES_MAX, AskScores, OperatorScore, ScoreNews
+from quorate.node.allowances import Allowances
 from quorate.node.roles.ledger.records import SCORE_EVENT, LedgerRecords, height_key
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 
 KEY_BYTES = 8
+CASES_PER_S = 2
+"""An answer about a case reads all offers. A node that gets none asks again."""
 
 
 class Consequences:
@@ -35,6 +38,7 @@ class Consequences:
         self._state = state
         self._prove = prove
         self._unsaved: dict[bytes, bytes] = {}
+        self._cases = Allowances(node.now, CASES_PER_S)
         readers: Mapping[type[Value], Callable[[Letter, Turn], None]] = {
             AskCase: self._asked_case,
             AskScores: self._asked_scores,
@@ -53,7 +57,8 @@ class Consequences:
 
     def _asked_case(self, letter: Letter, turn: Turn) -> None:
         job = decode(letter.body, AskCase).job
-        turn.send(letter.sender, news_of(self._state(), self._node.ports.clock.now_ms(), job), after_save=True)
+        if self._cases.takes(letter.sender):
+            turn.send(letter.sender, news_of(self._state(), self._node.ports.clock.now_ms(), job), after_save=True)
 
     def _greeted(self, letter: Letter, turn: Turn) -> None:
         """The node may have been away when its job was refuted."""

@@ -118,7 +118,7 @@ class Requester(Role):
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self.here = OwnWorkers(node, self.jobs, device_class)
         self.marks = SpotMarks(node, self.experience)
-        self.reservations = ReservationDesk(node, self.paying, self.trade, self.finder, self.offers)
+        self.reservations = ReservationDesk(node, self.paying, self.trade, self.finder, self.offers, self.asks)
         self.paying.is_taken = self.reservations.uses
         self.friends: Collection[NodeId] = ()
         self.challenges = EvidenceDesk(node, self.jobs.live)

@@ -26,8 +26,9 @@ from quorate.node.turn import Turn
 ROWS = "booking"
 UNPAID_MS = 30_000
 """How long machines are kept before the first payment."""
-BARRED_MS = 3_600_000
-"""A node that has booked and not paid cannot book again for so long. Otherwise it could keep machines idle for ever."""
+LAPSES_MAX, LAPSE_COUNTS_MS = 3, 3_600_000
+"""A node that has left so many bookings unpaid within this time cannot book. Otherwise it could keep machines idle for
+ever. One lost letter must not bar an honest node."""
 BOOKINGS_MAX = 256
 
 
@@ -38,6 +39,7 @@ class Booked(msgspec.Struct, frozen=True):
     minute_micro: int
     channel: Digest
     booked_ms: int
+    has_lapsed: bool = False
 
 
 class Bookings:
@@ -51,20 +53,36 @@ class Bookings:
         free_for: Callable[[Hold], int],
     ) -> None:
         self._node, self._channels, self._given, self._free_for = node, channels, given, free_for
-        self._bookings = {key: unpack(row, Booked) for key, row in node.ports.store.scan(ROWS)}
-        self._barred_until_ms: dict[NodeId, int] = {}
+        saved = {key: unpack(row, Booked) for key, row in node.ports.store.scan(ROWS)}
+        self._bookings = {key: one for key, one in saved.items() if not one.has_lapsed}
+        self._lapsed = {key: one for key, one in saved.items() if one.has_lapsed}
+        self._started_ms = node.ports.clock.now_ms()
         node.read(KeepMachines, self._asked_to_keep)
 
     def kept(self) -> dict[bytes, Hold]:
         """A booking that has run out is forgotten at once. A late payment must not bring it back, because the machines
         may be sold again."""
+        now_ms = self._node.ports.clock.now_ms()
         for key, booking in list(self._bookings.items()):
-            if self._node.ports.clock.now_ms() >= self._paid_until_ms(booking):
-                if not self._has_paid(booking):
-                    self._barred_until_ms[booking.node] = booking.booked_ms + BARRED_MS
+            if now_ms >= self._paid_until_ms(booking):
+                # A provider that was away may have missed the payment itself.
+                if not self._has_paid(booking) and booking.booked_ms >= self._started_ms:
+                    self._lapsed[key] = msgspec.structs.replace(booking, has_lapsed=True)
                 del self._bookings[key]
-                self._node.put(partial(_forget, key))
+                self._node.put(partial(self._save, key))
         return {key: booking.hold for key, booking in self._bookings.items()}
+
+    def _save(self, key: bytes, turn: Turn) -> None:
+        booking = self._bookings.get(key) or self._lapsed.get(key)
+        turn.save(ROWS, key, pack(booking) if booking else None)
+
+    def _lapses_of(self, node: NodeId) -> int:
+        """A late payment makes up for a lapse."""
+        for key, booking in list(self._lapsed.items()):
+            if self._node.ports.clock.now_ms() >= booking.booked_ms + LAPSE_COUNTS_MS:
+                del self._lapsed[key]
+                self._node.put(partial(self._save, key))
+        return sum(one.node == node and not self._has_paid(one) for one in self._lapsed.values())
 
     def _has_paid(self, booking: Booked) -> bool:
         """For the first minutes."""
@@ -114,8 +132,8 @@ class Bookings:
 
     def _unbookable(self, node: NodeId, hold: Hold) -> str:
         self.kept()
-        if self._node.ports.clock.now_ms() < self._barred_until_ms.get(node, 0):
-            return "your node has not paid for its last booking; try again in an hour"
+        if self._lapses_of(node) >= LAPSES_MAX:
+            return f"your node has not paid for {LAPSES_MAX} bookings; try again in an hour"
         try:
             reserving.require_bookable(hold, self._node.ports.clock.now_ms())
         except UserError as fault:
@@ -142,7 +160,7 @@ class Bookings:
         now_ms = self._node.ports.clock.now_ms()
         if offer is None or offer.hold.kind != "reserved" or not offer.prices.per_minute_micro:
             return "it has made no such offer"
-        if now_ms >= offer.expires_ms:
+        if now_ms >= offer.expires_ms or wish.offer in self._lapsed:
             return "it keeps the machines no more"
         if channel is None or channel.stage != "open" or channel.opened.node != node:
             return "the channel is closed"
@@ -157,7 +175,3 @@ class Bookings:
         turn.put(self._bookings, wish.offer, booking)
         turn.save(ROWS, wish.offer, pack(booking))
         return ""
-
-
-def _forget(key: bytes, turn: Turn) -> None:
-    turn.save(ROWS, key, None)

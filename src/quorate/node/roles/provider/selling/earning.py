@@ -3,7 +3,9 @@ payer that owes a slice (docs/adr/0114)."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+
+import msgspec
 
 from quorate.jobs.member.state import LeaseEvent, LeaseState, Vouchered
 from quorate.jobs.requester.clocks import PROBE_MS
@@ -18,11 +20,22 @@ from quorate.model.units import NodeId
 from quorate.node.channels import ChannelSide
 from quorate.node.host import Machines
 from quorate.node.role import LetterReader
+from quorate.node.rows import pack, unpack
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 
 STILL_WANTED_MS = 2 * PROBE_MS
 """A node repeats its closing while it waits. After that it has given the job up, and would not pay for its result."""
+DEBT_ROWS = "channel_debt"
+
+
+class EndedDebt(msgspec.Struct, frozen=True):
+    """What a channel still owed at its end. It counts against its payer until `until_ms`."""
+
+    payer: NodeId
+    owed_micro: int
+    slice_micro: int
+    until_ms: int
 
 
 class Earning(ChannelSide):
@@ -42,21 +55,26 @@ class Earning(ChannelSide):
         self._paid = paid
         self._withheld: dict[bytes, tuple[Letter, int]] = {}
         """The closings that wait for a voucher, by agreement, with the time at which each came last."""
-        self._left_unpaid: dict[bytes, tuple[ChannelState, int]] = {}
-        """The channels that have ended with a debt, and until when that counts against their payers."""
+        self._debts = {key: unpack(row, EndedDebt) for key, row in node.ports.store.scan(DEBT_ROWS)}
         node.read(Voucher, self._shown)
 
     def became(self, key: bytes, state: ChannelState, turn: Turn) -> None:
         """A debt counts for a window after the closing. Otherwise each new channel would bring a new slice."""
-        if state.stage != "ended" or not state.owed_micro:
+        if state.stage != "ended" or not state.owed_micro or key in self._debts:
             return
         now = self.node.now()
-        self._left_unpaid = {other: kept for other, kept in self._left_unpaid.items() if kept[1] > now}
-        self._left_unpaid.setdefault(key, (state, state.ends_ms or now + state.window_ms))
+        for old in [other for other, debt in self._debts.items() if debt.until_ms <= now]:
+            turn.drop(self._debts, old)
+            turn.save(DEBT_ROWS, old, None)
+        debt = EndedDebt(
+            state.opened.payer, state.owed_micro, state.slice_micro, state.ends_ms or now + state.window_ms
+        )
+        turn.put(self._debts, key, debt)
+        turn.save(DEBT_ROWS, key, pack(debt))
 
-    def _ended_of(self, payer: NodeId) -> list[ChannelState]:
+    def _ended_of(self, payer: NodeId) -> list[EndedDebt]:
         now = self.node.now()
-        return [one for one, until in self._left_unpaid.values() if until > now and one.opened.payer == payer]
+        return [debt for debt in self._debts.values() if debt.until_ms > now and debt.payer == payer]
 
     def _is_owed_a_slice(self, own: ChannelState | None) -> bool:
         """Whether the payer of a channel owes a slice, in all its channels together."""
@@ -137,6 +155,6 @@ class Earning(ChannelSide):
                 self._closed(waited[0], turn)
 
 
-def _owe_a_slice(channels: list[ChannelState]) -> bool:
+def _owe_a_slice(channels: Sequence[ChannelState | EndedDebt]) -> bool:
     owing = [one for one in channels if one.owed_micro]
     return bool(owing) and sum(one.owed_micro for one in owing) >= max(one.slice_micro for one in owing)

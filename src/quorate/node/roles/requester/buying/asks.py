@@ -6,7 +6,8 @@ fit the job. Only the auction of a public job is shown to anybody else.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import asyncio
+from collections.abc import Callable, Iterable, Mapping
 
 import msgspec
 
@@ -33,7 +34,7 @@ from quorate.node.host import Ageing, MachineKind, Machines, Needs
 from quorate.node.role import LetterReader
 from quorate.node.rows import pack
 from quorate.node.shell import Shell
-from quorate.node.turn import Turn
+from quorate.node.turn import Turn, in_turn
 from quorate.verify.methods import method_of
 
 HOLDS_MS, BATCH_HOLDS_MS = 120_000, 600_000
@@ -65,6 +66,7 @@ class Asks:
         self._node = node
         self._wake = wake
         self._of_job: dict[JobId, bytes] = {}
+        self._awaited: dict[bytes, asyncio.Future[tuple[Bidder, ...]]] = {}
         self.won_per_mille = 1000
         """What the dearest winner of the last auction has bid, compared with the dearest standing price."""
         self.machines = Machines(node, ASKING, self._carry_out, self._changed)
@@ -99,6 +101,19 @@ class Asks:
             elif state is None:
                 return Unmatched(fit.error, fit.detail, notes)
         return Unmatched("", f"asking providers for offers (buy {core.buy.way})", notes)
+
+    async def answers_to(self, ask: Ask, listings: Iterable[Listing]) -> tuple[Bidder, ...]:
+        """Asks these providers without a job, as for a reservation."""
+        others = (one for one in listings if one.offer.provider != self._node.node_id)
+        bidders = tuple(Bidder(one.offer.provider, one.operator, one.neighbourhood, 0) for one in others)
+        answers = self._awaited[value_digest(ask)] = asyncio.get_running_loop().create_future()
+        try:
+            await in_turn(
+                self._node.put, lambda turn: self.machines.step(self._open(ask, turn), Invited(bidders), turn)
+            )
+            return await answers
+        finally:
+            del self._awaited[value_digest(ask)]
 
     def refused(self, job: JobId, answer: Answer, turn: Turn) -> None:
         """A provider may have withdrawn since it has answered. The next best then takes its place."""
@@ -140,13 +155,17 @@ class Asks:
         if ask.is_sealed:  # so that an auction never costs more than the standing prices could
             limit = min(dearest_micro, buy.price_micro or dearest_micro)
             ask = msgspec.structs.replace(ask, price_micro=MicroCredits(limit))
+        return self._open(ask, turn, request)
+
+    def _open(self, ask: Ask, turn: Turn, request: MatchRequest | None = None) -> bytes:
+        node = self._node
         state = AskState(
             ask=ask,
-            shape=_shape(core),
-            is_public=ask.is_sealed and not request.job.private,
+            shape=_shape(request.job.core) if request else b"",
+            is_public=ask.is_sealed and request is not None and not request.job.private,
             secret=node.ports.entropy.draw(32),
-            jobs=(request.job_id,),
-            due_ms=Millis(node.now() + buy.answer_ms),
+            jobs=(request.job_id,) if request else (),
+            due_ms=Millis(node.now() + ask.closes_ms - (request.now_ms if request else node.ports.clock.now_ms())),
             sent_ms=node.now(),
         )
         key = value_digest(ask)
@@ -197,6 +216,8 @@ class Asks:
             else:
                 turn.put(self._of_job, job, key)
         if state.stage == "answered":
+            if (answers := self._awaited.get(key)) and not answers.done():
+                answers.set_result(state.bidders)
             self._node.put(lambda later: self._wake_all(state.jobs, later))
 
     def _wake_all(self, jobs: tuple[JobId, ...], turn: Turn) -> None:

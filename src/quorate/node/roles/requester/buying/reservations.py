@@ -9,19 +9,19 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Literal
 
 import msgspec
 from msgspec.structs import replace
 
-from quorate.crypto.digests import body_digest, value_digest
+from quorate.crypto.digests import body_digest
 from quorate.errors import InvalidField, NoDeal, UnknownReservation
 from quorate.mail.postbox import Letter
 from quorate.market import finding, reserving
-from quorate.market.book import Listing
+from quorate.market.asks.asking import DECLINED
 from quorate.market.channel import Close, Pay
-from quorate.model.ask import BIDS_MAX, Ask, AskedWork, AskReply
+from quorate.model.ask import Ask, AskedWork
 from quorate.model.buying import Hold
 from quorate.model.channel import AskVoucher
 from quorate.model.codec import decode
@@ -30,6 +30,7 @@ from quorate.model.job import JobCore
 from quorate.model.offer import Offer
 from quorate.model.units import Digest, Fuel, MicroCredits, Millis, NodeId
 from quorate.node.channels import ChannelSide
+from quorate.node.roles.requester.buying.asks import Asks
 from quorate.node.roles.requester.buying.finder import Finder
 from quorate.node.roles.requester.buying.offers import Offers
 from quorate.node.roles.requester.buying.trade import Trade
@@ -39,8 +40,7 @@ from quorate.node.turn import Turn, in_turn
 
 ROWS = "reservation"
 ENDED_DAYS = 30
-ASKS, ASK_AGAIN_S = 3, 1.0
-OFFER_HOLDS_MS = 60_000
+ANSWER_MS, OFFER_HOLDS_MS = 3_000, 60_000
 BOOKING_MS, BOOK_AGAIN_MS, KEEP_AGAIN_MS = 20_000, 500, 20_000
 OFFERED_MAX = 64
 
@@ -62,15 +62,16 @@ class Reservation(msgspec.Struct, frozen=True):
 class ReservationDesk:
     """`live` has those that have not ended."""
 
-    def __init__(self, node: Shell, channels: ChannelSide, trade: Trade, finder: Finder, offers: Offers) -> None:
+    def __init__(
+        self, node: Shell, channels: ChannelSide, trade: Trade, finder: Finder, offers: Offers, asks: Asks
+    ) -> None:
         self._node, self._channels, self._trade, self._finder, self._offers = node, channels, trade, finder, offers
+        self._asks = asks
         self.live = {key: one for key, one in self._saved().items() if one.stage != "ended"}
         self._offered: dict[bytes, Reservation] = {}
-        self._replies: dict[bytes, dict[NodeId, AskReply | None]] = {}
         self._news = asyncio.Event()
         self._alarm = node.alarm("reservations", self._tick)
         node.keep("reservations' rows", lambda key, turn: None, self._restore)
-        node.read(AskReply, self._replied)
         node.read(MachinesKept, self._kept)
 
     def _restore(self, turn: Turn) -> None:
@@ -99,35 +100,19 @@ class ReservationDesk:
         hold = Hold("reserved", Millis(wish.from_ms or now_ms), Millis(wish.until_ms), wish.machines)
         reserving.require_bookable(hold, now_ms)
         wanted = AskedWork(wish.capabilities, (), wish.memory_bytes, Fuel(0), Millis(0))
-        dates = Millis(now_ms + int(1000 * ASKS * ASK_AGAIN_S)), Millis(now_ms + OFFER_HOLDS_MS)
+        dates = Millis(now_ms + ANSWER_MS), Millis(now_ms + OFFER_HOLDS_MS)
         parties, nonce = (node.network, node.node_id, node.node_id), node.ports.entropy.draw(32)
         ask = Ask(*parties, "reserved", hold, wanted, 1, 1, MicroCredits(0), *dates, nonce)
         sought = finding.Wanted(finding.ANY, (), wish.capabilities)
         await self._finder.survey(sought)
-        replies = await self._asked(ask, self._trade.offering(sought, now_ms))
+        replies = await self._asks.answers_to(ask, self._trade.offering(sought, now_ms))
         offers = {body_digest("offer", r.offer.body): decode(r.offer.body, Offer) for r in replies if r.offer}
-        fitting = [key for key, one in offers.items() if one.hold == hold and one.prices.per_minute_micro]
+        fitting = [key for key, one in offers.items() if one.prices.per_minute_micro]
         if not fitting:
-            raise _no_offer(hold, [reply.refusal for reply in replies])
+            raise _no_offer(hold, [one.why.removeprefix(DECLINED) for one in replies if one.loss == "declined"])
         key = min(fitting, key=lambda key: (offers[key].prices.per_minute_micro, key))
         self._offered = dict(list(self._offered.items())[1 - OFFERED_MAX :]) | {key: Reservation(offers[key])}
         return self._view(key, self._offered[key])
-
-    async def _asked(self, ask: Ask, listings: Iterable[Listing]) -> list[AskReply]:
-        others = [one.offer.provider for one in listings if one.offer.provider != self._node.node_id]
-        replies = self._replies[value_digest(ask)] = dict.fromkeys(others[:BIDS_MAX])
-
-        def send(turn: Turn) -> None:
-            for provider in (provider for provider, reply in replies.items() if reply is None):
-                turn.send(provider, ask, after_save=False)
-
-        try:
-            for _ in range(ASKS):
-                self._node.put(send)
-                await self._until(lambda: None not in replies.values(), ASK_AGAIN_S)
-        finally:
-            del self._replies[value_digest(ask)]
-        return [reply for reply in replies.values() if reply]
 
     async def _until(self, holds: Callable[[], bool], seconds: float) -> None:
         with contextlib.suppress(TimeoutError):
@@ -135,18 +120,6 @@ class ReservationDesk:
                 while not holds():
                     self._news.clear()
                     await self._news.wait()
-
-    def _replied(self, letter: Letter, turn: Turn) -> None:
-        reply = decode(letter.body, AskReply)
-        if self._replies.get(reply.ask, {}).get(letter.sender, reply) is not None:
-            return
-        if reply.offer is not None:
-            self._node.postbox.verify(reply.offer)
-            offer = decode(reply.offer.body, Offer)
-            if (reply.offer.signer, offer.provider, offer.answers) != (letter.sender, letter.sender, reply.ask):
-                return
-        self._replies[reply.ask][letter.sender] = reply
-        self._news.set()
 
     # The user
 
