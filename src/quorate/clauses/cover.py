@@ -9,6 +9,7 @@ from importlib.resources import files
 from typing import NamedTuple
 
 from blake3 import blake3
+from msgspec.structs import replace
 
 from quorate.clauses.entries import PaymentAsked
 from quorate.errors import BadContract, InvalidField
@@ -114,7 +115,7 @@ def first_state(terms: CoverTerms) -> ContractState:
 
 def program_of(terms: CoverTerms) -> bytes:
     """The shipped binary, born with these terms."""
-    return binary.encode(_shipped()._replace(state_key=first_state(terms).key))
+    return binary.encode(replace(_shipped(), state_key=first_state(terms).key))
 
 
 def terms_of(program: bytes, state: Mapping[bytes, bytes]) -> CoverTerms:
