@@ -19,7 +19,7 @@ from quorate.execute.kinds import KINDS
 from quorate.execute.kinds.contract import LEDGER_SAYS
 from quorate.execute.runtimes.published import published
 from quorate.execute.wasm.wasi.abi import CALL_NEEDS
-from quorate.model import split
+from quorate.model import cause, split
 from quorate.model.network import PROTOCOL_VERSION
 from quorate.model.offer import RAY_WEAKENS
 from quorate.model.trap import VOTABLE
@@ -44,6 +44,7 @@ def words() -> Form:
     }
     others = {"ray_weakens": RAY_WEAKENS, "ledger_says": LEDGER_SAYS, "pending": PENDING, "unpinned": UNPINNED}
     others |= _picked(channel, "CHOSE", "CHOSEN", "FINAL", "UNPAID", "VOUCHED")
+    others |= _picked(cause, "STARTED", "ALLOWED")
     return {
         "protocol_version": PROTOCOL_VERSION,
         "sentences": sentences | others | split.SENTENCES,

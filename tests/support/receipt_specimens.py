@@ -39,6 +39,7 @@ from quorate.crypto.signing import _statement
 from quorate.errors import QuorateError
 from quorate.execute.functions.task import function_program
 from quorate.language.assembler import assemble
+from quorate.model.cause import Cause, JobLabels
 from quorate.model.channel import Voucher
 from quorate.model.codec import decode, encode
 from quorate.model.dataset import DataUse
@@ -96,6 +97,7 @@ def specimens() -> Iterator[Specimen]:
         of_the_table,
         of_other_settlers,
         of_other_jobs,
+        of_cases,
         of_functions,
         of_splits,
         of_validators,
@@ -196,6 +198,16 @@ def of_other_jobs() -> Iterator[Specimen]:
     own, other = (town.stamps[signed.stamp].signature for signed in (receipt.job, receipt.agreement))
     for name, signature in (("ed25519", own[:64] + other[64:]), ("ml_dsa", other[:64] + own[64:])):
         yield Specimen(f"only_{name}_holds", _restamped(Forge(town), receipt, signature), STEP["signatures"], "hybrid")
+
+
+def of_cases() -> Iterator[Specimen]:
+    town, labels = Town(providers=1), JobLabels("TG", "disaster-risk", "flood", "open", "-")
+    cause = Cause("flood@1", bytes(32), 2, 3, "7c1e" * 16, 1, "loss", (bytes(32),), "togo@4", "l'été {step}\n")
+    for name, one in {"cause": cause, "cause_without_policy": replace(cause, policy="", rule="")}.items():
+        receipt = town.receipt(town.run(town.job(TRUST, cause=one, labels=labels)))
+        yield Specimen(name, receipt)
+        proven = tuple(line.removeprefix("The requester says: ") for line in receipt.trust)
+        yield Specimen(f"{name}_told_as_proven", replace(receipt, trust=proven), STEP["trust"], name)
 
 
 def of_functions() -> Iterator[Specimen]:

@@ -21,6 +21,7 @@ from tests.support.byte_surgery import canonical
 import quorate
 from quorate.crypto.signing import Identity
 from quorate.model.call import Balance, CallArgument, CallOutcome, ContractCall
+from quorate.model.cause import Cause
 from quorate.model.codec import VERSION, Value, noun
 from quorate.model.contract import Contract, FunctionSignature, Parameter
 from quorate.model.dataset import CHUNK_BYTES, ChunkList, DataFile, DataSet
@@ -233,6 +234,10 @@ def _of_core(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
     return {"privacy": ("enclave", "shares", "split"), "privacy_level": "private"} | limits_and_call | media
 
 
+def _of_cause(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
+    return {"clause": "flood@1", "case": "7c1e", "step": "loss", "policy": "togo@4" if full else ""}
+
+
 def _of_split(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
     return {"mode": "bottleneck" if made["epsilon_milli"] else "obfuscate", "follows": filler(place, 32 * full)}
 
@@ -332,6 +337,7 @@ BOUND: dict[type, Any] = {
     Program: _of_program,
     Proof: _of_proof,
     JobCore: _of_core,
+    Cause: _of_cause,
     Consent: _of_consent,
     OwnersProposal: _of_proposal,
     SplitTerms: _of_split,

@@ -11,17 +11,22 @@ const (
 	BadBackup            Kind = "BadBackup"
 	BadCommitment        Kind = "BadCommitment"
 	BadContract          Kind = "BadContract"
+	BadCredential        Kind = "BadCredential"
 	BadCut               Kind = "BadCut"
 	BadEpsilon           Kind = "BadEpsilon"
+	BadEvent             Kind = "BadEvent"
+	BadExport            Kind = "BadExport"
 	BadPlan              Kind = "BadPlan"
 	BadProposal          Kind = "BadProposal"
 	BadScript            Kind = "BadScript"
 	BadSeal              Kind = "BadSeal"
 	BadSignature         Kind = "BadSignature"
 	BadTable             Kind = "BadTable"
+	BadText              Kind = "BadText"
 	BadVoucher           Kind = "BadVoucher"
 	BrokenFamily         Kind = "BrokenFamily"
 	BrokenFunction       Kind = "BrokenFunction"
+	BrokenLog            Kind = "BrokenLog"
 	BudgetSpent          Kind = "BudgetSpent"
 	CannotRunHere        Kind = "CannotRunHere"
 	ClockSkew            Kind = "ClockSkew"
@@ -34,12 +39,14 @@ const (
 	DependencyCycle      Kind = "DependencyCycle"
 	DiskFull             Kind = "DiskFull"
 	DisputeTooLate       Kind = "DisputeTooLate"
+	EventConflict        Kind = "EventConflict"
 	EvidenceRefused      Kind = "EvidenceRefused"
 	ExpiredEvidence      Kind = "ExpiredEvidence"
 	ExternalWeights      Kind = "ExternalWeights"
 	FailedTests          Kind = "FailedTests"
 	ForbiddenImport      Kind = "ForbiddenImport"
 	ForeignChain         Kind = "ForeignChain"
+	Gone                 Kind = "Gone"
 	IdempotencyConflict  Kind = "IdempotencyConflict"
 	InexactFunction      Kind = "InexactFunction"
 	Interrupted          Kind = "Interrupted"
@@ -54,6 +61,7 @@ const (
 	JuryTooSmall         Kind = "JuryTooSmall"
 	KeysGiven            Kind = "KeysGiven"
 	LedgerHalted         Kind = "LedgerHalted"
+	LogForked            Kind = "LogForked"
 	MalformedBytes       Kind = "MalformedBytes"
 	MalformedEvidence    Kind = "MalformedEvidence"
 	MalformedModule      Kind = "MalformedModule"
@@ -103,12 +111,15 @@ const (
 	PeerError            Kind = "PeerError"
 	PolicyRefused        Kind = "PolicyRefused"
 	PortTaken            Kind = "PortTaken"
+	QueueFull            Kind = "QueueFull"
 	QuorateError         Kind = "QuorateError"
 	QuotaReached         Kind = "QuotaReached"
 	ReadableActivations  Kind = "ReadableActivations"
+	RerunDiffers         Kind = "RerunDiffers"
 	ReservationInPast    Kind = "ReservationInPast"
 	ResultGone           Kind = "ResultGone"
 	RevealingPlan        Kind = "RevealingPlan"
+	RevokedCredential    Kind = "RevokedCredential"
 	RevokedEvidence      Kind = "RevokedEvidence"
 	RowsNotAligned       Kind = "RowsNotAligned"
 	RunTimeout           Kind = "RunTimeout"
@@ -117,12 +128,14 @@ const (
 	SimulatedEvidence    Kind = "SimulatedEvidence"
 	StakeLocked          Kind = "StakeLocked"
 	StaleEvidence        Kind = "StaleEvidence"
+	StaleText            Kind = "StaleText"
 	StateConflict        Kind = "StateConflict"
 	StateUnresolved      Kind = "StateUnresolved"
 	TicketExpired        Kind = "TicketExpired"
 	TicketSpent          Kind = "TicketSpent"
 	TooFast              Kind = "TooFast"
 	TooFewCredits        Kind = "TooFewCredits"
+	TooFewSignatures     Kind = "TooFewSignatures"
 	TooLarge             Kind = "TooLarge"
 	TooManyChannels      Kind = "TooManyChannels"
 	TooSlow              Kind = "TooSlow"
@@ -132,7 +145,9 @@ const (
 	UnknownAccess        Kind = "UnknownAccess"
 	UnknownAccount       Kind = "UnknownAccount"
 	UnknownBlob          Kind = "UnknownBlob"
+	UnknownCase          Kind = "UnknownCase"
 	UnknownChannel       Kind = "UnknownChannel"
+	UnknownClause        Kind = "UnknownClause"
 	UnknownContract      Kind = "UnknownContract"
 	UnknownData          Kind = "UnknownData"
 	UnknownFriend        Kind = "UnknownFriend"
@@ -166,17 +181,22 @@ var families = map[Kind]Kind{
 	BadBackup:            UserError,
 	BadCommitment:        PeerError,
 	BadContract:          UserError,
+	BadCredential:        UserError,
 	BadCut:               UserError,
 	BadEpsilon:           UserError,
+	BadEvent:             UserError,
+	BadExport:            PeerError,
 	BadPlan:              UserError,
 	BadProposal:          UserError,
 	BadScript:            UserError,
 	BadSeal:              PeerError,
 	BadSignature:         PeerError,
 	BadTable:             UserError,
+	BadText:              UserError,
 	BadVoucher:           PeerError,
 	BrokenFamily:         EvidenceRefused,
 	BrokenFunction:       UserError,
+	BrokenLog:            PeerError,
 	BudgetSpent:          UserError,
 	CannotRunHere:        UserError,
 	ClockSkew:            WorldError,
@@ -189,12 +209,14 @@ var families = map[Kind]Kind{
 	DependencyCycle:      UserError,
 	DiskFull:             WorldError,
 	DisputeTooLate:       UserError,
+	EventConflict:        UserError,
 	EvidenceRefused:      UserError,
 	ExpiredEvidence:      EvidenceRefused,
 	ExternalWeights:      UserError,
 	FailedTests:          UserError,
 	ForbiddenImport:      UserError,
 	ForeignChain:         EvidenceRefused,
+	Gone:                 UserError,
 	IdempotencyConflict:  UserError,
 	InexactFunction:      UserError,
 	Interrupted:          WorldError,
@@ -209,6 +231,7 @@ var families = map[Kind]Kind{
 	JuryTooSmall:         UserError,
 	KeysGiven:            UserError,
 	LedgerHalted:         WorldError,
+	LogForked:            PeerError,
 	MalformedBytes:       PeerError,
 	MalformedEvidence:    EvidenceRefused,
 	MalformedModule:      UserError,
@@ -258,11 +281,14 @@ var families = map[Kind]Kind{
 	PeerError:            QuorateError,
 	PolicyRefused:        UserError,
 	PortTaken:            WorldError,
+	QueueFull:            WorldError,
 	QuotaReached:         UserError,
 	ReadableActivations:  UserError,
+	RerunDiffers:         JobError,
 	ReservationInPast:    UserError,
 	ResultGone:           UserError,
 	RevealingPlan:        UserError,
+	RevokedCredential:    UserError,
 	RevokedEvidence:      EvidenceRefused,
 	RowsNotAligned:       UserError,
 	RunTimeout:           JobError,
@@ -271,12 +297,14 @@ var families = map[Kind]Kind{
 	SimulatedEvidence:    EvidenceRefused,
 	StakeLocked:          UserError,
 	StaleEvidence:        EvidenceRefused,
+	StaleText:            UserError,
 	StateConflict:        JobError,
 	StateUnresolved:      WorldError,
 	TicketExpired:        UserError,
 	TicketSpent:          UserError,
 	TooFast:              UserError,
 	TooFewCredits:        UserError,
+	TooFewSignatures:     UserError,
 	TooLarge:             UserError,
 	TooManyChannels:      UserError,
 	TooSlow:              UserError,
@@ -286,7 +314,9 @@ var families = map[Kind]Kind{
 	UnknownAccess:        UserError,
 	UnknownAccount:       UserError,
 	UnknownBlob:          UserError,
+	UnknownCase:          UserError,
 	UnknownChannel:       UserError,
+	UnknownClause:        UserError,
 	UnknownContract:      UserError,
 	UnknownData:          UserError,
 	UnknownFriend:        UserError,

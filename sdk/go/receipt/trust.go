@@ -42,6 +42,7 @@ func (e *exam) checkTrust() {
 		e.clusters(),
 		when(core.Resources != values.Resources{CpuCores: 1}, sentence("resources")),
 		dataSets(core.Data),
+		causeLine(core.Cause),
 		sentence("usage"),
 		e.suites(),
 		sentence("tls"),
@@ -98,6 +99,17 @@ func (e *exam) clusters() string {
 	onRay := func(member id) bool { return slices.Contains(e.offers[member].Capabilities, terms.OnRay) }
 	count := len(lists.Filter(e.members, onRay))
 	return when(count > 0, fmt.Sprintf("Guests of %d of the providers run on a Ray cluster. %s", count, sentence("ray_weakens")))
+}
+
+func causeLine(cause *values.Cause) string {
+	if cause == nil {
+		return ""
+	}
+	allowed := strings.NewReplacer("{policy}", cause.Policy, "{rule}", pythonASCII(cause.Rule)).Replace(sentence("allowed"))
+	return strings.NewReplacer(
+		"{clause}", cause.Clause, "{signed}", fmt.Sprint(cause.Signed), "{authorities}", fmt.Sprint(cause.Authorities),
+		"{case}", fmt.Sprintf("%.16s", cause.Case), "{step}", cause.Step, "{allowed}", when(cause.Policy != "", allowed),
+	).Replace(sentence("started"))
 }
 
 func splitLines(split *values.SplitTerms) []string {

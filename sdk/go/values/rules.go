@@ -2,6 +2,7 @@ package values
 
 import (
 	"bytes"
+	"cmp"
 	"math"
 	"regexp"
 	"slices"
@@ -35,6 +36,8 @@ var mediaType = regexp.MustCompile(`^([a-z0-9][a-z0-9!#$&^_.+-]{0,62}/[a-z0-9][a
 
 var plainName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
+var causeWord = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9._@-]*$`)
+
 func rule(holds bool, field, what string) { must.Be(holds, fault.MalformedBytes, field, "%s", what) }
 
 // Private reports whether input and result are sealed.
@@ -51,6 +54,8 @@ func (c *JobCore) FuelMost() int64 {
 func (c *JobCore) rules() {
 	rule(mediaType.MatchString(c.InputMedia), "input_media", "no media type")
 	rule(mediaType.MatchString(c.OutputMedia), "output_media", "no media type")
+	labels := []string{c.Labels.Region, c.Labels.Domain, c.Labels.Risk, c.Labels.DataClass, c.Labels.Purpose}
+	rule(c.Cause == nil || !slices.Contains(labels, ""), "labels", "a job with a cause has every label")
 	rule(lists.Rising(c.Privacy, strings.Compare), "privacy", "not a sorted set")
 	rule((c.Split != nil) == slices.Contains(c.Privacy, "split"), "split", "needed by privacy split and by no other")
 	rule(len(c.ResultKey) > 0 == c.Private(), "result_key", "needed by a private job and by no other")
@@ -61,6 +66,12 @@ func (c *JobCore) rules() {
 	if c.Elements > 1 {
 		rule(c.Limits.Fuel <= arrayFuelMax/c.Elements, "fuel", "above 2^62 for all elements")
 		rule(c.Limits.OutputBytes <= ArrayOutputBytesMax/c.Elements, "output_bytes", "above 64 MiB for all elements")
+	}
+}
+
+func (c *Cause) rules() {
+	for _, word := range []string{c.Clause, c.Case, c.Step, cmp.Or(c.Policy, "none")} {
+		rule(causeWord.MatchString(word), "cause", "not only letters, digits and ._@-")
 	}
 }
 

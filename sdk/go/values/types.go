@@ -556,6 +556,22 @@ type CaseNews struct {
 
 func (CaseNews) ValueNoun() string { return "case_news" }
 
+// The step of a case that a job belongs to. `clause` and `policy` are name@version. `digest` is the SHA-256 of the
+// clause's text, which `signed` of its `authorities` have signed. `parents` are the jobs whose outputs this one reads.
+// `policy` is empty if no rule was asked.
+type Cause struct {
+	Clause      string   `json:"clause"`
+	Digest      Digest   `json:"digest"`
+	Signed      int64    `json:"signed"`
+	Authorities int64    `json:"authorities"`
+	Case        string   `json:"case"`
+	Attempt     int64    `json:"attempt"`
+	Step        string   `json:"step"`
+	Parents     []Digest `json:"parents"`
+	Policy      string   `json:"policy"`
+	Rule        string   `json:"rule"`
+}
+
 // Ledger event: the payee got `amount_micro`, and has `drawn_micro` in all. `ends_ms` is the end of the payer's
 // window, or 0. If the channel has `ended`, the payer got `refund_micro` back.
 type ChannelDrawn struct {
@@ -1341,7 +1357,8 @@ func (Job) ValueNoun() string { return "job" }
 // `elements` is 1 for an ordinary job. If it is higher, the input is an `ArrayInput`. With a `call`, the program is a
 // deployed contract and the input is a `CallArguments`; such a job is always public. The guest's clock begins at
 // `started_ms`. `data` names the data sets of the sealed input, in their order. A job that `disputes` another one is a
-// copy of it, for a jury. Without `buy`, the job buys at the standing prices.
+// copy of it, for a jury. Without `buy`, the job buys at the standing prices. A job with a `cause` is a step of a
+// case.
 type JobCore struct {
 	Network           Digest        `json:"network"`
 	Requester         Digest        `json:"requester"`
@@ -1349,6 +1366,8 @@ type JobCore struct {
 	Program           Program       `json:"program"`
 	Call              *ContractCall `json:"call"`
 	Disputes          *Dispute      `json:"disputes"`
+	Cause             *Cause        `json:"cause"`
+	Labels            JobLabels     `json:"labels"`
 	Arguments         []string      `json:"arguments"`
 	InputMedia        string        `json:"input_media"`
 	OutputMedia       string        `json:"output_media"`
@@ -1404,6 +1423,15 @@ type JobKeyFile struct {
 }
 
 func (JobKeyFile) ValueNoun() string { return "job_keys" }
+
+// What a job is about, for policies. A label that is not given is empty.
+type JobLabels struct {
+	Region    string `json:"region"`
+	Domain    string `json:"domain"`
+	Risk      string `json:"risk"`
+	DataClass string `json:"data_class"`
+	Purpose   string `json:"purpose"`
+}
 
 // Hard limits of one run. Defaults of the network: 64 MiB, 10^10 fuel, 30 s, 1 MiB of output.
 type JobLimits struct {
@@ -1670,7 +1698,8 @@ func (Obligations) ValueNoun() string { return "obligations" }
 // so `gpu_units` is 0. The offer does not name the operator, because the ledger does. The provider promises to post an
 // offer in `uptime_per_mille` of all hours; 0 promises nothing. `answers` is the digest of an `Ask`, and empty in a
 // standing offer. An offer that answers one serves only that ask, and at most `slots` of its jobs. Each of the
-// `functions` is also a capability, such as `function:search`.
+// `functions` is also a capability, such as `function:search`. `region` is the provider's own word. `credentials` are
+// the digests of blobs with presentations that prove claims.
 type Offer struct {
 	Network            Digest          `json:"network"`
 	Provider           Digest          `json:"provider"`
@@ -1685,6 +1714,7 @@ type Offer struct {
 	Enclave            *EnclaveOffer   `json:"enclave"`
 	DeviceClass        string          `json:"device_class"`
 	Region             string          `json:"region"`
+	Credentials        []Digest        `json:"credentials"`
 	MemoryBytesMax     int64           `json:"memory_bytes_max"`
 	FuelMax            int64           `json:"fuel_max"`
 	CpuCores           int64           `json:"cpu_cores"`

@@ -30,6 +30,7 @@ from quorate.client.elements import lines_of
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
 from quorate.execute.wasm.guard import inspect
 from quorate.execute.wasm.policy import ENTRY_DEFAULT, check_program
+from quorate.model.cause import labels_of
 from quorate.model.demands import allowed_parts, operators_named
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, KIB, MIB
@@ -54,7 +55,7 @@ def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
 
 def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> Draft:
     """Gives the builder the options that any kind of program may have."""
-    builder.name(options.name)
+    builder.name(options.name).labels(**labels_given(options))
     for path in options.dependency:
         builder.dependency(path)
     builder.timeouts(**clocks_of(options)).resources(**resources_of(options)).regions(*options.region)
@@ -117,7 +118,16 @@ def terms_on_shares(options: JobOptions) -> PlanOptions:
         "timeouts": clocks_of(options),
         "resources": resources_of(options),
         "listed_name": options.name,
+        "labels": labels_given(options),
     }
+
+
+def labels_given(options: JobOptions) -> dict[str, str]:
+    labels = {name: value for name, _, value in (word.partition("=") for word in options.label)}
+    if len(labels) < len(options.label):
+        raise ContradictoryOptions("one name is given twice", field="label", fix="give each label once")
+    labels_of(labels)
+    return labels
 
 
 def operators_of(names: str | None) -> tuple[str, ...]:

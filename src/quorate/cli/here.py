@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 FOR_NETWORKS = (
     *("public", "replication", "proof", "threshold", "one_in", "allow", "budget", "region", "operators"),
     *("cpu_cores", "storage_mib", "bandwidth_kib", "gpu_units", "match_seconds", "transfer_seconds", "verify_seconds"),
-    *("no_ray", "away", "name", "anonymous", "metadata"),
+    *("no_ray", "label", "away", "name", "anonymous", "metadata"),
     *FOR_BUYING,
 )
 

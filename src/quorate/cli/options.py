@@ -173,6 +173,8 @@ class JobOptions(TableOptions):
     """GPUs that the machine must have. Always refused: no program can reach one yet."""
     region: Annotated[tuple[str, ...], Parameter(group=NEEDS)] = ()
     """A region where the job may run. Repeat it for each region. Without it the job may run anywhere."""
+    label: Annotated[tuple[str, ...], Parameter(group=NEEDS)] = ()
+    """NAME=WORD for policies, not sealed: region, domain, risk, data_class or purpose. Repeat it for each label."""
     no_ray: Annotated[bool, Parameter(group=NEEDS)] = False
     """Leave out providers that run their guests on a Ray cluster, whose users could read the job."""
 

@@ -17,6 +17,7 @@ from quorate.client.sealing import Parties
 from quorate.client.tickets.trading import Tickets
 from quorate.client.tickets.wallet import TicketFolder, Wallet
 from quorate.errors import ContradictoryOptions
+from quorate.model.cause import UNLABELLED
 from quorate.model.network import Genesis
 from quorate.model.units import MicroCredits
 from quorate.node.config import home_folder, load_genesis
@@ -69,6 +70,8 @@ def require_nameless(draft: Draft, key: str = "") -> None:
     for field, given, why in (
         ("key", key, "the node reads it, and each anonymous job has an identity of its own"),
         ("name", draft.listed_name, "the node reads it"),
+        ("cause", draft.cause, "it names your clause"),
+        ("label", draft.labels != UNLABELLED, "the node, the providers and the ledger read it"),
         ("shares", draft.tier.is_joint, "a fresh identity would not know which operators you shun"),
         ("data", draft.data, "the node knows who has added a data set"),
     ):

@@ -17,6 +17,7 @@ from quorate.execute.models.split.orders import TailNeeds
 from quorate.model import job as model
 from quorate.model.buying import Buy
 from quorate.model.call import ContractCall
+from quorate.model.cause import UNLABELLED, Cause, JobLabels, require_labels
 from quorate.model.dataset import DataUse
 from quorate.model.demands import Demands, Proof, Timeouts
 from quorate.model.listing import checked_name
@@ -108,6 +109,8 @@ class Draft:
     demands: Demands
     call: ContractCall | None = None
     buy: Buy | None = None
+    cause: Cause | None = None
+    labels: JobLabels = UNLABELLED
     privacy: tuple[str, ...] = ()
     left_open: frozenset[str] = frozenset()
     name: str = field(default="", repr=False)
@@ -132,6 +135,7 @@ class Draft:
     def __post_init__(self) -> None:
         self.require_protections()
         checked_name(self.listed_name)
+        require_labels(self.cause, self.labels)
         if self.tier.is_split != (self.split is not None):  # `tier` refuses one that is not built
             fix = "name an .onnx file; in Python, use quorate.Split(model).draft(input)"
             raise ContradictoryOptions("only a model that was cut can be split", field="privacy", fix=fix)

@@ -57,6 +57,8 @@ def _core(draft: Draft, parties: Parties, now_ms: Millis, keys: CoreKeys, nonce:
         program=draft.program,
         call=draft.call,
         disputes=None,
+        cause=draft.cause,
+        labels=draft.labels,
         arguments=draft.arguments,
         input_media=draft.input_media,
         output_media=draft.output_media,

@@ -44,7 +44,7 @@ FAILED_CHECKS_MAX = 3
 """Each try can cost attempt fees, and only the node says that one has failed."""
 SAME = (
     *("program", "elements", "arguments", "input_media", "output_media", "limits", "resources", "data"),
-    *("budget_micro", "timeouts", "regions", "demands", "started_ms"),
+    *("budget_micro", "timeouts", "regions", "demands", "started_ms", "labels"),
 )
 """What the second run takes from the job."""
 

@@ -14,6 +14,7 @@ import msgspec
 from quorate.errors import InvalidField
 from quorate.model.buying import Buy
 from quorate.model.call import ContractCall
+from quorate.model.cause import Cause, JobLabels, require_labels
 from quorate.model.codec import Part, Value
 from quorate.model.dataset import JOB_SETS_MAX, DataUse, stored_bytes
 from quorate.model.demands import Demands, Level, Proof, Timeouts
@@ -119,8 +120,8 @@ class JobCore(Value, frozen=True, tag="job_core"):
     `elements` is 1 for an ordinary job. If it is higher, the input is an `ArrayInput`. With a `call`, the program is a
     deployed contract and the input is a `CallArguments`; such a job is always public. The guest's clock begins at
     `started_ms`. `data` names the data sets of the sealed input, in their order. A job that `disputes` another one is a
-    copy of it, for a jury. Without `buy`, the job buys at
-    the standing prices."""
+    copy of it, for a jury. Without `buy`, the job buys at the standing prices. A job with a `cause` is a step of a
+    case."""
 
     network: Hash
     requester: Node
@@ -128,6 +129,8 @@ class JobCore(Value, frozen=True, tag="job_core"):
     program: Program
     call: ContractCall | None
     disputes: Dispute | None
+    cause: Cause | None
+    labels: JobLabels
     arguments: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=4096)], ...], msgspec.Meta(max_length=64)]
     input_media: Media
     output_media: Media
@@ -158,7 +161,8 @@ class JobCore(Value, frozen=True, tag="job_core"):
         `result_key` and `ownership_key`; no other job has either. `call` is given for the profile `contract`, and only
         then. A call is public, with one element and without `privacy` or `arguments`. The limits of all elements of an
         array add up to at most 2^62 fuel and 64 MiB of output. `split` is given if `privacy` has that word, and only
-        then."""
+        then. A job with a `cause` has every label."""
+        require_labels(self.cause, self.labels)
         require_media(self.input_media, "input_media")
         require_media(self.output_media, "output_media")
         if tuple(sorted(set(self.privacy))) != self.privacy:

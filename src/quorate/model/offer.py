@@ -27,6 +27,7 @@ RAY_WEAKENS = (
 )
 Words = Annotated[tuple[Word, ...], msgspec.Meta(max_length=32)]
 FUNCTIONS_MAX = 16
+CREDENTIALS_MAX = 4
 
 
 @cache
@@ -104,7 +105,8 @@ class Offer(Value, frozen=True, tag="offer"):
     The self-test looks for no GPU, so `gpu_units` is 0. The offer does not name the operator, because the
     ledger does. The provider promises to post an offer in `uptime_per_mille` of all hours; 0 promises nothing.
     `answers` is the digest of an `Ask`, and empty in a standing offer. An offer that answers one serves only that ask,
-    and at most `slots` of its jobs. Each of the `functions` is also a capability, such as `function:search`."""
+    and at most `slots` of its jobs. Each of the `functions` is also a capability, such as `function:search`.
+    `region` is the provider's own word. `credentials` are the digests of blobs with presentations that prove claims."""
 
     network: Hash
     provider: Node
@@ -119,6 +121,7 @@ class Offer(Value, frozen=True, tag="offer"):
     enclave: EnclaveOffer | None
     device_class: DeviceClass
     region: Word
+    credentials: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=CREDENTIALS_MAX)]
     memory_bytes_max: Count
     fuel_max: FuelAmount
     cpu_cores: Count

@@ -108,6 +108,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         clusters(exam.offers.values()),
         machine(core),
         data_sets(core),
+        core.cause.line if core.cause else "",
         USAGE,
         _suites(exam),
         TLS,

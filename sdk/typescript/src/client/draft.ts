@@ -289,6 +289,7 @@ export class Draft {
       started_ms: nowMs, expires_ms: nowMs + lifeMs,
       arguments: [], output_media: "", resources: PLAIN, privacy: [], split: null, priority: 0,
       buy: chosen.buy ?? null, disputes: null, wrap_authority: "client", dispute_disclosure: "none",
+      cause: null, labels: { region: "", domain: "", risk: "", data_class: "", purpose: "" },
     };
     return { core, input, code, name: chosen.name ?? "" };
   }

@@ -607,6 +607,24 @@ export interface CaseNews {
 }
 
 /**
+ * The step of a case that a job belongs to. `clause` and `policy` are name@version. `digest` is the SHA-256 of the
+ * clause's text, which `signed` of its `authorities` have signed. `parents` are the jobs whose outputs this one reads.
+ * `policy` is empty if no rule was asked.
+ */
+export interface Cause {
+  readonly clause: string;
+  readonly digest: Uint8Array;
+  readonly signed: bigint;
+  readonly authorities: bigint;
+  readonly case: string;
+  readonly attempt: bigint;
+  readonly step: string;
+  readonly parents: ReadonlyArray<Uint8Array>;
+  readonly policy: string;
+  readonly rule: string;
+}
+
+/**
  * Ledger event: the payee got `amount_micro`, and has `drawn_micro` in all. `ends_ms` is the end of the payer's
  * window, or 0. If the channel has `ended`, the payer got `refund_micro` back.
  */
@@ -1484,7 +1502,8 @@ export interface Job {
  * `elements` is 1 for an ordinary job. If it is higher, the input is an `ArrayInput`. With a `call`, the program is a
  * deployed contract and the input is a `CallArguments`; such a job is always public. The guest's clock begins at
  * `started_ms`. `data` names the data sets of the sealed input, in their order. A job that `disputes` another one is a
- * copy of it, for a jury. Without `buy`, the job buys at the standing prices.
+ * copy of it, for a jury. Without `buy`, the job buys at the standing prices. A job with a `cause` is a step of a
+ * case.
  */
 export interface JobCore {
   readonly type: "job_core";
@@ -1494,6 +1513,8 @@ export interface JobCore {
   readonly program: Program;
   readonly call: ContractCall | null;
   readonly disputes: Dispute | null;
+  readonly cause: Cause | null;
+  readonly labels: JobLabels;
   readonly arguments: ReadonlyArray<string>;
   readonly input_media: string;
   readonly output_media: string;
@@ -1549,6 +1570,17 @@ export interface JobKeyFile {
   readonly input_secret: Uint8Array;
   readonly result_key: Uint8Array;
   readonly ownership_secret: Uint8Array;
+}
+
+/**
+ * What a job is about, for policies. A label that is not given is empty.
+ */
+export interface JobLabels {
+  readonly region: string;
+  readonly domain: string;
+  readonly risk: string;
+  readonly data_class: string;
+  readonly purpose: string;
 }
 
 /**
@@ -1851,7 +1883,8 @@ export interface Obligations {
  * so `gpu_units` is 0. The offer does not name the operator, because the ledger does. The provider promises to post an
  * offer in `uptime_per_mille` of all hours; 0 promises nothing. `answers` is the digest of an `Ask`, and empty in a
  * standing offer. An offer that answers one serves only that ask, and at most `slots` of its jobs. Each of the
- * `functions` is also a capability, such as `function:search`.
+ * `functions` is also a capability, such as `function:search`. `region` is the provider's own word. `credentials` are
+ * the digests of blobs with presentations that prove claims.
  */
 export interface Offer {
   readonly type: "offer";
@@ -1868,6 +1901,7 @@ export interface Offer {
   readonly enclave: EnclaveOffer | null;
   readonly device_class: "Backbone" | "Community" | "Gateway" | "Inference" | "Minimal";
   readonly region: string;
+  readonly credentials: ReadonlyArray<Uint8Array>;
   readonly memory_bytes_max: bigint;
   readonly fuel_max: bigint;
   readonly cpu_cores: bigint;

@@ -10,6 +10,7 @@ export const ARRAY_OUTPUT_BYTES_MAX = BigInt(64 * MIB);
 export const PLAIN: v.Resources = { cpu_cores: 1, storage_bytes: 0n, bandwidth_bytes_per_s: 0n, gpu_units: 0 };
 const MEDIA = /^([a-z0-9][a-z0-9!#$&^_.+-]{0,62}\/[a-z0-9][a-z0-9!#$&^_.+-]{0,62})?$/;
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
+const CAUSE_WORD = /^[A-Za-z0-9_][A-Za-z0-9._@-]*$/;
 const PUBLIC_BYTES: Record<v.KeyBundle["suite"], [number, number]> = {
   ed25519: [32, 0],
   "ml-dsa-44": [0, 1312],
@@ -38,6 +39,7 @@ function ofCore(core: v.JobCore): Rule[] {
     ["input_media", MEDIA.test(core.input_media), "type/subtype in lower case"],
     ["output_media", MEDIA.test(core.output_media), "type/subtype in lower case"],
     ["privacy", isSortedSet(core.privacy), "a sorted set"],
+    ["labels", !core.cause || Object.values(core.labels).every(Boolean), "all given in a job with a cause"],
     ["split", !!core.split === core.privacy.includes("split"), "for privacy split and nothing else"],
     onlyIfPrivate(core, "result_key", core.result_key),
     onlyIfPrivate(core, "ownership_key", core.ownership_key),
@@ -92,6 +94,12 @@ export const RULES: Record<string, ((item: never) => Rule[]) | undefined> = {
   JobLimits: positive,
   Timeouts: positive,
   JobCore: ofCore,
+  Cause: (cause: v.Cause) =>
+    [cause.clause, cause.case, cause.step, cause.policy || "none"].map((word) => [
+      "cause",
+      CAUSE_WORD.test(word),
+      "letters, digits and ._@-",
+    ]),
   SplitTerms: ({ mode, epsilon_milli, delta_ppb, follows }: v.SplitTerms) => [
     [
       "epsilon_milli",

@@ -52,6 +52,7 @@ function trustList(exam: Exam): string[] {
     onRay ? `Guests of ${onRay} of the providers run on a Ray cluster. ${SAID.ray_weakens}` : "",
     same(core.resources, PLAIN) ? "" : SAID.resources,
     dataSets(core),
+    causeLine(core),
     SAID.usage,
     suites(exam.receipt.bundles),
     SAID.tls,
@@ -60,6 +61,12 @@ function trustList(exam: Exam): string[] {
     ofProgram(core.program),
     SAID.keeper,
   ].filter(Boolean);
+}
+
+function causeLine({ cause }: JobCore): string {
+  if (!cause) return "";
+  const allowed = cause.policy && filled(SAID.allowed, { policy: cause.policy, rule: ascii(cause.rule) });
+  return filled(SAID.started, { ...cause, case: cause.case.slice(0, 16), allowed });
 }
 
 function splitLines({ split }: JobCore): string[] {

@@ -24,7 +24,7 @@ __all__ = ["call_of", "preview", "quote", "run", "submit"]
 
 HONOURED = (
     *FOR_SHARES,
-    *("name", "away"),
+    *("name", "label", "away"),
     *("privacy", "operators", "file", "arg", "entry", "allow", "budget", "region", "hours", "run_seconds", "no_ray"),
     *("match_seconds", "transfer_seconds", "verify_seconds", "cpu_cores", "storage_mib", "bandwidth_kib", "gpu_units"),
 )

@@ -41,6 +41,7 @@ from quorate.execute.functions.task import function_program
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.linking import import_name
 from quorate.model import job as model
+from quorate.model.cause import Cause, labels_of
 from quorate.model.demands import Demands, ProofMethod, Timeouts, allowed_parts, operators_named
 from quorate.model.job import JobLimits, demand_on_members
 from quorate.model.media import is_of_media, require_media
@@ -338,6 +339,17 @@ class Builder:
     def name(self, name: str) -> Builder:
         """A name for lists. It is not sealed: your node can read it. Providers and the ledger do not get it."""
         self._rest["listed_name"] = name
+        return self
+
+    def labels(self, **labels: str) -> Builder:
+        """Says what the job is about, for policies: `region`, `domain`, `risk`, `data_class`, `purpose`. Labels are not
+        sealed."""
+        self._rest["labels"] = labels_of(labels)
+        return self
+
+    def caused_by(self, cause: Cause) -> Builder:
+        """Makes the job a step of a case. It then needs all five labels."""
+        self._rest["cause"] = cause
         return self
 
     def regions(self, *names: str) -> Builder:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypedDict, Unpack
 
@@ -46,6 +46,7 @@ class PlanOptions(TypedDict, total=False):
     resources: dict[str, int]
     name: str
     listed_name: str
+    labels: Mapping[str, str]
 
 
 def draft_of(plan: Plan, arrays: Sequence[NDArray[Any]], finish: bytes = b"", **options: Unpack[PlanOptions]) -> Draft:
@@ -87,6 +88,7 @@ def plan_draft(plan: Plan, code: bytes, **options: Unpack[PlanOptions]) -> Draft
         .replication(PARTS)
         .limits(limits)
         .name(options.get("listed_name", ""))
+        .labels(**options.get("labels", {}))
         .timeouts(**options.get("timeouts", {}))
         .resources(**options.get("resources", {}))
         .regions(*options.get("regions", ()))

@@ -106,6 +106,7 @@ async def measured_offer(
         enclave=None,
         device_class=config.device_class,
         region=config.region,
+        credentials=(),
         memory_bytes_max=shown.memory_bytes,
         fuel_max=Fuel(FUEL_OFFERED),
         cpu_cores=machine.cpu_cores,

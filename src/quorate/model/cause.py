@@ -1,0 +1,88 @@
+"""Why a job exists, and what it is about. Both are the requester's word, and providers and the ledger can read both."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Annotated
+
+import msgspec
+
+from quorate.errors import InvalidField
+from quorate.model.codec import Part
+from quorate.model.units import Bytes32, Count, Job32, Word
+
+PARENTS_MAX = 64
+LABEL_CHARACTERS_MAX = 128
+_PLAIN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._@-]*")
+STARTED = (
+    "The requester says: started by {clause} ({signed} of {authorities} authorities), case {case}, step {step}{allowed}"
+    ". Only the check of the whole case can prove it."
+)
+ALLOWED = "; allowed by {policy}, rule {rule}"
+
+
+class Cause(Part, frozen=True):
+    """The step of a case that a job belongs to. `clause` and `policy` are name@version. `digest` is the SHA-256 of the
+    clause's text, which `signed` of its `authorities` have signed. `parents` are the jobs whose outputs this one reads.
+    `policy` is empty if no rule was asked."""
+
+    clause: Word
+    digest: Bytes32
+    signed: Count
+    authorities: Count
+    case: Word
+    attempt: Count
+    step: Word
+    parents: Annotated[tuple[Job32, ...], msgspec.Meta(max_length=PARENTS_MAX)]
+    policy: Word
+    rule: Word
+
+    def __post_init__(self) -> None:
+        """`clause`, `case`, `step` and a given `policy` have only ASCII letters, digits and `._@-`, and begin with none
+        of `.@-`."""
+        for name in ("clause", "case", "step", *(("policy",) if self.policy else ())):
+            if not _PLAIN.fullmatch(getattr(self, name)):
+                limit = "letters, digits and ._@-"
+                raise InvalidField(ascii(getattr(self, name))[:40], field=f"cause.{name}", limit=limit)
+
+    @property
+    def line(self) -> str:
+        """What a receipt says about it."""
+        allowed = ALLOWED.format(policy=self.policy, rule=ascii(self.rule)) if self.policy else ""
+        return STARTED.format_map(msgspec.structs.asdict(self) | {"case": self.case[:16], "allowed": allowed})
+
+
+class JobLabels(Part, frozen=True):
+    """What a job is about, for policies. A label that is not given is empty."""
+
+    region: Word
+    domain: Word
+    risk: Word
+    data_class: Word
+    purpose: Word
+
+    @property
+    def missing(self) -> tuple[str, ...]:
+        return tuple(name for name in LABELS if not getattr(self, name))
+
+
+LABELS = JobLabels.__struct_fields__
+UNLABELLED = JobLabels("", "", "", "", "")
+
+
+def labels_of(given: Mapping[str, str]) -> JobLabels:
+    """Raises InvalidField for an unknown name, and for a value that is no short line."""
+    for name, value in given.items():
+        if name not in LABELS:
+            raise InvalidField(f"{name[:40]!r} is unknown", field="label", limit=", ".join(LABELS))
+        if not (isinstance(value, str) and 0 < len(value) <= LABEL_CHARACTERS_MAX and value.isprintable()):
+            limit = f"1 to {LABEL_CHARACTERS_MAX} printable characters"
+            raise InvalidField(repr(value)[:40], field=f"label {name}", limit=limit, fix=f"give {name}=WORD")
+    return msgspec.structs.replace(UNLABELLED, **given)
+
+
+def require_labels(cause: Cause | None, labels: JobLabels) -> None:
+    if cause is not None and labels.missing:
+        fix = 'a job with a cause has every label; give "-" if one does not apply'
+        raise InvalidField("missing", field=f"labels.{labels.missing[0]}", fix=fix)
