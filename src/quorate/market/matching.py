@@ -22,6 +22,7 @@ import msgspec
 
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import digest, remembered_digest
+from quorate.crypto.signing import node_id
 from quorate.execute.kinds import agreed_engine
 from quorate.market.book import Listing
 from quorate.market.experience import GATE, STRANGER, left_out
@@ -254,13 +255,12 @@ def _reputation(request: MatchRequest, listing: Listing, standing: Scores) -> st
 
 
 def _party(request: MatchRequest, listing: Listing, standing: Scores) -> str:
-    parties = {
-        request.job.core.requester: "the requester",
-        request.node: "the requester's node",
-        **dict.fromkeys(trust_of(request.genesis).signers, "a key of the ledger"),
-    }
-    role = parties.get(listing.offer.provider)
-    return f"is {role}" if role else ""
+    provider = listing.offer.provider
+    if provider in map(node_id, request.genesis.ledger):
+        return "is a key of the ledger"
+    if provider == request.node:
+        return "is the requester's node"
+    return "is the requester" if provider == request.job.core.requester else ""
 
 
 def _unreachable(request: MatchRequest, listing: Listing, standing: Scores) -> str:

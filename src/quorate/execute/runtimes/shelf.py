@@ -58,6 +58,8 @@ class RuntimeShelf:
 
     def __init__(self, folder: Path | None = None) -> None:
         self.folder = folder or Path(os.environ.get(VARIABLE) or cache_folder() / "runtimes").absolute()
+        self._complete_at: dict[str, int] = {}
+        """For each runtime that was found complete, when its folder had last changed."""
 
     def store(self, name: str) -> ArtefactStore | None:
         """The artefacts of a runtime. None if nobody has begun to install it, or if others could change them."""
@@ -69,8 +71,16 @@ class RuntimeShelf:
 
     def has(self, known: PublishedRuntime) -> bool:
         """Whether the runtime is complete and has passed its self-test. It looks only at the names of files."""
-        store, runtime = self.store(known.name), known.runtime
-        return store is not None and all(store.has(*part) for part in (mark_of(runtime), *parts_of(runtime).values()))
+        try:
+            changed_ns = os.lstat(os.path.join(self.folder, known.name, "artefacts")).st_ctime_ns
+        except OSError:
+            return False
+        if self._complete_at.get(known.name) != changed_ns:  # a node asks this twice for each job of its owner
+            store, parts = self.store(known.name), (mark_of(known.runtime), *parts_of(known.runtime).values())
+            if store is None or not all(store.has(*part) for part in parts):
+                return False
+            self._complete_at[known.name] = changed_ns
+        return True
 
     def capabilities(self, memory_bytes: int) -> tuple[str, ...]:
         """The words for an offer of a provider whose guests may have this much memory."""
