@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from quorate.access.caller import OF_AGENT
 from quorate.doors.verbs import VERBS
 from quorate.doors.verbs.table import Scope
 
@@ -16,6 +17,7 @@ ABOUT_THE_NODE = {"open_ticket_sale", "set_ticket_terms", "market"}
 
 def test_each_question_of_a_tenant_has_a_guard_or_a_reason() -> None:
     for_tenants = [verb for verb in VERBS if verb.scope not in (Scope.PUBLIC, Scope.NODE_OPERATE, Scope.OWNER)]
+    for_tenants = [verb for verb in for_tenants if verb.scope not in OF_AGENT]  # no tenant owns a case
     unguarded = {verb.name for verb in for_tenants if verb.takes is not type(None) and verb.guard is None}
     assert unguarded - DESK_CHECKS_THE_CALLER - ABOUT_ANY_ACCOUNT - ABOUT_THE_NODE == set(), (
         "write a guard in doors/verbs/owning.py"

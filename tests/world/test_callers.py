@@ -32,7 +32,7 @@ from quorate.model.json_form import to_plain
 
 READS = "jobs:read results:read"
 SUBMITS = f"{READS} jobs:submit jobs:cancel grants:write"
-ALL = f"{SUBMITS} tenant:manage node:operate metrics:read"
+ALL = f"{SUBMITS} tenant:manage node:operate metrics:read clauses:read clauses:write"
 ROLES = {"viewer": READS, "submitter": SUBMITS, "manager": f"{SUBMITS} tenant:manage", "operator": ALL}
 CALLERS = {"outsider": ALL, "no header": "", **ROLES, **{scope.value: scope.value for scope in GIVEN}}
 """The scopes of each. The outsider is an operator of another tenant. The last ones are tokens with one scope."""

@@ -25,6 +25,7 @@ from quorate.mail.orders import own_registration
 from quorate.model.access import JoinTenant, SignInOrder
 from quorate.model.access_views import TenantInvitationOrder, TenantOrder, TokenOrder
 from quorate.model.admission_views import InvitationOrder, RemovalOrder
+from quorate.model.case_views import RewindOrder, TextOrder
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.friends import FriendOrder, Repayment
 from quorate.model.holding import ReservationOrder, ReservationWish
@@ -133,7 +134,19 @@ def not_here(**fields: str) -> Row:
     return Row("node:operate", lambda scene: fields, "PolicyRefused", "PolicyRefused", owner="PolicyRefused")
 
 
+def of_agent(scope: str, question: Any = None) -> Row:
+    """The check of the caller passes. But this world has no agent."""
+    return Row(scope, lambda scene: question, "PolicyRefused", "PolicyRefused", owner="PolicyRefused")
+
+
 ROWS = {
+    **dict.fromkeys(("agent_state", "list_texts", "list_cases"), of_agent("clauses:read", {})),
+    "publish_text": of_agent("clauses:write", TextOrder(b"{}", ())),
+    "show_text": of_agent("clauses:read", {"name": "flood"}),
+    "withdraw_text": of_agent("clauses:write", {"name": "flood"}),
+    "send_event": of_agent("public", b"{}"),
+    "show_case": of_agent("clauses:read", {"case": "7c1e"}),
+    "rewind_case": of_agent("clauses:write", RewindOrder("7c1e", 1, "loss", "a wrong map")),
     **dict.fromkeys(("genesis", "problems", "health", "readiness", "challenge"), plain("public")),
     "sign_in": Row("public", Scene.sign_in),
     "join_tenant": Row("public", Scene.joining),

@@ -28,6 +28,8 @@ class Scope(StrEnum):
     TENANT_MANAGE = "tenant:manage"
     NODE_OPERATE = "node:operate"
     METRICS_READ = "metrics:read"
+    CLAUSES_READ = "clauses:read"
+    CLAUSES_WRITE = "clauses:write"
     PUBLIC = "public"
     SIGNED_IN = "signed-in"
     OWNER = "owner"
@@ -44,13 +46,15 @@ _SENTENCES = {
 }
 GIVEN = tuple(scope for scope in Scope if scope not in _SENTENCES)
 KNOWN = frozenset({Scope.PUBLIC, Scope.SIGNED_IN})
+OF_AGENT = frozenset({Scope.CLAUSES_READ, Scope.CLAUSES_WRITE})
+"""The agent acts with the keys of the node's owner. So only operators reach it, and they see all of its cases."""
 _VIEWER = KNOWN | {Scope.JOBS_READ, Scope.RESULTS_READ}
 _SUBMITTER = _VIEWER | {Scope.JOBS_SUBMIT, Scope.JOBS_CANCEL, Scope.GRANTS_WRITE}
 ROLES: dict[RoleName, frozenset[Scope]] = {
     "viewer": _VIEWER,
     "submitter": _SUBMITTER,
     "manager": _SUBMITTER | {Scope.TENANT_MANAGE},
-    "operator": _SUBMITTER | {Scope.TENANT_MANAGE, Scope.NODE_OPERATE, Scope.METRICS_READ},
+    "operator": _SUBMITTER | {Scope.TENANT_MANAGE, Scope.NODE_OPERATE, Scope.METRICS_READ} | OF_AGENT,
 }
 
 

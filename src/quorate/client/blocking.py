@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from quorate.client.access import BlockingAccess
 from quorate.client.anonymous import aconnect_anonymously, client_of_job
 from quorate.client.channels import BlockingChannels
+from quorate.client.clauses import BlockingClauses
 from quorate.client.client import COLLUDERS_PER_MILLE, Client, Home, aconnect
 from quorate.client.datasets import AddedData, DataProgress, DataView
 from quorate.client.draft import Draft
@@ -105,6 +106,10 @@ class Quorate:
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join()
         self._loop.close()
+
+    @property
+    def clauses(self) -> BlockingClauses:
+        return BlockingClauses(self._client.clauses, self._run)
 
     @property
     def parties(self) -> Parties:

@@ -24,6 +24,7 @@ from quorate.client.access import Access
 from quorate.client.address import courier_for
 from quorate.client.answers import head_of, require_job, status_of
 from quorate.client.channels import Channels
+from quorate.client.clauses import Clauses
 from quorate.client.courier import Courier
 from quorate.client.data_verbs import DataVerbs
 from quorate.client.datasets import DataSets
@@ -148,6 +149,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, Watching):
         self.placer = self._submitter.placer
         self._spot = SpotChecks(self, notary.identity, courier, self.placer, self._submitter.keys)
         self.access = Access(courier, parties.requester, self.send)
+        self.clauses = Clauses(courier)
         self.grants = Granting(parties, notary.identity, courier, self._submitter.keys, self._draw)
         self.proposer = ProposerTools(notary, keyring, courier, self._submitter, self._draw)
         self.tickets = Tickets(notary, keyring, courier, self._draw)

@@ -17,10 +17,12 @@ import uvloop
 from quorate.crypto import ristretto
 from quorate.doors import rest
 from quorate.doors.desks import desks_of
+from quorate.doors.relay import AgentRelay
 from quorate.doors.verbs.operating import BACKUPS
-from quorate.doors.verbs.table import REGISTRY
+from quorate.doors.verbs.table import REGISTRY, RELAY
 from quorate.errors import QuorateError
 from quorate.node.config import NodeConfig, load_config
+from quorate.node.home import AGENT_SOCKET, AGENTS, MAIN_AGENT
 from quorate.node.shell import Shell
 from quorate.node.site.backup_shelf import BackupShelf
 from quorate.node.site.processes import LastError, leave_error
@@ -49,6 +51,8 @@ async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
     gc.set_threshold(50_000, 20, 20)
     await start(config, node)
     desks = {**desks_of(node), **({BACKUPS: BackupShelf(config, node, stop.set)} if config.name == "node" else {})}
+    if "requester" in desks:
+        desks[RELAY] = AgentRelay(Path(config.home) / AGENTS / MAIN_AGENT / AGENT_SOCKET)
     door = asyncio.ensure_future(rest.serve(desks, config.folder / "door.sock", config.door))
     waits = [asyncio.ensure_future(stop.wait()), asyncio.ensure_future(node.failed()), door]
     done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)

@@ -8,6 +8,8 @@ DOOR = "node/door.sock"
 """The socket of the user's node under QUORATE_HOME."""
 WARM = "warm"
 """The folder under QUORATE_HOME with the sockets and records of warm processes (`cli/warm/`)."""
+AGENTS, MAIN_AGENT, AGENT_SOCKET = "agents", "main", "agent.sock"
+"""Each agent has a folder with its socket in `agents`. The node relays to the one named `main`."""
 
 
 def home_path(given: str = "") -> str:

@@ -31,11 +31,13 @@ ACCESS, REGISTRY = "access", "registry"
 """Every process also has a `Gatekeeper`, which knows who calls, and a `Registry` with its tokens."""
 TENANTS, GRANTS, ISSUER = "tenants", "grants", "issuer"
 """Only a requester's node has tenants, grants and tickets."""
+AGENT, RELAY = "agent", "relay"
+"""An agent answers every role whose name begins with `agent`. The node has only a relay to it (`doors/relay.py`)."""
 HEX = re.compile(r"[0-9a-f]+")
 JOBS_PER_POINT = 4
 """A question that names many jobs costs more, because the node reads each of them."""
 _READING = (Scope.JOBS_READ, Scope.RESULTS_READ)
-_NAMING = ("job", "jobs", "digest", "contract", "account", "channel", "name", "tenant", "grant", "object")
+_NAMING = ("case", "job", "jobs", "digest", "contract", "account", "channel", "name", "tenant", "grant", "object")
 _LOGGED = re.compile(r"[A-Za-z0-9._-]{1,64}")
 
 Q = TypeVar("Q")
@@ -107,6 +109,8 @@ class Verb(Generic[Q, A]):
         return cast("A", answer)
 
     def _guarded(self, desks: Desks, caller: Caller, ask: Q) -> Awaitable[Any]:
+        if self.role.startswith(AGENT) and RELAY in desks:
+            return cast("Awaitable[Any]", desks[RELAY].relay(self, caller, ask))
         if self.role not in desks:
             fix = f"ask a node that has the role {self.role}" + ": the founder's" * (self.role == "authority")
             raise PolicyRefused(f"this node cannot answer {self.name}", field="role", limit=self.role, fix=fix)
@@ -114,6 +118,10 @@ class Verb(Generic[Q, A]):
         if caller.identities is None or self.guard is None:
             return run(ask)
         return self.guard(Visit(desks, caller, self, run), ask)
+
+    def at_desk(self, desks: Desks, caller: Caller, ask: Q) -> Awaitable[A]:
+        """Runs a relayed verb, whose caller the node has checked."""
+        return self._function(desks[self.role], caller, ask)
 
     @cached_property
     def guard(self) -> Guard | None:

@@ -36,6 +36,7 @@ from quorate.model.json_form import from_plain
 from quorate.model.views import NO_STAKE, NetworkView, NodeView
 from quorate.node.config import check_socket_path, load_config, load_genesis
 from quorate.node.home import DOOR, WARM, start_command, stop_command
+from quorate.node.site.agents import stop_agents
 from quorate.node.site.configs import AS_BEFORE, Switches, checked_switches, configure, process_names
 from quorate.node.site.processes import (
     RECORD,
@@ -319,6 +320,7 @@ def memory_kib(pid: int) -> int:
 def down(home: Path, *, purge: bool = False) -> list[str]:
     """Stops every recorded process, the requester's side first, and returns the names of those that ran. With `purge`,
     it also removes the whole network with its keys. It may be called if nothing runs."""
+    agents = [f"agent {name}" for name in stop_agents(home)]
     end_supervisor(home)
     running = [process for process in recorded(home) if is_alive(process)]
     stop(running)
@@ -327,7 +329,7 @@ def down(home: Path, *, purge: bool = False) -> list[str]:
     _end_warm(home)
     if purge and any((home / name).exists() for name in ("network.cbor", "authority.key", "node/identity.key")):
         remove_site(home)
-    return [process.name for process in running]
+    return [*agents, *(process.name for process in running)]
 
 
 def _end_warm(home: Path) -> None:
@@ -343,7 +345,7 @@ def _end_warm(home: Path) -> None:
 def remove_site(home: Path) -> None:
     """Removes only files that a network has made. A folder with other files stays."""
     others = (path.name for path in home.glob("client-*"))
-    for name in ("client", "artefacts", *others, *process_names(home)):
+    for name in ("client", "artefacts", "agents", *others, *process_names(home)):
         shutil.rmtree(home / name, ignore_errors=True)
     for name in ("network.cbor", "authority.pem", "authority.key", "artefact.key", RECORD, SUPERVISOR, SUPERVISOR_LOG):
         (home / name).unlink(missing_ok=True)

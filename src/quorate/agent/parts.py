@@ -1,0 +1,29 @@
+"""Puts an agent together.
+
+To add a part, write its class in a file of this folder, and make it in `Agent.__init__`. If it answers verbs, give it a
+role in `doors/verbs/table.py` whose name begins with `agent`, and add it to `desks`. The node relays each such role. If
+it works in the background, add that to `run`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from quorate.agent.desk import AgentDesk
+from quorate.agent.tools import AgentTools
+from quorate.doors.verbs.table import AGENT, Desks
+
+
+class Agent:
+    def __init__(self, tools: AgentTools) -> None:
+        self.tools = tools
+        self.desks: Desks = {
+            AGENT: AgentDesk(tools),
+        }
+
+    async def run(self, ready: Callable[[], None]) -> None:
+        """Works until it is cancelled. Calls `ready` when the desks may be asked."""
+        async with asyncio.TaskGroup() as duties:
+            duties.create_task(self.tools.journal.keep_saving())
+            ready()

@@ -1,0 +1,138 @@
+"""The part of the client that talks to the agent: signed texts, events and cases."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
+from pathlib import Path
+from typing import Any, Literal, TypeVar
+
+from quorate.client.courier import Courier
+from quorate.doors.relay import AgentRelay
+from quorate.doors.verbs import OWNER, Verb
+from quorate.doors.verbs import clauses as verbs
+from quorate.errors import InvalidField
+from quorate.model.case_views import (
+    AgentView,
+    CaseList,
+    CaseStanding,
+    CaseView,
+    EventAnswer,
+    RewindOrder,
+    TextKind,
+    TextOrder,
+    TextView,
+)
+from quorate.node.home import AGENT_SOCKET
+from quorate.node.site.agents import agent_folder
+
+Q = TypeVar("Q")
+A = TypeVar("A")
+
+WAIT_MS = 10_000
+
+
+class Clauses:
+    """Name a case by its id, or by the beginning of it. Without `socket_path`, the node's own agent answers."""
+
+    def __init__(self, courier: Courier, socket_path: Path | None = None) -> None:
+        self._courier = courier
+        self._relay = socket_path and AgentRelay(socket_path)
+
+    def of_agent(self, home: Path, name: str) -> Clauses:
+        """The same for a further agent on this machine."""
+        return Clauses(self._courier, agent_folder(home, name) / AGENT_SOCKET)
+
+    def ask(self, verb: Verb[Q, A], question: Q) -> Awaitable[A]:
+        """Asks any verb of this agent."""
+        return self._relay.relay(verb, OWNER, question) if self._relay else self._courier.ask(verb, question)
+
+    async def agent(self) -> AgentView:
+        return await self.ask(verbs.agent_state, None)
+
+    async def publish(self, envelope: bytes, files: Iterable[bytes] = ()) -> TextView:
+        """Raises BadText, TooFewSignatures or StaleText."""
+        return await self.ask(verbs.publish_text, TextOrder(envelope, tuple(files)))
+
+    async def texts(self) -> tuple[TextView, ...]:
+        return (await self.ask(verbs.list_texts, None)).texts
+
+    async def text(self, name: str, kind: TextKind = "clause") -> TextView:
+        return await self.ask(verbs.show_text, verbs.TextName(name, kind))
+
+    async def withdraw(self, name: str, kind: TextKind = "clause") -> TextView:
+        return await self.ask(verbs.withdraw_text, verbs.TextName(name, kind))
+
+    async def send_event(self, envelope: bytes) -> EventAnswer:
+        """Raises BadEvent, EventConflict, or QueueFull with the time to come back."""
+        return await self.ask(verbs.send_event, envelope)
+
+    async def cases(self, clause: str = "", state: Literal["any", CaseStanding] = "any", limit: int = 50) -> CaseList:
+        return await self.ask(verbs.list_cases, verbs.CaseFilter(clause, state, limit))
+
+    async def case(self, case: str) -> CaseView:
+        return await self.ask(verbs.show_case, verbs.CaseName(case_named(case)))
+
+    async def watch(self, case: str) -> AsyncIterator[CaseView]:
+        """Yields the case at each change, until it has ended."""
+        yield (view := await self.case(case))
+        while not view.ended:
+            seen, view = view, await self.ask(verbs.show_case, verbs.CaseName(view.case, view.changes, WAIT_MS))
+            if view.changes != seen.changes:
+                yield view
+
+    async def wait(self, case: str) -> CaseView:
+        """The case at its end."""
+        return [view async for view in self.watch(case)][-1]
+
+    async def rewind(self, case: str, step: str, reason: str) -> CaseView:
+        """Goes on at `step` as a new attempt. Raises NotFinished while the case is open."""
+        view = await self.case(case)
+        return await self.ask(verbs.rewind_case, RewindOrder(view.case, view.attempt, step, reason))
+
+
+class BlockingClauses:
+    """`Clauses` without asyncio."""
+
+    def __init__(self, clauses: Clauses, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
+        self._clauses, self._runner = clauses, run
+
+    def _run(self, work: Coroutine[Any, Any, A]) -> A:
+        answer: A = self._runner(work)
+        return answer
+
+    def agent(self) -> AgentView:
+        return self._run(self._clauses.agent())
+
+    def publish(self, envelope: bytes, files: Iterable[bytes] = ()) -> TextView:
+        return self._run(self._clauses.publish(envelope, files))
+
+    def texts(self) -> tuple[TextView, ...]:
+        return self._run(self._clauses.texts())
+
+    def text(self, name: str, kind: TextKind = "clause") -> TextView:
+        return self._run(self._clauses.text(name, kind))
+
+    def withdraw(self, name: str, kind: TextKind = "clause") -> TextView:
+        return self._run(self._clauses.withdraw(name, kind))
+
+    def send_event(self, envelope: bytes) -> EventAnswer:
+        return self._run(self._clauses.send_event(envelope))
+
+    def cases(self, clause: str = "", state: Literal["any", CaseStanding] = "any", limit: int = 50) -> CaseList:
+        return self._run(self._clauses.cases(clause, state, limit))
+
+    def case(self, case: str) -> CaseView:
+        return self._run(self._clauses.case(case))
+
+    def wait(self, case: str) -> CaseView:
+        return self._run(self._clauses.wait(case))
+
+    def rewind(self, case: str, step: str, reason: str) -> CaseView:
+        return self._run(self._clauses.rewind(case, step, reason))
+
+
+def case_named(case: str) -> str:
+    text = case.strip().lower()
+    if not 4 <= len(text) <= 64 or text.strip("0123456789abcdef"):
+        raise InvalidField(ascii(case[:80]), field="case", limit="4 to 64 of 0-9a-f", fix="quorate case list")
+    return text
