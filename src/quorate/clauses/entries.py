@@ -129,14 +129,19 @@ class StepInput(_Fields, frozen=True, kw_only=True):
 
 
 class StepSubmitted(_OfStep, frozen=True, kw_only=True, tag="submitted"):
+    """`opening` is a private file with the salt of a sealed job's commitment to its input (`JobKeys.secret.salt`). With
+    it, a reader can see that the job got exactly these inputs."""
+
     job: str
     program: FileName
     private: bool
     inputs: tuple[StepInput, ...]
+    opening: FileName | None = None
 
 
 class StepVoted(_OfStep, frozen=True, kw_only=True, tag="vote"):
-    """The job has ended. Only a `verified` step has an `output`, which is salted if the step is private."""
+    """The job has ended. Only a `verified` step has an `output`, which is salted if the step is private. See
+    `step_files.KeptOutput`."""
 
     job: str
     verified: bool
