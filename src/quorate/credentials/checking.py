@@ -1,0 +1,179 @@
+"""Says what a credential proves at a given time, from the DID documents and status lists that are handed in.
+
+Whoever asks names the issuers that count: a signed policy, a signed clause, or a person at the prompt. A credential
+whose status list is missing proves nothing. All known lists count, also those with a later date, so that neither an
+old list nor a clock that was set back undoes a revocation. `Trust.as_of` gives what was known at an earlier time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import lru_cache
+from typing import Literal, TypeAlias
+
+import msgspec
+
+from quorate.credentials import openvc
+from quorate.credentials.dids import Documents, PublicJwk, day_of, identities_of, require_in_force, signing_key
+from quorate.credentials.tokens import KINDS, RESERVED, TYPE_PREFIX, CredentialFields, ListText, read_credential
+from quorate.errors import BadCredential, MissingExtra, RevokedCredential
+from quorate.model.units import NodeId
+
+CredentialStatus = Literal["valid", "revoked", "suspended"]
+STATUSES: tuple[CredentialStatus, ...] = ("valid", "revoked", "suspended")
+"""In the order of their numbers in a status list."""
+STATUSES_BYTES_MAX = 256 * 1024
+EARLY_MS = 60_000
+"""The issuer's clock may be so far ahead."""
+ClaimValue: TypeAlias = str | int | bool
+Claims: TypeAlias = Mapping[str, ClaimValue]
+
+
+class Proved(msgspec.Struct, frozen=True):
+    """A credential that holds. `claims` has those that its holder has disclosed."""
+
+    id: str
+    issuer: str
+    subject: str
+    kind: str
+    claims: dict[str, ClaimValue]
+    issued_ms: int
+    expires_ms: int
+
+
+@dataclass(frozen=True, eq=False)
+class Trust:
+    """The DID documents and status lists of one machine or one export."""
+
+    documents: Documents = field(default_factory=dict)
+    lists: tuple[ListText, ...] = ()
+
+    def identities(self, did: str, at_ms: int) -> frozenset[NodeId]:
+        return identities_of(did, self.documents, at_ms)
+
+    def as_of(self, at_ms: int) -> Trust:
+        """Without the lists that came later. The first list of each name stays: before it, nothing else is known."""
+        first: dict[tuple[str, str], ListText] = {}
+        for one in sorted(self.lists, key=lambda one: one.fields.issued_ms):
+            first.setdefault((one.fields.iss, one.fields.sub), one)
+        kept = (one for one in self.lists if one.fields.issued_ms <= at_ms or one in first.values())
+        return Trust(self.documents, tuple(kept))
+
+    def lists_for(self, fields: CredentialFields, at_ms: int) -> list[tuple[ListText, bytes]]:
+        """The genuine lists that have this credential, the oldest first."""
+        found = []
+        for one in self.lists:
+            if (one.fields.iss, one.fields.sub) == (fields.iss, fields.status.status_list.uri):
+                with suppress(BadCredential, RevokedCredential):
+                    found.append((one, statuses_of(one, self.documents, at_ms)))
+        return sorted(found, key=lambda pair: pair[0].fields.issued_ms)
+
+
+def statuses_of(text: ListText, documents: Documents, at_ms: int) -> bytes:
+    """Raises unless the list's issuer has signed it with a key that counts."""
+    key = signing_key(text.fields.iss, text.key_id, documents)
+    require_in_force(key, text.fields.issued_ms, at_ms)
+    return _statuses(text.token, key.public_key_jwk)
+
+
+@lru_cache(maxsize=1024)
+def _statuses(token: str, jwk: PublicJwk) -> bytes:
+    if len(statuses := openvc.verified_statuses(token, jwk)) > STATUSES_BYTES_MAX:
+        raise BadCredential(f"unpacks to {len(statuses):,} bytes", field="status list", limit=f"{STATUSES_BYTES_MAX:,}")
+    return statuses
+
+
+@lru_cache(maxsize=16_384)
+def _claims(presentation: str, jwk: PublicJwk) -> tuple[tuple[str, ClaimValue], ...]:
+    fields = openvc.verified_fields(presentation, jwk).items()
+    return tuple(
+        sorted((name, value) for name, value in fields if name not in RESERVED and isinstance(value, str | int))
+    )
+
+
+def signed_content(presentation: str, documents: Documents, at_ms: int) -> Proved:
+    """Checks the issuer's signature only: not the end of the credential, and not its status."""
+    name, key_id, fields = read_credential(presentation)
+    key = signing_key(fields.iss, key_id, documents)
+    claims = dict(_claims(presentation, key.public_key_jwk))
+    require_in_force(key, 1000 * fields.iat, at_ms)
+    kind = fields.vct.removeprefix(TYPE_PREFIX)
+    if kind not in KINDS or kind == fields.vct:
+        raise BadCredential(f"is of the type {fields.vct}", field="credential", limit=f"{TYPE_PREFIX}{'|'.join(KINDS)}")
+    return Proved(name, fields.iss, fields.sub, kind, claims, 1000 * max(fields.iat, fields.nbf), 1000 * fields.exp)
+
+
+def status_of(fields: CredentialFields, trust: Trust, at_ms: int) -> CredentialStatus:
+    """A revocation in any list is final. A suspension holds until a newer list lifts it."""
+    lists, fix = trust.lists_for(fields, at_ms), "quorate credential trust FILE, with the issuer's newest status list"
+    if not lists:
+        raise BadCredential(f"no list of {fields.iss} is here", field="status list", fix=fix)
+    index, newest = fields.status.status_list.idx, lists[-1][0].fields
+    found = [(one.fields.issued_ms, openvc.status_at(data, index, one.fields.status_list.bits)) for one, data in lists]
+    if any(status == STATUSES.index("revoked") for _, status in found):
+        return "revoked"
+    if newest.exp is not None and 1000 * newest.exp <= at_ms:
+        raise BadCredential(f"ended on {day_of(1000 * newest.exp)}", field="status list", fix=fix)
+    return "suspended" if max(found)[1] else "valid"
+
+
+def proved(presentation: str, trust: Trust, issuers: Collection[str], at_ms: int) -> Proved:
+    """Raises BadCredential, RevokedCredential or MissingExtra unless the credential holds at that time."""
+    name, _, fields = read_credential(presentation)
+    about = f"credential {name}"
+    if fields.iss not in issuers:
+        limit = ", ".join(sorted(issuers)[:4]) or "no issuer is named"
+        raise BadCredential(f"its issuer {fields.iss} is not trusted", field=about, limit=limit)
+    found = signed_content(presentation, trust.documents, at_ms)
+    if at_ms + EARLY_MS < found.issued_ms:
+        raise BadCredential(f"begins only on {day_of(found.issued_ms)}", field=about, fix="check the clock")
+    if at_ms >= found.expires_ms:
+        raise BadCredential(f"expired on {day_of(found.expires_ms)}", field=about, fix="ask its issuer for a new one")
+    if (status := status_of(fields, trust, at_ms)) != "valid":
+        raise RevokedCredential(f"is {status}", field=about, fix=f"ask {fields.iss} why")
+    return found
+
+
+def holding(
+    presentations: Iterable[str], subject: str, trust: Trust, issuers: Collection[str], at_ms: int
+) -> dict[str, Proved]:
+    """Those of the presentations that hold and are about `subject`. It never raises: what fails proves nothing."""
+    found = {}
+    for presentation in presentations if issuers else ():
+        with suppress(BadCredential, RevokedCredential, MissingExtra):
+            if read_credential(presentation).fields.sub == subject:
+                found[presentation] = proved(presentation, trust, issuers, at_ms)
+    return found
+
+
+def claims_of(credentials: Iterable[Proved], kind: str) -> dict[str, ClaimValue]:
+    """The claims of all credentials of this kind. A claim on which two of them disagree is not proven."""
+    values: dict[str, list[ClaimValue]] = {}
+    for one in credentials:
+        for name, value in one.claims.items() if one.kind == kind else ():
+            values.setdefault(name, []).append(value)
+    return {name: said[0] for name, said in sorted(values.items()) if len(set(map(repr, said))) == 1}
+
+
+def demanded(
+    presentations: Sequence[str], about: tuple[str, str], trust: Trust, issuers: Collection[str], at_ms: int
+) -> str:
+    """The first presentation that holds. `about` is its kind and its subject. Raises with the reason if none holds."""
+    kind, subject = about
+    refusal: BadCredential | RevokedCredential = BadCredential(
+        f"{subject[:23]} has no credential as a {kind}",
+        field="credential",
+        limit=f"issued by {', '.join(sorted(issuers)[:4])}",
+        fix=f"quorate credential issue {kind} FILE, or quorate credential trust FILE",
+    )
+    for presentation in presentations:
+        fields = read_credential(presentation).fields
+        if (fields.vct, fields.sub) == (TYPE_PREFIX + kind, subject) and fields.iss in issuers:
+            try:
+                proved(presentation, trust, issuers, at_ms)
+                return presentation
+            except (BadCredential, RevokedCredential) as fault:
+                refusal = fault
+    raise refusal

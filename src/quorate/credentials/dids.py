@@ -1,0 +1,219 @@
+"""Finds the keys behind a DID, without the network: did:key, did:quorate, and did:web from documents that are here.
+
+A document lists its keys as verification methods (W3C Controlled Identifiers 1.0). A method has a JSON Web Key, which
+signs credentials, or names a Quorate `identity`, which signs clauses and events. A key that was rotated has the date
+`expires`: what it signed before still counts. From the date `revoked` on, nothing counts that the key has ever signed,
+because a thief can write any date.
+"""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Iterable, Mapping
+from datetime import UTC, datetime, timedelta
+from typing import Annotated
+
+import msgspec
+from msgspec.structs import replace
+
+from quorate.crypto.did import did_key, parse_did_key
+from quorate.crypto.signing import UNDATED_MS, node_id
+from quorate.errors import BadCredential, PeerError, RevokedCredential
+from quorate.model.grant import DID
+from quorate.model.identity import KeyBundle, Suite
+from quorate.model.units import NodeId
+
+DOCUMENT_BYTES_MAX = 32 * 1024
+KEY, WEB = "did:key:", "did:web:"
+_WEB = re.compile(r"did:web:[A-Za-z0-9][A-Za-z0-9._%:-]{0,199}")
+_QUORATE = re.compile(rf"{DID}[0-9a-f]{{64}}")
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_Date = Annotated[datetime, msgspec.Meta(tz=True)]
+Jwk = dict[str, str]
+
+
+class PublicJwk(msgspec.Struct, frozen=True, omit_defaults=True):
+    kty: str
+    crv: str = ""
+    x: str = ""
+    y: str = ""
+
+
+class DidKey(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
+    """One verification method."""
+
+    id: str
+    type: str
+    controller: str
+    public_key_jwk: PublicJwk | None = None
+    identity: str = ""
+    expires: _Date | None = None
+    revoked: _Date | None = None
+
+    def is_revoked(self, at_ms: int) -> bool:
+        return self.revoked is not None and ms_of(self.revoked) <= at_ms
+
+    def could_sign(self, at_ms: int) -> bool:
+        return not self.is_revoked(at_ms) and (self.expires is None or at_ms < ms_of(self.expires))
+
+
+class DidDocument(msgspec.Struct, frozen=True, rename="camel"):
+    """Only the keys that `assertion_method` names may sign."""
+
+    id: str
+    verification_method: Annotated[tuple[DidKey, ...], msgspec.Meta(max_length=64)] = ()
+    assertion_method: tuple[str, ...] = ()
+
+    @property
+    def keys(self) -> tuple[DidKey, ...]:
+        named = {self.whole(name) for name in self.assertion_method}
+        return tuple(key for key in self.verification_method if self.whole(key.id) in named)
+
+    def whole(self, key_id: str) -> str:
+        return self.id + key_id if key_id.startswith("#") else key_id
+
+
+Documents = Mapping[str, DidDocument]
+
+
+def ms_of(date: datetime) -> int:
+    return (date - _EPOCH) // timedelta(milliseconds=1)
+
+
+def date_of(at_ms: int) -> datetime:
+    return _EPOCH + timedelta(milliseconds=at_ms)
+
+
+def day_of(at_ms: int) -> str:
+    return f"{date_of(at_ms):%Y-%m-%d %H:%M} UTC"
+
+
+def require_web(did: str) -> str:
+    if not _WEB.fullmatch(did):
+        raise BadCredential(f"{did[:80]!r} is no did:web", field="did", fix="write it like did:web:met.example")
+    return did
+
+
+def read_document(data: bytes) -> DidDocument:
+    if len(data) > DOCUMENT_BYTES_MAX:
+        raise BadCredential(f"{len(data):,} bytes", field="DID document", limit=f"{DOCUMENT_BYTES_MAX:,} bytes")
+    try:
+        document = msgspec.json.decode(data, type=DidDocument)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as fault:
+        raise BadCredential(str(fault)[:200], field="DID document", fix="ask its owner for it again") from None
+    require_web(document.id)
+    if len({document.whole(key.id) for key in document.verification_method}) < len(document.verification_method):
+        raise BadCredential("two keys have one id", field="DID document", fix="give each key its own")
+    for key in document.verification_method:
+        if key.identity and not _QUORATE.fullmatch(key.identity):
+            raise BadCredential(f"{key.identity[:80]!r} is no did:quorate", field="identity", fix="quorate key show")
+    return document
+
+
+def document_bytes(document: DidDocument) -> bytes:
+    fields = {"@context": ["https://www.w3.org/ns/did/v1"], **msgspec.to_builtins(document)}
+    return msgspec.json.format(msgspec.json.encode(fields)) + b"\n"
+
+
+def documents_of(files: Iterable[bytes]) -> dict[str, DidDocument]:
+    """Raises BadCredential if two different documents claim one DID."""
+    found: dict[str, DidDocument] = {}
+    for document in map(read_document, files):
+        if found.setdefault(document.id, document) != document:
+            raise BadCredential(f"{document.id} has two documents", field="DID document", fix="keep the newer one")
+    return found
+
+
+def require_no_step_back(old: DidDocument, new: DidDocument) -> None:
+    """An old copy of a document must not bring back a key that has ended."""
+    for before in old.verification_method:
+        public = before.public_key_jwk, before.identity
+        again = [key for key in new.verification_method if (key.public_key_jwk, key.identity) == public]
+        for name in ("expires", "revoked"):
+            ended, dates = getattr(before, name), [getattr(key, name) for key in again] or [None]
+            if ended is not None and any(date is None or date > ended for date in dates):
+                fix = "get the newest document; it must keep the keys that have ended"
+                raise BadCredential(f"lacks the date `{name}` of {before.id[:120]}", field="DID document", fix=fix)
+
+
+def identities_of(did: str, documents: Documents, at_ms: int) -> frozenset[NodeId]:
+    """The Quorate identities that may sign for `did` at that time. A DID that cannot be resolved has none."""
+    if _QUORATE.fullmatch(did):
+        return frozenset({NodeId(bytes.fromhex(did.removeprefix(DID)))})
+    if did.startswith(KEY):
+        try:
+            return frozenset({node_id(parse_did_key(did))})
+        except PeerError:
+            return frozenset()
+    keys = documents[did].keys if did in documents else ()
+    named = (key.identity for key in keys if key.identity and key.could_sign(at_ms))
+    return frozenset(NodeId(bytes.fromhex(identity.removeprefix(DID))) for identity in named)
+
+
+def signing_key(did: str, key_id: str, documents: Documents) -> DidKey:
+    """The key with which `did` signs credentials and status lists. The caller judges its dates."""
+    if did.startswith(KEY):
+        return _key_of(did)
+    if did not in documents:
+        fix = "quorate credential trust FILE, with the DID document of the issuer"
+        raise BadCredential(f"no document of {did[:120]} is here", field="issuer", fix=fix)
+    document = documents[did]
+    for key in document.keys:
+        if key.public_key_jwk and document.whole(key.id) == document.whole(key_id):
+            return key
+    raise BadCredential(f"{did} has no key {key_id[:120]!r}", field="issuer", fix="get its newest DID document")
+
+
+def require_in_force(key: DidKey, signed_ms: int, at_ms: int) -> None:
+    """Raises unless a signature of `signed_ms` counts at `at_ms`."""
+    if key.is_revoked(at_ms):
+        raise RevokedCredential(f"its key {key.id[:120]} is revoked", field="issuer", fix="ask for a new credential")
+    if not key.could_sign(signed_ms):
+        raise BadCredential(f"its key {key.id[:120]} had ended when it signed", field="issuer", fix="ask for a new one")
+
+
+def _key_of(did: str) -> DidKey:
+    try:
+        bundle = parse_did_key(did)
+    except PeerError as fault:
+        raise BadCredential(f"is no did:key: {fault.message}", field="issuer") from None
+    if bundle.suite is not Suite.ED25519:
+        raise BadCredential(f"has a key of {bundle.suite}", field="issuer", limit="a did:key of Ed25519")
+    return DidKey(f"{did}#{did.removeprefix(KEY)}", "JsonWebKey", did, jwk_of(bundle.ed25519))
+
+
+def jwk_of(ed25519: bytes) -> PublicJwk:
+    return PublicJwk("OKP", "Ed25519", base64.urlsafe_b64encode(ed25519).rstrip(b"=").decode())
+
+
+def did_of_key(ed25519: bytes) -> str:
+    return did_key(KeyBundle(suite=Suite.ED25519, created_ms=UNDATED_MS, ed25519=ed25519, ml_dsa=b""))
+
+
+def with_keys(document: DidDocument, ed25519: bytes, identity: str, at_ms: int) -> DidDocument:
+    """The document in which this key and this identity sign. All others are rotated out."""
+    did, wanted = document.id, {(jwk_of(ed25519), ""), (None, identity)}
+    date = date_of(at_ms)
+    keys = [
+        key if (key.public_key_jwk, key.identity) in wanted or key.expires else replace(key, expires=date)
+        for key in document.verification_method
+    ]
+    known = {(key.public_key_jwk, key.identity) for key in keys}
+    if (jwk_of(ed25519), "") not in known:
+        keys.append(DidKey(f"{did}#key-{len(keys) + 1}", "JsonWebKey", did, jwk_of(ed25519)))
+    if (None, identity) not in known:
+        keys.append(DidKey(f"{did}#key-{len(keys) + 1}", "QuorateIdentity", did, identity=identity))
+    return DidDocument(did, tuple(keys), tuple(key.id for key in keys))
+
+
+def with_revoked(document: DidDocument, name: str, at_ms: int) -> DidDocument:
+    """`name` is what follows the # in the id of a key."""
+    keys = document.verification_method
+    if not any(key.id.endswith(f"#{name}") for key in keys):
+        known = ", ".join(key.id.rpartition("#")[2] for key in keys)
+        raise BadCredential(f"{document.id} has no key {name[:64]!r}", field="key", limit=f"one of {known}")
+    ended = (
+        replace(key, revoked=key.revoked or date_of(at_ms)) if key.id.endswith(f"#{name}") else key for key in keys
+    )
+    return replace(document, verification_method=tuple(ended))

@@ -1,0 +1,109 @@
+"""SD-JWT VC (RFC 9901) and token status lists, through `openvc-core`. It is loaded at the first use.
+
+The library would judge dates by today's clock. So it checks signatures and disclosures only, and `checking.py` judges
+the dates as of the time that it is asked about.
+"""
+
+from __future__ import annotations
+
+import base64
+import importlib
+import json
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+import msgspec
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from quorate.credentials.dids import PublicJwk
+from quorate.errors import BadCredential, MissingExtra
+
+_ANY_DATE_S = 10**10
+DECOYS = 2
+"""Digests that stand for no claim, so that a reader cannot be sure how many claims are hidden."""
+
+
+class IssuerKey:
+    """A plain Ed25519 key that signs nothing but credentials and status lists. `kid` is its id in the DID document."""
+
+    alg = "EdDSA"
+
+    def __init__(self, seed: bytes, kid: str = "") -> None:
+        self._private = Ed25519PrivateKey.from_private_bytes(seed)
+        self.public = self._private.public_key().public_bytes_raw()
+        self.kid = kid
+
+    def sign(self, signing_input: bytes) -> bytes:
+        return self._private.sign(signing_input)
+
+
+def _library(module: str) -> Any:
+    try:
+        return importlib.import_module(f"openvc.{module}")
+    except ImportError:
+        raise MissingExtra("openvc-core", "credentials") from None
+
+
+def require_library() -> None:
+    _library("proof.sd_jwt")
+
+
+@contextmanager
+def _refusing(field: str) -> Iterator[None]:
+    error = _library("errors").OpenvcError
+    try:
+        yield
+    except (error, ValueError, TypeError, OverflowError, RecursionError) as fault:
+        said = ascii(str(fault)[:160])[1:-1]
+        raise BadCredential(
+            f"is altered or malformed: {said}", field=field, fix="ask its issuer for it again"
+        ) from None
+
+
+def _suite() -> Any:
+    return _library("proof.sd_jwt").SdJwtVcProofSuite(leeway_s=_ANY_DATE_S)
+
+
+def signed_credential(fields: Mapping[str, Any], hidden: Iterable[str], key: IssuerKey) -> str:
+    with _refusing("credential"):
+        return str(_suite().issue(dict(fields), signing_key=key, disclosable=sorted(hidden), decoys=DECOYS))
+
+
+def verified_fields(presentation: str, jwk: PublicJwk) -> dict[str, Any]:
+    """What the issuer has signed and the holder has disclosed."""
+    with _refusing("credential"):
+        found = _suite().verify(presentation, public_key_jwk=msgspec.to_builtins(jwk), check_temporal=False)
+    return dict(found.claims)
+
+
+def signed_statuses(fields: Mapping[str, Any], statuses: bytes, key: IssuerKey) -> str:
+    """The library's own builder dates a list in whole seconds, which cannot order two changes of one second."""
+    packed = {"bits": 2, "lst": _library("status.token_status_list").encode_status_list(statuses)}
+    parts = {"typ": "statuslist+jwt", "alg": key.alg, "kid": key.kid}, {**fields, "status_list": packed}
+    signed = ".".join(_text(json.dumps(part, separators=(",", ":")).encode()) for part in parts)
+    return f"{signed}.{_text(key.sign(signed.encode()))}"
+
+
+def verified_statuses(token: str, jwk: PublicJwk) -> bytes:
+    with _refusing("status list"):
+        verify = _library("status.issue").verify_status_list_token
+        found = verify(token, public_key_jwk=msgspec.to_builtins(jwk), leeway_s=_ANY_DATE_S).get("status_list")
+        packed = found.get("lst") if isinstance(found, dict) else None
+        return bytes(_library("status.token_status_list").decode_status_list(packed))
+
+
+def status_at(statuses: bytes, index: int, bits: int) -> int:
+    with _refusing("status list"):
+        return int(_library("status.token_status_list").get_status(statuses, index, bits=bits))
+
+
+def with_status(statuses: bytes, index: int, status: int) -> bytes:
+    changed = bytearray(statuses)
+    with _refusing("status list"):
+        _library("status.token_status_list").set_status(changed, index, status, bits=2)
+    return bytes(changed)
+
+
+def _text(data: bytes) -> str:
+    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
