@@ -75,12 +75,12 @@ def statuses_of(text: ListText, documents: Documents, at_ms: int) -> bytes:
     """Raises unless the list's issuer has signed it with a key that counts."""
     key = signing_key(text.fields.iss, text.key_id, documents)
     require_in_force(key, text.fields.issued_ms, at_ms)
-    return _statuses(text.token, key.public_key_jwk)
+    return _statuses(text.token, key.public_key_jwk, text.fields.iat)
 
 
 @lru_cache(maxsize=1024)
-def _statuses(token: str, jwk: PublicJwk) -> bytes:
-    if len(statuses := openvc.verified_statuses(token, jwk)) > STATUSES_BYTES_MAX:
+def _statuses(token: str, jwk: PublicJwk, issued_s: int) -> bytes:
+    if len(statuses := openvc.verified_statuses(token, jwk, issued_s)) > STATUSES_BYTES_MAX:
         raise BadCredential(f"unpacks to {len(statuses):,} bytes", field="status list", limit=f"{STATUSES_BYTES_MAX:,}")
     return statuses
 

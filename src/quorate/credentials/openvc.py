@@ -19,7 +19,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from quorate.credentials.dids import PublicJwk
 from quorate.errors import BadCredential, MissingExtra
 
-_ANY_DATE_S = 10**10
+_LEEWAY_S = 86_400
+"""The most that the library allows. It still refuses a credential that is dated after tomorrow."""
 DECOYS = 2
 """Digests that stand for no claim, so that a reader cannot be sure how many claims are hidden."""
 
@@ -62,7 +63,7 @@ def _refusing(field: str) -> Iterator[None]:
 
 
 def _suite() -> Any:
-    return _library("proof.sd_jwt").SdJwtVcProofSuite(leeway_s=_ANY_DATE_S)
+    return _library("proof.sd_jwt").SdJwtVcProofSuite(leeway_s=_LEEWAY_S)
 
 
 def signed_credential(fields: Mapping[str, Any], hidden: Iterable[str], key: IssuerKey) -> str:
@@ -85,10 +86,10 @@ def signed_statuses(fields: Mapping[str, Any], statuses: bytes, key: IssuerKey) 
     return f"{signed}.{_text(key.sign(signed.encode()))}"
 
 
-def verified_statuses(token: str, jwk: PublicJwk) -> bytes:
+def verified_statuses(token: str, jwk: PublicJwk, issued_s: int) -> bytes:
     with _refusing("status list"):
         verify = _library("status.issue").verify_status_list_token
-        found = verify(token, public_key_jwk=msgspec.to_builtins(jwk), leeway_s=_ANY_DATE_S).get("status_list")
+        found = verify(token, public_key_jwk=msgspec.to_builtins(jwk), now=issued_s).get("status_list")
         packed = found.get("lst") if isinstance(found, dict) else None
         return bytes(_library("status.token_status_list").decode_status_list(packed))
 
