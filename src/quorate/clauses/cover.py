@@ -64,6 +64,9 @@ class Cover(NamedTuple):
             return None
         return Payout(event, record[:ID_BYTES], _number(record[ID_BYTES : ID_BYTES + 8]), record[ID_BYTES + 8 :])
 
+    def payouts(self) -> list[Payout]:
+        return [paid for key in self.state if key.startswith(b"p") and (paid := self.paid(key[1:]))]
+
     def due_micro(self, payout: Payout) -> int:
         """What this payout would move now. It is 0 if the event has got as much already."""
         paid = self.paid(payout.event)

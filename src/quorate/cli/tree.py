@@ -130,6 +130,7 @@ app.command(
 )
 app.command("quorate.cli.access.token:app", name="token", help="Let a program without a key use the node.")
 app.command("quorate.cli.compute:app", name="compute", help="The verbs of jobs once more: compute run is run.")
+app.command("quorate.cli.witness.cover:app", name="cover", help="Put money aside that witnesses pay out, once an event.")
 app.command("quorate.cli.runtime:app", name="runtime", help="Install Python for the providers of this machine.")
 app.command("quorate.cli.market.function:app", name="function", help="Sell functions of installed Python packages.")
 app.command(

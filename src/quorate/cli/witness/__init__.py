@@ -1,0 +1,1 @@
+"""The commands for witnesses, and for the covers that they pay from."""
