@@ -1,0 +1,58 @@
+"""Who must sign a text, and which text may replace another. Clauses, policies and orders share these rules."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from quorate.errors import BadText, StaleText, TooFewSignatures
+from quorate.texts.signed import SIGNERS_MAX, Resolver, SignedText, no_resolver, require_signed
+
+AUTHORITIES_MAX = SIGNERS_MAX // 2
+"""The old and the new authorities of a text must fit into one envelope."""
+_DID = re.compile(r"did:(quorate:[0-9a-f]{64}|key:z[0-9A-Za-z]{1,4990}|web:[\w.%:-]{1,250})", re.ASCII)
+
+
+class Authorities(NamedTuple):
+    dids: tuple[str, ...]
+    needed: int
+
+    def signers(self, text: SignedText, resolve: Resolver = no_resolver, name: str = "text") -> tuple[str, ...]:
+        """Raises TooFewSignatures or BadSignature."""
+        return require_signed(text, self.dids, self.needed, resolve, name)
+
+
+def did_named(word: str, names: Mapping[str, str], field: str) -> str:
+    """`word` is a DID, or a key of the text's table [names]."""
+    did = names.get(word, word)
+    if not _DID.fullmatch(did):
+        fix = f'write a DID, or put {word[:48]} = "did:..." under [names]; `quorate key list` shows yours'
+        raise BadText(f"{did[:90]!r} is no did:quorate, did:key or did:web", field=field, fix=fix)
+    return did
+
+
+def authorities_of(dids: Sequence[str], needed: int, name: str) -> Authorities:
+    if not 1 <= len(dids) <= AUTHORITIES_MAX:
+        raise BadText(f"names {len(dids)}", field=f"{name}: authorities", limit=f"1 to {AUTHORITIES_MAX}")
+    if twice := next((did for did in dids if dids.count(did) > 1), None):
+        raise BadText(f"names {twice[:80]} twice", field=f"{name}: authorities", fix="name each authority once")
+    if not 1 <= needed <= len(dids):
+        raise BadText(f"is {needed}", field=f"{name}: needed", limit=f"1 to {len(dids)}")
+    return Authorities(tuple(dids), needed)
+
+
+def require_successor(
+    text: SignedText, name: str, version: int, standing: tuple[int, Authorities], resolve: Resolver = no_resolver
+) -> None:
+    """A new version needs a higher number, and the authorities of the standing one as well as its own. Otherwise
+    anybody could replace a text by one that names only themselves."""
+    number, authorities = standing
+    if version <= number:
+        said = f"version {version} is not above {name}@{number}"
+        raise StaleText(said, field="version", fix=f"write version = {number + 1}, and sign again")
+    try:
+        authorities.signers(text, resolve, f"{name}@{number}")
+    except TooFewSignatures as lack:
+        lack.fix = f"the authorities of {name}@{number} must also sign the version that replaces it"
+        raise

@@ -1,0 +1,142 @@
+"""`SignedText`: a DSSE envelope over exact bytes, with several signatures. It does not depend on a network.
+
+Every signature covers DSSE's encoding of payload type and payload, so a signed event never passes as a signed clause.
+A signer is named by a DID:
+
+- `did:quorate:<id>` is an identity. The signature carries its public keys in the extra field `key`, and the id is their
+  digest. Both parts of the hybrid sign the SHA-256 of the encoding, in the domain of signed texts (protocol R9).
+- Any other DID is looked up by a resolver. A plain Ed25519 key signs the encoding itself, as every DSSE library does.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Collection, Sequence
+from typing import Annotated
+
+import msgspec
+from nacl.bindings import crypto_sign_open
+from nacl.exceptions import CryptoError
+
+from quorate.crypto.signing import Identity, node_id, verify
+from quorate.errors import BadSignature, BadText, MalformedBytes, TooFewSignatures
+from quorate.model.codec import decode, encode
+from quorate.model.grant import DID, did_of
+from quorate.model.identity import KeyBundle
+from quorate.model.units import Digest
+from quorate.texts.strict import Refusal, json_bytes, read_json, typed
+
+CLAUSE_TYPE = "application/vnd.quorate.clause+toml"
+POLICY_TYPE = "application/vnd.quorate.policy+toml"
+ORDER_TYPE = "application/vnd.quorate.order+toml"
+EVENT_TYPE = "application/cloudevents+json"
+SIGNERS_MAX = 32
+ENVELOPE_BYTES_MAX = 1 << 20
+_DOMAIN = "signed text"
+
+Resolver = Callable[[str], Sequence[bytes | KeyBundle]]
+"""Gives the keys of a DID: plain Ed25519 keys of 32 bytes, or bundles of identities. None if it knows no such DID."""
+
+
+def no_resolver(did: str) -> Sequence[bytes | KeyBundle]:
+    return ()
+
+
+class TextSignature(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    keyid: Annotated[str, msgspec.Meta(max_length=5000)]
+    sig: Annotated[bytes, msgspec.Meta(max_length=8192)]
+    key: Annotated[bytes, msgspec.Meta(max_length=4096)] = b""
+
+
+class SignedText(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
+    payload_type: Annotated[str, msgspec.Meta(max_length=200)]
+    payload: bytes
+    signatures: Annotated[tuple[TextSignature, ...], msgspec.Meta(max_length=SIGNERS_MAX)] = ()
+
+    @property
+    def digest(self) -> str:
+        """The SHA-256 of the text. More signatures do not change it."""
+        return hashlib.sha256(self.payload).hexdigest()
+
+    def to_bytes(self) -> bytes:
+        return json_bytes(self)
+
+    def signed_bytes(self) -> bytes:
+        """DSSE's pre-authentication encoding."""
+        kind = self.payload_type.encode()
+        return b"DSSEv1 %d %b %d %b" % (len(kind), kind, len(self.payload), self.payload)
+
+    def with_signature(self, signature: TextSignature) -> SignedText:
+        """It replaces an earlier signature of the same signer."""
+        others = (each for each in self.signatures if each.keyid != signature.keyid)
+        return SignedText(self.payload_type, self.payload, (*others, signature))
+
+    def signed_by(self, identity: Identity, did: str = "") -> SignedText:
+        """With one more signature. `did` is another name of the identity, which a resolver must know."""
+        signature = identity.sign(_DOMAIN, b"", _hashed(self.signed_bytes()))
+        return self.with_signature(TextSignature(did or did_of(identity.node_id), signature, encode(identity.bundle)))
+
+
+def sign(payload_type: str, payload: bytes, *identities: Identity) -> SignedText:
+    text = SignedText(payload_type, payload)
+    for identity in identities:
+        text = text.signed_by(identity)
+    return text
+
+
+def read_signed(data: bytes, payload_type: str | None, name: str = "envelope", error: Refusal = BadText) -> SignedText:
+    """Reads an envelope of this type, or of any. It checks no signature: `signers_of` does."""
+    text = typed(read_json(data, name, error, ENVELOPE_BYTES_MAX), SignedText, name, error)
+    if payload_type not in (None, text.payload_type):
+        raise error(f"holds {text.payload_type!r}", field=name, limit=str(payload_type))
+    return text
+
+
+def signers_of(text: SignedText, resolve: Resolver = no_resolver) -> tuple[str, ...]:
+    """The DIDs that have signed. One key counts once, also under two names. Raises BadSignature if any signature is
+    wrong or its signer is unknown."""
+    message, found = text.signed_bytes(), dict[bytes | KeyBundle, str]()
+    for signature in text.signatures:
+        key = next((key for key in _keys(signature, resolve) if _fits(key, message, signature.sig)), None)
+        if key is None:
+            said = f"the signature of {signature.keyid[:80]} does not fit this text"
+            raise BadSignature(said, field="signatures", fix="sign it again")
+        found.setdefault(key, signature.keyid)
+    return tuple(dict.fromkeys(found.values()))
+
+
+def require_signed(
+    text: SignedText, authorities: Collection[str], needed: int, resolve: Resolver = no_resolver, name: str = "text"
+) -> tuple[str, ...]:
+    """The authorities that have signed. Raises TooFewSignatures or BadSignature."""
+    signed = tuple(did for did in signers_of(text, resolve) if did in authorities)
+    if len(signed) < max(needed, 1):
+        said = f"{len(signed)} of {len(authorities)} authorities signed"
+        raise TooFewSignatures(said, field=name, limit=f"at least {needed}", fix="let another authority sign it")
+    return signed
+
+
+def _hashed(message: bytes) -> Digest:
+    return Digest(hashlib.sha256(message).digest())
+
+
+def _keys(signature: TextSignature, resolve: Resolver) -> Sequence[bytes | KeyBundle]:
+    if signature.keyid.startswith(DID):
+        try:
+            bundle = decode(signature.key, KeyBundle)
+        except MalformedBytes:
+            return ()
+        return (bundle,) if did_of(node_id(bundle)) == signature.keyid else ()
+    if not (keys := resolve(signature.keyid)):
+        raise BadSignature(f"no key of {signature.keyid[:80]} is known here", field="signatures")
+    return keys
+
+
+def _fits(key: bytes | KeyBundle, message: bytes, signature: bytes) -> bool:
+    try:
+        if isinstance(key, KeyBundle):
+            verify(node_id(key), key, _DOMAIN, b"", _hashed(message), signature)
+            return True
+        return (len(key), len(signature)) == (32, 64) and crypto_sign_open(signature + message, key) == message
+    except (BadSignature, CryptoError):
+        return False

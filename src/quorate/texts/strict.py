@@ -1,0 +1,134 @@
+"""Reads TOML and JSON from strangers, so that two readers cannot take one text for two things.
+
+Refused are a key given twice, NaN, infinities, integers beyond 64 bits, deep nesting, and strings with NUL or half a
+character. The last two matter because the CEL library ends a string at its first NUL.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+import tomllib
+from collections.abc import Mapping
+from datetime import UTC, datetime, timedelta
+from typing import Any, TypeVar
+
+import msgspec
+
+from quorate.errors import BadText, QuorateError
+
+TEXT_BYTES_MAX = 65_536
+DEPTH_MAX = 32
+_UNITS_MS = {"s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000, "y": 31_622_400_000}
+"""A year has 366 days, so that nothing is kept for less than the calendar says."""
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)", re.ASCII)
+_LONG_KEY = re.compile(
+    rf"^[ \t\[]*(?:(?:[\w-]++|\"(?:[^\"\\\n]|\\.)*+\"|'[^'\n]*+')[ \t]*+\.[ \t]*+){{{DEPTH_MAX}}}", re.M
+)
+_T = TypeVar("_T")
+Refusal = type[QuorateError]
+
+
+def read_toml(data: bytes, name: str, error: Refusal = BadText) -> dict[str, Any]:
+    """The table in `data`. `name` is what the error calls it."""
+    text = _text(data, name, error, TEXT_BYTES_MAX)
+    try:
+        if _LONG_KEY.search(text):  # tomllib takes quadratic time and memory for the parts of a dotted key
+            raise RecursionError
+        table = tomllib.loads(text)
+        require_plain(table)
+    except RecursionError:
+        raise error("is nested too deeply", field=name, limit=f"{DEPTH_MAX} levels") from None
+    except ValueError as fault:
+        raise error(f"is no valid TOML: {str(fault)[:200]}", field=name) from None
+    return table
+
+
+def read_json(data: bytes, name: str, error: Refusal = BadText, bytes_max: int = TEXT_BYTES_MAX) -> Any:
+    text = _text(data, name, error, bytes_max)
+    try:
+        value = json.loads(text, object_pairs_hook=_object)
+        require_plain(value)
+    except RecursionError:
+        raise error("is nested too deeply", field=name, limit=f"{DEPTH_MAX} levels") from None
+    except ValueError as fault:
+        raise error(f"is no strict JSON: {str(fault)[:200]}", field=name) from None
+    return value
+
+
+def json_bytes(value: object) -> bytes:
+    """One line with sorted keys."""
+    return msgspec.json.encode(value, order="sorted")
+
+
+def typed(value: object, kind: type[_T], name: str, error: Refusal = BadText) -> _T:
+    """`value` as a struct. The error names the key."""
+    try:
+        return msgspec.convert(value, kind)
+    except msgspec.ValidationError as fault:
+        said, _, place = str(fault).partition(" - at `$")
+        said = said.replace("Object contains unknown field", "unknown key")
+        said = said.replace("Object missing required field", "missing key")
+        key = place.strip("`.")[:100]
+        raise error(said[0].lower() + said[1:200], field=f"{name}: {key}" if key else name) from None
+
+
+def require_plain(value: object, depth: int = 0) -> None:
+    """Raises ValueError for a value that programs read differently, and RecursionError for a deep one."""
+    if depth > DEPTH_MAX:
+        raise RecursionError
+    if isinstance(value, str):
+        if "\0" in value or (not value.isascii() and re.search("[\ud800-\udfff]", value)):
+            raise ValueError("a string has NUL or half a character")
+    elif isinstance(value, float):
+        if not math.isfinite(value):
+            raise ValueError("NaN and infinity are no numbers")
+    elif isinstance(value, int):
+        if not -(1 << 63) <= value < 1 << 63:
+            raise ValueError("an integer has more than 64 bits")
+    elif isinstance(value, Mapping | list | tuple):
+        for each in (*value, *value.values()) if isinstance(value, Mapping) else value:
+            require_plain(each, depth + 1)
+
+
+def span_ms(text: str, field: str, error: Refusal = BadText) -> int:
+    found = re.fullmatch(r"([1-9][0-9]{0,5})([smhdwy])", text)
+    if not found or int(found[1]) * _UNITS_MS[found[2]] > 200 * _UNITS_MS["y"]:
+        fix = 'write a number and s, m, h, d, w or y, such as "2h"'
+        raise error(f"{text[:40]!r} is no span of time", field=field, limit="200y", fix=fix)
+    return int(found[1]) * _UNITS_MS[found[2]]
+
+
+def time_ms(text: object, field: str, error: Refusal = BadText) -> int:
+    """A time of RFC 3339. It must name its zone."""
+    try:
+        if isinstance(text, str) and _TIME.fullmatch(text):
+            return (datetime.fromisoformat(text).astimezone(UTC) - _EPOCH) // timedelta(milliseconds=1)
+    except (ValueError, OverflowError):
+        pass
+    raise error(f"{str(text)[:40]!r} is no time", field=field, fix="write it like 2030-06-01T06:00:00Z")
+
+
+def time_text(at_ms: int) -> str:
+    moment = _EPOCH + timedelta(milliseconds=at_ms)
+    return moment.isoformat(timespec="milliseconds" if at_ms % 1000 else "seconds").replace("+00:00", "Z")
+
+
+def _text(data: bytes, name: str, error: Refusal, bytes_max: int) -> str:
+    if len(data) > bytes_max:
+        raise error(f"has {len(data):,} bytes", field=name, limit=f"{bytes_max:,} bytes")
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        raise error("is not UTF-8", field=name) from None
+
+
+def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    found: dict[str, Any] = {}
+    for key, value in pairs:
+        if key in found:
+            raise ValueError(f"the key {key[:60]!r} is given twice")
+        found[key] = value
+    return found
