@@ -6,7 +6,7 @@ adapters of Chain are tested in `tests/world/`.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from quorate.model.consensus import Agreed, Extension, Proposal, SnapshotOffer
@@ -269,3 +269,22 @@ class Chunks(Protocol):
     def discard(self, data: Digest, number: int) -> None: ...
 
     def remove(self, data: Digest) -> None: ...
+
+
+class Folder(Protocol):
+    """Files that only their owner can read. A name is a relative path with `/`. Faults of the disk are WorldError."""
+
+    def read(self, name: str) -> bytes | None:
+        """The content, or None if there is no such file."""
+
+    def write(self, files: Mapping[str, bytes]) -> None:
+        """Returns when all files are durable. After a power cut, each has all of its old or all of its new content."""
+
+    def remove(self, name: str) -> None:
+        """Removes the file if it exists. A power cut may bring it back, unless `sync` has followed."""
+
+    def sync(self, folder: str) -> None:
+        """Makes the removals from this folder durable."""
+
+    def names(self, folder: str) -> list[str]:
+        """The files directly in this folder, in order, without its name."""

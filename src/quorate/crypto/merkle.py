@@ -2,11 +2,15 @@
 
 A tree of n leaves splits at the largest power of two below n. Leaves are digests with another domain, so that nobody
 can present a node as a leaf. A path lists the siblings from the leaf up (RFC 9162, section 2.1.3.2).
+
+The log of an agent has the same shape with the RFC's own hashes, so that other tools can read it: see `SHA256`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import hashlib
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
 
 from quorate.crypto.digests import digest_of_pairs
 from quorate.errors import BadSignature
@@ -16,6 +20,22 @@ NODE_DOMAIN = "merkle node"
 node_digest = digest_of_pairs(NODE_DOMAIN)
 """The node above a left and a right one."""
 _OTHER_ROOT = "the path leads to another root"
+
+
+class TreeHashes(NamedTuple):
+    """How one kind of tree hashes a leaf and a pair of nodes, and its root while it is empty."""
+
+    leaf: Callable[[bytes], Digest]
+    node: Callable[[bytes, bytes], Digest]
+    empty: Digest
+
+
+SHA256 = TreeHashes(
+    leaf=lambda data: Digest(hashlib.sha256(b"\x00" + data).digest()),
+    node=lambda left, right: Digest(hashlib.sha256(b"\x01" + left + right).digest()),
+    empty=Digest(hashlib.sha256().digest()),
+)
+"""The hashes of RFC 6962."""
 
 
 def levels(leaves: Sequence[Digest]) -> list[list[Digest]]:
@@ -48,7 +68,13 @@ def path(tree: Sequence[Sequence[Digest]], index: int) -> tuple[Digest, ...]:
     return tuple(siblings)
 
 
-def folded(leaf: Digest, index: int, size: int, siblings: Sequence[bytes]) -> Digest:
+def folded(
+    leaf: Digest,
+    index: int,
+    size: int,
+    siblings: Sequence[bytes],
+    above: Callable[[bytes, bytes], Digest] = node_digest,
+) -> Digest:
     """The root that follows from `leaf` at `index` of `size` leaves and its path. Raises BadSignature if the path has a
     wrong length."""
     if not 0 <= index < size:
@@ -59,7 +85,7 @@ def folded(leaf: Digest, index: int, size: int, siblings: Sequence[bytes]) -> Di
             if used == len(siblings):
                 raise BadSignature("too short", field="path")
             sibling = siblings[used]
-            node = node_digest(sibling, node) if index & 1 else node_digest(node, sibling)
+            node = above(sibling, node) if index & 1 else above(node, sibling)
             used += 1
         index, last = index >> 1, last >> 1
     if used != len(siblings):
@@ -71,6 +97,31 @@ def verify(expected_root: bytes, leaf: Digest, index: int, size: int, siblings: 
     """Raises BadSignature unless `leaf` stands at `index` of the `size` leaves under `expected_root`."""
     if folded(leaf, index, size, siblings) != expected_root:
         raise BadSignature(_OTHER_ROOT, field="path")
+
+
+def has_grown(hashes: TreeHashes, old: tuple[int, bytes], new: tuple[int, bytes], proof: Sequence[bytes]) -> bool:
+    """Whether `proof` shows that the `new` tree begins with the leaves of the `old` one. Each tree is its size and its
+    root (RFC 9162, section 2.1.4.2)."""
+    (old_size, old_root), (size, new_root) = old, new
+    if old_size == 0 or old_size >= size:
+        return not proof and (old == new or old == (0, hashes.empty))
+    index, last = old_size - 1, size - 1
+    while index & 1:
+        index, last = index >> 1, last >> 1
+    # The old root is a node of the new tree if the old size is a power of two. The proof then leaves it out.
+    nodes = list(proof) if index else [old_root, *proof]
+    if not nodes:
+        return False
+    before = after = nodes.pop(0)
+    while last:
+        if index ^ 1 <= last:
+            if not nodes:
+                return False
+            sibling = nodes.pop(0)
+            before = hashes.node(sibling, before) if index & 1 else before
+            after = hashes.node(sibling, after) if index & 1 else hashes.node(after, sibling)
+        index, last = index >> 1, last >> 1
+    return not nodes and (before, after) == (old_root, new_root)
 
 
 KnownNodes = dict[tuple[int, int], bytes]

@@ -6,6 +6,8 @@ bytes of the events.
 
 Each level is cut into tiles. A full tile never changes. Once it is on disk, it can be removed from memory, and is
 loaded again when an old path is needed.
+
+The log of an agent is the same tree with other hashes (`audit/log.py`).
 """
 
 from __future__ import annotations
@@ -14,7 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from quorate.crypto.digests import digest
-from quorate.crypto.merkle import NODE_DOMAIN
+from quorate.crypto.merkle import TreeHashes, node_digest
 from quorate.errors import InvalidField
 from quorate.model.units import DIGEST_BYTES, Digest
 
@@ -27,6 +29,9 @@ _TILE_BYTES = TILE_NODES * DIGEST_BYTES
 def event_leaf(event: bytes) -> Digest:
     """The leaf of an event, for `crypto.merkle.verify`."""
     return digest(EVENT_DOMAIN, event)
+
+
+_OF_EVENTS = TreeHashes(event_leaf, node_digest, EMPTY_ROOT)
 
 
 class Tile(NamedTuple):
@@ -48,7 +53,8 @@ def _nothing_put_away(level: int, number: int) -> bytes:
 class Journal:
     """Events are added at its end. `truncate` removes events that could not be saved."""
 
-    def __init__(self, find_tile: FindTile = _nothing_put_away) -> None:
+    def __init__(self, find_tile: FindTile = _nothing_put_away, hashes: TreeHashes = _OF_EVENTS) -> None:
+        self._hashes = hashes
         self._find_tile = find_tile
         self._levels: list[bytearray] = [bytearray()]
         self._away: list[int] = [0]
@@ -76,14 +82,14 @@ class Journal:
 
     def extend(self, events: Iterable[bytes]) -> None:
         for event in events:
-            self._append(event_leaf(event))
+            self._append(self._hashes.leaf(event))
 
     def _append(self, leaf: Digest) -> None:
         index, node, level = self._size, leaf, 0
         self._size += 1
         self._levels[0] += leaf
         while index % 2:
-            node = digest(NODE_DOMAIN, self._node(level, index - 1), node)
+            node = self._hashes.node(self._node(level, index - 1), node)
             index, level = index // 2, level + 1
             if level == len(self._levels):
                 self._levels.append(bytearray())
@@ -117,20 +123,46 @@ class Journal:
                 del nodes[: (full - self._away[level]) * DIGEST_BYTES]
                 self._away[level] = full
 
-    def root(self) -> Digest:
-        if not self._size:
-            return EMPTY_ROOT
-        top = self._right_edge()[-1]
-        return top if top is not None else self._node(len(self._right_edge()) - 1, 0)
+    def root(self, size: int | None = None) -> Digest:
+        """The root of the present log, or the one that it had with `size` events."""
+        size = self._past(size)
+        if not size:
+            return self._hashes.empty
+        edge = self._right_edge(size)
+        return edge[-1] if edge[-1] is not None else self._node(len(edge) - 1, 0)
 
-    def path(self, index: int) -> tuple[Digest, ...]:
-        """The path of event `index` in the present log, from the leaf up. Raises InvalidField if there is no such
-        event."""
-        if not 0 <= index < self._size:
-            raise InvalidField(str(index), field="index", limit=f"below {self._size}")
-        edge, siblings = self._right_edge(), []
-        for level in range(len(edge) - 1):
-            sibling, complete = index ^ 1, self._size >> level
+    def path(self, index: int, size: int | None = None) -> tuple[Digest, ...]:
+        """The path of event `index`, from the leaf up, in the present log or in that of `size` events. Raises
+        InvalidField if there is no such event."""
+        size = self._past(size)
+        if not 0 <= index < size:
+            raise InvalidField(str(index), field="index", limit=f"below {size}")
+        return self._siblings(0, index, size)
+
+    def growth(self, old_size: int, size: int | None = None) -> tuple[Digest, ...]:
+        """The proof for `crypto.merkle.has_grown`: the last complete subtree of the old log, and its path."""
+        size = self._past(size)
+        if not 0 <= old_size <= size:
+            raise InvalidField(str(old_size), field="size", limit=f"0 to {size}")
+        if old_size in (0, size):
+            return ()
+        level = (old_size & -old_size).bit_length() - 1
+        index = (old_size >> level) - 1
+        return (*([self._node(level, index)] if index else []), *self._siblings(level, index, size))
+
+    def nodes(self, level: int, start: int, stop: int) -> bytes:
+        """The complete nodes of `level` from `start` up to `stop`."""
+        return b"".join(self._node(level, index) for index in range(start, min(stop, self._size >> level)))
+
+    def _past(self, size: int | None) -> int:
+        if size is not None and not 0 <= size <= self._size:
+            raise InvalidField(str(size), field="size", limit=f"0 to {self._size}")
+        return self._size if size is None else size
+
+    def _siblings(self, lowest: int, index: int, size: int) -> tuple[Digest, ...]:
+        edge, siblings = self._right_edge(size), []
+        for level in range(lowest, len(edge) - 1):
+            sibling, complete = index ^ 1, size >> level
             if sibling < complete:
                 siblings.append(self._node(level, sibling))
             elif sibling == complete and (partial := edge[level]) is not None:
@@ -145,10 +177,9 @@ class Journal:
             return Digest(self._find_tile(level, number)[place * DIGEST_BYTES : (place + 1) * DIGEST_BYTES])
         return Digest(bytes(nodes[place * DIGEST_BYTES : (place + 1) * DIGEST_BYTES]))
 
-    def _right_edge(self) -> list[Digest | None]:
+    def _right_edge(self, size: int) -> list[Digest | None]:
         """The incomplete node at the right end of each level, up to the root. None if all nodes of the level are
         complete."""
-        size = self._size
         if self._edge_size == size:
             return self._edge
         edge: list[Digest | None] = [None]
@@ -157,7 +188,7 @@ class Journal:
             partial = edge[-1]
             if (size >> level) % 2:
                 last = self._node(level, (size >> level) - 1)
-                partial = digest(NODE_DOMAIN, last, partial) if partial is not None else last
+                partial = self._hashes.node(last, partial) if partial is not None else last
             edge.append(partial)
             level += 1
         self._edge, self._edge_size = edge, size

@@ -1,0 +1,90 @@
+"""The port `Folder` on a disk: files of mode 0600 in folders of mode 0700."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Mapping
+from pathlib import Path
+
+from quorate.adapters.files import (
+    create_private_file,
+    make_private_folder,
+    sync_descriptor,
+    sync_folder,
+    world_error,
+    write_all,
+)
+
+_UNFINISHED = ".new"
+
+
+class DiskFolder:
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    def read(self, name: str) -> bytes | None:
+        try:
+            return (self._path / name).read_bytes()
+        except FileNotFoundError:
+            return None
+        except OSError as fault:
+            raise world_error(fault, self._path / name, "reading") from None
+
+    def write(self, files: Mapping[str, bytes]) -> None:
+        paths = {self._path / name: content for name, content in files.items()}
+        folders = {path.parent for path in paths}
+        try:
+            for folder in folders:
+                if not folder.exists():
+                    make_private_folder(folder)
+            for path, content in paths.items():
+                _place(path, content)
+            for folder in folders:
+                sync_folder(folder)
+        except OSError as fault:
+            raise world_error(fault, self._path, "writing") from None
+
+    def remove(self, name: str) -> None:
+        path = self._path / name
+        try:
+            path.unlink(missing_ok=True)
+            _unfinished(path).unlink(missing_ok=True)
+        except OSError as fault:
+            raise world_error(fault, path, "removing") from None
+        if path.parent.suffix == ".p":
+            with contextlib.suppress(OSError):  # a log leaves one such folder behind for each of its tiles
+                path.parent.rmdir()
+
+    def sync(self, folder: str) -> None:
+        try:
+            sync_folder(self._path / folder)
+        except FileNotFoundError:
+            return
+        except OSError as fault:
+            raise world_error(fault, self._path / folder, "writing") from None
+
+    def names(self, folder: str) -> list[str]:
+        try:
+            with os.scandir(self._path / folder) as found:
+                return sorted(file.name for file in found if file.is_file() and not file.name.endswith(_UNFINISHED))
+        except FileNotFoundError:
+            return []
+        except OSError as fault:
+            raise world_error(fault, self._path / folder, "reading") from None
+
+
+def _unfinished(path: Path) -> Path:
+    return path.with_name(path.name + _UNFINISHED)
+
+
+def _place(path: Path, content: bytes) -> None:
+    fresh = _unfinished(path)
+    fresh.unlink(missing_ok=True)
+    descriptor = create_private_file(fresh)
+    try:
+        write_all(descriptor, content)
+        sync_descriptor(descriptor)
+    finally:
+        os.close(descriptor)
+    fresh.replace(path)
