@@ -9,6 +9,7 @@ from importlib.resources import files
 from typing import NamedTuple
 
 from blake3 import blake3
+from msgspec.structs import replace
 
 from quorate.clauses.entries import PaymentAsked
 from quorate.errors import BadContract, InvalidField
@@ -63,6 +64,9 @@ class Cover(NamedTuple):
             return None
         return Payout(event, record[:ID_BYTES], _number(record[ID_BYTES : ID_BYTES + 8]), record[ID_BYTES + 8 :])
 
+    def payouts(self) -> list[Payout]:
+        return [paid for key in self.state if key.startswith(b"p") and (paid := self.paid(key[1:]))]
+
     def due_micro(self, payout: Payout) -> int:
         """What this payout would move now. It is 0 if the event has got as much already."""
         paid = self.paid(payout.event)
@@ -114,7 +118,7 @@ def first_state(terms: CoverTerms) -> ContractState:
 
 def program_of(terms: CoverTerms) -> bytes:
     """The shipped binary, born with these terms."""
-    return binary.encode(_shipped()._replace(state_key=first_state(terms).key))
+    return binary.encode(replace(_shipped(), state_key=first_state(terms).key))
 
 
 def terms_of(program: bytes, state: Mapping[bytes, bytes]) -> CoverTerms:
