@@ -1,0 +1,103 @@
+"""What the rules of a policy may read at each of the four places where it is asked.
+
+Every field is always there, so a rule can only miss a field that is mistyped. The claims of credentials are the
+exception: `offer.proven` always has `region`, and any other claim only if it was shown.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Literal, TypeAlias
+
+import msgspec
+
+from quorate.model.cause import LABELS
+from quorate.model.grant import did_of
+from quorate.model.job import JobCore
+from quorate.model.offer import Offer
+from quorate.verify.methods import method_of
+
+AskedAt: TypeAlias = Literal["start", "offer", "provider", "read"]
+Fields: TypeAlias = dict[str, Any]
+BESIDE_JOB: dict[AskedAt, str] = {"start": "quota", "offer": "offer", "provider": "buyer", "read": "reader"}
+"""Each place has `job`, and one variable of its own."""
+SAMPLE: dict[str, Fields] = {
+    "job": {
+        **dict.fromkeys((*LABELS, "clause", "step", "requester", "kind", "program", "proof"), ""),
+        **dict.fromkeys(("private", "here", "drawn_by_ledger"), False),
+        **dict.fromkeys(("replicas", "budget_micro"), 1),
+    },
+    "quota": {"open": 0, "limit": 1},
+    "offer": {
+        **dict.fromkeys(("provider", "operator", "region", "device_class"), ""),
+        **dict.fromkeys(("base_micro", "per_mega_fuel_micro", "memory_bytes_max"), 1),
+        "isolation": ["seccomp"],
+        "proven": {"region": ""},
+    },
+    "buyer": {"node": "", "operator": ""},
+    "reader": {"name": "", "tenant": "", "account": "", "via": "session"},
+}
+"""Every field, with a value of its type."""
+
+
+class Question(msgspec.Struct, frozen=True):
+    """`other` is the variable that the place has beside `job`. If it is None, nobody knows it, and a rule that needs it
+    fails. A question about the quota has only `open`: each policy adds its own `limit`."""
+
+    at: AskedAt
+    job: Fields
+    other: Fields | None
+
+
+class JobQuestion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """All that is asked before a job starts. `open` counts the other jobs of its region that are under way. The log
+    keeps this beside each decision, so that the decision can be made again."""
+
+    at_ms: int
+    job: Fields
+    open: int
+    offers: tuple[Fields, ...]
+
+
+def job_facts(core: JobCore) -> Fields:
+    return {
+        **msgspec.structs.asdict(core.labels),
+        "clause": core.cause.clause.partition("@")[0] if core.cause else "",
+        "step": core.cause.step if core.cause else "",
+        "requester": did_of(core.requester),
+        "kind": core.program.kind,
+        "program": core.program.digest.hex(),
+        "proof": core.proof.method,
+        "private": core.privacy_level == "private",
+        "here": not method_of(core.proof).is_bought,
+        "drawn_by_ledger": core.is_drawn_by_ledger,
+        "replicas": core.proof.replicas,
+        "budget_micro": core.budget_micro,
+    }
+
+
+def offer_facts(offer: Offer, operator: str, claims: Mapping[str, Fields]) -> Fields:
+    """`claims` has what each issuer vouches for. Each policy makes `proven` of those that it trusts. If no ledger has
+    proven the operator, the field is missing, and a rule that needs it fails."""
+    return {
+        "provider": did_of(offer.provider),
+        **({"operator": operator} if operator else {}),
+        "region": offer.region,
+        "device_class": offer.device_class,
+        "base_micro": offer.prices.base_micro,
+        "per_mega_fuel_micro": offer.prices.per_mega_fuel_micro,
+        "memory_bytes_max": offer.memory_bytes_max,
+        "isolation": list(offer.isolation),
+        "claims": dict(claims),
+    }
+
+
+def proven_by(issuers: Iterable[str], claims: Mapping[str, Fields]) -> Fields:
+    """A claim on which two trusted issuers disagree is not proven."""
+    found: Fields = {}
+    disputed = set()
+    for issuer in issuers:
+        for name, value in claims.get(issuer, {}).items():
+            if repr(found.setdefault(name, value)) != repr(value):
+                disputed.add(name)
+    return {"region": ""} | ({name: found[name] for name in found if name not in disputed} if disputed else found)

@@ -1,0 +1,186 @@
+"""Reads the text of a policy, and that of an emergency order. Raises BadText, which names the key."""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import dataclass
+from datetime import datetime
+from functools import lru_cache
+from typing import Annotated, Any, NamedTuple
+
+import msgspec
+
+from quorate.errors import BadText
+from quorate.policy.facts import BESIDE_JOB, SAMPLE, AskedAt
+from quorate.texts.authorities import Authorities, authorities_of, did_named
+from quorate.texts.cel import Condition, ConditionList, tokens_of
+from quorate.texts.strict import read_toml, time_ms, typed
+
+RULES_MAX = 64
+ANY_REGION = "*"
+_Name = Annotated[str, msgspec.Meta(pattern=r"^[a-z][a-z0-9-]{0,47}\Z")]
+_Version = Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]
+_Jobs = Annotated[dict[str, Annotated[int, msgspec.Meta(ge=0, le=1_000_000)]], msgspec.Meta(max_length=256)]
+
+
+class _RuleKeys(msgspec.Struct, forbid_unknown_fields=True):
+    name: Annotated[str, msgspec.Meta(min_length=1, max_length=64)]
+    allow: str | None = None
+    deny: str | None = None
+    at: AskedAt | Annotated[list[AskedAt], msgspec.Meta(min_length=1)] | None = None
+
+
+class _PolicyKeys(msgspec.Struct, forbid_unknown_fields=True):
+    policy: _Name
+    version: _Version
+    rule: Annotated[list[_RuleKeys], msgspec.Meta(min_length=1, max_length=RULES_MAX)]
+    authorities: list[str] | None = None
+    needed: int | None = None
+    shadow: bool = False
+    issuers: Annotated[list[str], msgspec.Meta(max_length=16)] = []
+    names: dict[str, str] = {}
+    quota: _Jobs = {}
+
+
+class _OrderKeys(msgspec.Struct, forbid_unknown_fields=True):
+    order: _Name
+    version: _Version
+    policy: _Name
+    until: Any
+    raises: _Jobs
+    reason: Annotated[str, msgspec.Meta(max_length=500)] = ""
+
+
+class PolicyRule(NamedTuple):
+    """`reads` has a pair of variable and field for each field that it names. An empty field is the whole variable."""
+
+    name: str
+    allows: bool
+    condition: Condition
+    places: tuple[AskedAt, ...]
+    reads: frozenset[tuple[str, str]]
+
+
+class RulesAt(NamedTuple):
+    """The rules of one place. They read only these `fields` of its own variable."""
+
+    rules: tuple[PolicyRule, ...]
+    conditions: ConditionList
+    fields: tuple[str, ...]
+
+
+@dataclass(frozen=True, eq=False)
+class Policy:
+    """Without `authorities`, it is the operator's own, and the operator alone may replace it. `quota` says how many
+    jobs of a region may be under way at once."""
+
+    name: str
+    version: int
+    digest: str
+    authorities: Authorities | None
+    shadow: bool
+    issuers: tuple[str, ...]
+    quota: dict[str, int]
+    rules: tuple[PolicyRule, ...]
+    at: dict[AskedAt, RulesAt]
+
+    @property
+    def id(self) -> str:
+        return f"{self.name}@{self.version}"
+
+
+class EmergencyOrder(NamedTuple):
+    """Raises quotas of one policy until a date. It names no authorities, because those of the policy must sign it."""
+
+    name: str
+    version: int
+    digest: str
+    policy: str
+    until_ms: int
+    raises: dict[str, int]
+
+    @property
+    def id(self) -> str:
+        return f"{self.name}@{self.version}"
+
+
+def is_order(data: bytes, file: str = "policy") -> bool:
+    return "order" in read_toml(data, file)
+
+
+@lru_cache(maxsize=64)
+def read_policy(data: bytes, file: str = "policy") -> Policy:
+    keys = typed(read_toml(data, file), _PolicyKeys, file)
+    rules = tuple(_rule(one, file) for one in keys.rule)
+    names = [rule.name for rule in rules]
+    if twice := next((name for name in names if names.count(name) > 1), None):
+        raise BadText(f'two rules are called "{twice}"', field=f"{file}: rule", fix="give each its own name")
+    if not keys.issuers and (needy := next((rule for rule in rules if ("offer", "proven") in rule.reads), None)):
+        fix = 'name those whose credentials count: issuers = ["did:web:..."]'
+        raise BadText(f'is missing, and rule "{needy.name}" reads offer.proven', field=f"{file}: issuers", fix=fix)
+    return Policy(
+        name=keys.policy,
+        version=keys.version,
+        digest=hashlib.sha256(data).hexdigest(),
+        authorities=_authorities(keys, file),
+        shadow=keys.shadow,
+        issuers=tuple(did_named(word, keys.names, f"{file}: issuers") for word in keys.issuers),
+        quota=keys.quota,
+        rules=rules,
+        at={place: _rules_at(place, rules) for place in BESIDE_JOB},
+    )
+
+
+def read_order(data: bytes, file: str = "order") -> EmergencyOrder:
+    keys = typed(read_toml(data, file), _OrderKeys, file)
+    if not keys.raises:
+        raise BadText("is empty", field=f"{file}: raises", fix="write a region and its new quota, such as TG = 100")
+    until = keys.until.isoformat() if isinstance(keys.until, datetime) else keys.until
+    digest = hashlib.sha256(data).hexdigest()
+    return EmergencyOrder(keys.order, keys.version, digest, keys.policy, time_ms(until, f"{file}: until"), keys.raises)
+
+
+def _authorities(keys: _PolicyKeys, file: str) -> Authorities | None:
+    if keys.authorities is None and keys.needed is None:
+        return None
+    if keys.authorities is None or keys.needed is None:
+        raise BadText("authorities and needed go together", field=f"{file}: needed", fix="give both, or neither")
+    dids = [did_named(word, keys.names, f"{file}: authorities") for word in keys.authorities]
+    return authorities_of(dids, keys.needed, file)
+
+
+def _rule(keys: _RuleKeys, file: str) -> PolicyRule:
+    """A rule without `at` holds at every place that has the variables which it reads."""
+    if not keys.name.isprintable() or '"' in keys.name:
+        raise BadText(ascii(keys.name), field=f"{file}: rule", limit="a printable name without double quotes")
+    field, text = f'{file}: rule "{keys.name}"', keys.deny if keys.allow is None else keys.allow
+    if text is None or (keys.allow is not None and keys.deny is not None):
+        raise BadText("needs either allow or deny", field=field, fix="write a rule for each")
+    condition, reads = Condition(text, tuple(SAMPLE), field), _reads(text, field)
+    others = {variable for variable, _ in reads} - {"job"}
+    fitting = [place for place, own in BESIDE_JOB.items() if others <= {own}]
+    places = [keys.at] if isinstance(keys.at, str) else keys.at or fitting
+    if not fitting or not set(places) <= set(fitting):
+        limit = "job, and " + ", ".join(f"{own} at {place}" for place, own in BESIDE_JOB.items())
+        raise BadText(f"reads {' and '.join(sorted(others))} where that is not known", field=field, limit=limit)
+    return PolicyRule(keys.name, keys.allow is not None, condition, tuple(dict.fromkeys(places)), reads)
+
+
+def _reads(text: str, field: str) -> frozenset[tuple[str, str]]:
+    """The compiler finds no unknown field, and a sample does not reach one behind a false `&&`."""
+    tokens, found = [*tokens_of(text), "", ""], set()
+    for at, word in enumerate(tokens):
+        if word not in SAMPLE or (at > 1 and tokens[at - 1] == "." and tokens[at - 2] in (*SAMPLE, "proven")):
+            continue
+        name = tokens[at + 2] if tokens[at + 1] == "." else ""
+        if name and name not in SAMPLE[word]:
+            raise BadText(f"{word} has no field {name[:40]}", field=field, limit=", ".join(SAMPLE[word]))
+        found.add((word, name))
+    return frozenset(found)
+
+
+def _rules_at(place: AskedAt, all_rules: tuple[PolicyRule, ...]) -> RulesAt:
+    rules, own = tuple(rule for rule in all_rules if place in rule.places), BESIDE_JOB[place]
+    names = {name for rule in rules for variable, name in rule.reads if variable == own}
+    fields = tuple(SAMPLE[own]) if "" in names else tuple(sorted(names))
+    return RulesAt(rules, ConditionList([rule.condition for rule in rules]), fields)

@@ -1,0 +1,146 @@
+"""The policies and emergency orders that stand at one place, and which signed text may join them.
+
+A shadow version stands beside the version that is enforced, so that trying out a policy never lifts the old one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+
+from quorate.errors import BadText, PolicyRefused, StaleText, TooLarge
+from quorate.policy.read import ANY_REGION, EmergencyOrder, Policy, read_order, read_policy
+from quorate.texts.authorities import Authorities, require_successor
+from quorate.texts.signed import ORDER_TYPE, POLICY_TYPE, Resolver, SignedText, no_resolver, signers_of
+from quorate.texts.strict import time_text
+
+POLICIES_MAX, ORDERS_MAX = 16, 256
+
+
+def content_of(text: SignedText) -> Policy | EmergencyOrder:
+    if text.payload_type not in (POLICY_TYPE, ORDER_TYPE):
+        raise BadText(f"holds {text.payload_type!r}", field="envelope", limit="a policy or an order")
+    return read_order(text.payload) if text.payload_type == ORDER_TYPE else read_policy(text.payload)
+
+
+@dataclass(frozen=True, eq=False)
+class Rulebook:
+    """`texts` has the envelopes by digest, in the order in which they came. An expired order stays, so that nobody can
+    bring back an older version of it."""
+
+    policies: tuple[Policy, ...] = ()
+    orders: tuple[EmergencyOrder, ...] = ()
+    texts: dict[str, SignedText] = field(default_factory=dict)
+
+    @classmethod
+    def of(cls, texts: Iterable[SignedText]) -> Rulebook:
+        """From texts that were accepted earlier."""
+        book = cls()
+        for text in texts:
+            book = book.taking(text)
+        return book
+
+    def __bool__(self) -> bool:
+        return bool(self.policies)
+
+    @cached_property
+    def enforced(self) -> tuple[Policy, ...]:
+        return tuple(policy for policy in self.policies if not policy.shadow)
+
+    @cached_property
+    def shadows(self) -> tuple[Policy, ...]:
+        return tuple(policy for policy in self.policies if policy.shadow)
+
+    @cached_property
+    def issuers(self) -> tuple[str, ...]:
+        return tuple(sorted({issuer for policy in self.policies for issuer in policy.issuers}))
+
+    def in_force(self, at_ms: int) -> list[str]:
+        """The digests of the texts that a decision at that time rests on."""
+        return [one.digest for one in self.policies] + [one.digest for one in self.orders if at_ms < one.until_ms]
+
+    def limit(self, policy: Policy, region: str, at_ms: int) -> tuple[int, str] | None:
+        """How many jobs of the region may be under way, and the order that says so, if one does."""
+        if (usual := policy.quota.get(region, policy.quota.get(ANY_REGION))) is None:
+            return None
+        valid = (one for one in self.orders if one.policy == policy.name and at_ms < one.until_ms)
+        raised = [(one.raises.get(region, one.raises.get(ANY_REGION, 0)), one.id) for one in valid]
+        return max([(usual, ""), *raised], key=lambda pair: pair[0])
+
+    def authorities_for(self, content: Policy | EmergencyOrder) -> Authorities | None:
+        return content.authorities if isinstance(content, Policy) else self._ruling(content.policy).authorities
+
+    def checked(self, text: SignedText, now_ms: int, resolve: Resolver = no_resolver) -> tuple[str, ...]:
+        """Those who stand behind a text that may join. Raises BadText, StaleText, TooFewSignatures or BadSignature."""
+        content = content_of(text)
+        if isinstance(content, Policy):
+            self._require_new_policy(content, text, resolve)
+        else:
+            self._require_new_order(content, now_ms)
+        authorities = self.authorities_for(content)
+        return authorities.signers(text, resolve, content.id) if authorities else signers_of(text, resolve)
+
+    def taking(self, text: SignedText) -> Rulebook:
+        """The rulebook with a text that `checked` has passed."""
+        if text.digest in self.texts:
+            return self
+        content = content_of(text)
+        if isinstance(content, Policy):
+            book = self._with_policy(content)
+        else:
+            others = (one for one in self.orders if (one.policy, one.name) != (content.policy, content.name))
+            book = replace(self, orders=(*others, content))
+        kept = {one.digest for one in book.policies} | {one.digest for one in book.orders}
+        return replace(book, texts={key: one for key, one in (self.texts | {text.digest: text}).items() if key in kept})
+
+    def _with_policy(self, new: Policy) -> Rulebook:
+        """Orders end with the authorities that have signed them."""
+        stays = [one for one in self.policies if one.name != new.name or (new.shadow and not one.shadow)]
+        book = replace(self, policies=tuple(sorted([*stays, new], key=lambda one: (one.name, one.version))))
+        if self._named(new.name) and self._ruling(new.name).authorities != book._ruling(new.name).authorities:
+            return replace(book, orders=tuple(one for one in self.orders if one.policy != new.name))
+        return book
+
+    def _named(self, name: str) -> list[Policy]:
+        return [one for one in self.policies if one.name == name]
+
+    def _ruling(self, name: str) -> Policy:
+        """The version whose authorities count: the enforced one, if there is one."""
+        if not (named := self._named(name)):
+            raise BadText(f"no policy {name} stands here", field="order: policy", fix="publish the policy first")
+        return named[0]
+
+    def _require_new_policy(self, new: Policy, text: SignedText, resolve: Resolver) -> None:
+        if new.digest in self.texts:
+            return
+        if not (named := self._named(new.name)):
+            if len({one.name for one in self.policies}) >= POLICIES_MAX:
+                raise TooLarge("one too many", field="policy", limit=f"{POLICIES_MAX} names", fix="join two of them")
+            return
+        _require_newer(new, named[-1])
+        if authorities := named[0].authorities:
+            require_successor(text, new.name, new.version, (named[0].version, authorities), resolve)
+
+    def _require_new_order(self, new: EmergencyOrder, now_ms: int) -> None:
+        policy = self._ruling(new.policy)
+        if new.until_ms <= now_ms:
+            said = f"the order ended at {time_text(new.until_ms)}"
+            raise StaleText(said, field="until", fix="write a later date, and sign again")
+        if policy.authorities is None:
+            fix = "raise the quota in a new version of the policy"
+            raise PolicyRefused(f"{policy.id} names no authorities who could sign it", field="order", fix=fix)
+        if unknown := next((one for one in new.raises if not {one, ANY_REGION} & policy.quota.keys()), None):
+            limit = ", ".join(policy.quota) or "none"
+            raise BadText(f"{policy.id} has no quota for {unknown[:40]!r}", field="order: raises", limit=limit)
+        old = next((one for one in self.orders if (one.policy, one.name) == (new.policy, new.name)), None)
+        if old is None and len(self.orders) >= ORDERS_MAX:
+            raise TooLarge("one too many", field="order", limit=f"{ORDERS_MAX} names", fix="use an old name again")
+        if old is not None and old.digest != new.digest:
+            _require_newer(new, old)
+
+
+def _require_newer(new: Policy | EmergencyOrder, old: Policy | EmergencyOrder) -> None:
+    if new.version <= old.version:
+        said, fix = f"version {new.version} is not above {old.id}", f"write version = {old.version + 1}, and sign again"
+        raise StaleText(said, field="version", fix=fix)

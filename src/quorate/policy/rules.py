@@ -1,0 +1,107 @@
+"""Decides. A deny wins over any allow, silence is a no, and a rule that fails is a no.
+
+Several policies may stand side by side. Each of them must allow.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from quorate.errors import PolicyRefused
+from quorate.policy.facts import BESIDE_JOB, AskedAt, Fields, Question, proven_by
+from quorate.policy.read import Policy, RulesAt
+from quorate.texts.cel import Fault
+
+SILENCE = "no rule allows it"
+
+
+class Decision(NamedTuple):
+    """`policy` is name@version, and empty if no policy stands. `fault` says why the rule has failed, if it has."""
+
+    allowed: bool
+    policy: str = ""
+    rule: str = ""
+    fault: str = ""
+
+    @property
+    def reason(self) -> str:
+        rule = SILENCE if self.rule == SILENCE else f'rule "{self.rule}"'
+        return f"{self.policy}, {rule}" + (f", which fails: {self.fault}" if self.fault else "")
+
+    @property
+    def line(self) -> str:
+        return f"{'allowed' if self.allowed else 'refused'} by {self.reason}" if self.policy else "no policy stands"
+
+    def require(self, what: str, fix: str = "quorate policy try shows what the policy allows") -> None:
+        if not self.allowed:
+            raise PolicyRefused(f"{what} is {self.line}", field="policy", fix=fix)
+
+
+NO_POLICY = Decision(True)
+
+
+def decide(policies: Sequence[Policy], question: Question) -> Decision:
+    """The first no of any policy, or else the yes of the first one."""
+    return decide_each(policies, question.at, question.job, [question.other])[0]
+
+
+def decide_each(
+    policies: Sequence[Policy], at: AskedAt, job: Fields, others: Sequence[Fields | None]
+) -> list[Decision]:
+    """The decisions about one job with each of the others, such as all offers."""
+    found = [NO_POLICY] * len(others)
+    for policy in policies:
+        found = [
+            new if old is NO_POLICY or (old.allowed and not new.allowed) else old
+            for old, new in zip(found, _decisions(policy, at, job, others), strict=True)
+        ]
+    return found
+
+
+def answers(policy: Policy, question: Question) -> dict[str, bool | Fault]:
+    """What each rule of that place says, by its name."""
+    here = policy.at[question.at]
+    said = _answers(here, question.at, question.job, _seen(policy, here, question.other), is_plain=False)
+    return {rule.name: answer for rule, answer in zip(here.rules, said, strict=True)}
+
+
+def _decisions(policy: Policy, at: AskedAt, job: Fields, others: Sequence[Fields | None]) -> list[Decision]:
+    """Offers that differ only in what no rule reads are asked once."""
+    here, known, found = policy.at[at], dict[str, Decision](), []
+    # `repr` escapes NUL and half characters. Only facts with them need the slow check of `texts.cel`.
+    is_plain = "\\" not in repr(job)
+    for other in others:
+        seen = _seen(policy, here, other)
+        if (decision := known.get(key := repr(seen))) is None:
+            said = _answers(here, at, job, seen, is_plain=is_plain and "\\" not in key)
+            decision = known[key] = _weighed(policy, here, said)
+        found.append(decision)
+    return found
+
+
+def _seen(policy: Policy, here: RulesAt, other: Fields | None) -> Fields | None:
+    if other is None:
+        return None
+    seen = {name: other[name] for name in here.fields if name in other}
+    if "proven" in here.fields:
+        seen["proven"] = proven_by(policy.issuers, other.get("claims", {}))
+    return seen
+
+
+def _answers(here: RulesAt, at: AskedAt, job: Fields, seen: Fields | None, *, is_plain: bool) -> Sequence[bool | Fault]:
+    facts = {"job": job} if seen is None else {"job": job, BESIDE_JOB[at]: seen}
+    return here.conditions.answers(facts, is_plain=is_plain)
+
+
+def _weighed(policy: Policy, here: RulesAt, said: Sequence[bool | Fault]) -> Decision:
+    allowing = ""
+    for rule, answer in zip(here.rules, said, strict=True):
+        if answer is False:
+            continue
+        if isinstance(answer, Fault):
+            return Decision(False, policy.id, rule.name, answer.reason)
+        if not rule.allows:
+            return Decision(False, policy.id, rule.name)
+        allowing = allowing or rule.name
+    return Decision(bool(allowing), policy.id, allowing or SILENCE)

@@ -1,0 +1,79 @@
+"""Judges a job before it starts: the rules for its start, its region's quota, and the offers that are left.
+
+The ledger draws the members of a contract call or a jury, and no requester may narrow that draw. So such a job starts
+only if the rules for offers allow it whoever the provider is.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from quorate.errors import QuotaReached
+from quorate.policy.facts import JobQuestion, Question
+from quorate.policy.read import Policy
+from quorate.policy.rulebook import Rulebook
+from quorate.policy.rules import NO_POLICY, Decision, decide, decide_each
+
+QUOTA_AGAIN_S = 5
+NO_LIMIT = (1 << 63) - 1
+NOT_CHOSEN = "it needs the provider, and the ledger draws those of this job; let it spare job.drawn_by_ledger"
+
+
+class Judgement(NamedTuple):
+    """`is_full`: only the quota is in the way, so the job may come again. `offers` has a decision for each offer."""
+
+    start: Decision
+    is_full: bool = False
+    offers: tuple[Decision, ...] = ()
+
+    @property
+    def providers(self) -> int:
+        return sum(one.allowed for one in self.offers)
+
+    @property
+    def left_out(self) -> dict[str, int]:
+        return dict(sorted(Counter(one.rule for one in self.offers if not one.allowed).items()))
+
+    @property
+    def line(self) -> str:
+        gone = Counter(one.reason for one in self.offers if not one.allowed)
+        said = (f"{count} of {len(self.offers)} providers left out by {why}" for why, count in sorted(gone.items()))
+        return "; ".join((self.start.line, *said))
+
+    def require(self) -> None:
+        """Raises PolicyRefused, or QuotaReached with a time to come back."""
+        if self.is_full:
+            fix = "wait until a job has ended, or publish an emergency order"
+            raise QuotaReached(f"the job is {self.start.line}", field="quota", fix=fix).after(QUOTA_AGAIN_S)
+        self.start.require("the job")
+
+
+def judged(book: Rulebook, question: JobQuestion, policies: Sequence[Policy] | None = None) -> Judgement:
+    """By the policies that are enforced, or by `policies`."""
+    policies = book.enforced if policies is None else policies
+    starts = [_start(book, policy, question) for policy in policies] or [Judgement(NO_POLICY)]
+    first = min(starts, key=lambda one: (one.start.allowed, one.is_full))
+    if question.job["here"] or question.job["drawn_by_ledger"]:
+        return first
+    return first._replace(offers=tuple(decide_each(policies, "offer", question.job, question.offers)))
+
+
+def shadow_lines(book: Rulebook, question: JobQuestion) -> tuple[str, ...]:
+    """What each shadow policy would have done."""
+    return tuple(judged(book, question, [policy]).line for policy in book.shadows)
+
+
+def _start(book: Rulebook, policy: Policy, question: JobQuestion) -> Judgement:
+    job = question.job
+    limit, order = book.limit(policy, job["region"], question.at_ms) or (NO_LIMIT, "")
+    start = decide([policy], Question("start", job, {"open": question.open, "limit": limit}))
+    if not start.allowed:
+        return Judgement(start)
+    if job["drawn_by_ledger"] and not (anybody := decide([policy], Question("offer", job, None))).allowed:
+        return Judgement(anybody._replace(fault=anybody.fault and NOT_CHOSEN))
+    if question.open >= limit:
+        rule = f"quota of {job['region'][:32] or 'no region'}: {limit:,} at once" + (f" under {order}" if order else "")
+        return Judgement(Decision(False, policy.id, rule), is_full=True)
+    return Judgement(start)
