@@ -27,7 +27,7 @@ _Line = Annotated[str, Meta(min_length=1, max_length=200)]
 _Count = Annotated[int, Meta(ge=1)]
 _End = Literal["done", "paid", "not met", "denied", "stopped", "failed"]
 _PATH = re.compile(r"(?=.{1,128}\Z)\w[\w.-]*(/\w[\w.-]*)*", re.ASCII)
-_FUNCTION = re.compile(r"fn:[\w.:@=-]{1,120}", re.ASCII)
+_FUNCTION = re.compile(r"[a-z][a-z0-9_-]{0,39}")
 _HIDDEN = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u200b\u2028-\u202e\u2066-\u2069]")
 """These characters can make a signer read another text than the one that counts."""
 
@@ -259,7 +259,7 @@ class _Reader:
         program = table.run or ""
         kind = "function" if _FUNCTION.fullmatch(program) else "script" if program.endswith(".py") else "module"
         if kind != "function" and not (_PATH.fullmatch(program) and program.endswith((".py", ".wasm", ".wat"))):
-            limit = "a .py, .wasm or .wat file in the folder of the clause or below it, or fn:NAME"
+            limit = "a .py, .wasm or .wat file in the folder of the clause or below it, or a function"
             raise BadText(f"{program!r} is no known kind of program", field=f"{field}.run", limit=limit)
         if table.runtime and kind != "script":
             raise BadText("only a Python script has a runtime", field=f"{field}.runtime")
