@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from quorate.doors.verbs.table import (
     ACCESS,
+    ANCHORS,
     CHANNELS,
     EVERY_NODE,
     FRIENDS,
@@ -21,6 +22,7 @@ from quorate.node.access.desk import TenantDesk
 from quorate.node.access.gate import Gatekeeper
 from quorate.node.access.grants import GrantBook
 from quorate.node.access.registry import Registry
+from quorate.node.anchor_desk import AnchorDesk
 from quorate.node.channel_desk import ChannelDesk
 from quorate.node.channels import ChannelSide
 from quorate.node.friends import Friends
@@ -59,6 +61,7 @@ def desks_of(node: Shell) -> Desks:
         FRIENDS: friends,
         CHANNELS: channels,
         SCORES: ScoreReader(node, purse),
+        ANCHORS: AnchorDesk(node, purse),
         LEAVING: LeavingDesk(node, purse, channels),
         **desks,
     }

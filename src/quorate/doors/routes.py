@@ -74,7 +74,7 @@ class Door:
         for verb in VERBS:
             paths.setdefault(verb.path, {})[verb.method] = partial(self._verb, verb)
         self._fixed = {path: methods for path, methods in paths.items() if "{" not in path}
-        self._patterns = [(compile_path(path)[0], methods) for path, methods in paths.items() if "{" in path]
+        self._patterns = [(_pattern_of(path), methods) for path, methods in paths.items() if "{" in path]
 
     async def at_socket(self, scope: Scope, receive: Receive, send: Send) -> None:
         await self._serve(Request(scope, receive), None, send)
@@ -210,6 +210,11 @@ class Door:
             self._queries = self._queries or module.Queries(self._desks)
         answer: Response = await self._queries.answer(caller, await self._body(request, SMALL_BODY_MAX, caller, held))
         return answer
+
+
+def _pattern_of(path: str) -> re.Pattern[str]:
+    """The standard name of a tile has slashes."""
+    return compile_path(path.replace("{tile}", "{tile:path}"))[0]
 
 
 def _parameters(verb: Verb[Any, Any], request: Request) -> dict[str, Any]:

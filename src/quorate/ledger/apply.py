@@ -17,6 +17,7 @@ import msgspec
 from quorate.crypto.digests import digest
 from quorate.ledger import (
     accounts,
+    anchors,
     channels,
     closing,
     contracts,
@@ -39,6 +40,7 @@ from quorate.ledger.rewards import shared
 from quorate.ledger.state import RETAIN_MS, Answered, State, Told, replace, with_escrow
 from quorate.ledger.status import NOT_YET, Refusal, Status
 from quorate.model.agreement import EscrowOpened
+from quorate.model.anchor import Anchor
 from quorate.model.channel import DrawChannel, OpenChannel
 from quorate.model.codec import Value, encode
 from quorate.model.settlement import Settlement
@@ -96,8 +98,9 @@ RULES: dict[type[Value], Rule[Any]] = {
     RedeemTicket: tickets.redeem,
     OpenChannel: channels.open_channel,
     DrawChannel: channels.draw_channel,
+    Anchor: anchors.anchor,
 }
-CLOSED_TO_REMOVED = (DepositStake, Deploy, PostOffer, OpenEscrow, DrawPanel, CallRoll, TicketKey, OpenChannel)
+CLOSED_TO_REMOVED = (DepositStake, Deploy, PostOffer, OpenEscrow, DrawPanel, CallRoll, TicketKey, OpenChannel, Anchor)
 """A removed account begins nothing new. Through a member, it can still send its money away and end its jobs."""
 OPEN_TO_SEQUENCERS = (Expire, CloseForced)
 """The ledger's own keys may post these without an account, so that no escrow stays open because a party is gone."""

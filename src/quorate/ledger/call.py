@@ -11,6 +11,7 @@ from quorate.errors import InvalidField, MalformedBytes
 from quorate.ledger.ballots import Verify
 from quorate.ledger.state import State
 from quorate.ledger.status import Refusal, Status
+from quorate.model.anchor import Anchor
 from quorate.model.channel import DrawChannel, OpenChannel
 from quorate.model.codec import Value, decode, noun
 from quorate.model.demands import Proof
@@ -72,6 +73,7 @@ Transaction: TypeAlias = (
     | RedeemTicket
     | OpenChannel
     | DrawChannel
+    | Anchor
 )
 KINDS: dict[str, type[Transaction]] = {noun(kind): kind for kind in Transaction.__args__}
 

@@ -1,10 +1,11 @@
 """The whole state of the ledger, as one value with immutable tables: accounts, contracts, valid offers, rosters,
 escrows, answers.
 
-Only accounts, their keys, the changes of members and the heads of contracts are kept for ever. Offers are removed when
-they expire. Rosters are removed every hour, because an agreement can bring its roster again. Answers and settled
-escrows are removed after `RETAIN_MS`: equivocation can be punished until then, and no transfer or deposit is valid for
-longer, so a copy cannot move the money again. The mark that a job had its escrow stays until the job expires.
+Only accounts, their keys, their last anchors, the changes of members and the heads of contracts are kept for ever.
+Offers are removed when they expire. Rosters are removed every hour, because an agreement can bring its roster again.
+Answers and settled escrows are removed after `RETAIN_MS`: equivocation can be punished until then, and no transfer or
+deposit is valid for longer, so a copy cannot move the money again.
+The mark that a job had its escrow stays until the job expires.
 Purchases and spent tickets are removed when their key ends. `expiry.py` does all this.
 
 `digest` is a running digest. It starts with the network id and covers every transaction with its signer, status and
@@ -28,6 +29,7 @@ from quorate.ledger.status import Status
 from quorate.ledger.table import Table
 from quorate.market.pricing import NO_METER, Meter
 from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers, Roster
+from quorate.model.anchor import Anchored
 from quorate.model.call import ContractCall
 from quorate.model.channel import ChannelOpened
 from quorate.model.claim import Vote
@@ -60,6 +62,13 @@ class UptimeRecord(msgspec.Struct, frozen=True):
 NO_UPTIME = UptimeRecord()
 
 
+class AnchorRecord(msgspec.Struct, frozen=True):
+    """The last anchor of a log, and the place of that event."""
+
+    anchored: Anchored
+    place: int
+
+
 class Account(msgspec.Struct, frozen=True):
     """`bundle` has the present keys of the account; its id is the digest of its first keys. `operator` runs its node,
     according to the authority. `offers` has the digests of its valid offers. Offers issued at `withdrawn_ms` or before
@@ -83,6 +92,7 @@ class Account(msgspec.Struct, frozen=True):
     movements: tuple[Movement, ...] = ()
     uptime: UptimeRecord = NO_UPTIME
     channels: tuple[Digest, ...] = ()
+    anchors: tuple[AnchorRecord, ...] = ()
 
     @property
     def leaving_micro(self) -> int:

@@ -104,6 +104,8 @@ class Status(StrEnum):
     REPUTATION_TOO_LOW = "reputation_too_low"
     TOO_MANY_OFFERS = "too_many_offers"
     TOO_MANY_CHANNELS = "too_many_channels"
+    TOO_MANY_LOGS = "too_many_logs"
+    LOG_FORKED = "log_forked"
     NO_SEAT = "no_seat"
 
     # evidence: each statement for itself, then together

@@ -10,6 +10,7 @@ from typing import ClassVar
 
 from quorate.ledger.call import KINDS
 from quorate.model.agreement import EscrowOpened
+from quorate.model.anchor import Anchored, AnchorNews, AskAnchor
 from quorate.model.ask import AskReply
 from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOrder, Started
 from quorate.model.channel import AskChannel, AskVoucher, ChannelDrawn, ChannelNews, ChannelOpened, Voucher
@@ -51,8 +52,10 @@ _LETTERS: tuple[type[Value], ...] = (
 VALUES: dict[str, type[Value]] = {noun(kind): kind for kind in _LETTERS}
 _PLAIN: tuple[type[Value], ...] = (
     AccountNews,
+    AnchorNews,
     Answer,
     AskAccount,
+    AskAnchor,
     AskChannel,
     AskScores,
     ScoreNews,
@@ -100,6 +103,7 @@ PLAIN: frozenset[str] = frozenset(noun(kind) for kind in _PLAIN)
 """The nouns of statements that are not signed."""
 _ANSWERS: tuple[type[Value], ...] = (
     AccountNews,
+    AnchorNews,
     Answer,
     CaseNews,
     ChannelNews,
@@ -121,6 +125,7 @@ class Events:
     _kinds: ClassVar[dict[str, type[Value]]] = {
         noun(kind): kind
         for kind in (
+            Anchored,
             ChannelDrawn,
             ChannelOpened,
             Deployed,

@@ -13,6 +13,8 @@ from quorate.ledger.accounts import holdings_of
 from quorate.ledger.state import State
 from quorate.ledger.tickets import funds_of
 from quorate.mail.postbox import Letter
+from quorate.model.anchor import AnchorNews, AskAnchor
+from quorate.ledger.anchors import last_anchor
 from quorate.model.channel import AskChannel, ChannelNews, ChannelStanding
 from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Hello, Proven
@@ -49,6 +51,7 @@ class Herald:
             AskAccount: self._asked_account,
             AskTickets: self._asked_tickets,
             AskChannel: self._asked_channel,
+            AskAnchor: self._asked_anchor,
         }
 
     def end_of_turn(self, turn: Turn) -> None:
@@ -115,6 +118,16 @@ class Herald:
             turn.send(letter.sender, proven, after_save=True)
         standing = ChannelStanding(MicroCredits(found.drawn_micro), Millis(found.ends_ms)) if found else None
         turn.send(letter.sender, ChannelNews(self._node.network, ask.channel, standing, ask.asked_ms), after_save=True)
+
+    def _asked_anchor(self, letter: Letter, turn: Turn) -> None:
+        ask = decode(letter.body, AskAnchor)
+        found = last_anchor(self._state(), ask.account, ask.log)
+        if (found.anchored.size if found else 0) < ask.size:
+            return
+        if found and (proven := self._prove(encode(found.anchored), found.place)):
+            turn.send(letter.sender, proven, after_save=True)
+        news = AnchorNews(self._node.network, ask.nonce, found.anchored if found else None)
+        turn.send(letter.sender, news, after_save=True)
 
     def _asked_tickets(self, letter: Letter, turn: Turn) -> None:
         ask = decode(letter.body, AskTickets)

@@ -39,6 +39,7 @@ from quorate.ledger.status import Status
 from quorate.mail.nouns import EVENTS
 from quorate.mail.postbox import Letter
 from quorate.model.agreement import EscrowOpened
+from quorate.model.anchor import Anchor
 from quorate.model.channel import ChannelDrawn, ChannelOpened, OpenChannel
 from quorate.model.codec import Value, decode
 from quorate.model.dispute import Refuted
@@ -90,6 +91,7 @@ NEW_WORK = (
     TicketKey,
     BuyTicket,
     OpenChannel,
+    Anchor,
 )
 
 
