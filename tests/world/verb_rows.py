@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from itertools import count
 from typing import Any, NamedTuple
@@ -21,10 +22,11 @@ from quorate.crypto.digests import blob_digest
 from quorate.doors import verbs
 from quorate.doors.verbs import access
 from quorate.language.assembler import assemble
-from quorate.mail.orders import own_registration
+from quorate.mail.orders import own_registration, signed_order
 from quorate.model.access import JoinTenant, SignInOrder
 from quorate.model.access_views import TenantInvitationOrder, TenantOrder, TokenOrder
 from quorate.model.admission_views import InvitationOrder, RemovalOrder
+from quorate.model.anchor import Anchor
 from quorate.model.case_views import RewindOrder, TextOrder
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.friends import FriendOrder, Repayment
@@ -56,6 +58,10 @@ class Scene:
             await ann.contract(self.contract)
             await ann.add_data(__file__)
             await world.customers[0].send(2_000_000, self.ann.account)
+            tools, network = ann.proposer, ann.parties.network
+            anchor = Anchor(network, b"\7" * 32, 1, bytes(32), ())
+            self.anchor = signed_order(tools.notary.identity, network, anchor, os.urandom)
+            await tools.courier.ask(verbs.logs.post_anchor, self.anchor)
             await ann.tickets.buy()
             await ann.tickets.refund()
             await ann.add_stake(1)
@@ -141,6 +147,11 @@ def of_agent(scope: str, question: Any = None) -> Row:
 
 ROWS = {
     **dict.fromkeys(("agent_state", "list_texts", "list_cases"), of_agent("clauses:read", {})),
+    **dict.fromkeys(("log_state", "log_checkpoint"), of_agent("public", {})),
+    "log_tile": of_agent("public", {"tile": "entries/000.p/1"}),
+    "log_file": of_agent("public", {"digest": "00" * 32}),
+    "post_anchor": Row("jobs:submit", lambda scene: scene.anchor, "NotAllowed"),
+    "last_anchor": Row("signed-in", lambda scene: {"account": scene.ann.account, "log": "07" * 32}),
     "publish_text": of_agent("clauses:write", TextOrder(b"{}", ())),
     "show_text": of_agent("clauses:read", {"name": "flood"}),
     "withdraw_text": of_agent("clauses:write", {"name": "flood"}),

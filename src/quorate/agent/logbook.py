@@ -147,21 +147,27 @@ class Logbook:
 
     async def _anchor(self) -> None:
         tools = self._tools
-        await self._compare_with_ledger()  # an earlier anchor may have arrived, while its answer was lost
+        old_size = await self._compare_with_ledger()  # an earlier anchor may have arrived, while its answer was lost
         self.flush()
-        head, growth = self.log.head(), self.log.growth(self._anchored_size)
+        head, growth = self.log.head(), self.log.growth(old_size)
         anchor = Anchor(tools.network, log_id(self.log.key), head.size, Digest(head.root), growth)
         order = signed_order(tools.owner, tools.network, anchor, os.urandom)
-        self._keep(await tools.client.courier.ask(logs.post_anchor, order))
+        try:
+            self._keep(await tools.client.proposer.courier.ask(logs.post_anchor, order))
+        except LogForked:
+            if await self._compare_with_ledger() == old_size:
+                raise
+            await self._anchor()
 
-    async def _compare_with_ledger(self) -> None:
+    async def _compare_with_ledger(self) -> int:
+        """The size of the last anchor. Raises LogForked unless the log continues it."""
         name = logs.LogName(self._tools.owner.node_id.hex(), log_id(self.log.key).hex())
         try:
-            self._keep(await self._tools.client.courier.ask(logs.last_anchor, name))
+            return self._keep(await self._tools.client.proposer.courier.ask(logs.last_anchor, name))
         except UnknownBlob:
-            return
+            return 0
 
-    def _keep(self, proof: AnchorProof) -> None:
+    def _keep(self, proof: AnchorProof) -> int:
         event = _event(proof)
         if event.size > len(self.log) or self.log.head(event.size) != anchored_head(event, self.log.origin):
             said = f"its {len(self.log):,} entries do not continue the {event.size:,} that are anchored on the ledger"
@@ -169,6 +175,7 @@ class Logbook:
         if event.size > self._anchored_size:
             self._folder.write({_anchor_file(event.size): encode(proof)})
             self._anchored_sizes.append(event.size)
+        return event.size
 
     def _proof(self, size: int) -> AnchorProof:
         return decode(self._folder.read(_anchor_file(size)) or b"", AnchorProof)

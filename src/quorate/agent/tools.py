@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from quorate.adapters.disk_folder import DiskFolder
 from quorate.agent.journal import Journal
+from quorate.audit.files import LogFiles
 from quorate.client.client import Client
 from quorate.crypto.signing import Identity
 from quorate.ports import Clock, Store
@@ -22,6 +24,7 @@ class AgentTools:
         self.owner: Identity = client.proposer.notary.identity
         self.network = client.parties.network
         self.journal = Journal(store)
+        self.files = LogFiles(DiskFolder(folder / "files"))
 
     def now_ms(self) -> int:
         return self.clock.now_ms()
