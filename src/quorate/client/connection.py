@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 import h11
 
-from quorate.errors import InvalidField
+from quorate.errors import InvalidField, TooLarge
 from quorate.model.access import DoorAddress
 
 CONNECT_S = 5.0
@@ -63,6 +63,12 @@ def place_of(address: DoorAddress) -> Path | DoorEndpoint:
     raise InvalidField(ascii(address.url[:100]), field="door", limit=limit, fix="ask the node's owner for its address")
 
 
+def _within(size: int, bytes_max: int | None) -> int:
+    if bytes_max is not None and size > bytes_max:
+        raise TooLarge(f"{size:,} bytes or more", field="answer", limit=f"{bytes_max:,} bytes")
+    return size
+
+
 class Connection:
     """Asks one question at a time. Close it after an exception, or when `goes_on` is false."""
 
@@ -87,17 +93,20 @@ class Connection:
     def close(self) -> None:
         self._writer.close()
 
-    async def ask(self, method: str, path: str, body: bytes | None, patience_s: float) -> HttpAnswer:
+    async def ask(
+        self, method: str, path: str, body: bytes | None, patience_s: float, bytes_max: int | None = None
+    ) -> HttpAnswer:
         """The whole answer. Raises Broken, or TimeoutError when nothing arrives for `patience_s`."""
         try:
             async with asyncio.timeout(patience_s) as waiting:
                 await self._say(method, path, body)
-                status, pieces = 0, []
+                status, size, pieces = 0, 0, []
                 async for event in self._events():
                     if isinstance(event, h11.Response):
                         status = event.status_code
                     elif isinstance(event, h11.Data):
                         pieces.append(bytes(event.data))
+                        size = _within(size + len(event.data), bytes_max)
                         waiting.reschedule(asyncio.get_running_loop().time() + patience_s)
                 self._end_of_cycle()
                 return HttpAnswer(status, b"".join(pieces))

@@ -63,6 +63,9 @@ class DoorKey(NamedTuple):
 class Courier:
     """The connections of one client to one node."""
 
+    answer_bytes_max: int | None = None
+    """Set it for a node that is not your own."""
+
     def __init__(self, door: Path | DoorAddress, key: DoorKey | None = None) -> None:
         self._address = door
         self.url = OWN_SOCKET if isinstance(door, Path) else door.url
@@ -167,7 +170,7 @@ class Courier:
         connection = self._idle.pop() if self._idle else await self._connect()
         connection.authorization = session
         try:
-            answer = await connection.ask(method, path, body, patience_s)
+            answer = await connection.ask(method, path, body, patience_s, self.answer_bytes_max)
         except TimeoutError:
             connection.close()
             raise _too_slow() from None
