@@ -26,6 +26,7 @@ from quorate.model.access import JoinTenant, SignInOrder
 from quorate.model.access_views import TenantInvitationOrder, TenantOrder, TokenOrder
 from quorate.model.admission_views import InvitationOrder, RemovalOrder
 from quorate.model.case_views import RewindOrder, TextOrder
+from quorate.model.credential_views import CredentialCheck, CredentialOrder, PresentationOrder, StatusOrder
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.friends import FriendOrder, Repayment
 from quorate.model.holding import ReservationOrder, ReservationWish
@@ -144,6 +145,12 @@ ROWS = {
     "publish_text": of_agent("clauses:write", TextOrder(b"{}", ())),
     "show_text": of_agent("clauses:read", {"name": "flood"}),
     "withdraw_text": of_agent("clauses:write", {"name": "flood"}),
+    **dict.fromkeys(("list_credentials", "issuer_papers"), of_agent("node:operate", {})),
+    "issue_credential": of_agent("node:operate", CredentialOrder("node", "did:quorate:" + "0" * 64, {})),
+    "present_credential": of_agent("node:operate", PresentationOrder("7c1e", ())),
+    "set_credential_status": of_agent("node:operate", StatusOrder("7c1e", "revoked")),
+    "add_credential_file": of_agent("node:operate", b"{}"),
+    "check_credential": of_agent("clauses:read", CredentialCheck("a.b.c~", ("did:web:a.example",))),
     "send_event": of_agent("public", b"{}"),
     "show_case": of_agent("clauses:read", {"case": "7c1e"}),
     "rewind_case": of_agent("clauses:write", RewindOrder("7c1e", 1, "loss", "a wrong map")),

@@ -10,8 +10,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
+from quorate.agent.credentials import CredentialDesk
 from quorate.agent.desk import AgentDesk
 from quorate.agent.tools import AgentTools
+from quorate.doors.verbs.credentials import AGENT_CREDENTIALS
 from quorate.doors.verbs.table import AGENT, Desks
 
 
@@ -19,6 +21,7 @@ class Agent:
     def __init__(self, tools: AgentTools) -> None:
         self.tools = tools
         self.desks: Desks = {
+            AGENT_CREDENTIALS: CredentialDesk(tools),
             AGENT: AgentDesk(tools),
         }
 

@@ -139,6 +139,11 @@ app.command(
 )
 app.command("quorate.cli.model:app", name="model", help="Test what a provider could learn from a split model.")
 app.command("quorate.cli.keys:app", name="key", help="Show your keys, make a pseudonym, or begin a new vault.")
+app.command(
+    "quorate.cli.credential:app",
+    name="credential",
+    help="Say who a node, a person, a program or a model is; check and revoke it.",
+)
 app.command("quorate.cli.tickets:app", name="ticket", help="Buy tickets that pay for jobs without your name.")
 app.command(
     "quorate.cli.grants:app", name="grant", help="Let another person open a result, or use a job, a blob or a function."

@@ -125,23 +125,23 @@ class SpotChecks:
         machine, core, program = await self._placer.machine(), self._placer.core(draft), draft.program
         if not hindrance(core, machine):
             _, known = await self._answer(replace(draft, proof=OWN), f"spot {view.job} here")
-            return _Finding("your node", _difference(program, given, known))
+            return _Finding("your node", difference_of(program, given, known))
         if kind_of(program).runs_in_client and not beyond_class(core, machine.device_class) and not draft.data:
             from quorate.client.here import arun_here
 
             with contextlib.suppress(QuorateError):  # this machine may lack the runtime, or be too slow
-                return _Finding("this machine", _difference(program, given, (await arun_here(draft)).elements))
+                return _Finding("this machine", difference_of(program, given, (await arun_here(draft)).elements))
         return await self._by_others(draft, view, given)
 
     async def _by_others(self, draft: Draft, view: JobView, given: Sequence[Element]) -> _Finding:
         """One more operator can confirm a result. To refute it, two must agree."""
         second, known = await self._answer(_without(draft, view.operator), f"spot {view.job} 2")
-        if not (difference := _difference(draft.program, given, known)):
+        if not (difference := difference_of(draft.program, given, known)):
             return _Finding(second, "")
         third, last = await self._answer(_without(draft, view.operator, second), f"spot {view.job} 3")
-        if not _difference(draft.program, given, last):
+        if not difference_of(draft.program, given, last):
             return _Finding(third, "")
-        if _difference(draft.program, known, last):
+        if difference_of(draft.program, known, last):
             raise WrongResult(f"{view.operator}, {second} and {third} gave three different answers")
         return _Finding(f"{second} and {third}", difference)
 
@@ -189,7 +189,7 @@ def _without(draft: Draft, *operators: str) -> Draft:
     return replace(draft, demands=msgspec.structs.replace(draft.demands, shunned=shunned))
 
 
-def _difference(program: Program, given: Sequence[Element], known: Sequence[Element]) -> str:
+def difference_of(program: Program, given: Sequence[Element], known: Sequence[Element]) -> str:
     pairs = zip(map(_outcome, given), map(_outcome, known), strict=True)
     return next(filter(None, (kind_of(program).difference(program, *pair) for pair in pairs)), "")
 

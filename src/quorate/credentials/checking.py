@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import Literal, TypeAlias
+from typing import TypeAlias
 
 import msgspec
 
@@ -19,26 +19,25 @@ from quorate.credentials import openvc
 from quorate.credentials.dids import Documents, PublicJwk, day_of, identities_of, require_in_force, signing_key
 from quorate.credentials.tokens import KINDS, RESERVED, TYPE_PREFIX, CredentialFields, ListText, read_credential
 from quorate.errors import BadCredential, MissingExtra, RevokedCredential
+from quorate.model.credential_views import CredentialStatus
 from quorate.model.units import NodeId
 
-CredentialStatus = Literal["valid", "revoked", "suspended"]
 STATUSES: tuple[CredentialStatus, ...] = ("valid", "revoked", "suspended")
 """In the order of their numbers in a status list."""
 STATUSES_BYTES_MAX = 256 * 1024
 EARLY_MS = 60_000
 """The issuer's clock may be so far ahead."""
-ClaimValue: TypeAlias = str | int | bool
-Claims: TypeAlias = Mapping[str, ClaimValue]
+Claims: TypeAlias = Mapping[str, str]
 
 
 class Proved(msgspec.Struct, frozen=True):
-    """A credential that holds. `claims` has those that its holder has disclosed."""
+    """A credential that holds. `claims` has those that its holder has disclosed, and that are text."""
 
     id: str
     issuer: str
     subject: str
     kind: str
-    claims: dict[str, ClaimValue]
+    claims: dict[str, str]
     issued_ms: int
     expires_ms: int
 
@@ -86,11 +85,9 @@ def _statuses(token: str, jwk: PublicJwk, issued_s: int) -> bytes:
 
 
 @lru_cache(maxsize=16_384)
-def _claims(presentation: str, jwk: PublicJwk) -> tuple[tuple[str, ClaimValue], ...]:
+def _claims(presentation: str, jwk: PublicJwk) -> tuple[tuple[str, str], ...]:
     fields = openvc.verified_fields(presentation, jwk).items()
-    return tuple(
-        sorted((name, value) for name, value in fields if name not in RESERVED and isinstance(value, str | int))
-    )
+    return tuple(sorted((name, value) for name, value in fields if name not in RESERVED and isinstance(value, str)))
 
 
 def signed_content(presentation: str, documents: Documents, at_ms: int) -> Proved:
@@ -107,7 +104,7 @@ def signed_content(presentation: str, documents: Documents, at_ms: int) -> Prove
 
 def status_of(fields: CredentialFields, trust: Trust, at_ms: int) -> CredentialStatus:
     """A revocation in any list is final. A suspension holds until a newer list lifts it."""
-    lists, fix = trust.lists_for(fields, at_ms), "quorate credential trust FILE, with the issuer's newest status list"
+    lists, fix = trust.lists_for(fields, at_ms), "quorate credential add FILE, with the issuer's newest status list"
     if not lists:
         raise BadCredential(f"no list of {fields.iss} is here", field="status list", fix=fix)
     index, newest = fields.status.status_list.idx, lists[-1][0].fields
@@ -148,13 +145,13 @@ def holding(
     return found
 
 
-def claims_of(credentials: Iterable[Proved], kind: str) -> dict[str, ClaimValue]:
+def claims_of(credentials: Iterable[Proved], kind: str) -> dict[str, str]:
     """The claims of all credentials of this kind. A claim on which two of them disagree is not proven."""
-    values: dict[str, list[ClaimValue]] = {}
+    values: dict[str, list[str]] = {}
     for one in credentials:
         for name, value in one.claims.items() if one.kind == kind else ():
             values.setdefault(name, []).append(value)
-    return {name: said[0] for name, said in sorted(values.items()) if len(set(map(repr, said))) == 1}
+    return {name: said[0] for name, said in sorted(values.items()) if len(set(said)) == 1}
 
 
 def demanded(
@@ -166,7 +163,7 @@ def demanded(
         f"{subject[:23]} has no credential as a {kind}",
         field="credential",
         limit=f"issued by {', '.join(sorted(issuers)[:4])}",
-        fix=f"quorate credential issue {kind} FILE, or quorate credential trust FILE",
+        fix=f"quorate credential issue {kind} FILE, or quorate credential add FILE",
     )
     for presentation in presentations:
         fields = read_credential(presentation).fields

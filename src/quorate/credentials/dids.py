@@ -12,6 +12,7 @@ import base64
 import re
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime, timedelta
+from functools import lru_cache
 from typing import Annotated
 
 import msgspec
@@ -30,7 +31,6 @@ _WEB = re.compile(r"did:web:[A-Za-z0-9][A-Za-z0-9._%:-]{0,199}")
 _QUORATE = re.compile(rf"{DID}[0-9a-f]{{64}}")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _Date = Annotated[datetime, msgspec.Meta(tz=True)]
-Jwk = dict[str, str]
 
 
 class PublicJwk(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -156,7 +156,7 @@ def signing_key(did: str, key_id: str, documents: Documents) -> DidKey:
     if did.startswith(KEY):
         return _key_of(did)
     if did not in documents:
-        fix = "quorate credential trust FILE, with the DID document of the issuer"
+        fix = "quorate credential add FILE, with the DID document of the issuer"
         raise BadCredential(f"no document of {did[:120]} is here", field="issuer", fix=fix)
     document = documents[did]
     for key in document.keys:
@@ -173,6 +173,7 @@ def require_in_force(key: DidKey, signed_ms: int, at_ms: int) -> None:
         raise BadCredential(f"its key {key.id[:120]} had ended when it signed", field="issuer", fix="ask for a new one")
 
 
+@lru_cache(maxsize=1024)
 def _key_of(did: str) -> DidKey:
     try:
         bundle = parse_did_key(did)

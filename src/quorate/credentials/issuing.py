@@ -6,10 +6,11 @@ import re
 from typing import NamedTuple
 
 from quorate.credentials import openvc
-from quorate.credentials.checking import STATUSES, Claims, CredentialStatus
+from quorate.credentials.checking import STATUSES, Claims
 from quorate.credentials.openvc import IssuerKey
 from quorate.credentials.tokens import CREDENTIAL_BYTES_MAX, FILE_PREFIX, KINDS, RESERVED, TYPE_PREFIX
 from quorate.errors import InvalidField, RevokedCredential, TooLarge
+from quorate.model.credential_views import CredentialStatus
 from quorate.model.grant import DID
 
 PLACES = 65_536
@@ -45,8 +46,8 @@ def require_sound(said: Statement) -> None:
         if not _CLAIM.fullmatch(name) or name in RESERVED:
             limit = f"1 to 32 of a-z, 0-9 and _, and none of {', '.join(sorted(RESERVED))}"
             raise InvalidField(f"{name[:40]!r} cannot name a claim", field="claim", limit=limit)
-        if not (value.isprintable() if isinstance(value, str) else isinstance(value, int) and abs(value) < 2**53):
-            raise InvalidField("cannot be a value", field=name, limit="one line of text, a whole number, true or false")
+        if not (isinstance(value, str) and value.isprintable()):
+            raise InvalidField("cannot be a value", field=name, limit="one line of text")
 
 
 def credential(said: Statement, issuer: str, key: IssuerKey, place: int) -> str:

@@ -12,10 +12,10 @@ from typing import Annotated, Any, Literal, NamedTuple, TypeVar, get_args
 import msgspec
 
 from quorate.errors import BadCredential
+from quorate.model.credential_views import CredentialKind
 
 CREDENTIAL_BYTES_MAX = 4096
 LIST_BYTES_MAX = 64 * 1024
-CredentialKind = Literal["node", "person", "program", "model", "consent"]
 KINDS: tuple[str, ...] = get_args(CredentialKind)
 TYPE_PREFIX = "urn:quorate:credential:"
 FILE_PREFIX = "urn:sha256:"

@@ -64,6 +64,7 @@ from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer import Sequencer
 from quorate.node.shell import Ports, Shell
+from quorate.node.trust_folder import TrustFolder
 from quorate.ports import Store
 from quorate.privacy.tiers import tier_prices
 
@@ -161,7 +162,8 @@ def _duty(config: NodeConfig, node: Shell) -> Duty:
             offer, capabilities=shown, tiers=tier_prices((*shown, RUNS_PLANS, SIM_ENCLAVE), config.tier_per_mille)
         )
 
-    return Duty(engine, seal_key, measure, runtimes, JailedParties(settings), enclave, sold)
+    papers = TrustFolder(Path(config.home))
+    return Duty(engine, seal_key, measure, runtimes, JailedParties(settings), enclave, sold, papers)
 
 
 def _enclave(config: NodeConfig, node: Shell, settings: PoolSettings, runtimes: RuntimeShelf) -> Launcher | None:
@@ -196,7 +198,7 @@ def _duty_on_ray(config: NodeConfig, node: Shell, seal_key: SealKey, settings: P
         # An actor has one CPU, whatever this machine has.
         return msgspec.structs.replace(offer, capabilities=offer.capabilities + engine.capabilities, cpu_cores=1)
 
-    return Duty(engine, seal_key, measure, None)
+    return Duty(engine, seal_key, measure, None, credentials=TrustFolder(Path(config.home)))
 
 
 def _authority(config: NodeConfig, node: Shell) -> AuthorityRole:

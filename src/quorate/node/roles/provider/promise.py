@@ -153,6 +153,12 @@ class Promise:
             self.offer = _able_to(offer, self._measured + self.runtimes)
             self.renew(turn)
 
+    def offer_credentials(self, credentials: tuple[Digest, ...], turn: Turn) -> None:
+        """Makes a new offer. The old one stays valid."""
+        if credentials != self.offer.credentials:
+            self.offer = msgspec.structs.replace(self.offer, credentials=credentials)
+            self.renew(turn)
+
     def offer_prices(self, prices: Prices, turn: Turn) -> None:
         """Makes a new offer. The old one stays binding until it expires."""
         self.offer = msgspec.structs.replace(self.offer, prices=prices)

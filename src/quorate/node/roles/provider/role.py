@@ -77,10 +77,12 @@ from quorate.node.roles.provider.selling.earning import Earning
 from quorate.node.roles.provider.selling.prices import OwnPrices
 from quorate.node.roles.provider.selling.ways import Ways
 from quorate.node.roles.provider.sessions import WithSessions
+from quorate.node.roles.provider.showing import Showing
 from quorate.node.roles.provider.stages import LeaseSpans
 from quorate.node.rows import pack
 from quorate.node.shell import Shell
 from quorate.node.telemetry.meters import by_stage
+from quorate.node.trust_folder import TrustFolder
 from quorate.node.turn import Turn
 from quorate.ports import Row
 
@@ -103,6 +105,7 @@ class Duty(NamedTuple):
     parties: PartyWorkers | None = None
     enclave: Launcher | None = None
     functions: SoldFunctions | None = None
+    credentials: TrustFolder | None = None
 
 
 class Provider(Role):
@@ -112,7 +115,8 @@ class Provider(Role):
 
     def __init__(self, node: Shell, duty: Duty) -> None:
         self.node = node
-        self.engine, self._seal_key, self._measure, self._runtimes, self._parties, launcher, self._sold = duty
+        self.engine, self._seal_key, self._measure, self._runtimes, self._parties, launcher, self._sold, papers = duty
+        self._showing = Showing(node, papers) if papers else None
         self.enclave = EnclaveHost(node, launcher) if launcher else None
         self.promise: Promise
         self.runs: Runs
@@ -144,6 +148,8 @@ class Provider(Role):
             self.engine = WithSessions(self.engine, self._parties, self.node.ports, measured)
         if self._sold is not None:
             measured = msgspec.structs.replace(measured, functions=await self._sold.survey())
+        if self._showing is not None:
+            measured = msgspec.structs.replace(measured, credentials=await self._showing.digests())
         self.promise = Promise(self.node, self.prices.open(measured), self._installed(measured))
         arrays = Arrays(self.engine, self.promise.offer.slots)
         self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)
@@ -156,6 +162,8 @@ class Provider(Role):
             self.node.spawn(self.enclave.serve())
         if self._runtimes is not None:
             self.node.spawn(self._watch_runtimes())
+        if self._showing is not None:
+            self.node.spawn(self._showing.watch(self.promise))
         if self._sold is not None:
             self.node.spawn(self._sold.watch(lambda sold: self.node.put(partial(self.promise.offer_functions, sold))))
 

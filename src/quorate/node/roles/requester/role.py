@@ -55,6 +55,7 @@ from quorate.node.roles.requester.buying.experience import OwnExperience
 from quorate.node.roles.requester.buying.finder import Finder
 from quorate.node.roles.requester.buying.offers import Offers
 from quorate.node.roles.requester.buying.paying import Paying
+from quorate.node.roles.requester.buying.presentations import Presentations
 from quorate.node.roles.requester.buying.reservations import ReservationDesk
 from quorate.node.roles.requester.buying.sellers import sellers
 from quorate.node.roles.requester.buying.spot import SpotMarks
@@ -71,6 +72,7 @@ from quorate.node.roles.requester.parcels import Parcels
 from quorate.node.roles.requester.waiting import Waiting
 from quorate.node.shell import Shell
 from quorate.node.telemetry.meters import by_stage
+from quorate.node.trust_folder import TrustFolder
 from quorate.node.turn import Turn
 
 log = logging.getLogger("quorate.node")
@@ -103,6 +105,8 @@ class Requester(Role):
         self.trade.is_withdrawing = node.presence.is_withdrawing
         self.experience = OwnExperience(node)
         self.trade.experience = self.experience.score
+        self.presentations = Presentations(node, TrustFolder(home) if home else None)
+        self.trade.on_offer = self.presentations.fetch
         self.offers = Offers(node, self.trade)
         self.finder = Finder(node, self.trade, self.offers, region)
         self.auctions = Auctions(node, lambda: self.asks.published(), region)

@@ -74,12 +74,14 @@ class Trade:
         """Says why a provider cannot be reached."""
         self.experience: Callable[[str, str], int] = lambda operator, kind: STRANGER
         self.is_withdrawing: Callable[[NodeId], bool] = lambda provider: False
+        self.on_offer: Callable[[Offer], None] = lambda offer: None
 
     def learn(self, signed: Signed, offer: Offer) -> None:
         self._book.learn(signed, offer)
+        self.on_offer(offer)
 
     def restore_offer(self, signed: Signed) -> None:
-        self._book.learn(signed, decode(signed.body, Offer))
+        self.learn(signed, decode(signed.body, Offer))
 
     def knows(self, offer: Digest) -> bool:
         return self._book.named(offer) is not None

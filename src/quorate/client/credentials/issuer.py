@@ -1,0 +1,152 @@
+"""The files of one issuer, in the folder `issuer` beside a user's keys.
+
+    key-<n>.key        its Ed25519 keys; the highest number signs
+    name               its did:web, if it has one
+    statuses           the date of its newest status list, and two bits for each credential
+    issued/<place>     the signed part of a credential, without its claims
+
+Each change goes into the folder `credentials` of this machine at once. Other machines must be given the new files.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import secrets
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from quorate.adapters.files import make_private_folder, replace_file, world_error
+from quorate.adapters.keys import read_secret, write_secret
+from quorate.client.keyring import Keyring
+from quorate.credentials import dids, issuing, openvc
+from quorate.credentials.openvc import IssuerKey
+from quorate.credentials.tokens import read_credential
+from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, WrongKey
+from quorate.model.credential_views import CredentialStatus, IssuerPapers
+from quorate.model.grant import did_of
+from quorate.node.trust_folder import TrustFolder
+
+SEED_BYTES, DATE_BYTES = 32, 8
+
+
+class CredentialIssuer:
+    """Its key is made at the first use. It is not the user's identity, whose keys sign nothing but Quorate's values."""
+
+    def __init__(self, keyring: Keyring, folder: TrustFolder) -> None:
+        self._keyring = keyring
+        self._path = keyring.folder / "issuer"
+        self._folder = folder
+
+    @contextmanager
+    def _locked(self) -> Iterator[None]:
+        """Two commands at once must not take one place, or lose a revocation."""
+        openvc.require_library()
+        try:
+            make_private_folder(self._path)
+            with (self._path / "lock").open("w") as lock:
+                fcntl.flock(lock, fcntl.LOCK_EX)
+                if not self._keys():
+                    self._new_key()
+                yield
+        except OSError as fault:
+            raise world_error(fault, self._path, "using") from None
+
+    def _keys(self) -> list[IssuerKey]:
+        keys: list[IssuerKey] = []
+        while (path := self._path / f"key-{len(keys) + 1}.key").exists():
+            if len(seed := read_secret(path)) != SEED_BYTES:
+                raise WrongKey(f"{path} is damaged", field="key", fix="restore it from a copy")
+            keys.append(IssuerKey(seed))
+        return keys
+
+    def _new_key(self) -> None:
+        write_secret(self._path / f"key-{len(self._keys()) + 1}.key", secrets.token_bytes(SEED_BYTES))
+
+    def _name(self) -> str:
+        path = self._path / "name"
+        return path.read_text() if path.exists() else dids.did_of_key(self._keys()[-1].public)
+
+    def _document(self, name: str) -> dids.DidDocument:
+        return self._folder.trust().documents.get(name, dids.DidDocument(name))
+
+    def _key_for(self, name: str) -> IssuerKey:
+        """A did:key keeps its key after a rotation, so that its credentials can still be revoked."""
+        keys = self._keys()
+        for key in keys:
+            if name == dids.did_of_key(key.public):
+                key.kid = dids.signing_key(name, "", {}).id
+                return key
+        for method in self._document(name).keys:
+            if method.public_key_jwk == dids.jwk_of(keys[-1].public) and not (method.revoked or method.expires):
+                keys[-1].kid = method.id
+                return keys[-1]
+        raise WrongKey(f"{name} has no living key of yours", field="issuer", fix="quorate credential issuer --rotate")
+
+    def _statuses(self) -> tuple[int, bytes]:
+        path = self._path / "statuses"
+        if not path.exists() and not self.issued():
+            return 0, issuing.ALL_VALID
+        if len(data := read_secret(path)) != DATE_BYTES + len(issuing.ALL_VALID):
+            raise WrongKey(f"{path} is damaged", field="issuer", fix="restore it from a copy")
+        return int.from_bytes(data[:DATE_BYTES]), data[DATE_BYTES:]
+
+    def _publish(self, name: str, statuses: bytes, now_ms: int) -> str:
+        """Each list is newer than the last, whatever the clock says."""
+        at_ms = max(now_ms, self._statuses()[0] + 1)
+        token = issuing.status_list(statuses, name, self._key_for(name), at_ms)
+        replace_file(self._path / "statuses", at_ms.to_bytes(DATE_BYTES) + statuses)
+        self._folder.add(token.encode(), now_ms)
+        return token
+
+    def _papers(self, name: str, now_ms: int) -> IssuerPapers:
+        (last_ms, statuses), kid = self._statuses(), self._key_for(name).kid
+        known = (one for one in self._folder.trust().lists if (one.fields.iss, one.key_id) == (name, kid))
+        token = next((one.token for one in known if one.fields.issued_ms == last_ms), "")
+        document = dids.document_bytes(self._document(name)).decode() if name.startswith(dids.WEB) else ""
+        return IssuerPapers(name, document, token or self._publish(name, statuses, now_ms))
+
+    def papers(self, now_ms: int, web: str = "", rotate: bool = False, revoke_key: str = "") -> IssuerPapers:
+        """With `web`, this issuer takes that did:web as its name. Its document also names the user's identity."""
+        with self._locked():
+            name = dids.require_web(web) if web else self._name()
+            if web and self._name().startswith(dids.WEB) and self._name() != web:
+                raise ContradictoryOptions(f"this key is {self._name()}", field="web", fix="use another with --as")
+            if (rotate or revoke_key) and not name.startswith(dids.WEB):
+                raise InvalidField("a did:key is its key", field="issuer", fix="take a name with --web did:web:NAME")
+            if web or rotate or revoke_key:
+                self._renew_document(name, rotate, revoke_key, now_ms)
+            return self._papers(name, now_ms)
+
+    def _renew_document(self, name: str, rotate: bool, revoke_key: str, now_ms: int) -> None:
+        document, identity = self._document(name), did_of(self._keyring.identity().node_id)
+        if document.keys and self._name() != name and identity not in (key.identity for key in document.keys):
+            raise ContradictoryOptions(f"{name} has other keys here", field="web", fix="choose another name")
+        if revoke_key:
+            document = dids.with_revoked(document, revoke_key, now_ms)
+        own = dids.jwk_of(self._keys()[-1].public)
+        replace_file(self._path / "name", name.encode())
+        if rotate or any(key.revoked and key.public_key_jwk == own for key in document.keys):
+            self._new_key()
+        # Credentials are dated in whole seconds. One of this second must not seem younger than the rotation.
+        self._folder.add_document(dids.with_keys(document, self._keys()[-1].public, identity, now_ms + 1))
+
+    def issued(self) -> list[str]:
+        return [read_secret(path).decode() for path in sorted((self._path / "issued").glob("[0-9]*"))]
+
+    def issue(self, said: issuing.Statement) -> str:
+        with self._locked():
+            name = self._papers(self._name(), said.issued_ms).issuer
+            place = max((int(path.name) + 1 for path in (self._path / "issued").glob("[0-9]*")), default=0)
+            if place >= issuing.PLACES:
+                limit = f"{issuing.PLACES:,} credentials"
+                raise TooLarge("its status list is full", field="issuer", limit=limit, fix="use another key with --as")
+            text = issuing.credential(said, name, self._key_for(name), place)
+            write_secret(self._path / "issued" / str(place), f"{text.partition('~')[0]}~".encode())
+            return text
+
+    def set_status(self, credential: str, status: CredentialStatus, now_ms: int) -> IssuerPapers:
+        fields = read_credential(credential).fields
+        with self._locked():
+            statuses = issuing.changed(self._statuses()[1], fields.status.status_list.idx, status)
+            self._publish(fields.iss, statuses, now_ms)
+            return self._papers(fields.iss, now_ms)
