@@ -40,6 +40,7 @@ if TYPE_CHECKING:
 
     from quorate.client.blocking import Quorate, connect
     from quorate.client.client import Client, aconnect
+    from quorate.client.credentials.cabinet import Cabinet
     from quorate.client.draft import Draft, ResourceLimits
     from quorate.client.drafting.builder import NewJob as Job
     from quorate.client.functions.decorator import job
@@ -54,6 +55,7 @@ if TYPE_CHECKING:
     from quorate.model.views import JobView, Quote
 
 __all__ = [
+    "Cabinet",
     "Client",
     "Demands",
     "Draft",
@@ -82,6 +84,7 @@ __all__ = [
 ]
 
 _PLACES = {
+    "Cabinet": "quorate.client.credentials.cabinet",
     "Client": "quorate.client.client",
     "Draft": "quorate.client.draft",
     "FunctionFailed": "quorate.client.functions.returns",

@@ -81,7 +81,7 @@ def _did_of(kind: str, name: str) -> str:
         return name
     if kind == "person":
         return did_of(pseudonym_keyring(home_folder(), name).identity().node_id)
-    members = (one for one in foreground.ask(verbs.members, None).members if one.state != "removed")
+    members = (one for one in foreground.ask(verbs.members, None) if one.state != "removed")
     found = [one.id for one in members if one.name == name or (len(name) >= 8 and one.id.startswith(name))]
     if len(found) != 1:
         said = f"{len(found)} nodes are called {name[:64]!a}"

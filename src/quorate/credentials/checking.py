@@ -7,7 +7,7 @@ old list nor a clock that was set back undoes a revocation. `Trust.as_of` gives 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import lru_cache
@@ -16,11 +16,11 @@ from typing import TypeAlias
 import msgspec
 
 from quorate.credentials import openvc
-from quorate.credentials.dids import Documents, PublicJwk, day_of, identities_of, require_in_force, signing_key
+from quorate.credentials.dids import Documents, PublicJwk, day_of, keys_of, require_in_force, signing_key
 from quorate.credentials.tokens import KINDS, RESERVED, TYPE_PREFIX, CredentialFields, ListText, read_credential
 from quorate.errors import BadCredential, MissingExtra, RevokedCredential
 from quorate.model.credential_views import CredentialStatus
-from quorate.model.units import NodeId
+from quorate.model.identity import KeyBundle
 
 STATUSES: tuple[CredentialStatus, ...] = ("valid", "revoked", "suspended")
 """In the order of their numbers in a status list."""
@@ -28,6 +28,7 @@ STATUSES_BYTES_MAX = 256 * 1024
 EARLY_MS = 60_000
 """The issuer's clock may be so far ahead."""
 Claims: TypeAlias = Mapping[str, str]
+IssuersClaims: TypeAlias = Mapping[str, dict[str, str]]
 
 
 class Proved(msgspec.Struct, frozen=True):
@@ -49,8 +50,9 @@ class Trust:
     documents: Documents = field(default_factory=dict)
     lists: tuple[ListText, ...] = ()
 
-    def identities(self, did: str, at_ms: int) -> frozenset[NodeId]:
-        return identities_of(did, self.documents, at_ms)
+    def resolver(self, at_ms: int) -> Callable[[str], tuple[bytes | KeyBundle, ...]]:
+        """For the signatures of texts and events."""
+        return lambda did: keys_of(did, self.documents, at_ms)
 
     def as_of(self, at_ms: int) -> Trust:
         """Without the lists that came later. The first list of each name stays: before it, nothing else is known."""
@@ -145,13 +147,17 @@ def holding(
     return found
 
 
-def claims_of(credentials: Iterable[Proved], kind: str) -> dict[str, str]:
-    """The claims of all credentials of this kind. A claim on which two of them disagree is not proven."""
-    values: dict[str, list[str]] = {}
+def claims_of(credentials: Iterable[Proved], kind: str) -> dict[str, dict[str, str]]:
+    """What each issuer says in credentials of this kind. A claim on which it contradicts itself is left out."""
+    values: dict[tuple[str, str], set[str]] = {}
     for one in credentials:
         for name, value in one.claims.items() if one.kind == kind else ():
-            values.setdefault(name, []).append(value)
-    return {name: said[0] for name, said in sorted(values.items()) if len(set(said)) == 1}
+            values.setdefault((one.issuer, name), set()).add(value)
+    claims: dict[str, dict[str, str]] = {}
+    for (issuer, name), said in sorted(values.items()):
+        if len(said) == 1:
+            claims.setdefault(issuer, {})[name] = said.pop()
+    return claims
 
 
 def demanded(

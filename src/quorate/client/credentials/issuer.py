@@ -23,7 +23,6 @@ from quorate.credentials.openvc import IssuerKey
 from quorate.credentials.tokens import read_credential
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, WrongKey
 from quorate.model.credential_views import CredentialStatus, IssuerPapers
-from quorate.model.grant import did_of
 from quorate.node.trust_folder import TrustFolder
 
 SEED_BYTES, DATE_BYTES = 32, 8
@@ -118,8 +117,9 @@ class CredentialIssuer:
             return self._papers(name, now_ms)
 
     def _renew_document(self, name: str, rotate: bool, revoke_key: str, now_ms: int) -> None:
-        document, identity = self._document(name), did_of(self._keyring.identity().node_id)
-        if document.keys and self._name() != name and identity not in (key.identity for key in document.keys):
+        document, identity = self._document(name), self._keyring.identity().bundle
+        is_own = any(key.public_key_multibase == dids.multikey_of(identity) for key in document.keys)
+        if document.keys and self._name() != name and not is_own:
             raise ContradictoryOptions(f"{name} has other keys here", field="web", fix="choose another name")
         if revoke_key:
             document = dids.with_revoked(document, revoke_key, now_ms)

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import NamedTuple
 
-from quorate.credentials.checking import Claims, Trust, claims_of, holding
+from quorate.credentials.checking import IssuersClaims, Trust, claims_of, holding
 from quorate.credentials.tokens import CREDENTIAL_BYTES_MAX
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadCredential, QuorateError
@@ -34,7 +34,7 @@ class _Judged(NamedTuple):
     about: tuple[object, ...]
     from_ms: int
     until_ms: int
-    claims: Claims
+    claims: IssuersClaims
 
 
 class Presentations:
@@ -89,14 +89,14 @@ class Presentations:
         texts = self._texts.get(offer.provider, {})
         return [texts[digest] for digest in offer.credentials if digest in texts]
 
-    def proven(self, issuers: Collection[str], now_ms: int) -> Callable[[Offer], Claims]:
-        """For one round of matching: the claims that these issuers vouch for. It looks at the disk once."""
+    def proven(self, issuers: Collection[str], now_ms: int) -> Callable[[Offer], IssuersClaims]:
+        """For one round of matching: the claims that each of these issuers vouches for. It looks at the disk once."""
         trust, named = Trust(), frozenset(issuers)
         with suppress(BadCredential):
             trust = self.folder.trust() if self.folder and named else trust
         return lambda offer: self._claims(offer, trust, named, now_ms) if offer.credentials and named else {}
 
-    def _claims(self, offer: Offer, trust: Trust, issuers: frozenset[str], now_ms: int) -> Claims:
+    def _claims(self, offer: Offer, trust: Trust, issuers: frozenset[str], now_ms: int) -> IssuersClaims:
         about, known = (offer.credentials, trust, issuers), self._judged.get(offer.provider)
         if known and known.about == about and known.from_ms <= now_ms < known.until_ms:
             return known.claims
