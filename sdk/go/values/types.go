@@ -103,6 +103,50 @@ type Agreement struct {
 
 func (Agreement) ValueNoun() string { return "agreement" }
 
+// The signer's `log` has `size` entries and this `root`. `log` is the SHA-256 of the log's key. `growth` proves that
+// the log begins with the entries of its last anchor (RFC 9162, section 2.1.4). An anchor has no time of its own, so
+// nobody can date it back.
+type Anchor struct {
+	Network Digest   `json:"network"`
+	Log     Digest   `json:"log"`
+	Size    int64    `json:"size"`
+	Root    Digest   `json:"root"`
+	Growth  []Digest `json:"growth"`
+}
+
+func (Anchor) ValueNoun() string { return "anchor" }
+
+// The ledger's answer. `anchored` is missing if the log has no anchor. Its proof arrives as `Proven`.
+type AnchorNews struct {
+	Network  Digest    `json:"network"`
+	Nonce    Digest    `json:"nonce"`
+	Anchored *Anchored `json:"anchored"`
+}
+
+func (AnchorNews) ValueNoun() string { return "anchor_news" }
+
+// An `Anchored` event, with all that a reader needs who has the genesis.
+type AnchorProof struct {
+	Anchored  Proven     `json:"anchored"`
+	Handovers []Handover `json:"handovers"`
+	Stamps    []Stamp    `json:"stamps"`
+}
+
+func (AnchorProof) ValueNoun() string { return "anchor_proof" }
+
+// Ledger event: the first `size` entries of the log existed at `time_ms`, and continue all its earlier anchors.
+type Anchored struct {
+	Network Digest `json:"network"`
+	Account Digest `json:"account"`
+	Log     Digest `json:"log"`
+	Size    int64  `json:"size"`
+	Root    Digest `json:"root"`
+	Height  int64  `json:"height"`
+	TimeMs  int64  `json:"time_ms"`
+}
+
+func (Anchored) ValueNoun() string { return "anchored" }
+
 // The ledger's answer to the transaction with digest `transaction`. `status` is the name of a status. The events
 // arrive as `Proven`, which has their proof.
 type Answer struct {
@@ -166,6 +210,17 @@ type AskAccount struct {
 }
 
 func (AskAccount) ValueNoun() string { return "ask_account" }
+
+// A node asks the ledger for the last anchor of a log. A validator stays silent until that has `size` entries.
+type AskAnchor struct {
+	Network Digest `json:"network"`
+	Account Digest `json:"account"`
+	Log     Digest `json:"log"`
+	Size    int64  `json:"size"`
+	Nonce   Digest `json:"nonce"`
+}
+
+func (AskAnchor) ValueNoun() string { return "ask_anchor" }
 
 // A node asks the ledger whether a job can be disputed.
 type AskCase struct {
@@ -2611,6 +2666,14 @@ type Tensors struct {
 
 func (Tensors) ValueNoun() string { return "tensors" }
 
+// A signed text as a DSSE envelope, with the programs and data files that it names by their digests.
+type TextOrder struct {
+	Envelope []byte   `json:"envelope"`
+	Files    [][]byte `json:"files"`
+}
+
+func (TextOrder) ValueNoun() string { return "text_order" }
+
 // The RSA key with which a requester's node signs its tickets of one epoch and amount. The node posts it, and the
 // ledger takes only one. `sealed_prime` is for that node alone, which so keeps the key through any loss of its store.
 // The digest of this value names the key.
@@ -2908,6 +2971,17 @@ type AccountView struct {
 	Machines      []Earnings     `json:"machines"`
 }
 
+// `owner` is the account that pays for the steps. `entries` is the size of the log.
+type AgentView struct {
+	Name         string `json:"name"`
+	Owner        string `json:"owner"`
+	Texts        int64  `json:"texts"`
+	CasesWaiting int64  `json:"cases_waiting"`
+	CasesOpen    int64  `json:"cases_open"`
+	CasesOwed    int64  `json:"cases_owed"`
+	Entries      int64  `json:"entries"`
+}
+
 // A backup at `path` on the machine of the node. A restore also needs the files `kept_apart`.
 type BackupView struct {
 	Name      string   `json:"name"`
@@ -2926,6 +3000,46 @@ type CallerView struct {
 	Scopes []string  `json:"scopes"`
 	Quotas *Quotas   `json:"quotas"`
 	Used   *QuotaUse `json:"used"`
+}
+
+// One line of a case's story: its trigger, a decision of policy, a step or a payment. `what` is the finding, and `how`
+// says who stands behind it. A line that is not `final` will still change.
+type CaseLine struct {
+	Kind    string `json:"kind"`
+	Name    string `json:"name"`
+	What    string `json:"what"`
+	How     string `json:"how"`
+	Attempt int64  `json:"attempt"`
+	Final   bool   `json:"final"`
+	Job     string `json:"job"`
+}
+
+// Cases that owe money come first, then the newest. `more` says that the limit has left some out.
+type CaseList struct {
+	Cases []CaseView `json:"cases"`
+	More  bool       `json:"more"`
+}
+
+// One event under one clause. `clause` is name@version. `step` is the one in progress, or the last one. `changes`
+// grows with each change. `entries` are the indexes of its entries in the log. A list leaves `lines` and `entries`
+// empty.
+type CaseView struct {
+	Case         string     `json:"case"`
+	Clause       string     `json:"clause"`
+	ClauseDigest string     `json:"clause_digest"`
+	Source       string     `json:"source"`
+	EventID      string     `json:"event_id"`
+	State        string     `json:"state"`
+	Reason       string     `json:"reason"`
+	Step         string     `json:"step"`
+	Attempt      int64      `json:"attempt"`
+	Priority     int64      `json:"priority"`
+	StartedMs    int64      `json:"started_ms"`
+	EndedMs      int64      `json:"ended_ms"`
+	PaidMicro    int64      `json:"paid_micro"`
+	Changes      int64      `json:"changes"`
+	Lines        []CaseLine `json:"lines"`
+	Entries      []int64    `json:"entries"`
 }
 
 // The channels that have not ended, the oldest first.
@@ -2975,6 +3089,21 @@ type DepartureView struct {
 	FreeMicro  int64 `json:"free_micro"`
 	StakeMicro int64 `json:"stake_micro"`
 	DueMs      int64 `json:"due_ms"`
+}
+
+type EventAnswer struct {
+	Source  string        `json:"source"`
+	ID      string        `json:"id"`
+	Effects []EventEffect `json:"effects"`
+}
+
+// What an event has done under one clause. `reading` is what its condition has compared. `case` is empty if the
+// condition was not met.
+type EventEffect struct {
+	Clause  string `json:"clause"`
+	Outcome string `json:"outcome"`
+	Case    string `json:"case"`
+	Reading string `json:"reading"`
 }
 
 // `clock` is the running phase clock, or `none`. `clock_left_ms` is the time left on it.
@@ -3185,6 +3314,19 @@ type LiveView struct {
 	Ended     bool          `json:"ended"`
 	Members   []MemberPulse `json:"members"`
 	Parts     []LivePart    `json:"parts"`
+}
+
+// `key` verifies the checkpoints. The ledger has dated the first `anchored` entries, the last of them at
+// `anchored_ms`.
+type LogView struct {
+	Origin     string `json:"origin"`
+	Key        string `json:"key"`
+	Owner      string `json:"owner"`
+	Network    string `json:"network"`
+	Size       int64  `json:"size"`
+	Root       string `json:"root"`
+	Anchored   int64  `json:"anchored"`
+	AnchoredMs int64  `json:"anchored_ms"`
 }
 
 // One provider. The prices are those of the function that was asked for, or else of a program. `answer_ms` is missing
@@ -3601,6 +3743,14 @@ type ReservationWish struct {
 	MemoryBytes  int64    `json:"memory_bytes"`
 }
 
+// `attempt` is the one that the caller has seen, so that a repeated order does not rewind twice.
+type RewindOrder struct {
+	Case    string `json:"case"`
+	Attempt int64  `json:"attempt"`
+	Step    string `json:"step"`
+	Reason  string `json:"reason"`
+}
+
 // The odds in parts per 10^9, if this many operators of the roster collude and all weights are equal.
 type Risk struct {
 	Operators         int64  `json:"operators"`
@@ -3708,6 +3858,26 @@ type TenantView struct {
 	Paused          bool         `json:"paused"`
 }
 
+type TextList struct {
+	Texts []TextView `json:"texts"`
+}
+
+// A published text. `digest` is the SHA-256 of `text`. `signers` of its `authorities` have signed, and `needed` had
+// to. `waits_for` says what starts the cases of a clause. A list leaves `text` empty.
+type TextView struct {
+	Kind        string   `json:"kind"`
+	Name        string   `json:"name"`
+	Version     int64    `json:"version"`
+	Digest      string   `json:"digest"`
+	State       string   `json:"state"`
+	PublishedMs int64    `json:"published_ms"`
+	Signers     []string `json:"signers"`
+	Authorities []string `json:"authorities"`
+	Needed      int64    `json:"needed"`
+	WaitsFor    string   `json:"waits_for"`
+	Text        string   `json:"text"`
+}
+
 // The amount of a ticket.
 type TicketAmount struct {
 	AmountMicro int64 `json:"amount_micro"`
@@ -3794,12 +3964,17 @@ var Nouns = map[string]func() Value{
 	"account_news":      func() Value { return new(AccountNews) },
 	"ack":               func() Value { return new(Ack) },
 	"agreement":         func() Value { return new(Agreement) },
+	"anchor":            func() Value { return new(Anchor) },
+	"anchor_news":       func() Value { return new(AnchorNews) },
+	"anchor_proof":      func() Value { return new(AnchorProof) },
+	"anchored":          func() Value { return new(Anchored) },
 	"answer":            func() Value { return new(Answer) },
 	"array_input":       func() Value { return new(ArrayInput) },
 	"array_log":         func() Value { return new(ArrayLog) },
 	"array_outcome":     func() Value { return new(ArrayOutcome) },
 	"ask":               func() Value { return new(Ask) },
 	"ask_account":       func() Value { return new(AskAccount) },
+	"ask_anchor":        func() Value { return new(AskAnchor) },
 	"ask_case":          func() Value { return new(AskCase) },
 	"ask_channel":       func() Value { return new(AskChannel) },
 	"ask_contract":      func() Value { return new(AskContract) },
@@ -3956,6 +4131,7 @@ var Nouns = map[string]func() Value{
 	"take_seat":         func() Value { return new(TakeSeat) },
 	"take_stake":        func() Value { return new(TakeStake) },
 	"tensors":           func() Value { return new(Tensors) },
+	"text_order":        func() Value { return new(TextOrder) },
 	"ticket_key":        func() Value { return new(TicketKey) },
 	"ticket_news":       func() Value { return new(TicketNews) },
 	"ticket_sales":      func() Value { return new(TicketSales) },

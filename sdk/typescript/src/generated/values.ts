@@ -102,6 +102,54 @@ export interface Agreement {
 }
 
 /**
+ * The signer's `log` has `size` entries and this `root`. `log` is the SHA-256 of the log's key. `growth` proves that
+ * the log begins with the entries of its last anchor (RFC 9162, section 2.1.4). An anchor has no time of its own, so
+ * nobody can date it back.
+ */
+export interface Anchor {
+  readonly type: "anchor";
+  readonly network: Uint8Array;
+  readonly log: Uint8Array;
+  readonly size: bigint;
+  readonly root: Uint8Array;
+  readonly growth: ReadonlyArray<Uint8Array>;
+}
+
+/**
+ * The ledger's answer. `anchored` is missing if the log has no anchor. Its proof arrives as `Proven`.
+ */
+export interface AnchorNews {
+  readonly type: "anchor_news";
+  readonly network: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly anchored: Anchored | null;
+}
+
+/**
+ * An `Anchored` event, with all that a reader needs who has the genesis.
+ */
+export interface AnchorProof {
+  readonly type: "anchor_proof";
+  readonly anchored: Proven;
+  readonly handovers: ReadonlyArray<Handover>;
+  readonly stamps: ReadonlyArray<Stamp>;
+}
+
+/**
+ * Ledger event: the first `size` entries of the log existed at `time_ms`, and continue all its earlier anchors.
+ */
+export interface Anchored {
+  readonly type: "anchored";
+  readonly network: Uint8Array;
+  readonly account: Uint8Array;
+  readonly log: Uint8Array;
+  readonly size: bigint;
+  readonly root: Uint8Array;
+  readonly height: bigint;
+  readonly time_ms: bigint;
+}
+
+/**
  * The ledger's answer to the transaction with digest `transaction`. `status` is the name of a status. The events
  * arrive as `Proven`, which has their proof.
  */
@@ -168,6 +216,18 @@ export interface AskAccount {
   readonly network: Uint8Array;
   readonly account: Uint8Array;
   readonly after: Uint8Array | null;
+  readonly nonce: Uint8Array;
+}
+
+/**
+ * A node asks the ledger for the last anchor of a log. A validator stays silent until that has `size` entries.
+ */
+export interface AskAnchor {
+  readonly type: "ask_anchor";
+  readonly network: Uint8Array;
+  readonly account: Uint8Array;
+  readonly log: Uint8Array;
+  readonly size: bigint;
   readonly nonce: Uint8Array;
 }
 
@@ -2904,6 +2964,15 @@ export interface Tensors {
 }
 
 /**
+ * A signed text as a DSSE envelope, with the programs and data files that it names by their digests.
+ */
+export interface TextOrder {
+  readonly type: "text_order";
+  readonly envelope: Uint8Array;
+  readonly files: ReadonlyArray<Uint8Array>;
+}
+
+/**
  * The RSA key with which a requester's node signs its tickets of one epoch and amount. The node posts it, and the
  * ledger takes only one. `sealed_prime` is for that node alone, which so keeps the key through any loss of its store.
  * The digest of this value names the key.
@@ -3239,6 +3308,19 @@ export interface AccountView {
 }
 
 /**
+ * `owner` is the account that pays for the steps. `entries` is the size of the log.
+ */
+export interface AgentView {
+  readonly name: string;
+  readonly owner: string;
+  readonly texts: number;
+  readonly cases_waiting: number;
+  readonly cases_open: number;
+  readonly cases_owed: number;
+  readonly entries: bigint;
+}
+
+/**
  * A backup at `path` on the machine of the node. A restore also needs the files `kept_apart`.
  */
 export interface BackupView {
@@ -3260,6 +3342,52 @@ export interface CallerView {
   readonly scopes: ReadonlyArray<string>;
   readonly quotas: Quotas | null;
   readonly used: QuotaUse | null;
+}
+
+/**
+ * One line of a case's story: its trigger, a decision of policy, a step or a payment. `what` is the finding, and `how`
+ * says who stands behind it. A line that is not `final` will still change.
+ */
+export interface CaseLine {
+  readonly kind: "late" | "payment" | "policy" | "rewind" | "step" | "trigger";
+  readonly name: string;
+  readonly what: string;
+  readonly how: string;
+  readonly attempt: number;
+  readonly final: boolean;
+  readonly job: string;
+}
+
+/**
+ * Cases that owe money come first, then the newest. `more` says that the limit has left some out.
+ */
+export interface CaseList {
+  readonly cases: ReadonlyArray<CaseView>;
+  readonly more: boolean;
+}
+
+/**
+ * One event under one clause. `clause` is name@version. `step` is the one in progress, or the last one. `changes`
+ * grows with each change. `entries` are the indexes of its entries in the log. A list leaves `lines` and `entries`
+ * empty.
+ */
+export interface CaseView {
+  readonly case: string;
+  readonly clause: string;
+  readonly clause_digest: string;
+  readonly source: string;
+  readonly event_id: string;
+  readonly state: "denied" | "done" | "failed" | "not met" | "open" | "owed" | "paid" | "stopped" | "waiting";
+  readonly reason: string;
+  readonly step: string;
+  readonly attempt: number;
+  readonly priority: number;
+  readonly started_ms: bigint;
+  readonly ended_ms: bigint;
+  readonly paid_micro: bigint;
+  readonly changes: bigint;
+  readonly lines: ReadonlyArray<CaseLine>;
+  readonly entries: ReadonlyArray<bigint>;
 }
 
 /**
@@ -3319,6 +3447,23 @@ export interface DepartureView {
   readonly free_micro: bigint;
   readonly stake_micro: bigint;
   readonly due_ms: bigint;
+}
+
+export interface EventAnswer {
+  readonly source: string;
+  readonly id: string;
+  readonly effects: ReadonlyArray<EventEffect>;
+}
+
+/**
+ * What an event has done under one clause. `reading` is what its condition has compared. `case` is empty if the
+ * condition was not met.
+ */
+export interface EventEffect {
+  readonly clause: string;
+  readonly outcome: "known" | "not met" | "started";
+  readonly case: string;
+  readonly reading: string;
 }
 
 /**
@@ -3563,6 +3708,21 @@ export interface LiveView {
   readonly ended: boolean;
   readonly members: ReadonlyArray<MemberPulse>;
   readonly parts: ReadonlyArray<LivePart>;
+}
+
+/**
+ * `key` verifies the checkpoints. The ledger has dated the first `anchored` entries, the last of them at
+ * `anchored_ms`.
+ */
+export interface LogView {
+  readonly origin: string;
+  readonly key: string;
+  readonly owner: string;
+  readonly network: string;
+  readonly size: bigint;
+  readonly root: string;
+  readonly anchored: bigint;
+  readonly anchored_ms: bigint;
 }
 
 /**
@@ -4050,6 +4210,16 @@ export interface ReservationWish {
 }
 
 /**
+ * `attempt` is the one that the caller has seen, so that a repeated order does not rewind twice.
+ */
+export interface RewindOrder {
+  readonly case: string;
+  readonly attempt: number;
+  readonly step: string;
+  readonly reason: string;
+}
+
+/**
  * The odds in parts per 10^9, if this many operators of the roster collude and all weights are equal.
  */
 export interface Risk {
@@ -4180,6 +4350,28 @@ export interface TenantView {
   readonly paused: boolean;
 }
 
+export interface TextList {
+  readonly texts: ReadonlyArray<TextView>;
+}
+
+/**
+ * A published text. `digest` is the SHA-256 of `text`. `signers` of its `authorities` have signed, and `needed` had
+ * to. `waits_for` says what starts the cases of a clause. A list leaves `text` empty.
+ */
+export interface TextView {
+  readonly kind: "clause" | "order" | "policy";
+  readonly name: string;
+  readonly version: bigint;
+  readonly digest: string;
+  readonly state: "expired" | "replaced" | "stands" | "withdrawn";
+  readonly published_ms: bigint;
+  readonly signers: ReadonlyArray<string>;
+  readonly authorities: ReadonlyArray<string>;
+  readonly needed: number;
+  readonly waits_for: string;
+  readonly text: string;
+}
+
 /**
  * The amount of a ticket.
  */
@@ -4282,12 +4474,17 @@ export interface Nouns {
   account_news: AccountNews;
   ack: Ack;
   agreement: Agreement;
+  anchor: Anchor;
+  anchor_news: AnchorNews;
+  anchor_proof: AnchorProof;
+  anchored: Anchored;
   answer: Answer;
   array_input: ArrayInput;
   array_log: ArrayLog;
   array_outcome: ArrayOutcome;
   ask: Ask;
   ask_account: AskAccount;
+  ask_anchor: AskAnchor;
   ask_case: AskCase;
   ask_channel: AskChannel;
   ask_contract: AskContract;
@@ -4444,6 +4641,7 @@ export interface Nouns {
   take_seat: TakeSeat;
   take_stake: TakeStake;
   tensors: Tensors;
+  text_order: TextOrder;
   ticket_key: TicketKey;
   ticket_news: TicketNews;
   ticket_sales: TicketSales;
@@ -4491,6 +4689,18 @@ export interface Verbs {
    */
   account: { takes: { account: string }; gives: AccountView };
   /**
+   * Whose the agent is, and how many cases it has in hand.
+   */
+  agent_state: { takes: {  }; gives: AgentView };
+  /**
+   * Brings a signed `anchor` to the ledger. The ledger refuses one that does not continue the last one.
+   */
+  post_anchor: { takes: { body: MoneyOrder }; gives: AnchorProof };
+  /**
+   * The last anchor of a log, with the ledger's proof.
+   */
+  last_anchor: { takes: { account: string; log: string }; gives: AnchorProof };
+  /**
    * The backups that `back_up` has written, newest first.
    */
   backups: { takes: {  }; gives: ReadonlyArray<BackupView> };
@@ -4528,6 +4738,14 @@ export interface Verbs {
    */
   who_calls: { takes: {  }; gives: CallerView };
   /**
+   * The cases that owe money, then the newest.
+   */
+  list_cases: { takes: { clause?: string; state?: "any" | "denied" | "done" | "failed" | "not met" | "open" | "owed" | "paid" | "stopped" | "waiting"; limit?: number }; gives: CaseList };
+  /**
+   * The story of one case. It shows what sealed steps have found.
+   */
+  show_case: { takes: { case: string; changes?: number; wait_ms?: number }; gives: CaseView };
+  /**
    * The channels that have not ended. The owner also sees those that pay this node.
    */
   channels: { takes: {  }; gives: ChannelList };
@@ -4541,6 +4759,10 @@ export interface Verbs {
    * not answer.
    */
   close_channel: { takes: { channel: string }; gives: ChannelView };
+  /**
+   * Takes a CloudEvent in a DSSE envelope. Its signature is its permit. The same event never starts a second case.
+   */
+  send_event: { takes: { body: Uint8Array }; gives: EventAnswer };
   /**
    * Deploys a signed contract. The answer comes when the ledger has it.
    */
@@ -4703,6 +4925,22 @@ export interface Verbs {
    */
   ledger_state: { takes: {  }; gives: LedgerView };
   /**
+   * The key, the owner and the size of the agent's log.
+   */
+  log_state: { takes: {  }; gives: LogView };
+  /**
+   * The newest size and root of the log, as a signed note.
+   */
+  log_checkpoint: { takes: {  }; gives: string };
+  /**
+   * A public file that an entry names.
+   */
+  log_file: { takes: { digest: string }; gives: Uint8Array };
+  /**
+   * A tile of hashes, or a bundle of entries. The name may contain slashes.
+   */
+  log_tile: { takes: { tile: string }; gives: Uint8Array };
+  /**
    * Who offers what, the median prices, and the open auctions. The node asks the mesh for them.
    */
   market: { takes: { kind?: string; function?: string; privacy?: string; region?: string; by?: "near" | "price" | "reputation"; pays_micro?: bigint }; gives: MarketView };
@@ -4784,6 +5022,10 @@ export interface Verbs {
    */
   end_reservation: { takes: { reservation: string }; gives: ReservationView };
   /**
+   * Goes on from an earlier step as a new attempt. What was paid stays paid, and only a shortfall is paid again.
+   */
+  rewind_case: { takes: { body: RewindOrder }; gives: CaseView };
+  /**
    * The changes of all operators' scores, in the order of the ledger. The last page has the published scores.
    */
   score_feed: { takes: { start?: number }; gives: ScoreFeed };
@@ -4827,6 +5069,22 @@ export interface Verbs {
    * Lets the people of a tenant sign in again after a restore. Callers who belong to a tenant may not.
    */
   resume_tenant: { takes: { tenant: string }; gives: TenantView };
+  /**
+   * The newest version of each clause, policy and order.
+   */
+  list_texts: { takes: {  }; gives: TextList };
+  /**
+   * Lets a signed clause, policy or emergency order stand. A higher version replaces a lower one.
+   */
+  publish_text: { takes: { body: TextOrder }; gives: TextView };
+  /**
+   * Ends a text. The open cases of a clause go on to their end.
+   */
+  withdraw_text: { takes: { name: string; kind?: "clause" | "order" | "policy" }; gives: TextView };
+  /**
+   * One text as it was signed.
+   */
+  show_text: { takes: { name: string; kind?: "clause" | "order" | "policy" }; gives: TextView };
   /**
    * Puts the node's key for this epoch and amount on the ledger, unless it is there.
    */
