@@ -1,9 +1,10 @@
-"""Finds the keys behind a DID, without the network: did:key, did:quorate, and did:web from documents that are here.
+"""Finds the keys behind a DID, without the network: did:key, and did:web from documents that are here.
 
-A document lists its keys as verification methods (W3C Controlled Identifiers 1.0). A method has a JSON Web Key, which
-signs credentials, or names a Quorate `identity`, which signs clauses and events. A key that was rotated has the date
-`expires`: what it signed before still counts. From the date `revoked` on, nothing counts that the key has ever signed,
-because a thief can write any date.
+A document lists its keys as verification methods (W3C Controlled Identifiers 1.0). A JSON Web Key signs credentials.
+A Multikey may hold a whole Quorate identity, which then signs clauses and events under that DID.
+
+A key that was rotated has the date `expires`: what it signed before still counts. From the date `revoked` on, nothing
+counts that the key has ever signed, because a thief can write any date.
 """
 
 from __future__ import annotations
@@ -12,25 +13,22 @@ import base64
 import re
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime, timedelta
+from functools import lru_cache
 from typing import Annotated
 
 import msgspec
 from msgspec.structs import replace
 
 from quorate.crypto.did import did_key, parse_did_key
-from quorate.crypto.signing import UNDATED_MS, node_id
+from quorate.crypto.signing import UNDATED_MS
 from quorate.errors import BadCredential, PeerError, RevokedCredential
-from quorate.model.grant import DID
 from quorate.model.identity import KeyBundle, Suite
-from quorate.model.units import NodeId
 
-DOCUMENT_BYTES_MAX = 32 * 1024
+DOCUMENT_BYTES_MAX = 64 * 1024
 KEY, WEB = "did:key:", "did:web:"
 _WEB = re.compile(r"did:web:[A-Za-z0-9][A-Za-z0-9._%:-]{0,199}")
-_QUORATE = re.compile(rf"{DID}[0-9a-f]{{64}}")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _Date = Annotated[datetime, msgspec.Meta(tz=True)]
-Jwk = dict[str, str]
 
 
 class PublicJwk(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -47,7 +45,7 @@ class DidKey(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
     type: str
     controller: str
     public_key_jwk: PublicJwk | None = None
-    identity: str = ""
+    public_key_multibase: str = ""
     expires: _Date | None = None
     revoked: _Date | None = None
 
@@ -105,9 +103,6 @@ def read_document(data: bytes) -> DidDocument:
     require_web(document.id)
     if len({document.whole(key.id) for key in document.verification_method}) < len(document.verification_method):
         raise BadCredential("two keys have one id", field="DID document", fix="give each key its own")
-    for key in document.verification_method:
-        if key.identity and not _QUORATE.fullmatch(key.identity):
-            raise BadCredential(f"{key.identity[:80]!r} is no did:quorate", field="identity", fix="quorate key show")
     return document
 
 
@@ -128,8 +123,8 @@ def documents_of(files: Iterable[bytes]) -> dict[str, DidDocument]:
 def require_no_step_back(old: DidDocument, new: DidDocument) -> None:
     """An old copy of a document must not bring back a key that has ended."""
     for before in old.verification_method:
-        public = before.public_key_jwk, before.identity
-        again = [key for key in new.verification_method if (key.public_key_jwk, key.identity) == public]
+        public = before.public_key_jwk, before.public_key_multibase
+        again = [key for key in new.verification_method if (key.public_key_jwk, key.public_key_multibase) == public]
         for name in ("expires", "revoked"):
             ended, dates = getattr(before, name), [getattr(key, name) for key in again] or [None]
             if ended is not None and any(date is None or date > ended for date in dates):
@@ -137,18 +132,30 @@ def require_no_step_back(old: DidDocument, new: DidDocument) -> None:
                 raise BadCredential(f"lacks the date `{name}` of {before.id[:120]}", field="DID document", fix=fix)
 
 
-def identities_of(did: str, documents: Documents, at_ms: int) -> frozenset[NodeId]:
-    """The Quorate identities that may sign for `did` at that time. A DID that cannot be resolved has none."""
-    if _QUORATE.fullmatch(did):
-        return frozenset({NodeId(bytes.fromhex(did.removeprefix(DID)))})
+def keys_of(did: str, documents: Documents, at_ms: int) -> tuple[bytes | KeyBundle, ...]:
+    """The identities and plain Ed25519 keys that may sign texts and events for `did` at that time. A DID that cannot be
+    resolved has none."""
     if did.startswith(KEY):
-        try:
-            return frozenset({node_id(parse_did_key(did))})
-        except PeerError:
-            return frozenset()
-    keys = documents[did].keys if did in documents else ()
-    named = (key.identity for key in keys if key.identity and key.could_sign(at_ms))
-    return frozenset(NodeId(bytes.fromhex(identity.removeprefix(DID))) for identity in named)
+        return _keys_in(did)
+    living = [key for key in documents[did].keys if key.could_sign(at_ms)] if did in documents else []
+    return tuple(found for key in living for found in _keys_in(_as_did_key(key)))
+
+
+def _as_did_key(key: DidKey) -> str:
+    jwk = key.public_key_jwk
+    if jwk and (jwk.kty, jwk.crv) == ("OKP", "Ed25519") and re.fullmatch(r"[\w-]{43}", jwk.x, re.ASCII):
+        return did_of_key(base64.urlsafe_b64decode(f"{jwk.x}="))
+    return KEY + key.public_key_multibase
+
+
+@lru_cache(maxsize=256)
+def _keys_in(did: str) -> tuple[bytes | KeyBundle, ...]:
+    """A component of a hybrid never stands alone."""
+    try:
+        bundle = parse_did_key(did)
+    except PeerError:
+        return ()
+    return (bundle.ed25519,) if (bundle.suite, bundle.created_ms) == (Suite.ED25519, UNDATED_MS) else (bundle,)
 
 
 def signing_key(did: str, key_id: str, documents: Documents) -> DidKey:
@@ -156,7 +163,7 @@ def signing_key(did: str, key_id: str, documents: Documents) -> DidKey:
     if did.startswith(KEY):
         return _key_of(did)
     if did not in documents:
-        fix = "quorate credential trust FILE, with the DID document of the issuer"
+        fix = "quorate credential add FILE, with the DID document of the issuer"
         raise BadCredential(f"no document of {did[:120]} is here", field="issuer", fix=fix)
     document = documents[did]
     for key in document.keys:
@@ -173,6 +180,7 @@ def require_in_force(key: DidKey, signed_ms: int, at_ms: int) -> None:
         raise BadCredential(f"its key {key.id[:120]} had ended when it signed", field="issuer", fix="ask for a new one")
 
 
+@lru_cache(maxsize=1024)
 def _key_of(did: str) -> DidKey:
     try:
         bundle = parse_did_key(did)
@@ -187,23 +195,28 @@ def jwk_of(ed25519: bytes) -> PublicJwk:
     return PublicJwk("OKP", "Ed25519", base64.urlsafe_b64encode(ed25519).rstrip(b"=").decode())
 
 
+def multikey_of(bundle: KeyBundle) -> str:
+    return did_key(bundle).removeprefix(KEY)
+
+
 def did_of_key(ed25519: bytes) -> str:
     return did_key(KeyBundle(suite=Suite.ED25519, created_ms=UNDATED_MS, ed25519=ed25519, ml_dsa=b""))
 
 
-def with_keys(document: DidDocument, ed25519: bytes, identity: str, at_ms: int) -> DidDocument:
+def with_keys(document: DidDocument, ed25519: bytes, bundle: KeyBundle, at_ms: int) -> DidDocument:
     """The document in which this key and this identity sign. All others are rotated out."""
+    identity = multikey_of(bundle)
     did, wanted = document.id, {(jwk_of(ed25519), ""), (None, identity)}
     date = date_of(at_ms)
     keys = [
-        key if (key.public_key_jwk, key.identity) in wanted or key.expires else replace(key, expires=date)
+        key if (key.public_key_jwk, key.public_key_multibase) in wanted or key.expires else replace(key, expires=date)
         for key in document.verification_method
     ]
-    known = {(key.public_key_jwk, key.identity) for key in keys}
+    known = {(key.public_key_jwk, key.public_key_multibase) for key in keys}
     if (jwk_of(ed25519), "") not in known:
         keys.append(DidKey(f"{did}#key-{len(keys) + 1}", "JsonWebKey", did, jwk_of(ed25519)))
     if (None, identity) not in known:
-        keys.append(DidKey(f"{did}#key-{len(keys) + 1}", "QuorateIdentity", did, identity=identity))
+        keys.append(DidKey(f"{did}#key-{len(keys) + 1}", "Multikey", did, public_key_multibase=identity))
     return DidDocument(did, tuple(keys), tuple(key.id for key in keys))
 
 
