@@ -39,7 +39,8 @@ def approval_in(receipt: Receipt, asked: PaymentAsked, network: Digest) -> Appro
         raise BadCommitment("is no call of this cover's approve", field="approval")
     if exam.job.input_digest != blob_digest(encode(arguments_value(tuple(payout_of(asked))))):
         raise BadCommitment("is of another event, receiver, amount or trail", field="approval")
-    if settlement is None or settlement.call is None or settlement.call.result != "applied":
+    # A call that only reads has found the same vote there already.
+    if settlement is None or settlement.call is None or settlement.call.result not in ("applied", "read"):
         raise BadCommitment("the call has had no effect", field="approval")
     moved = sum(payment.amount_micro for payment in settlement.payments if payment.reason == "transfer")
     return Approval(did_of(core.requester), report.job, moved)

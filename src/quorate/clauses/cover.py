@@ -11,7 +11,9 @@ from typing import NamedTuple
 from blake3 import blake3
 from msgspec.structs import replace
 
+from quorate.clauses.clause import Clause
 from quorate.clauses.entries import PaymentAsked
+from quorate.clauses.read import steps_read_by
 from quorate.errors import BadContract, InvalidField
 from quorate.language import binary
 from quorate.language.state import ContractState
@@ -90,6 +92,12 @@ def event_key(source: str, event_id: str) -> str:
     """What a cover pays once for. It leaves out clause, version, log and attempt, because the office chooses those."""
     parts = (b"quorate cover event", source.encode(), event_id.encode())
     return hashlib.sha256(b"".join(hashlib.sha256(part).digest() for part in parts)).hexdigest()
+
+
+def steps_deciding(clause: Clause) -> set[str]:
+    """The steps whose outputs decide whether money is paid, and how much. A witness must see them."""
+    conditions = [each for step in clause.steps for each in (step.go_on, step.amount) if each]
+    return {step.name for step in clause.steps if step.go_on} | {name for one in conditions for name in steps_read_by(one)}
 
 
 def payout_of(asked: PaymentAsked) -> Payout:

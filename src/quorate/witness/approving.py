@@ -13,7 +13,7 @@ from quorate.clauses.cover import payout_of
 from quorate.clauses.entries import PaymentAsked, file_name
 from quorate.client.client import Client
 from quorate.client.drafting.builder import Builder
-from quorate.errors import JobFailed, QuorateError, WorldError
+from quorate.errors import JobFailed, QuorateError, TooFast, WorldError
 from quorate.model.codec import decode, encode
 from quorate.model.outcome import Receipt
 from quorate.model.transaction import ContractHead
@@ -47,22 +47,26 @@ class Approver:
             call = _Call(call.tries, encode(await self._client.contract(asked.contract)))
             await self._save(asked, call)
         if not call.job:
-            try:
-                job = await self._counted(asked, call)
-            except WorldError:
-                raise  # the job may still count
-            except QuorateError:
-                await self._save(asked, _Call(call.tries + 1))
-                raise
+            job = await self._settled(asked, call)
             await self._save(asked, call := _Call(call.tries, call.head, job))
         return await self._client.receipt(call.job)
 
-    async def _counted(self, asked: PaymentAsked, call: _Call) -> str:
+    async def _settled(self, asked: PaymentAsked, call: _Call) -> str:
+        """A try is given up only when its job cannot count any more."""
         draft = Builder().call(decode(call.head, ContractHead), APPROVE, *payout_of(asked)).build()
-        job = await self._client.submit(draft, f"approve/{_name(asked)}/{file_name(call.head)[:16]}/{call.tries}")
-        outcome = (await self._client.wait(job, WAIT_S)).call()
-        if outcome.status != "ok":
-            raise JobFailed(f"the cover has refused with code {outcome.code}", field="approve")
+        key, job = f"approve/{_name(asked)}/{file_name(call.head)[:16]}/{call.tries}", ""
+        try:
+            job = await self._client.submit(draft, key)
+            outcome = (await self._client.wait(job, WAIT_S)).call()
+            if outcome.status != "ok":
+                raise JobFailed(f"the cover has refused with code {outcome.code}", field="approve")
+        except (WorldError, TooFast):
+            if job and (view := await self._client.status(job)).settled and view.error:
+                await self._save(asked, _Call(call.tries + 1))
+            raise
+        except QuorateError:
+            await self._save(asked, _Call(call.tries + 1))
+            raise
         return job
 
     def _call(self, asked: PaymentAsked) -> _Call:
