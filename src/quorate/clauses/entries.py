@@ -107,7 +107,8 @@ class CaseStarted(_OfCase, frozen=True, kw_only=True, tag="started"):
 
 class StepJudged(_OfStep, frozen=True, kw_only=True, tag="decision"):
     """`policies` are the digests of the texts that stood, and `question` is what they were asked. `left_out` counts
-    the providers that each rule has refused. `credentials` are those that the step has relied on."""
+    the providers that each rule has refused. `credentials` are those that the step has relied on. `policy` is the
+    name@version that has the `rule`. `shadow` says what each policy in shadow mode would have done."""
 
     allowed: bool
     rule: str
@@ -116,6 +117,8 @@ class StepJudged(_OfStep, frozen=True, kw_only=True, tag="decision"):
     providers: int
     left_out: dict[str, int]
     credentials: tuple[FileName, ...]
+    policy: str = ""
+    shadow: tuple[str, ...] = ()
 
 
 class StepInput(_Fields, frozen=True, kw_only=True):

@@ -146,7 +146,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, Watching):
         self._data = DataSets(notary.identity, keyring, courier, secrets.token_bytes)
         self._submitter = Submitter(parties, notary, keyring, courier, self._draw)
         self._submitter.home = home or self._submitter.home
-        self.placer = self._submitter.placer
+        self.placer, self.policies = self._submitter.placer, self._submitter.policies
         self._spot = SpotChecks(self, notary.identity, courier, self.placer, self._submitter.keys)
         self.access = Access(courier, parties.requester, self.send)
         self.clauses = Clauses(courier)

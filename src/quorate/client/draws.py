@@ -55,13 +55,15 @@ from quorate.verify.methods import method_of
 
 class Drawn(NamedTuple):
     """A verified draw: the agreement's digest, and the offers of the members who may get the key of the job, in draw
-    order. So many are `needed` for a result. `evidence` is that of their enclaves, once it is verified."""
+    order. So many are `needed` for a result. `evidence` is that of their enclaves, once it is verified. Nobody has
+    checked the `operators` if the job `is_by_channel`."""
 
     agreement: Digest
     offers: tuple[Offer, ...]
     operators: tuple[str, ...] = ()
     needed: int = 1
     evidence: tuple[MemberEvidence, ...] = ()
+    is_by_channel: bool = False
 
 
 class DrawEvidence(NamedTuple):
@@ -143,7 +145,8 @@ class Notary:
                     raise PolicyRefused(said, field="operators", fix=fix)
             members = _members(roster, terms, agreement, opened)
             offers = tuple(self._offer(entry, evidence, (terms, opened, job)) for entry in members)
-            return Drawn(agreement, offers, tuple(entry.operator for entry in members), method_of(terms.proof).least)
+            operators = tuple(entry.operator for entry in members)
+            return Drawn(agreement, offers, operators, method_of(terms.proof).least, (), bool(terms.channel))
 
     def _terms(self, draw: Draw, job: Job, job_id: JobId) -> Agreement:
         signed, core = draw.agreement, job.core

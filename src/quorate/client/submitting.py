@@ -25,6 +25,7 @@ from quorate.client.job_keys import KeyFinder
 from quorate.client.keyring import KeptModel, KeptPlaces, KeptPlan, Keyring, owner_folder
 from quorate.client.models.split_files import OwnSplits
 from quorate.client.placing import Placer
+from quorate.client.policies import OwnPolicies
 from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
 from quorate.client.spot import is_drawn
 from quorate.crypto.digests import KEY_BYTES
@@ -68,7 +69,8 @@ class Submitter:
         self._courier = courier
         self._draw = draw
         self.home = owner_folder(keyring.folder).parent
-        """Where the rules for enclaves are."""
+        """Where the rules for enclaves and the policies are."""
+        self.policies = OwnPolicies(lambda: self.home, courier)
         self.keys = KeyFinder(notary.identity, keyring, courier)
         self.placer = Placer(parties, courier, notary.genesis.caps.limits)
         self.splits = OwnSplits(keyring.folder)
@@ -107,7 +109,9 @@ class Submitter:
     async def own_wraps(self, job: JobId, answer: Draws) -> JobWraps:
         """Checks the draw and wraps this client's key, but sends nothing."""
         value, keys = await self._loaded(job)
-        return self._wraps(value, keys, self._notary.check(answer.draws[0], self._notary.evidence(answer), value, job))
+        drawn = self._notary.check(answer.draws[0], self._notary.evidence(answer), value, job)
+        (await self.policies.for_draws(answer))(value, drawn)
+        return self._wraps(value, keys, drawn)
 
     @contextlib.asynccontextmanager
     async def _claimed(self, key: str) -> AsyncIterator[None]:
@@ -347,7 +351,8 @@ class Submitter:
             raise QuorateError("a draw that was not asked for", field="draws")
         jobs = [JobId(draw.job) for draw in answer.draws]
         known = {job: self._fresh.pop(job) if job in self._fresh else await self._loaded(job) for job in jobs}
-        wraps, faults, unattested = await asyncio.to_thread(self._wrap_all, answer, known)
+        require_allowed = await self.policies.for_draws(answer)
+        wraps, faults, unattested = await asyncio.to_thread(self._wrap_all, answer, known, require_allowed)
         if unattested:
             order = EvidenceOrder(tuple(unattested), self._draw(KEY_BYTES), EVIDENCE_WAIT_MS)
             gathered = await self._courier.ask(verbs.evidence, order, EVIDENCE_WAIT_MS)
@@ -368,7 +373,7 @@ class Submitter:
             raise refusal
 
     def _wrap_all(
-        self, answer: Draws, known: dict[JobId, tuple[Job, JobKeys]]
+        self, answer: Draws, known: dict[JobId, tuple[Job, JobKeys]], require_allowed: Callable[[Job, Drawn], None]
     ) -> tuple[list[JobWraps], dict[JobId, QuorateError], dict[JobId, Drawn]]:
         """The wrapped keys for each valid draw, the error of each invalid one, and the valid draws whose members must
         show evidence first."""
@@ -384,6 +389,7 @@ class Submitter:
             try:
                 value, keys = known[job]
                 drawn = self._notary.check(draw, evidence, value, job)
+                require_allowed(value, drawn)
                 if tier_of(value.core).enclave:
                     unattested[job] = drawn
                 else:

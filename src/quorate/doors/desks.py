@@ -10,6 +10,7 @@ from quorate.doors.verbs.table import (
     GRANTS,
     ISSUER,
     LEAVING,
+    POLICY,
     PURSE,
     REGISTRY,
     RESERVATIONS,
@@ -26,6 +27,7 @@ from quorate.node.channels import ChannelSide
 from quorate.node.friends import Friends
 from quorate.node.issuer import Issuer
 from quorate.node.leaving import LeavingDesk
+from quorate.node.policy_desk import PolicyDesk
 from quorate.node.purse import Purse
 from quorate.node.roles.requester.desk import JobDesk
 from quorate.node.roles.requester.role import Requester
@@ -56,6 +58,7 @@ def desks_of(node: Shell) -> Desks:
         ACCESS: gate,
         REGISTRY: registry,
         PURSE: purse,
+        POLICY: PolicyDesk(node, gate.log, desks.get("requester")),
         FRIENDS: friends,
         CHANNELS: channels,
         SCORES: ScoreReader(node, purse),

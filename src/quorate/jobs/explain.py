@@ -12,7 +12,7 @@ from quorate.model.units import Millis
 from quorate.model.verdict import Tally
 from quorate.model.views import Explanation, Member, NoteView, RemovedNode
 
-REMOVED = re.compile(r"rule (?P<rule>[a-z ]{1,32}) removed (?P<node>[0-9a-f]{8}): it (?P<why>.*)", re.DOTALL)
+REMOVED = re.compile(r'rule (?P<rule>[a-z ]{1,32}(?:"[^"]*")?) removed (?P<node>[0-9a-f]{8}): it (?P<why>.*)', re.S)
 NEVER = 1 << 61
 
 

@@ -34,7 +34,7 @@ from quorate.market.shortage import absent_operator, too_few
 from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.demands import Timeouts
 from quorate.model.identity import POST_QUANTUM, Suite
-from quorate.model.job import Job
+from quorate.model.job import Job, JobCore
 from quorate.model.network import Genesis, Windows
 from quorate.model.offer import Prices
 from quorate.model.reach import NO_PROVIDERS, UNREACHABLE
@@ -68,7 +68,8 @@ class MatchRequest(NamedTuple):
 class Scores(NamedTuple):
     """What this node knows about providers: their published reputation (only if the ledger has a valid offer of them),
     their load as this node sees it, in thousandths, and the signature suite of their keys. `absence` says why one
-    cannot be reached, or returns an empty text. The offers of the `unheard` stand on the ledger, but never came."""
+    cannot be reached, or returns an empty text. The offers of the `unheard` stand on the ledger, but never came.
+    `refused` gives the offers that the node's policy refuses for a job."""
 
     reputation: Mapping[NodeId, int]
     load_per_mille: Mapping[NodeId, int]
@@ -77,6 +78,7 @@ class Scores(NamedTuple):
     unheard: Sequence[NodeId] = ()
     answer_ms: Mapping[NodeId, int] = MappingProxyType({})
     experience: Callable[[str, str], int] = lambda operator, kind: STRANGER
+    refused: Callable[[JobCore, Sequence[Listing]], Mapping[NodeId, Removal]] = lambda core, listings: {}
 
 
 class Removal(NamedTuple):
@@ -159,9 +161,9 @@ def _sifted(
         return distance(standing.answer_ms.get(one)), -heavy, one < request.node, one
 
     seats, fitting, removed = Seats(request.job.core), list[Listing](), list[Removal]()
-    ranked = iter(sorted(listings, key=rank))
+    ranked, refused = iter(sorted(listings, key=rank)), standing.refused(request.job.core, listings)
     while not seats.are_full and (listing := next(ranked, None)):
-        if removal := _removal(request, listing, standing):
+        if removal := _removal(request, listing, standing) or refused.get(listing.offer.provider):
             removed.append(removal)
         else:
             fitting.append(listing)

@@ -43,6 +43,7 @@ from quorate.node.kept import KeptEvidence
 from quorate.node.membership import Membership
 from quorate.node.outbox import Outbox
 from quorate.node.pacing import TURN_ITEMS_MAX, TURN_ITEMS_MIN, TURN_MS, Pacing
+from quorate.node.policies import NodePolicies
 from quorate.node.presence import Presence
 from quorate.node.retention.blobs import DatedBlobs
 from quorate.node.retention.calendar import Calendar, blob_things
@@ -103,6 +104,7 @@ class Shell:
         self.disk = Disk(ports.store, ports.blobs, ports.lacking, lambda: self.put(self._room_changed))
         self.data = DataShelf(ports.chunks, ports.store, ports.clock, keep_days)
         self.timers = Timers()
+        self.policies = NodePolicies(ports.store)
         self.fetcher = Fetcher(self.ports.blobs, ports.transport, genesis.caps.blob_bytes)
         self.heard: dict[NodeId, Millis] = {}
         self.skewed: dict[NodeId, int] = {}
@@ -395,9 +397,8 @@ class Shell:
         awaiting = frozenset[NodeId]().union(*(role.awaiting() for role in self.roles))
         if awaiting:
             hello = self.hello()
-            self.spawn(
-                self._outbox.deliver(self.postbox.seal([Outgoing(peer, hello) for peer in sorted(awaiting)], {}))
-            )
+            letters = [Outgoing(peer, hello) for peer in sorted(awaiting)]
+            self.spawn(self._outbox.deliver(self.postbox.seal(letters, {})))
 
     def _tick_all(self, keys: Iterable[TimerKey], turn: Turn) -> None:
         for name, key in keys:

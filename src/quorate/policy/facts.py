@@ -11,6 +11,7 @@ from typing import Any, Literal, TypeAlias
 
 import msgspec
 
+from quorate.credentials.checking import Proved, claims_of
 from quorate.model.cause import LABELS
 from quorate.model.grant import did_of
 from quorate.model.job import JobCore
@@ -53,7 +54,6 @@ class JobQuestion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """All that is asked before a job starts. `open` counts the other jobs of its region that are under way. The log
     keeps this beside each decision, so that the decision can be made again."""
 
-    at_ms: int
     job: Fields
     open: int
     offers: tuple[Fields, ...]
@@ -92,12 +92,19 @@ def offer_facts(offer: Offer, operator: str, claims: Mapping[str, Fields]) -> Fi
     }
 
 
+def vouched(held: Iterable[Proved]) -> dict[str, Fields]:
+    """What each issuer says about a node, from the credentials that hold."""
+    credentials = list(held)
+    issuers = sorted({one.issuer for one in credentials})
+    return {issuer: claims_of((one for one in credentials if one.issuer == issuer), "node") for issuer in issuers}
+
+
 def proven_by(issuers: Iterable[str], claims: Mapping[str, Fields]) -> Fields:
     """A claim on which two trusted issuers disagree is not proven."""
     found: Fields = {}
     disputed = set()
     for issuer in issuers:
         for name, value in claims.get(issuer, {}).items():
-            if repr(found.setdefault(name, value)) != repr(value):
+            if found.setdefault(name, value) != value:
                 disputed.add(name)
     return {"region": ""} | ({name: found[name] for name in found if name not in disputed} if disputed else found)

@@ -10,9 +10,10 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from quorate.errors import BadText, PolicyRefused, StaleText, TooLarge
+from quorate.model.policy_views import PolicyView
 from quorate.policy.read import ANY_REGION, EmergencyOrder, Policy, read_order, read_policy
 from quorate.texts.authorities import Authorities, require_successor
-from quorate.texts.signed import ORDER_TYPE, POLICY_TYPE, Resolver, SignedText, no_resolver, signers_of
+from quorate.texts.signed import ORDER_TYPE, POLICY_TYPE, Resolver, SignedText, no_resolver, read_signed, signers_of
 from quorate.texts.strict import time_text
 
 POLICIES_MAX, ORDERS_MAX = 16, 256
@@ -40,6 +41,14 @@ class Rulebook:
         for text in texts:
             book = book.taking(text)
         return book
+
+    @classmethod
+    def from_bytes(cls, data: bytes) -> Rulebook:
+        return cls.of(read_signed(line, None) for line in data.splitlines())
+
+    def to_bytes(self) -> bytes:
+        """One envelope a line."""
+        return b"".join(text.to_bytes() + b"\n" for text in self.texts.values())
 
     def __bool__(self) -> bool:
         return bool(self.policies)
@@ -144,3 +153,21 @@ def _require_newer(new: Policy | EmergencyOrder, old: Policy | EmergencyOrder) -
     if new.version <= old.version:
         said, fix = f"version {new.version} is not above {old.id}", f"write version = {old.version + 1}, and sign again"
         raise StaleText(said, field="version", fix=fix)
+
+
+def view_of(book: Rulebook, digest: str) -> PolicyView:
+    content = content_of(text := book.texts[digest])
+    dids, needed = book.authorities_for(content) or ((), 0)
+    signers = dict.fromkeys(one.keyid for one in text.signatures if one.keyid in dids or not dids)
+    return PolicyView(
+        kind="policy" if isinstance(content, Policy) else "order",
+        name=content.name,
+        version=content.version,
+        digest=digest,
+        shadow=isinstance(content, Policy) and content.shadow,
+        until_ms=0 if isinstance(content, Policy) else content.until_ms,
+        signers=tuple(signers),
+        authorities=dids,
+        needed=needed,
+        text=text.payload.decode(),
+    )

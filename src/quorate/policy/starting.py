@@ -50,24 +50,24 @@ class Judgement(NamedTuple):
         self.start.require("the job")
 
 
-def judged(book: Rulebook, question: JobQuestion, policies: Sequence[Policy] | None = None) -> Judgement:
+def judged(book: Rulebook, question: JobQuestion, at_ms: int, policies: Sequence[Policy] | None = None) -> Judgement:
     """By the policies that are enforced, or by `policies`."""
     policies = book.enforced if policies is None else policies
-    starts = [_start(book, policy, question) for policy in policies] or [Judgement(NO_POLICY)]
+    starts = [_start(book, policy, question, at_ms) for policy in policies] or [Judgement(NO_POLICY)]
     first = min(starts, key=lambda one: (one.start.allowed, one.is_full))
     if question.job["here"] or question.job["drawn_by_ledger"]:
         return first
     return first._replace(offers=tuple(decide_each(policies, "offer", question.job, question.offers)))
 
 
-def shadow_lines(book: Rulebook, question: JobQuestion) -> tuple[str, ...]:
+def shadow_lines(book: Rulebook, question: JobQuestion, at_ms: int) -> tuple[str, ...]:
     """What each shadow policy would have done."""
-    return tuple(judged(book, question, [policy]).line for policy in book.shadows)
+    return tuple(judged(book, question, at_ms, [policy]).line for policy in book.shadows)
 
 
-def _start(book: Rulebook, policy: Policy, question: JobQuestion) -> Judgement:
+def _start(book: Rulebook, policy: Policy, question: JobQuestion, at_ms: int) -> Judgement:
     job = question.job
-    limit, order = book.limit(policy, job["region"], question.at_ms) or (NO_LIMIT, "")
+    limit, order = book.limit(policy, job["region"], at_ms) or (NO_LIMIT, "")
     start = decide([policy], Question("start", job, {"open": question.open, "limit": limit}))
     if not start.allowed:
         return Judgement(start)

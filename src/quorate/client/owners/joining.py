@@ -22,6 +22,8 @@ from quorate.client.owners.noising import EPSILON_BUDGET, epsilon_of_all
 from quorate.client.owners.numbers import OwnNumbers, numbers_of
 from quorate.client.owners.papers import JOB, LOOK_S, FolderName, ProposalPapers, put, require_time, signed_by
 from quorate.client.owners.reading import ProposalReading, ProposedWork
+from quorate.client.keyring import owner_folder
+from quorate.client.policies import require_members, rulebook_in
 from quorate.crypto.digests import KEY_BYTES, blob_digest, body_digest, value_digest
 from quorate.crypto.signing import RandomBytes
 from quorate.errors import (
@@ -191,6 +193,7 @@ class Joiner:
         except QuorateError as fault:
             said, fix = f"{fault.field}: {fault.message}".removeprefix(": "), "no key was given; tell the proposer"
             raise NotAsProposed(said, field="job", fix=fix) from None
+        require_members(rulebook_in(owner_folder(self._keyring.folder).parent), lambda offer: {}, job, drawn)
         if self._keyring.keep_paper(self.papers.id, "decided", job_id + drawn.agreement) != job_id + drawn.agreement:
             self._require_staying()
             said = "you have given your keys to another job or draw of this proposal, and answers can be subtracted"

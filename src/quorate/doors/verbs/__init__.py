@@ -8,7 +8,7 @@ Routes, the API document and the client's requests are made from that.
 package, so it imports the node for annotations only. Each subject has a file, which must be imported here.
 """
 
-from quorate.doors.verbs import access, clauses, disputes, friends, grants, owning, reservations, tickets
+from quorate.doors.verbs import access, clauses, disputes, friends, grants, owning, policies, reservations, tickets
 from quorate.doors.verbs.admission import (
     invitation_named,
     invitations,
@@ -154,6 +154,7 @@ __all__ = [
     "own_machine",
     "own_price",
     "owning",
+    "policies",
     "problems",
     "providers",
     "put_blob",

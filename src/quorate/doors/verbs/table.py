@@ -27,6 +27,8 @@ LEAVING = "leaving"
 RESERVATIONS = "reservations"
 FRIENDS = "friends"
 """And for the friends of a node."""
+POLICY = "policy"
+"""And for its policies."""
 ACCESS, REGISTRY = "access", "registry"
 """Every process also has a `Gatekeeper`, which knows who calls, and a `Registry` with its tokens."""
 TENANTS, GRANTS, ISSUER = "tenants", "grants", "issuer"
@@ -115,6 +117,8 @@ class Verb(Generic[Q, A]):
             fix = f"ask a node that has the role {self.role}" + ": the founder's" * (self.role == "authority")
             raise PolicyRefused(f"this node cannot answer {self.name}", field="role", limit=self.role, fix=fix)
         run = partial(self._function, desks[self.role], caller)
+        if caller.via != "socket" and self.scope in _READING and desks[POLICY].book:
+            run = partial(desks[POLICY].reading, self.scope, caller, run)  # inside the guard, which hides others' jobs
         if caller.identities is None or self.guard is None:
             return run(ask)
         return self.guard(Visit(desks, caller, self, run), ask)

@@ -15,9 +15,12 @@ from quorate.market.pricing import job_price_at_most, prices_for
 from quorate.model.agreement import EscrowOpened
 from quorate.model.channel import ChannelOpened
 from quorate.model.codec import decode
+from quorate.model.grant import did_of
 from quorate.model.network import TERM_MS_MAX
 from quorate.model.offer import Offer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Millis
+from quorate.node.shell import Shell
+from quorate.policy.facts import Question, job_facts
 from quorate.privacy.tiers import tier_of
 
 
@@ -28,6 +31,16 @@ def refusal_of(state: LeaseState, offer: Offer, lineage: Lineage, postbox: Postb
         return unfunded or _job(state, offer, now_ms)
     except QuorateError as fault:
         return f"{type(fault).__name__} {fault.field}"[:120]
+
+
+def policy_refusal(state: LeaseState, node: Shell) -> str:
+    """Why the operator's own policy refuses the job, if it does."""
+    if not node.policies.book:
+        return ""
+    member = node.members.get(state.node)
+    buyer = {"node": did_of(state.node), "operator": member.operator if member else ""}
+    decision = node.policies.asked(Question("provider", job_facts(state.job.core), buyer), state.terms.job)
+    return "" if decision.allowed else f"its policy {decision.reason}".encode()[:120].decode(errors="ignore")
 
 
 def _signatures(state: LeaseState, postbox: Postbox) -> str:

@@ -64,7 +64,7 @@ from quorate.node.host import Machines
 from quorate.node.retention.heads import hold_head_after, hold_until_newer_head
 from quorate.node.role import LetterReader, Role, RoleCondition
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
-from quorate.node.roles.provider.checking import refusal_of
+from quorate.node.roles.provider.checking import policy_refusal, refusal_of
 from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.functions import SoldFunctions
 from quorate.node.roles.provider.held import HeldBlobs
@@ -391,7 +391,7 @@ class Provider(Role):
         refusal = refusal or refusal_of(state, self.promise.offer, node.lineage, node.postbox, now_ms)
         if not refusal and not (self.promise.is_in(state.context.roster) or self.answers.is_in(state.context.roster)):
             refusal = "its offer is from before a restore, or of a lost store"
-        refusal = refusal or self.earning.refusal(state, turn) or self.ways.refusal(state)
+        refusal = refusal or policy_refusal(state, node) or self.earning.refusal(state, turn) or self.ways.refusal(state)
         if refusal:
             node.complaints.tell(logging.INFO, state.node.hex()[:8], f"assignment refused: {refusal}", kind=refusal)
         else:

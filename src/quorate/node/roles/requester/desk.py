@@ -19,7 +19,7 @@ from quorate.jobs.explain import explain
 from quorate.jobs.quote import quoted_here
 from quorate.jobs.requester import here, lifecycle
 from quorate.jobs.requester.attesting import require_evidence
-from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped
+from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped, note
 from quorate.jobs.ways import way_lines
 from quorate.market.placing import require_here
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence
@@ -67,6 +67,7 @@ class JobDesk:
         self.data = DataDesk(self._node.data)
         self.watch = WatchDesk(requester)
         self.juries = requester.juries
+        self.policing = requester.policing
         self.genesis = self._node.genesis
         self.node_id = self._node.node_id
 
@@ -179,12 +180,14 @@ class JobDesk:
 
     def _begin_all(self, orders: Sequence[Order], turn: Turn) -> Generator[None, None, list[JobId]]:
         self._node.service.require_serving()  # it may have been drained while the orders were checked
-        for order in orders:
-            self._already(order)  # check all orders first, so that a conflict starts no job
+        judge, said = self.policing.batch(), dict[bytes, tuple[str, ...]]()
+        for order in orders:  # check all orders first, so that a conflict or a refusal starts no job
+            if not self._already(order) and judge and order.job.body not in said:
+                said[order.job.body] = judge(job_of(order.job.body).core, body_digest("job", order.job.body))
             yield
         begun = []
         for order in orders:
-            begun.append(self._already(order) or self._begin(order, turn))
+            begun.append(self._already(order) or self._begin(order, said.get(order.job.body, ()), turn))
             yield
         return begun
 
@@ -199,7 +202,7 @@ class JobDesk:
                 return job_id
         return job_id if self._jobs.knows(job_id) else None
 
-    def _begin(self, order: Order, turn: Turn) -> JobId:
+    def _begin(self, order: Order, decided: Sequence[str], turn: Turn) -> JobId:
         job_id = JobId(body_digest("job", order.job.body))
         if order.key:
             self._save_key(_client_key(order), job_id, turn)
@@ -207,7 +210,10 @@ class JobDesk:
         begun = lifecycle.begin(order.job, job_id, secret, self._node.now(), order.kept, order.name)
         if _is_here(begun[0].value.core):
             begun = here.begin(begun[0], order.wrap, self._node.now())
-        self._jobs.begin(job_id, *begun, turn)
+        state, effects = begun
+        for line in decided:
+            state = note(state, self._node.now(), line)
+        self._jobs.begin(job_id, state, effects, turn)
         turn.put(self._unsaved_jobs, job_id, True)
         turn.after.append(lambda: self._unsaved_jobs.__delitem__(job_id))
         return job_id
@@ -347,6 +353,7 @@ class JobDesk:
 
     async def quote(self, request: QuoteRequest) -> Quote:
         self._require_welcome(request.core)
+        self.policing.require_quotable(request.core)
         if _is_here(request.core):
             return quoted_here(request.core)
         await self._requester.finder.find(request.core)

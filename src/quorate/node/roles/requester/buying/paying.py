@@ -166,6 +166,9 @@ class Paying(ChannelSide):
         asked = MatchRequest(
             state.value, state.job_id, node.genesis, node.network, node.node_id, state.audit_seed, now_ms
         )
+        # A channel does not prove the operator to the client, which would then refuse the key.
+        if self._trade.refused(state.value.core, [listing._replace(operator="")]):
+            return None
         found = match(asked, [listing], scores)
         return found if isinstance(found, Match) else None
 

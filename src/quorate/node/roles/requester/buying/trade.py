@@ -73,6 +73,7 @@ class Trade:
         self.absence: Callable[[NodeId], str] = lambda provider: ""
         """Says why a provider cannot be reached."""
         self.experience: Callable[[str, str], int] = lambda operator, kind: STRANGER
+        self.refused = self._weighed.refused
         self.is_withdrawing: Callable[[NodeId], bool] = lambda provider: False
 
     def learn(self, signed: Signed, offer: Offer) -> None:
@@ -149,8 +150,10 @@ class Trade:
 
     def offering(self, wanted: Wanted, now_ms: Millis) -> list[Listing]:
         """The offers of reachable providers that have what is wanted."""
-        live = (one for one in self._live(now_ms) if not self.absence(one.offer.provider))
-        return [one for one in live if wanted.is_met_by(one.offer)]
+        return [one for one in self.reachable(now_ms) if wanted.is_met_by(one.offer)]
+
+    def reachable(self, now_ms: Millis) -> list[Listing]:
+        return [one for one in self._live(now_ms) if not self.absence(one.offer.provider)]
 
     def lacking(self, wanted: Wanted) -> int:
         return max(0, WANTED - len(self.offering(wanted, Millis(0))))
@@ -232,7 +235,8 @@ class Trade:
         return self._weighed
 
     def _scores(self, loads: Mapping[NodeId, int], unheard: Sequence[NodeId]) -> Scores:
-        return Scores(self._reputation, loads, self._suites(), self.absence, unheard, self.answer_ms, self.experience)
+        known = Scores(self._reputation, loads, self._suites(), self.absence, unheard, self.answer_ms, self.experience)
+        return known._replace(refused=self.refused)
 
     def _suites(self) -> dict[NodeId, Suite]:
         """The signature suites of providers. Nobody asks for them on a network that accepts only post-quantum ones."""

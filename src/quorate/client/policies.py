@@ -1,0 +1,125 @@
+"""The policies of this machine's users, in the file `policies.jsonl` under QUORATE_HOME.
+
+The node has a copy, by which it matches. But the client does not believe its node: it wraps no key for a member that
+its own copy refuses.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import os
+import time
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import lru_cache, partial
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.adapters.files import replace_file, world_error
+from quorate.client.courier import Courier
+from quorate.client.draws import Drawn, offer_of
+from quorate.credentials.checking import Proved, Trust, holding
+from quorate.doors.verbs import policies as verbs
+from quorate.model.grant import did_of
+from quorate.model.job import Job
+from quorate.model.offer import Offer
+from quorate.model.policy_views import FactsWanted, PolicyView, ShownOffer
+from quorate.model.submission import Draws
+from quorate.node.trust_folder import TrustFolder
+from quorate.policy.facts import Fields, JobQuestion, job_facts, offer_facts, vouched
+from quorate.policy.rulebook import Rulebook, view_of
+from quorate.policy.rules import decide_each
+from quorate.texts.signed import SignedText
+
+FILE = "policies.jsonl"
+_read = lru_cache(maxsize=4)(Rulebook.from_bytes)
+
+
+class Asked(NamedTuple):
+    """`presentations` are those that hold by `trust`."""
+
+    question: JobQuestion
+    presentations: tuple[str, ...] = ()
+    trust: Trust = Trust()
+
+
+def rulebook_in(home: Path) -> Rulebook:
+    """A file that cannot be read is an error, and never the same as no policy."""
+    try:
+        return _read((home / FILE).read_bytes())
+    except (FileNotFoundError, NotADirectoryError):
+        return Rulebook()
+    except OSError as fault:
+        raise world_error(fault, home / FILE, "reading") from None
+
+
+def require_members(book: Rulebook, claims: Callable[[Offer], Mapping[str, Fields]], job: Job, drawn: Drawn) -> None:
+    """Raises PolicyRefused unless every member may get the key."""
+    if not book.enforced:
+        return
+    operators = [""] * len(drawn.offers) if drawn.is_by_channel else drawn.operators
+    facts = [offer_facts(offer, name, claims(offer)) for offer, name in zip(drawn.offers, operators, strict=True)]
+    for offer, decision in zip(drawn.offers, decide_each(book.enforced, "offer", job_facts(job.core), facts), strict=True):
+        fix = "no key was given; submit it again, and see with quorate policy list whether the node has your policy"
+        decision.require(f"member {offer.provider.hex()[:8]}", fix)
+
+
+class OwnPolicies:
+    def __init__(self, home: Callable[[], Path], courier: Courier) -> None:
+        self._home = home
+        self._courier = courier
+        self._folder = lru_cache(maxsize=1)(TrustFolder)
+        self.now_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000
+
+    def book(self) -> Rulebook:
+        return rulebook_in(self._home())
+
+    def check(self, text: SignedText) -> tuple[str, ...]:
+        """Raises BadText, StaleText, TooFewSignatures or BadSignature unless the text may stand."""
+        return self.book().checked(text, self.now_ms(), self._trust().resolver(self.now_ms()))
+
+    async def adopt(self, text: SignedText) -> PolicyView:
+        """Lets a policy or an order stand here, and at the user's own node. A tenant's holds for its client only."""
+        self.check(text)
+        if not self._courier.signs_in:
+            await self._courier.ask(verbs.adopt_policy, text.to_bytes())
+        return view_of(await asyncio.to_thread(self._keep, text), text.digest)
+
+    def _keep(self, text: SignedText) -> Rulebook:
+        lock = os.open(self._home() / f"{FILE}.lock", os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            self.check(text)  # another process may have published meanwhile
+            replace_file(self._home() / FILE, (book := self.book().taking(text)).to_bytes())
+        finally:
+            os.close(lock)
+        return book
+
+    async def question(self, job: Fields, issuers: Collection[str]) -> Asked:
+        """What a policy would be asked about this job now. The credentials are checked here."""
+        facts = await self._courier.ask(verbs.policy_facts, FactsWanted(job["region"]))
+        trust = self._trust()
+        held = [self._held(one, trust, issuers) for one in facts.offers]
+        offers = (
+            offer_facts(offer_of(one.offer), one.operator, vouched(own.values()))
+            for one, own in zip(facts.offers, held, strict=True)
+        )
+        return Asked(JobQuestion(job, facts.open, tuple(offers)), tuple(text for own in held for text in own), trust)
+
+    async def for_draws(self, answer: Draws) -> Callable[[Job, Drawn], None]:
+        """The check of the members in this answer."""
+        book, shown = self.book(), list[ShownOffer]()
+        if book.enforced and book.issuers:
+            providers = tuple(sorted({signed.signer.hex() for signed in answer.offers}))
+            shown += (await self._courier.ask(verbs.policy_facts, FactsWanted(providers=providers))).offers
+        return partial(require_members, book, partial(self._claims, shown, book.issuers))
+
+    def _claims(self, shown: Sequence[ShownOffer], issuers: Collection[str], offer: Offer) -> Mapping[str, Fields]:
+        own = next((one for one in shown if offer_of(one.offer).provider == offer.provider), None)
+        return vouched(self._held(own, self._trust(), issuers).values()) if own else {}
+
+    def _held(self, shown: ShownOffer, trust: Trust, issuers: Collection[str]) -> dict[str, Proved]:
+        return holding(shown.presentations, did_of(offer_of(shown.offer).provider), trust, issuers, self.now_ms())
+
+    def _trust(self) -> Trust:
+        return self._folder(self._home()).trust()

@@ -1,0 +1,43 @@
+"""The verbs for the policies of a node."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+from quorate.doors.verbs.table import AGENT, POLICY, Caller, Scope, verb
+from quorate.model.policy_views import FactsWanted, PolicyComparison, PolicyFacts, PolicyList, PolicyView
+
+if TYPE_CHECKING:
+    from quorate.node.policy_desk import PolicyDesk
+    from quorate.node.roles.requester.desk import JobDesk
+
+AGENT_POLICY = f"{AGENT} policy"
+
+
+class PolicyHistory(Protocol):
+    async def compare(self, text: bytes) -> PolicyComparison: ...
+
+
+@verb("GET", "/v1/policies", Scope.NODE_OPERATE, role=POLICY)
+async def list_policies(desk: PolicyDesk, caller: Caller, ask: None) -> PolicyList:
+    """The policies and emergency orders by which this node decides."""
+    return desk.listing()
+
+
+@verb("POST", "/v1/policies", Scope.NODE_OPERATE, role=POLICY, weight=10)
+async def adopt_policy(desk: PolicyDesk, caller: Caller, ask: bytes) -> PolicyView:
+    """Lets a policy or an order in a DSSE envelope stand at this node only, as a provider needs it. An office posts it
+    to /v1/texts, so that its log and its client get it too."""
+    return await desk.adopt(ask)
+
+
+@verb("POST", "/v1/policy-facts", Scope.JOBS_READ, weight=5)
+async def policy_facts(desk: JobDesk, caller: Caller, ask: FactsWanted) -> PolicyFacts:
+    """What a policy needs to know to judge a job now: the offers with their credentials, and the use of the quota."""
+    return desk.policing.facts(ask, is_for_owner=caller.identities is None)
+
+
+@verb("POST", "/v1/policy-comparisons", Scope.CLAUSES_READ, role=AGENT_POLICY, weight=50)
+async def compare_policy(desk: PolicyHistory, caller: Caller, ask: bytes) -> PolicyComparison:
+    """Which decisions of the log would change under the policy in this TOML text. It needs no signature."""
+    return await desk.compare(ask)

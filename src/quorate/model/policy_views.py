@@ -1,0 +1,72 @@
+"""What a node and an agent say about policies."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+import msgspec
+
+from quorate.model.units import ROSTER_MAX, Small
+
+
+class PolicyView(msgspec.Struct, frozen=True):
+    """A policy or an emergency order. `signers` of its `authorities` have signed. A policy without authorities is the
+    operator's own. `until_ms` is the end of an order."""
+
+    kind: Literal["policy", "order"]
+    name: str
+    version: int
+    digest: str
+    shadow: bool
+    until_ms: int
+    signers: tuple[str, ...]
+    authorities: tuple[str, ...]
+    needed: Small
+    text: str
+
+
+class PolicyList(msgspec.Struct, frozen=True):
+    texts: tuple[PolicyView, ...]
+
+
+class FactsWanted(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """`region` is the label of a job. Without `providers`, all that can be reached are meant."""
+
+    region: Annotated[str, msgspec.Meta(max_length=128)] = ""
+    providers: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=64)], ...], msgspec.Meta(max_length=ROSTER_MAX)] = ()
+
+
+class ShownOffer(msgspec.Struct, frozen=True):
+    """An offer in CBOR, with the presentations that it names."""
+
+    offer: bytes
+    operator: str
+    presentations: tuple[str, ...]
+
+
+class PolicyFacts(msgspec.Struct, frozen=True):
+    """`open` counts the jobs of the region that are under way. A tenant is told 0."""
+
+    open: Small
+    offers: tuple[ShownOffer, ...]
+
+
+class PolicyChange(msgspec.Struct, frozen=True):
+    """A decision of the log that another policy would make differently. `entry` is its index."""
+
+    entry: int
+    case: str
+    step: str
+    before: str
+    after: str
+
+
+class PolicyComparison(msgspec.Struct, frozen=True):
+    """Of the `decisions`, `changed` would differ; `changes` has the newest of them. The questions of `gone` ones were
+    deleted. For `without_offers`, no policy stood, so only the start of the job can be compared."""
+
+    decisions: int
+    changed: int
+    gone: int
+    without_offers: int
+    changes: tuple[PolicyChange, ...]

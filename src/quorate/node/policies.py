@@ -1,0 +1,38 @@
+"""The policies by which one node decides. A node without any never loads the library for their rules."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from quorate.access.caller import OWNER, Caller
+from quorate.policy.facts import AskedAt, Question
+from quorate.policy.rulebook import Rulebook
+from quorate.policy.rules import Decision, decide
+from quorate.ports import Store
+from quorate.texts.signed import Resolver, no_resolver
+
+ROW = ("policies", b"standing")
+
+
+class NodePolicies:
+    """`write` takes a line for the access log: caller, verb, object and outcome."""
+
+    def __init__(self, store: Store) -> None:
+        self.book = Rulebook.from_bytes(store.load(*ROW) or b"")
+        self.resolver: Callable[[int], Resolver] = lambda at_ms: no_resolver
+        self.write: Callable[[Caller, str, str, str], None] = lambda caller, verb, about, outcome: None
+
+    def asked(self, question: Question, job: bytes, caller: Caller = OWNER) -> Decision:
+        """Decides, and records that decision and those of the shadow policies."""
+        decision = decide(self.book.enforced, question)
+        shadows = tuple(decide([policy], question).line for policy in self.book.shadows)
+        self.record(question.at, job, decision.line, shadows, caller)
+        return decision
+
+    def record(
+        self, at: AskedAt, job: bytes, line: str, shadows: tuple[str, ...], caller: Caller = OWNER
+    ) -> tuple[str, ...]:
+        lines = (*([line] if self.book.enforced else []), *(f"in shadow mode: {one}" for one in shadows))
+        for one in lines:
+            self.write(caller, f"policy at {at}", job.hex(), one)
+        return lines
