@@ -1,0 +1,111 @@
+"""Asks the policies of this machine before each step of a case, and makes the entry that records their decision.
+
+The question is kept beside the log, so that `compare` can put it to another policy. The node and the client ask the
+same policies again when the job is submitted and when its key is wrapped.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import replace
+
+import msgspec
+
+from quorate.agent.tools import AgentTools
+from quorate.clauses.case_state import Case, Judged, StepPermit, StepRun
+from quorate.clauses.entries import StepJudged, TextPublished, entry_of
+from quorate.client.draft import Draft
+from quorate.client.policies import Asked
+from quorate.credentials.dossier import dossier_of
+from quorate.model.policy_views import PolicyChange, PolicyComparison
+from quorate.policy.facts import JobQuestion, job_facts
+from quorate.policy.read import Policy, read_policy
+from quorate.policy.review import differs, under
+from quorate.policy.rulebook import Rulebook
+from quorate.policy.rules import NO_POLICY
+from quorate.policy.starting import Judgement, judged, shadow_lines
+from quorate.texts.signed import SignedText, read_signed
+from quorate.texts.strict import json_bytes
+from quorate.verify.methods import method_of
+
+ENTRIES_IN_A_TURN = 200
+CHANGES_SHOWN = 1_000
+
+
+class Judge:
+    """`log_text` writes a text that stands on this machine into the log, unless it is there."""
+
+    def __init__(self, tools: AgentTools, log_text: Callable[[SignedText], Awaitable[object]]) -> None:
+        self._tools = tools
+        self._policies = tools.client.policies
+        self._policies.now_ms = tools.now_ms
+        self._log_text = log_text
+
+    async def judge(self, case: Case, run: StepRun, draft: Draft | None) -> Judged:
+        """A payment has no draft. It is no job of the agent: the witnesses judge it by their own policies."""
+        heading = case.heading(run.step.name, self._tools.now_ms())
+        at_ms, book = heading["at_ms"], self._policies.book() if draft else Rulebook()
+        for digest in (texts := book.in_force(at_ms)):
+            await self._log_text(book.texts[digest])
+        asked = await self._asked(case, run, draft, book) if draft else None
+        found = judged(book, asked.question, at_ms) if asked else Judgement(NO_POLICY)
+        dossiers = (dossier_of(one, asked.trust, at_ms) for one in asked.presentations) if asked else ()
+        entry = StepJudged(
+            **heading,
+            allowed=found.start.allowed or found.is_full,
+            rule=found.start.rule or "-",
+            policy=found.start.policy,
+            policies=tuple(texts),
+            question=self._tools.files.put(json_bytes(asked.question if asked else None)),
+            providers=found.providers,
+            left_out=found.left_out,
+            credentials=tuple(map(self._tools.files.put, dossiers)),
+            shadow=shadow_lines(book, asked.question, at_ms) if asked else (),
+        )
+        is_short = draft is not None and found.left_out and found.providers < method_of(draft.proof).places
+        waits_for = found.line if found.is_full or is_short else ""
+        return Judged(entry, StepPermit(found.start.policy, found.start.rule), waits_for)
+
+    def permitted(self, draft: Draft, run: StepRun) -> Draft:
+        """The job needs no further terms: node and client hold it to the policies by its labels."""
+        return replace(draft)
+
+    async def _asked(self, case: Case, run: StepRun, draft: Draft, book: Rulebook) -> Asked:
+        job = job_facts(self._tools.client.placer.core(draft))
+        job |= {"clause": case.start.labels.clause.partition("@")[0], "step": run.step.name}
+        return await self._policies.question(job, book.issuers) if book else Asked(JobQuestion(job, 0, ()))
+
+    async def compare(self, text: bytes) -> PolicyComparison:
+        """Makes each decision of the log again: by the texts that stood then, and with this policy among them."""
+        policy, envelopes = read_policy(text), dict[str, str]()
+        changes = deque[PolicyChange](maxlen=CHANGES_SHOWN)
+        decisions = changed = gone = without_offers = 0
+        for place, data in enumerate(self._entries()):
+            if not place % ENTRIES_IN_A_TURN:
+                await asyncio.sleep(0)
+            if isinstance(entry := entry_of(data), TextPublished):
+                envelopes[entry.digest] = entry.envelope
+            if not isinstance(entry, StepJudged) or (question := self._tools.files.get(entry.question)) == b"null":
+                continue
+            decisions, stood = decisions + 1, [self._tools.files.get(envelopes[one]) for one in entry.policies]
+            if question is None or None in stood:
+                gone += 1
+                continue
+            without_offers += not stood
+            if change := _change(place, entry, question, [one for one in stood if one], policy):
+                changed += 1
+                changes.append(change)
+        return PolicyComparison(decisions, changed, gone, without_offers, tuple(changes))
+
+    def _entries(self) -> Iterator[bytes]:
+        for start in range(0, self._tools.journal.size, ENTRIES_IN_A_TURN):
+            yield from self._tools.journal.read(start, ENTRIES_IN_A_TURN)
+
+
+def _change(place: int, entry: StepJudged, asked: bytes, stood: list[bytes], policy: Policy) -> PolicyChange | None:
+    question = msgspec.json.decode(asked, type=JobQuestion)
+    book = Rulebook.from_bytes(b"\n".join(read_signed(one, None).to_bytes() for one in stood))
+    before, after = judged(book, question, entry.at_ms), under(policy, book, question, entry.at_ms)
+    return PolicyChange(place, entry.case, entry.step, before.line, after.line) if differs(before, after) else None

@@ -1,0 +1,156 @@
+"""Looks at a policy before it stands: which rules fail or contradict each other, and what it would have changed."""
+
+from __future__ import annotations
+
+import ast
+import contextlib
+import math
+from collections.abc import Iterator
+from itertools import islice, product
+from typing import Any
+
+import msgspec
+
+from quorate.errors import BadText
+from quorate.policy.facts import BESIDE_JOB, SAMPLE, AskedAt, Fields, JobQuestion, Question
+from quorate.policy.read import Policy, PolicyRule
+from quorate.policy.rulebook import Rulebook
+from quorate.policy.rules import answers
+from quorate.policy.starting import Judgement, judged
+from quorate.texts.cel import Fault, tokens_of
+
+SAMPLES_MAX = 2_000
+"""For one rule, or one pair of rules."""
+CLOSED = {
+    "start": "no job starts",
+    "offer": "no provider gets a job",
+    "provider": "a provider refuses every job",
+    "read": "no tenant or token reads a result",
+}
+
+
+class Conflict(msgspec.Struct, frozen=True):
+    """Both rules say yes to the `example`, so the deny wins. If it `is_total`, no sample was found in which the allow
+    has an effect."""
+
+    at: AskedAt
+    allow: str
+    deny: str
+    example: dict[str, Any]
+    is_total: bool
+
+
+class PolicyReport(msgspec.Struct, frozen=True):
+    """No rule allows anything at the `closed` places. The `idle` rules said yes to no sample. `is_complete` says that
+    all combinations of the values in the rules were tried."""
+
+    conflicts: tuple[Conflict, ...]
+    closed: tuple[AskedAt, ...]
+    idle: tuple[str, ...]
+    is_complete: bool
+
+
+def reviewed(policy: Policy, file: str = "policy") -> PolicyReport:
+    """Tries each rule with the words and numbers that the rules name. Raises BadText for a rule that fails."""
+    samples = _Samples(file)
+    idle = tuple(rule.name for rule in policy.rules if not sum(said[0] for _, said in samples.tried(rule)))
+    conflicts = []
+    for allow, deny in product(policy.rules, repeat=2):
+        place = next((one for one in allow.places if one in deny.places), None)
+        if place and allow.allows and not deny.allows:
+            found = [(example, said[1]) for example, said in samples.tried(allow, deny) if said[0]]
+            if (example := next((one for one, is_denied in found if is_denied), None)) is not None:
+                conflicts.append(Conflict(place, allow.name, deny.name, example, all(one for _, one in found)))
+    closed = tuple(place for place in BESIDE_JOB if not any(rule.allows for rule in policy.at[place].rules))
+    return PolicyReport(tuple(conflicts), closed, idle, samples.is_complete)
+
+
+class _Samples:
+    def __init__(self, file: str) -> None:
+        self._file = file
+        self.is_complete = True
+
+    def tried(self, *rules: PolicyRule) -> Iterator[tuple[Fields, list[bool]]]:
+        """Each sample has every field. It is shown by those that the rules read."""
+        values = _values(rules)
+        self.is_complete &= math.prod(map(len, values.values())) <= SAMPLES_MAX
+        for chosen in islice(product(*values.values()), SAMPLES_MAX):
+            example = dict(zip(values, chosen, strict=True))
+            facts = _with(example)
+            yield example, [self._answer(rule, facts) for rule in rules]
+
+    def _answer(self, rule: PolicyRule, facts: Fields) -> bool:
+        if isinstance(said := rule.condition.answer(facts), Fault):
+            fix = "correct it: a rule that fails is a no"
+            raise BadText(f"fails on a sample: {said.reason}", field=f'{self._file}: rule "{rule.name}"', fix=fix)
+        return said
+
+
+def _with(example: Fields) -> Fields:
+    facts = {name: dict(fields) for name, fields in SAMPLE.items()}
+    for path, value in example.items():
+        variable, name, *claim = path.split(".")
+        facts[variable][name] = facts[variable][name] | {claim[0]: value} if claim else value
+    return facts
+
+
+def _values(rules: tuple[PolicyRule, ...]) -> dict[str, list[Any]]:
+    """For each field that the rules read: the literals that stand in the same comparison, and one other value."""
+    found: dict[str, list[Any]] = {}
+    for rule in rules:
+        for paths, literals in _comparisons(tokens_of(rule.condition.text)):
+            for path in paths:
+                variable, name, *claim = path.split(".")
+                usual = "" if claim else SAMPLE[variable][name]
+                found[path] = list(dict.fromkeys([*found.get(path, ()), *_like(usual, literals, len(paths) > 1)]))
+    return found
+
+
+def _like(usual: Any, literals: list[Any], is_compared: bool) -> list[Any]:
+    if isinstance(usual, bool):
+        return [False, True]
+    if isinstance(usual, int):
+        return [usual, *(one + step for one in literals if isinstance(one, int) for step in (-1, 0, 1)), 0, 1]
+    words = [one for one in literals if isinstance(one, str)]
+    if isinstance(usual, str):
+        return [*words, usual, *(["other"] if is_compared or usual in words else [])]
+    return [(), *((one,) for one in words), tuple(words)]
+
+
+def _comparisons(tokens: list[str]) -> Iterator[tuple[list[str], list[Any]]]:
+    """The fields and the literals between two of && and ||."""
+    paths, literals, padded = list[str](), list[Any](), [*tokens, "&&", *[""] * 4]
+    for at, token in enumerate(padded[:-4]):
+        if token in ("&&", "||"):
+            yield paths, literals
+            paths, literals = [], []
+        elif token in SAMPLE and padded[at + 1] == "." and padded[at + 2] in SAMPLE[token]:
+            if padded[at + 2] != "proven":
+                paths.append(f"{token}.{padded[at + 2]}")
+            elif padded[at + 3] == ".":
+                paths.append(f"{token}.proven.{padded[at + 4]}")
+        elif (token.isdigit() and len(token) < 19) or (token[0] in "'\"" and "\\" not in token):
+            with contextlib.suppress(ValueError, SyntaxError):
+                literals.append(ast.literal_eval(token))
+
+
+def under(policy: Policy, stood: Rulebook, question: JobQuestion, at_ms: int) -> Judgement:
+    """An old question, if `policy` had been enforced in place of those of its name. The other texts stay."""
+    others = [one for one in stood.enforced if one.name != policy.name]
+    return judged(stood, question, at_ms, sorted([*others, policy], key=lambda one: one.name))
+
+
+def differs(before: Judgement, after: Judgement) -> bool:
+    """Another rule with the same effect is no change."""
+    if not (before.start.allowed and after.start.allowed):
+        return (before.start.allowed, before.is_full) != (after.start.allowed, after.is_full)
+    return [one.allowed for one in before.offers] != [one.allowed for one in after.offers]
+
+
+def said_at(policy: Policy, question: Question) -> dict[str, str]:
+    """What each rule of one place says, in words."""
+    kinds = {rule.name: "allows" if rule.allows else "denies" for rule in policy.rules}
+    return {
+        name: f"fails: {said.reason}" if isinstance(said, Fault) else kinds[name] if said else "silent"
+        for name, said in answers(policy, question).items()
+    }
