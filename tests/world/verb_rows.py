@@ -28,10 +28,12 @@ from quorate.model.access_views import TenantInvitationOrder, TenantOrder, Token
 from quorate.model.admission_views import InvitationOrder, RemovalOrder
 from quorate.model.anchor import Anchor
 from quorate.model.case_views import RewindOrder, TextOrder
+from quorate.model.credential_views import CredentialCheck, CredentialOrder, PresentationOrder, StatusOrder
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.friends import FriendOrder, Repayment
 from quorate.model.holding import ReservationOrder, ReservationWish
 from quorate.model.money import MoneyOrder
+from quorate.model.policy_views import FactsWanted
 from quorate.model.submission import Await, JobIds
 from quorate.model.ticket import TicketTerms
 from quorate.model.views import Ids
@@ -155,6 +157,12 @@ ROWS = {
     "publish_text": of_agent("clauses:write", TextOrder(b"{}", ())),
     "show_text": of_agent("clauses:read", {"name": "flood"}),
     "withdraw_text": of_agent("clauses:write", {"name": "flood"}),
+    **dict.fromkeys(("list_credentials", "issuer_papers"), of_agent("node:operate", {})),
+    "issue_credential": of_agent("node:operate", CredentialOrder("node", "did:quorate:" + "0" * 64, {})),
+    "present_credential": of_agent("node:operate", PresentationOrder("7c1e", ())),
+    "set_credential_status": of_agent("node:operate", StatusOrder("7c1e", "revoked")),
+    "add_credential_file": of_agent("node:operate", b"{}"),
+    "check_credential": of_agent("clauses:read", CredentialCheck("a.b.c~", ("did:web:a.example",))),
     "send_event": of_agent("public", b"{}"),
     "show_case": of_agent("clauses:read", {"case": "7c1e"}),
     "rewind_case": of_agent("clauses:write", RewindOrder("7c1e", 1, "loss", "a wrong map")),
@@ -230,6 +238,10 @@ ROWS = {
     "reservation_offer": Row("owner", lambda scene: ReservationWish(1), owner="ReservationInPast"),
     "reserve": Row("owner", lambda scene: ReservationOrder("00" * 32, "00" * 32), owner="UnknownReservation"),
     "end_reservation": Row("owner", lambda scene: {"reservation": "00"}, owner="UnknownReservation"),
+    "list_policies": plain("node:operate"),
+    "adopt_policy": Row("node:operate", lambda scene: b"{}", *["BadText"] * 4),
+    "policy_facts": Row("jobs:read", lambda scene: FactsWanted()),
+    "compare_policy": of_agent("clauses:read", b"policy"),
     "friends": plain("node:operate"),
     "add_friend": Row("node:operate", lambda scene: FriendOrder("p00", vouch=True)),
     "remove_friend": Row("node:operate", Scene.spare_friend),

@@ -10,7 +10,7 @@ import asyncio
 import fcntl
 import os
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import lru_cache, partial
 from pathlib import Path
 from typing import NamedTuple
@@ -18,7 +18,7 @@ from typing import NamedTuple
 from quorate.adapters.files import replace_file, world_error
 from quorate.client.courier import Courier
 from quorate.client.draws import Drawn, offer_of
-from quorate.credentials.checking import Proved, Trust, holding
+from quorate.credentials.checking import IssuersClaims, Proved, Trust, claims_of, holding
 from quorate.doors.verbs import policies as verbs
 from quorate.model.grant import did_of
 from quorate.model.job import Job
@@ -26,7 +26,7 @@ from quorate.model.offer import Offer
 from quorate.model.policy_views import FactsWanted, PolicyView, ShownOffer
 from quorate.model.submission import Draws
 from quorate.node.trust_folder import TrustFolder
-from quorate.policy.facts import Fields, JobQuestion, job_facts, offer_facts, vouched
+from quorate.policy.facts import Fields, JobQuestion, job_facts, offer_facts
 from quorate.policy.rulebook import Rulebook, view_of
 from quorate.policy.rules import decide_each
 from quorate.texts.signed import SignedText
@@ -53,7 +53,7 @@ def rulebook_in(home: Path) -> Rulebook:
         raise world_error(fault, home / FILE, "reading") from None
 
 
-def require_members(book: Rulebook, claims: Callable[[Offer], Mapping[str, Fields]], job: Job, drawn: Drawn) -> None:
+def require_members(book: Rulebook, claims: Callable[[Offer], IssuersClaims], job: Job, drawn: Drawn) -> None:
     """Raises PolicyRefused unless every member may get the key."""
     if not book.enforced:
         return
@@ -101,7 +101,7 @@ class OwnPolicies:
         trust = self._trust()
         held = [self._held(one, trust, issuers) for one in facts.offers]
         offers = (
-            offer_facts(offer_of(one.offer), one.operator, vouched(own.values()))
+            offer_facts(offer_of(one.offer), one.operator, claims_of(own.values(), "node"))
             for one, own in zip(facts.offers, held, strict=True)
         )
         return Asked(JobQuestion(job, facts.open, tuple(offers)), tuple(text for own in held for text in own), trust)
@@ -114,9 +114,9 @@ class OwnPolicies:
             shown += (await self._courier.ask(verbs.policy_facts, FactsWanted(providers=providers))).offers
         return partial(require_members, book, partial(self._claims, shown, book.issuers))
 
-    def _claims(self, shown: Sequence[ShownOffer], issuers: Collection[str], offer: Offer) -> Mapping[str, Fields]:
+    def _claims(self, shown: Sequence[ShownOffer], issuers: Collection[str], offer: Offer) -> IssuersClaims:
         own = next((one for one in shown if offer_of(one.offer).provider == offer.provider), None)
-        return vouched(self._held(own, self._trust(), issuers).values()) if own else {}
+        return claims_of(self._held(own, self._trust(), issuers).values(), "node") if own else {}
 
     def _held(self, shown: ShownOffer, trust: Trust, issuers: Collection[str]) -> dict[str, Proved]:
         return holding(shown.presentations, did_of(offer_of(shown.offer).provider), trust, issuers, self.now_ms())

@@ -8,6 +8,8 @@ import msgspec
 
 from quorate.model.units import ROSTER_MAX, Small
 
+_Id = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$")]
+
 
 class PolicyView(msgspec.Struct, frozen=True):
     """A policy or an emergency order. `signers` of its `authorities` have signed. A policy without authorities is the
@@ -33,7 +35,7 @@ class FactsWanted(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """`region` is the label of a job. Without `providers`, all that can be reached are meant."""
 
     region: Annotated[str, msgspec.Meta(max_length=128)] = ""
-    providers: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=64)], ...], msgspec.Meta(max_length=ROSTER_MAX)] = ()
+    providers: Annotated[tuple[_Id, ...], msgspec.Meta(max_length=ROSTER_MAX)] = ()
 
 
 class ShownOffer(msgspec.Struct, frozen=True):

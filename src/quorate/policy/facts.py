@@ -6,12 +6,12 @@ exception: `offer.proven` always has `region`, and any other claim only if it wa
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import Any, Literal, TypeAlias
 
 import msgspec
 
-from quorate.credentials.checking import Proved, claims_of
+from quorate.credentials.checking import IssuersClaims
 from quorate.model.cause import LABELS
 from quorate.model.grant import did_of
 from quorate.model.job import JobCore
@@ -76,7 +76,7 @@ def job_facts(core: JobCore) -> Fields:
     }
 
 
-def offer_facts(offer: Offer, operator: str, claims: Mapping[str, Fields]) -> Fields:
+def offer_facts(offer: Offer, operator: str, claims: IssuersClaims) -> Fields:
     """`claims` has what each issuer vouches for. Each policy makes `proven` of those that it trusts. If no ledger has
     proven the operator, the field is missing, and a rule that needs it fails."""
     return {
@@ -92,14 +92,7 @@ def offer_facts(offer: Offer, operator: str, claims: Mapping[str, Fields]) -> Fi
     }
 
 
-def vouched(held: Iterable[Proved]) -> dict[str, Fields]:
-    """What each issuer says about a node, from the credentials that hold."""
-    credentials = list(held)
-    issuers = sorted({one.issuer for one in credentials})
-    return {issuer: claims_of((one for one in credentials if one.issuer == issuer), "node") for issuer in issuers}
-
-
-def proven_by(issuers: Iterable[str], claims: Mapping[str, Fields]) -> Fields:
+def proven_by(issuers: Iterable[str], claims: IssuersClaims) -> Fields:
     """A claim on which two trusted issuers disagree is not proven."""
     found: Fields = {}
     disputed = set()

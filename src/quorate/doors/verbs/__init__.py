@@ -8,7 +8,19 @@ Routes, the API document and the client's requests are made from that.
 package, so it imports the node for annotations only. Each subject has a file, which must be imported here.
 """
 
-from quorate.doors.verbs import access, clauses, disputes, friends, grants, logs, owning, policies, reservations, tickets
+from quorate.doors.verbs import (
+    access,
+    clauses,
+    credentials,
+    disputes,
+    friends,
+    grants,
+    logs,
+    owning,
+    policies,
+    reservations,
+    tickets,
+)
 from quorate.doors.verbs.admission import (
     invitation_named,
     invitations,
@@ -117,6 +129,7 @@ __all__ = [
     "close_channel",
     "contract",
     "counts",
+    "credentials",
     "deploy",
     "digest_named",
     "disputes",
@@ -130,7 +143,6 @@ __all__ = [
     "get_blob",
     "get_block",
     "grants",
-    "logs",
     "has_blob",
     "health",
     "held_data",
@@ -143,6 +155,7 @@ __all__ = [
     "ledger_state",
     "listing",
     "live",
+    "logs",
     "market",
     "members",
     "metrics",

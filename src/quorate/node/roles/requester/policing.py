@@ -68,8 +68,8 @@ class Policing:
                 found.require()
 
     def facts(self, wanted: FactsWanted, *, is_for_owner: bool) -> PolicyFacts:
-        named, reachable = set(wanted.providers), self._trade.reachable(self._node.ports.clock.now_ms())
-        listings = self._trade.newest_of(named) if named else reachable
+        named = [NodeId(bytes.fromhex(one)) for one in wanted.providers]
+        listings = self._trade.newest_of(named) if named else self._trade.reachable(self._node.ports.clock.now_ms())
         offers = (ShownOffer(one.signed.body, one.operator, tuple(self._presentations.of(one.offer))) for one in listings)
         return PolicyFacts(self._under_way()[wanted.region] if is_for_owner else 0, tuple(offers))
 
@@ -77,5 +77,5 @@ class Policing:
         return Counter(state.value.core.labels.region for state in self._jobs() if not state.ended_ms)
 
     def _facts_of(self, listings: Sequence[Listing]) -> tuple[Fields, ...]:
-        claims = self._presentations.vouched(self._node.policies.book.issuers, self._node.ports.clock.now_ms())
+        claims = self._presentations.proven(self._node.policies.book.issuers, self._node.ports.clock.now_ms())
         return tuple(offer_facts(one.offer, one.operator, claims(one.offer)) for one in listings)

@@ -75,12 +75,14 @@ class Trade:
         self.experience: Callable[[str, str], int] = lambda operator, kind: STRANGER
         self.refused = self._weighed.refused
         self.is_withdrawing: Callable[[NodeId], bool] = lambda provider: False
+        self.on_offer: Callable[[Offer], None] = lambda offer: None
 
     def learn(self, signed: Signed, offer: Offer) -> None:
         self._book.learn(signed, offer)
+        self.on_offer(offer)
 
     def restore_offer(self, signed: Signed) -> None:
-        self._book.learn(signed, decode(signed.body, Offer))
+        self.learn(signed, decode(signed.body, Offer))
 
     def knows(self, offer: Digest) -> bool:
         return self._book.named(offer) is not None
@@ -154,6 +156,10 @@ class Trade:
 
     def reachable(self, now_ms: Millis) -> list[Listing]:
         return [one for one in self._live(now_ms) if not self.absence(one.offer.provider)]
+
+    def newest_of(self, providers: Iterable[NodeId]) -> list[Listing]:
+        """Without the ledger's word on them."""
+        return [listing for provider in providers if (listing := self._book.get(provider))]
 
     def lacking(self, wanted: Wanted) -> int:
         return max(0, WANTED - len(self.offering(wanted, Millis(0))))
