@@ -19,7 +19,7 @@ from starlette.types import ASGIApp, Message
 from tests.world.clock import VirtualTime
 from tests.world.computers import Computer
 
-from quorate.client import client, disputes, grants, submitting
+from quorate.client import client, disputes, grants, policies, submitting
 from quorate.client.client import Client
 from quorate.client.connection import Broken, HttpAnswer
 from quorate.client.courier import Courier, DoorKey
@@ -117,6 +117,6 @@ def _with_numpy() -> list[ModuleType]:
 def virtual_time() -> Iterator[None]:
     """Clients read the time of the loop."""
     with ExitStack() as patches:
-        for module in (client, disputes, grants, submitting, trading, *_with_numpy()):
+        for module in (client, disputes, grants, policies, submitting, trading, *_with_numpy()):
             patches.enter_context(patch.object(module, "time", VirtualTime))
         yield

@@ -40,7 +40,6 @@ class Judge:
     def __init__(self, tools: AgentTools, log_text: Callable[[SignedText], Awaitable[object]]) -> None:
         self._tools = tools
         self._policies = tools.client.policies
-        self._policies.now_ms = tools.now_ms
         self._log_text = log_text
 
     async def judge(self, case: Case, run: StepRun, draft: Draft | None) -> Judged:

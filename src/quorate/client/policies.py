@@ -59,7 +59,9 @@ def require_members(book: Rulebook, claims: Callable[[Offer], IssuersClaims], jo
         return
     operators = [""] * len(drawn.offers) if drawn.is_by_channel else drawn.operators
     facts = [offer_facts(offer, name, claims(offer)) for offer, name in zip(drawn.offers, operators, strict=True)]
-    for offer, decision in zip(drawn.offers, decide_each(book.enforced, "offer", job_facts(job.core), facts), strict=True):
+    for offer, decision in zip(
+        drawn.offers, decide_each(book.enforced, "offer", job_facts(job.core), facts), strict=True
+    ):
         fix = "no key was given; submit it again, and see with quorate policy list whether the node has your policy"
         decision.require(f"member {offer.provider.hex()[:8]}", fix)
 
@@ -69,14 +71,13 @@ class OwnPolicies:
         self._home = home
         self._courier = courier
         self._folder = lru_cache(maxsize=1)(TrustFolder)
-        self.now_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000
 
     def book(self) -> Rulebook:
         return rulebook_in(self._home())
 
     def check(self, text: SignedText) -> tuple[str, ...]:
         """Raises BadText, StaleText, TooFewSignatures or BadSignature unless the text may stand."""
-        return self.book().checked(text, self.now_ms(), self._trust().resolver(self.now_ms()))
+        return self.book().checked(text, _now_ms(), self._trust().resolver(_now_ms()))
 
     async def adopt(self, text: SignedText) -> PolicyView:
         """Lets a policy or an order stand here, and at the user's own node. A tenant's holds for its client only."""
@@ -119,7 +120,11 @@ class OwnPolicies:
         return claims_of(self._held(own, self._trust(), issuers).values(), "node") if own else {}
 
     def _held(self, shown: ShownOffer, trust: Trust, issuers: Collection[str]) -> dict[str, Proved]:
-        return holding(shown.presentations, did_of(offer_of(shown.offer).provider), trust, issuers, self.now_ms())
+        return holding(shown.presentations, did_of(offer_of(shown.offer).provider), trust, issuers, _now_ms())
 
     def _trust(self) -> Trust:
         return self._folder(self._home()).trust()
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000

@@ -16,13 +16,12 @@ import msgspec
 import numpy as np
 
 from quorate.client.draws import Drawn, Notary
-from quorate.client.keyring import Keyring
+from quorate.client.keyring import Keyring, owner_folder
 from quorate.client.noise import gaussian
 from quorate.client.owners.noising import EPSILON_BUDGET, epsilon_of_all
 from quorate.client.owners.numbers import OwnNumbers, numbers_of
 from quorate.client.owners.papers import JOB, LOOK_S, FolderName, ProposalPapers, put, require_time, signed_by
 from quorate.client.owners.reading import ProposalReading, ProposedWork
-from quorate.client.keyring import owner_folder
 from quorate.client.policies import require_members, rulebook_in
 from quorate.crypto.digests import KEY_BYTES, blob_digest, body_digest, value_digest
 from quorate.crypto.signing import RandomBytes

@@ -399,7 +399,9 @@ class Provider(Role):
         refusal = refusal or refusal_of(state, self.promise.offer, node.lineage, node.postbox, now_ms)
         if not refusal and not (self.promise.is_in(state.context.roster) or self.answers.is_in(state.context.roster)):
             refusal = "its offer is from before a restore, or of a lost store"
-        refusal = refusal or policy_refusal(state, node) or self.earning.refusal(state, turn) or self.ways.refusal(state)
+        refusal = (
+            refusal or policy_refusal(state, node) or self.earning.refusal(state, turn) or self.ways.refusal(state)
+        )
         if refusal:
             node.complaints.tell(logging.INFO, state.node.hex()[:8], f"assignment refused: {refusal}", kind=refusal)
         else:

@@ -70,7 +70,9 @@ class Policing:
     def facts(self, wanted: FactsWanted, *, is_for_owner: bool) -> PolicyFacts:
         named = [NodeId(bytes.fromhex(one)) for one in wanted.providers]
         listings = self._trade.newest_of(named) if named else self._trade.reachable(self._node.ports.clock.now_ms())
-        offers = (ShownOffer(one.signed.body, one.operator, tuple(self._presentations.of(one.offer))) for one in listings)
+        offers = (
+            ShownOffer(one.signed.body, one.operator, tuple(self._presentations.of(one.offer))) for one in listings
+        )
         return PolicyFacts(self._under_way()[wanted.region] if is_for_owner else 0, tuple(offers))
 
     def _under_way(self) -> Counter[str]:
