@@ -17,6 +17,7 @@ from quorate.doors.verbs import (
     grants,
     logs,
     owning,
+    policies,
     reservations,
     tickets,
 )
@@ -167,6 +168,7 @@ __all__ = [
     "own_machine",
     "own_price",
     "owning",
+    "policies",
     "problems",
     "providers",
     "put_blob",
