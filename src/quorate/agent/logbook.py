@@ -92,6 +92,12 @@ class Logbook:
         place = bisect_right(self._anchored_sizes, index)
         return _event(self._proof(self._anchored_sizes[place])) if place < len(self._anchored_sizes) else None
 
+    async def check_anchor(self) -> None:
+        """Raises LogForked if the ledger has another history, or has lost an anchor whose proof lies here."""
+        proven_size = self._anchored_size
+        if (size := await self._compare_with_ledger()) < proven_size:
+            raise LogForked(f"has {size:,} entries anchored, but has proved {proven_size:,} before", field="the ledger")
+
     def view(self) -> LogView:
         self.flush()
         head, last = self.log.head(), self.anchored_at(self._anchored_size - 1)

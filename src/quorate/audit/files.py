@@ -30,10 +30,13 @@ def unsalted(content: bytes) -> bytes:
 class LogFiles:
     def __init__(self, folder: Folder) -> None:
         self._folder = folder
+        self.fresh: set[FileName] = set()
+        """The files that were put since somebody cleared this set."""
 
     def put(self, content: bytes, *, private: bool = False) -> FileName:
         """Makes the file durable. Call it before the entry that names the file is saved."""
         name = file_name(content)
+        self.fresh.add(name)
         path = _path(_PRIVATE if private else _PUBLIC, name)
         if self._folder.read(path) != content:
             self._folder.write({path: content})
@@ -47,6 +50,12 @@ class LogFiles:
     def public(self, name: str) -> bytes | None:
         """Like `get`, for outsiders: a private file looks like one that does not exist."""
         return self._checked(_PUBLIC, name)
+
+    def has(self, name: str) -> bool:
+        return any(self._folder.read(_path(part, name)) is not None for part in (_PUBLIC, _PRIVATE))
+
+    def is_private(self, name: str) -> bool:
+        return self._folder.read(_path(_PRIVATE, name)) is not None
 
     def delete(self, name: str) -> None:
         """Removes the file for good. Call it after the entry of the deletion is durable."""

@@ -110,6 +110,13 @@ class AuditLog:
             raise UnknownBlob(f"the log has only {len(self):,} entries", field=path, fix="fetch the checkpoint first")
         return tiles.bundle_of(self._bundle(place)) if place.level == ENTRIES else tiles.tile_of(self._tree, place)
 
+    def check_tiles(self) -> None:
+        """Raises BrokenLog if the disk has other tiles or another checkpoint. Opening the log mends its tiles."""
+        if self.folder.read(CHECKPOINT) != self.checkpoint():
+            raise BrokenLog("is not the one that the log has signed last", field=CHECKPOINT)
+        if wrong := wrong_tiles(self.folder.read, self._tree):
+            raise BrokenLog("was changed or removed", field=min(wrong), fix="start the agent again")
+
     def _news(self, first: int, entries: Sequence[bytes]) -> list[bytes]:
         if self._unsure:
             raise WorldError("its checkpoint could not be written", field="log", fix="start the agent again")

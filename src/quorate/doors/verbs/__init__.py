@@ -117,6 +117,7 @@ __all__ = [
     "SpotFinding",
     "Verb",
     "access",
+    "audits",
     "account",
     "back_up",
     "backups",

@@ -37,6 +37,7 @@ AGENT, RELAY = "agent", "relay"
 """An agent answers every role whose name begins with `agent`. The node has only a relay to it (`doors/relay.py`)."""
 LOG, ANCHORS = "agent log", "anchors"
 """The log is a part of the agent. Every node has the desk for anchors."""
+AUDIT, RETENTION, RERUN = "agent audit", "agent retention", "agent rerun"
 HEX = re.compile(r"[0-9a-f]+")
 JOBS_PER_POINT = 4
 """A question that names many jobs costs more, because the node reads each of them."""
