@@ -33,6 +33,7 @@ from quorate.model.enclave import EvidenceOrder
 from quorate.model.friends import FriendOrder, Repayment
 from quorate.model.holding import ReservationOrder, ReservationWish
 from quorate.model.money import MoneyOrder
+from quorate.model.policy_views import FactsWanted
 from quorate.model.submission import Await, JobIds
 from quorate.model.ticket import TicketTerms
 from quorate.model.views import Ids
@@ -237,6 +238,10 @@ ROWS = {
     "reservation_offer": Row("owner", lambda scene: ReservationWish(1), owner="ReservationInPast"),
     "reserve": Row("owner", lambda scene: ReservationOrder("00" * 32, "00" * 32), owner="UnknownReservation"),
     "end_reservation": Row("owner", lambda scene: {"reservation": "00"}, owner="UnknownReservation"),
+    "list_policies": plain("node:operate"),
+    "adopt_policy": Row("node:operate", lambda scene: b"{}", *["BadText"] * 4),
+    "policy_facts": Row("jobs:read", lambda scene: FactsWanted()),
+    "compare_policy": of_agent("clauses:read", b"policy"),
     "friends": plain("node:operate"),
     "add_friend": Row("node:operate", lambda scene: FriendOrder("p00", vouch=True)),
     "remove_friend": Row("node:operate", Scene.spare_friend),

@@ -69,6 +69,7 @@ from quorate.node.roles.requester.juries import Juries
 from quorate.node.roles.requester.lending import Lending
 from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.parcels import Parcels
+from quorate.node.roles.requester.policing import Policing
 from quorate.node.roles.requester.waiting import Waiting
 from quorate.node.shell import Shell
 from quorate.node.telemetry.meters import by_stage
@@ -107,6 +108,8 @@ class Requester(Role):
         self.trade.experience = self.experience.score
         self.presentations = Presentations(node, TrustFolder(home) if home else None)
         self.trade.on_offer = self.presentations.fetch
+        self.policing = Policing(node, self.trade, self.presentations, lambda: self.jobs.live.values())
+        self.trade.refused = self.policing.refused
         self.offers = Offers(node, self.trade)
         self.finder = Finder(node, self.trade, self.offers, region)
         self.auctions = Auctions(node, lambda: self.asks.published(), region)
