@@ -145,6 +145,7 @@ app.command(
     name="credential",
     help="Say who a node, a person, a program or a model is; check and revoke it.",
 )
+app.command("quorate.cli.policy:app", name="policy", help="Say by signed rules what may run where, and who reads it.")
 app.command("quorate.cli.tickets:app", name="ticket", help="Buy tickets that pay for jobs without your name.")
 app.command(
     "quorate.cli.grants:app", name="grant", help="Let another person open a result, or use a job, a blob or a function."

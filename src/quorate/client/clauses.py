@@ -8,7 +8,7 @@ from typing import Any, Literal, TypeVar
 
 from quorate.client.courier import Courier
 from quorate.doors.relay import AgentRelay
-from quorate.doors.verbs import OWNER, Verb
+from quorate.doors.verbs import OWNER, Verb, policies
 from quorate.doors.verbs import clauses as verbs
 from quorate.errors import InvalidField
 from quorate.model.case_views import (
@@ -22,6 +22,7 @@ from quorate.model.case_views import (
     TextOrder,
     TextView,
 )
+from quorate.model.policy_views import PolicyComparison
 from quorate.node.home import AGENT_SOCKET
 from quorate.node.site.agents import agent_folder
 
@@ -61,6 +62,10 @@ class Clauses:
 
     async def withdraw(self, name: str, kind: TextKind = "clause") -> TextView:
         return await self.ask(verbs.withdraw_text, verbs.TextName(name, kind))
+
+    async def compare_policy(self, text: bytes) -> PolicyComparison:
+        """Which decisions of the log would change under the policy with this text."""
+        return await self.ask(policies.compare_policy, text)
 
     async def send_event(self, envelope: bytes) -> EventAnswer:
         """Raises BadEvent, EventConflict, or QueueFull with the time to come back."""
@@ -114,6 +119,9 @@ class BlockingClauses:
 
     def withdraw(self, name: str, kind: TextKind = "clause") -> TextView:
         return self._run(self._clauses.withdraw(name, kind))
+
+    def compare_policy(self, text: bytes) -> PolicyComparison:
+        return self._run(self._clauses.compare_policy(text))
 
     def send_event(self, envelope: bytes) -> EventAnswer:
         return self._run(self._clauses.send_event(envelope))

@@ -10,11 +10,11 @@ from typing import Annotated, Any, NamedTuple
 
 import msgspec
 
-from quorate.errors import BadText
+from quorate.errors import BadText, StaleText
 from quorate.policy.facts import BESIDE_JOB, SAMPLE, AskedAt
 from quorate.texts.authorities import Authorities, authorities_of, did_named
 from quorate.texts.cel import Condition, ConditionList, tokens_of
-from quorate.texts.strict import read_toml, time_ms, typed
+from quorate.texts.strict import read_toml, time_ms, time_text, typed
 
 RULES_MAX = 64
 ANY_REGION = "*"
@@ -102,6 +102,24 @@ class EmergencyOrder(NamedTuple):
     @property
     def id(self) -> str:
         return f"{self.name}@{self.version}"
+
+    @property
+    def line(self) -> str:
+        raised = ", ".join(f"{region} may have {jobs:,} jobs at once" for region, jobs in sorted(self.raises.items()))
+        return f"{raised} until {time_text(self.until_ms)}"
+
+    def require_running(self, now_ms: int) -> None:
+        if self.until_ms <= now_ms:
+            said = f"the order ended at {time_text(self.until_ms)}"
+            raise StaleText(said, field="until", fix="write a later date, and sign again")
+
+
+def unbound_names(data: bytes, file: str) -> list[str]:
+    """The authorities that are no DID, and not under [names] either."""
+    if is_order(data, file):
+        return []
+    keys = typed(read_toml(data, file), _PolicyKeys, file)
+    return [word for word in keys.authorities or () if word not in keys.names and not word.startswith("did:")]
 
 
 def is_order(data: bytes, file: str = "policy") -> bool:

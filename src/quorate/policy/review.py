@@ -5,17 +5,17 @@ from __future__ import annotations
 import ast
 import contextlib
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice, product
 from typing import Any
 
 import msgspec
 
-from quorate.errors import BadText
+from quorate.errors import BadText, InvalidField
 from quorate.policy.facts import BESIDE_JOB, SAMPLE, AskedAt, Fields, JobQuestion, Question
 from quorate.policy.read import Policy, PolicyRule
 from quorate.policy.rulebook import Rulebook
-from quorate.policy.rules import answers
+from quorate.policy.rules import Decision, decide
 from quorate.policy.starting import Judgement, judged
 from quorate.texts.cel import Fault, tokens_of
 
@@ -38,6 +38,12 @@ class Conflict(msgspec.Struct, frozen=True):
     deny: str
     example: dict[str, Any]
     is_total: bool
+
+    @property
+    def line(self) -> str:
+        facts = " ".join(f"{path}={msgspec.json.encode(value).decode()}" for path, value in self.example.items())
+        when = "wherever that applies" if self.is_total else f"for {facts}"
+        return f'"{self.deny}" overrules "{self.allow}" {when}'
 
 
 class PolicyReport(msgspec.Struct, frozen=True):
@@ -147,10 +153,44 @@ def differs(before: Judgement, after: Judgement) -> bool:
     return [one.allowed for one in before.offers] != [one.allowed for one in after.offers]
 
 
-def said_at(policy: Policy, question: Question) -> dict[str, str]:
-    """What each rule of one place says, in words."""
-    kinds = {rule.name: "allows" if rule.allows else "denies" for rule in policy.rules}
-    return {
-        name: f"fails: {said.reason}" if isinstance(said, Fault) else kinds[name] if said else "silent"
-        for name, said in answers(policy, question).items()
-    }
+def warnings_of(report: PolicyReport) -> list[str]:
+    lines = [f"no rule allows anything at {place}, so {CLOSED[place]}" for place in report.closed]
+    lines += [f'rule "{name}" said yes to no sample' for name in report.idle]
+    return lines + ([] if report.is_complete else [f"some rules have more than the {SAMPLES_MAX:,} samples tried"])
+
+
+def facts_given(words: Sequence[str]) -> dict[str, Fields]:
+    """A complete sample, changed by words such as `job.private=true`. Raises InvalidField."""
+    return _with({path: _typed(path, text) for path, _, text in (word.partition("=") for word in words)})
+
+
+def _typed(path: str, text: str) -> Any:
+    variable, name, *claim = [*path.split("."), ""][: max(2, path.count(".") + 1)]
+    if name not in SAMPLE.get(variable, {}) or len(claim) != (name == "proven") or path == "quota.limit":
+        known = [f"{variable}.{one}" for one in SAMPLE.get(variable, ()) if one != "limit"]
+        limit = ", ".join(known or (f"{one}.NAME" for one in SAMPLE))
+        raise InvalidField(f"{path[:60]!r} is no fact", field="facts", limit=limit, fix="write job.purpose=flood")
+    usual = "" if claim else SAMPLE[variable][name]
+    if isinstance(usual, str | list):
+        return text if isinstance(usual, str) else text.split(",")
+    try:
+        return msgspec.json.decode(text, type=type(usual))
+    except (msgspec.DecodeError, UnicodeError):
+        limit = "true or false" if isinstance(usual, bool) else "a whole number"
+        raise InvalidField(ascii(text[:40]), field=path, limit=limit) from None
+
+
+def supposed(policy: Policy, given: dict[str, Fields]) -> JobQuestion:
+    """With one offer, whose claims the policy's issuers vouch for."""
+    offer = given["offer"] | {"claims": dict.fromkeys(policy.issuers, given["offer"]["proven"])}
+    return JobQuestion(given["job"], given["quota"]["open"], (offer,))
+
+
+def tried(
+    policy: Policy, book: Rulebook, question: JobQuestion, given: dict[str, Fields], at_ms: int
+) -> dict[AskedAt, tuple[Decision, ...]]:
+    """What this policy alone decides at each place. `book` has the emergency orders."""
+    found = judged(book, question, at_ms, [policy])
+    others: tuple[AskedAt, ...] = ("provider", "read")
+    later = {at: (decide([policy], Question(at, question.job, given[BESIDE_JOB[at]])),) for at in others}
+    return {"start": (found.start,), "offer": found.offers, **later}

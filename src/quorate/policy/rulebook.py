@@ -14,9 +14,9 @@ from quorate.model.policy_views import PolicyView
 from quorate.policy.read import ANY_REGION, EmergencyOrder, Policy, read_order, read_policy
 from quorate.texts.authorities import Authorities, require_successor
 from quorate.texts.signed import ORDER_TYPE, POLICY_TYPE, Resolver, SignedText, no_resolver, read_signed, signers_of
-from quorate.texts.strict import time_text
 
 POLICIES_MAX, ORDERS_MAX = 16, 256
+NOBODY = Authorities((), 0)
 
 
 def content_of(text: SignedText) -> Policy | EmergencyOrder:
@@ -80,6 +80,13 @@ class Rulebook:
     def authorities_for(self, content: Policy | EmergencyOrder) -> Authorities | None:
         return content.authorities if isinstance(content, Policy) else self._ruling(content.policy).authorities
 
+    def asked_to_sign(self, content: Policy | EmergencyOrder) -> tuple[Authorities, Authorities]:
+        """The authorities of a text, and those of the version that it replaces, as far as they are known here."""
+        is_policy = isinstance(content, Policy)
+        named = self._named(content.name if isinstance(content, Policy) else content.policy)
+        own = self.authorities_for(content) if is_policy or named else None
+        return own or NOBODY, (named[0].authorities if named else None) or NOBODY
+
     def checked(self, text: SignedText, now_ms: int, resolve: Resolver = no_resolver) -> tuple[str, ...]:
         """Those who stand behind a text that may join. Raises BadText, StaleText, TooFewSignatures or BadSignature."""
         content = content_of(text)
@@ -133,9 +140,7 @@ class Rulebook:
 
     def _require_new_order(self, new: EmergencyOrder, now_ms: int) -> None:
         policy = self._ruling(new.policy)
-        if new.until_ms <= now_ms:
-            said = f"the order ended at {time_text(new.until_ms)}"
-            raise StaleText(said, field="until", fix="write a later date, and sign again")
+        new.require_running(now_ms)
         if policy.authorities is None:
             fix = "raise the quota in a new version of the policy"
             raise PolicyRefused(f"{policy.id} names no authorities who could sign it", field="order", fix=fix)

@@ -59,13 +59,6 @@ def decide_each(
     return found
 
 
-def answers(policy: Policy, question: Question) -> dict[str, bool | Fault]:
-    """What each rule of that place says, by its name."""
-    here = policy.at[question.at]
-    said = _answers(here, question.at, question.job, _seen(policy, here, question.other), is_plain=False)
-    return {rule.name: answer for rule, answer in zip(here.rules, said, strict=True)}
-
-
 def _decisions(policy: Policy, at: AskedAt, job: Fields, others: Sequence[Fields | None]) -> list[Decision]:
     """Offers that differ only in what no rule reads are asked once."""
     here, known, found = policy.at[at], dict[str, Decision](), []
