@@ -1,0 +1,76 @@
+"""Makes the job of a step. The same case always gives the same draft, so its client key finds the same job."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import lru_cache
+from pathlib import Path
+
+from quorate.clauses.clause import Clause, Step
+from quorate.clauses.step_files import STDIN, step_workspace
+from quorate.client.draft import Draft
+from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.defaults import AskedLimits
+from quorate.client.drafting.programs import is_command
+from quorate.client.drafting.python.script import Script, packed_script
+from quorate.client.drafting.sources import module_of
+from quorate.errors import BadText
+from quorate.model.program import Program
+
+NOWHERE = Path("/dev/null")
+"""The folder of a step's script. No module lies beside it, because nobody has signed one."""
+MAY_DIFFER = frozenset({"cause", "demands", "call"})
+"""Two agents may have seen other policies, offers or states of a contract. The first job under a key counts."""
+
+
+def run_builder(step: Step, program: bytes, inputs: Mapping[str, bytes]) -> Builder:
+    """For a script, a module or a function. Raises a UserError."""
+    files, builder = {name: content for name, content in inputs.items() if name != STDIN}, Builder()
+    if step.kind == "script":
+        builder.any_program(*_runtimes(step.program, program, step.runtime, tuple(files), step.memory_bytes))
+        files[step.program] = program
+    elif step.kind == "function":
+        builder.function_named(step.program.removeprefix("fn:"))
+    else:
+        builder.wasm(program)
+    if step.kind != "module" or files or _is_command(program):
+        builder.workspace(step_workspace(step.program.removeprefix("fn:"), files))
+    if step.private:
+        builder.private_input(inputs.get(STDIN, b"")).with_ownership_proof()
+    else:
+        builder.public_input(inputs.get(STDIN, b""))
+    limits = AskedLimits(memory_bytes=step.memory_bytes, fuel=step.fuel)
+    return builder.arguments(*step.arguments).everyday(limits).proof("quorum").away()
+
+
+def step_draft(builder: Builder, clause: Clause, step: Step) -> Draft:
+    labels = {"region": clause.region, "domain": clause.domain, "risk": clause.risk}
+    builder.labels(**labels, data_class=step.data_class, purpose=step.purpose).name(f"{clause.name[:24]}.{step.name}")
+    draft = (builder.budget(step.budget_micro) if step.budget_micro else builder).build()
+    return replace(draft, left_open=draft.left_open | MAY_DIFFER)
+
+
+def require_runnable(clause: Clause, files: Mapping[str, bytes]) -> None:
+    """Refuses a program when it is published, and not at the first flood."""
+    for step in clause.all_steps:
+        if step.kind in ("script", "module", "function"):
+            inputs = {each.name: b"" for each in step.inputs}
+            step_draft(run_builder(step, files.get(step.program, b""), inputs), clause, step)
+
+
+@lru_cache(maxsize=32)
+def _is_command(program: bytes) -> bool:
+    return is_command(module_of(program, "program"))
+
+
+@lru_cache(maxsize=256)
+def _runtimes(
+    path: str, source: bytes, runtime: str, sent: tuple[str, ...], memory_bytes: int | None
+) -> tuple[tuple[Program, bytes], ...]:
+    files, runtimes = packed_script(Script(path, source, NOWHERE), runtime, sent, lambda line: None)
+    if more := set(files) - {path, *sent}:
+        fix = "import only what the runtime has, or what the step names as an input"
+        raise BadText(f"needs {min(more)}, which the authorities have not signed", field=path, fix=fix)
+    fitting = [each for each in runtimes if memory_bytes is None or memory_bytes >= each.runtime.memory_bytes_min]
+    return tuple((each.program, each.description) for each in fitting or runtimes[-1:])

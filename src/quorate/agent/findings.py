@@ -1,0 +1,59 @@
+"""Reads what a case has kept beside the log: its event, its programs, its inputs and its outputs."""
+
+from __future__ import annotations
+
+from functools import cached_property
+from typing import Any
+
+from quorate.agent.tools import AgentTools
+from quorate.audit.files import unsalted
+from quorate.clauses.case_state import Case
+from quorate.clauses.clause import Clause, Input
+from quorate.clauses.conditions import event_input
+from quorate.clauses.entries import FileName, StepInput, file_name
+from quorate.clauses.events import Event, read_event
+from quorate.clauses.step_files import KeptOutput, seen_output
+from quorate.errors import Gone
+from quorate.texts.signed import EVENT_TYPE, read_signed
+
+
+class CaseFiles:
+    """Everything raises Gone if a file was deleted."""
+
+    def __init__(self, tools: AgentTools, clause: Clause, case: Case) -> None:
+        self._files, self._clause, self._case = tools.files, clause, case
+
+    def file(self, name: FileName) -> bytes:
+        if (content := self._files.get(name)) is None:
+            raise Gone(f"the file {name} is no longer kept", field="case")
+        return content
+
+    @cached_property
+    def event(self) -> Event:
+        """Its signatures were checked when it came."""
+        return read_event(read_signed(self.file(self._case.start.event), EVENT_TYPE).payload)
+
+    @cached_property
+    def seen(self) -> dict[str, Any]:
+        """The outputs of the verified steps, as conditions see them."""
+        return {name: seen_output(self._clause.step(name), self.kept(name)) for name in self._case.outputs}
+
+    def kept(self, step: str) -> KeptOutput:
+        output = self._case.outputs[step]
+        return KeptOutput.of(self.file(output.file), private=output.private)
+
+    def input(self, given: Input) -> tuple[StepInput, bytes]:
+        """What the log says of an input, and what the program reads."""
+        if given.step:
+            output = self._case.outputs[given.step]
+            name, is_salted, content = output.file, output.private, self.kept(given.step).output.stdout
+        elif given.source == "sealed":
+            name, is_salted = self._case.sealed[given.name], True
+            content = unsalted(self.file(name))
+        elif given.source == "file":
+            name, is_salted = self._clause.files[given.name], False
+            content = self.file(name)
+        else:
+            content = event_input(given.source, self.event)
+            name, is_salted = file_name(content), False
+        return StepInput(name=given.name, source=given.source, digest=name, salted=is_salted), content

@@ -1,0 +1,161 @@
+"""The signed texts of an agent: clauses, policies and orders. Old versions stay, because their cases need them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+import msgspec
+
+from quorate.agent.drafts import require_runnable
+from quorate.agent.tools import AgentTools
+from quorate.audit.files import SALT_BYTES, salted
+from quorate.clauses.clause import Clause
+from quorate.clauses.entries import NO_LABELS, EntryLabels, FileName, TextPublished, TextWithdrawn
+from quorate.clauses.read import checked_clause, read_clause
+from quorate.clauses.triggers import require_no_circle
+from quorate.errors import BadText, PolicyRefused, StaleText, UnknownClause
+from quorate.model.case_views import TextKind
+from quorate.ports import Row
+from quorate.texts.authorities import Authorities
+from quorate.texts.signed import CLAUSE_TYPE, SignedText, read_signed
+
+TEXTS = "text"
+
+
+class TextFacts(NamedTuple):
+    """What the check of a signed text has found. `until_ms` is 0 unless the text ends by itself."""
+
+    kind: TextKind
+    name: str
+    version: int
+    authorities: Authorities
+    signers: tuple[str, ...]
+    until_ms: int = 0
+
+
+class KeptText(msgspec.Struct, frozen=True):
+    """`payload` is the text itself. `sealed` has the salted files of a clause's private inputs, by their paths."""
+
+    facts: TextFacts
+    digest: FileName
+    envelope: FileName
+    payload: bytes
+    published_ms: int
+    is_withdrawn: bool = False
+    sealed: dict[str, FileName] = {}
+
+    @property
+    def id(self) -> str:
+        return f"{self.facts.name}@{self.facts.version}"
+
+
+class TextShelf:
+    """`checks` has a function for each payload type. It raises unless the text may stand."""
+
+    def __init__(self, tools: AgentTools) -> None:
+        self._tools = tools
+        self.checks: dict[str, Callable[[SignedText], TextFacts]] = {CLAUSE_TYPE: self._checked_clause}
+        self.by_digest: dict[FileName, KeptText] = {}
+        self.newest: dict[tuple[TextKind, str], KeptText] = {}
+        self._clauses: dict[FileName, Clause] = {}
+        for _, row in tools.store.scan(TEXTS):
+            self._note(msgspec.msgpack.decode(row, type=KeptText))
+
+    def state_of(self, text: KeptText) -> str:
+        if text.is_withdrawn:
+            return "withdrawn"
+        if self.newest[text.facts.kind, text.facts.name].digest != text.digest:
+            return "replaced"
+        return "expired" if 0 < text.facts.until_ms <= self._tools.now_ms() else "stands"
+
+    def standing(self, kind: TextKind) -> list[KeptText]:
+        """In the order of their names."""
+        newest = (self.newest[key] for key in sorted(self.newest) if key[0] == kind)
+        return [text for text in newest if self.state_of(text) == "stands"]
+
+    def clause(self, digest: FileName) -> Clause:
+        if digest not in self._clauses:
+            self._clauses[digest] = read_clause(self.by_digest[digest].payload)
+        return self._clauses[digest]
+
+    def standing_clauses(self) -> list[Clause]:
+        return [self.clause(text.digest) for text in self.standing("clause")]
+
+    def named(self, kind: TextKind, name: str) -> KeptText:
+        """`name` may have a version. Raises UnknownClause."""
+        found = self.newest.get((kind, name)) or next(
+            (text for text in self.by_digest.values() if (text.facts.kind, text.id) == (kind, name)), None
+        )
+        if found is None:
+            raise UnknownClause(f"no {kind} {name!a} was published here", field="name", fix="quorate clause list")
+        return found
+
+    async def publish(self, envelope: bytes, files: Mapping[str, bytes]) -> KeptText:
+        """The same text again changes nothing, except the sealed files that later cases and attempts get."""
+        signed = read_signed(envelope, None)
+        if signed.payload_type not in self.checks:
+            raise BadText(f"holds {signed.payload_type!r}", field="envelope", limit=", ".join(self.checks))
+        facts, known = self.checks[signed.payload_type](signed), self.by_digest.get(signed.digest)
+        if known and (state := self.state_of(known)) != "stands":
+            raise StaleText(f"{known.id} is {state}", field="version", fix="sign a higher version")
+        sealed = self._keep_files(signed, files, known)
+        if known:
+            self._keep(text := msgspec.structs.replace(known, sealed=sealed))
+        else:
+            now_ms, name = self._tools.now_ms(), self._tools.files.put(envelope)
+            self._keep(text := KeptText(facts, signed.digest, name, signed.payload, now_ms, sealed=sealed))
+            said = {"text": facts.kind, "name": facts.name, "version": facts.version, "envelope": name}
+            self._tools.journal.add(
+                [TextPublished(at_ms=now_ms, labels=self._labels(text), digest=text.digest, **said)]  # type: ignore[arg-type]
+            )
+        await self._tools.journal.saved()
+        return text
+
+    async def withdraw(self, kind: TextKind, name: str) -> KeptText:
+        text = self.named(kind, name)
+        if kind == "policy":
+            fix = "let its authorities sign a higher version"
+            raise PolicyRefused("nobody lifts a policy alone", field="kind", limit="clause or order", fix=fix)
+        if self.state_of(text) == "replaced":
+            raise StaleText(f"{text.id} is replaced", field="name", fix=f"withdraw {text.facts.name}")
+        if not text.is_withdrawn:
+            self._keep(text := msgspec.structs.replace(text, is_withdrawn=True))
+            entry = TextWithdrawn(at_ms=self._tools.now_ms(), labels=self._labels(text), digest=text.digest)
+            self._tools.journal.add([entry])
+        await self._tools.journal.saved()
+        return text
+
+    def _checked_clause(self, signed: SignedText) -> TextFacts:
+        last = self.newest.get(("clause", read_clause(signed.payload).name))
+        clause, signers = checked_clause(signed, self._tools.resolve, last and self.clause(last.digest))
+        require_no_circle(clause, self.standing_clauses())
+        return TextFacts("clause", clause.name, clause.version, clause.authorities, signers)
+
+    def _keep_files(self, signed: SignedText, given: Mapping[str, bytes], known: KeptText | None) -> dict[str, str]:
+        clause, files = read_clause(signed.payload) if signed.payload_type == CLAUSE_TYPE else None, self._tools.files
+        if odd := set(given) - {*(clause.public_paths + clause.sealed_paths if clause else ())}:
+            raise BadText("the text does not name this file", field=min(odd)[:128], fix="leave it out")
+        if clause is None:
+            return {}
+        clause.require_files(given)
+        require_runnable(clause, given)
+        for path in clause.public_paths:
+            files.put(given[path])
+        sealed = dict(known.sealed if known else {})
+        for path in clause.sealed_paths:
+            if path not in sealed or (files.get(sealed[path]) or b"")[SALT_BYTES:] != given[path]:
+                sealed[path] = files.put(salted(self._tools.draw(SALT_BYTES), given[path]), private=True)
+        return sealed
+
+    def _labels(self, text: KeptText) -> EntryLabels:
+        return self.clause(text.digest).labels() if text.facts.kind == "clause" else NO_LABELS
+
+    def _keep(self, text: KeptText) -> None:
+        self._note(text)
+        self._tools.journal.add(rows=[Row(TEXTS, text.digest.encode(), msgspec.msgpack.encode(text))])
+
+    def _note(self, text: KeptText) -> None:
+        key, self.by_digest[text.digest] = (text.facts.kind, text.facts.name), text
+        if key not in self.newest or self.newest[key].facts.version <= text.facts.version:
+            self.newest[key] = text
