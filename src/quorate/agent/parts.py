@@ -10,9 +10,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
+from quorate.agent.credentials import CredentialDesk
 from quorate.agent.desk import AgentDesk
 from quorate.agent.logbook import Logbook
 from quorate.agent.tools import AgentTools
+from quorate.doors.verbs.credentials import AGENT_CREDENTIALS
 from quorate.doors.verbs.table import AGENT, LOG, Desks
 
 
@@ -21,6 +23,7 @@ class Agent:
         self.tools = tools
         self.logbook = Logbook(tools)
         self.desks: Desks = {
+            AGENT_CREDENTIALS: CredentialDesk(tools),
             AGENT: AgentDesk(tools),
             LOG: self.logbook,
         }

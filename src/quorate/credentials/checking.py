@@ -7,38 +7,38 @@ old list nor a clock that was set back undoes a revocation. `Trust.as_of` gives 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import Literal, TypeAlias
+from typing import TypeAlias
 
 import msgspec
 
 from quorate.credentials import openvc
-from quorate.credentials.dids import Documents, PublicJwk, day_of, identities_of, require_in_force, signing_key
+from quorate.credentials.dids import Documents, PublicJwk, day_of, keys_of, require_in_force, signing_key
 from quorate.credentials.tokens import KINDS, RESERVED, TYPE_PREFIX, CredentialFields, ListText, read_credential
 from quorate.errors import BadCredential, MissingExtra, RevokedCredential
-from quorate.model.units import NodeId
+from quorate.model.credential_views import CredentialStatus
+from quorate.model.identity import KeyBundle
 
-CredentialStatus = Literal["valid", "revoked", "suspended"]
 STATUSES: tuple[CredentialStatus, ...] = ("valid", "revoked", "suspended")
 """In the order of their numbers in a status list."""
 STATUSES_BYTES_MAX = 256 * 1024
 EARLY_MS = 60_000
 """The issuer's clock may be so far ahead."""
-ClaimValue: TypeAlias = str | int | bool
-Claims: TypeAlias = Mapping[str, ClaimValue]
+Claims: TypeAlias = Mapping[str, str]
+IssuersClaims: TypeAlias = Mapping[str, dict[str, str]]
 
 
 class Proved(msgspec.Struct, frozen=True):
-    """A credential that holds. `claims` has those that its holder has disclosed."""
+    """A credential that holds. `claims` has those that its holder has disclosed, and that are text."""
 
     id: str
     issuer: str
     subject: str
     kind: str
-    claims: dict[str, ClaimValue]
+    claims: dict[str, str]
     issued_ms: int
     expires_ms: int
 
@@ -50,8 +50,9 @@ class Trust:
     documents: Documents = field(default_factory=dict)
     lists: tuple[ListText, ...] = ()
 
-    def identities(self, did: str, at_ms: int) -> frozenset[NodeId]:
-        return identities_of(did, self.documents, at_ms)
+    def resolver(self, at_ms: int) -> Callable[[str], tuple[bytes | KeyBundle, ...]]:
+        """For the signatures of texts and events."""
+        return lambda did: keys_of(did, self.documents, at_ms)
 
     def as_of(self, at_ms: int) -> Trust:
         """Without the lists that came later. The first list of each name stays: before it, nothing else is known."""
@@ -86,11 +87,9 @@ def _statuses(token: str, jwk: PublicJwk, issued_s: int) -> bytes:
 
 
 @lru_cache(maxsize=16_384)
-def _claims(presentation: str, jwk: PublicJwk) -> tuple[tuple[str, ClaimValue], ...]:
+def _claims(presentation: str, jwk: PublicJwk) -> tuple[tuple[str, str], ...]:
     fields = openvc.verified_fields(presentation, jwk).items()
-    return tuple(
-        sorted((name, value) for name, value in fields if name not in RESERVED and isinstance(value, str | int))
-    )
+    return tuple(sorted((name, value) for name, value in fields if name not in RESERVED and isinstance(value, str)))
 
 
 def signed_content(presentation: str, documents: Documents, at_ms: int) -> Proved:
@@ -107,7 +106,7 @@ def signed_content(presentation: str, documents: Documents, at_ms: int) -> Prove
 
 def status_of(fields: CredentialFields, trust: Trust, at_ms: int) -> CredentialStatus:
     """A revocation in any list is final. A suspension holds until a newer list lifts it."""
-    lists, fix = trust.lists_for(fields, at_ms), "quorate credential trust FILE, with the issuer's newest status list"
+    lists, fix = trust.lists_for(fields, at_ms), "quorate credential add FILE, with the issuer's newest status list"
     if not lists:
         raise BadCredential(f"no list of {fields.iss} is here", field="status list", fix=fix)
     index, newest = fields.status.status_list.idx, lists[-1][0].fields
@@ -148,13 +147,17 @@ def holding(
     return found
 
 
-def claims_of(credentials: Iterable[Proved], kind: str) -> dict[str, ClaimValue]:
-    """The claims of all credentials of this kind. A claim on which two of them disagree is not proven."""
-    values: dict[str, list[ClaimValue]] = {}
+def claims_of(credentials: Iterable[Proved], kind: str) -> dict[str, dict[str, str]]:
+    """What each issuer says in credentials of this kind. A claim on which it contradicts itself is left out."""
+    values: dict[tuple[str, str], set[str]] = {}
     for one in credentials:
         for name, value in one.claims.items() if one.kind == kind else ():
-            values.setdefault(name, []).append(value)
-    return {name: said[0] for name, said in sorted(values.items()) if len(set(map(repr, said))) == 1}
+            values.setdefault((one.issuer, name), set()).add(value)
+    claims: dict[str, dict[str, str]] = {}
+    for (issuer, name), said in sorted(values.items()):
+        if len(said) == 1:
+            claims.setdefault(issuer, {})[name] = said.pop()
+    return claims
 
 
 def demanded(
@@ -166,7 +169,7 @@ def demanded(
         f"{subject[:23]} has no credential as a {kind}",
         field="credential",
         limit=f"issued by {', '.join(sorted(issuers)[:4])}",
-        fix=f"quorate credential issue {kind} FILE, or quorate credential trust FILE",
+        fix=f"quorate credential issue {kind} FILE, or quorate credential add FILE",
     )
     for presentation in presentations:
         fields = read_credential(presentation).fields

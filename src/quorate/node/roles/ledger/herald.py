@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from quorate.ledger.accounts import holdings_of
+from quorate.ledger.anchors import last_anchor
 from quorate.ledger.state import State
 from quorate.ledger.tickets import funds_of
 from quorate.mail.postbox import Letter
 from quorate.model.anchor import AnchorNews, AskAnchor
-from quorate.ledger.anchors import last_anchor
 from quorate.model.channel import AskChannel, ChannelNews, ChannelStanding
 from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Hello, Proven
