@@ -48,10 +48,14 @@ class AgentDesk:
         )
 
     async def publish(self, order: TextOrder) -> TextView:
-        return self._text_view(await self._shelf.publish(order.envelope, {one.path: one.content for one in order.files}))
+        return self._text_view(
+            await self._shelf.publish(order.envelope, {one.path: one.content for one in order.files})
+        )
 
     def texts(self) -> TextList:
-        return TextList(tuple(replace(self._text_view(text), text="") for _, text in sorted(self._shelf.newest.items())))
+        return TextList(
+            tuple(replace(self._text_view(text), text="") for _, text in sorted(self._shelf.newest.items()))
+        )
 
     def text(self, ask: TextName) -> TextView:
         return self._text_view(self._shelf.named(ask.kind, ask.name))

@@ -9,10 +9,10 @@ from quorate.agent.tools import AgentTools
 from quorate.audit.files import unsalted
 from quorate.clauses.case_state import Case
 from quorate.clauses.clause import Clause, Input
-from quorate.clauses.conditions import event_input
+from quorate.clauses.conditions import event_input, output_of
 from quorate.clauses.entries import FileName, StepInput, file_name
 from quorate.clauses.events import Event, read_event
-from quorate.clauses.step_files import KeptOutput, seen_output
+from quorate.clauses.step_files import KeptOutput
 from quorate.errors import Gone
 from quorate.texts.signed import EVENT_TYPE, read_signed
 
@@ -31,12 +31,13 @@ class CaseFiles:
     @cached_property
     def event(self) -> Event:
         """Its signatures were checked when it came."""
-        return read_event(read_signed(self.file(self._case.start.event), EVENT_TYPE).payload)
+        content = self.file(self._case.start.event)
+        return read_event(read_signed(content, EVENT_TYPE).payload if self._clause.on.senders else content)
 
     @cached_property
     def seen(self) -> dict[str, Any]:
         """The outputs of the verified steps, as conditions see them."""
-        return {name: seen_output(self._clause.step(name), self.kept(name)) for name in self._case.outputs}
+        return {name: output_of(self.kept(name).output.stdout) for name in self._case.outputs}
 
     def kept(self, step: str) -> KeptOutput:
         output = self._case.outputs[step]

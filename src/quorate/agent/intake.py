@@ -22,7 +22,6 @@ from quorate.clauses.events import Event, opened_event, require_for
 from quorate.errors import BadEvent, EventConflict, QuorateError
 from quorate.model.case_views import EventAnswer, EventEffect
 from quorate.ports import Row
-from quorate.texts.signed import EVENT_TYPE, sign
 
 log = logging.getLogger("quorate.agent")
 
@@ -65,7 +64,9 @@ class Intake:
     def _takers(self, event: Event, now_ms: int) -> list[tuple[Clause, bool]]:
         """The clauses that take the event, and whether it starts a case of each. Raises BadEvent if there are none."""
         takers, faults = list[tuple[Clause, bool]](), list[BadEvent]()
-        clauses = (each for each in self._shelf.standing_clauses() if each.on.senders and each.on.source == event.source)
+        clauses = (
+            each for each in self._shelf.standing_clauses() if each.on.senders and each.on.source == event.source
+        )
         for clause in sorted(clauses, key=lambda each: each.region != event.region):
             try:
                 is_new = self._seen(clause, event) is None
@@ -123,8 +124,7 @@ class Intake:
 
     def _begin_own(self, clause: Clause, event: Event) -> None:
         if self._seen(clause, event) is None:
-            envelope = sign(EVENT_TYPE, event.payload, self._tools.owner).to_bytes()
-            self._begin(clause, event, envelope, met=is_met(clause, event))
+            self._begin(clause, event, event.payload, met=is_met(clause, event))
 
     def run_schedules(self) -> None:
         now_ms = self._tools.now_ms()
@@ -145,7 +145,9 @@ class Intake:
             try:
                 # It bears the time of the first event, so that two agents write the same bytes.
                 files = CaseFiles(self._tools, before, case)
-                if event := triggers.after_event(clause, before, case.id, case.end or "", files.event.at_ms, files.seen):
+                if event := triggers.after_event(
+                    clause, before, case.id, case.end or "", files.event.at_ms, files.seen
+                ):
                     self._begin_own(clause, event)
             except QuorateError as fault:
                 log.warning("%s does not start after case %s: %s", clause.id, case.id[:16], fault)

@@ -23,6 +23,7 @@ class Journal:
         self._store = store
         self.size = self._next = int.from_bytes(store.load(SIZE, b"size") or b"")
         self._rows: dict[tuple[str, bytes], Row] = {}
+        self._saving: dict[tuple[str, bytes], Row] = {}
         self._turns_begun = self._turns_saved = 0
         self._has_work, self._saved = asyncio.Event(), asyncio.Event()
 
@@ -58,9 +59,14 @@ class Journal:
         return [entry for _, entry in found]
 
     def entry(self, place: int) -> bytes:
-        found = self._store.load(ENTRIES, _key(place))
-        assert found is not None, "only a saved entry can be read"
+        found = self.load(ENTRIES, _key(place))
+        assert found is not None, "an entry is never removed"
         return found
+
+    def load(self, kind: str, key: bytes) -> bytes | None:
+        """The newest value of a row, also if it is not saved yet."""
+        row = self._rows.get((kind, key)) or self._saving.get((kind, key))
+        return row.value if row else self._store.load(kind, key)
 
     async def keep_saving(self) -> None:
         """One save at a time: a later entry must never reach the disk without the earlier ones."""
@@ -69,9 +75,10 @@ class Journal:
             self._has_work.clear()
             if not self._rows:
                 continue
-            rows, size, self._rows = list(self._rows.values()), self._next, {}
+            self._saving, size, self._rows = self._rows, self._next, {}
             self._turns_begun += 1
-            await self._save([*rows, Row(SIZE, b"size", _key(size))])
+            await self._save([*self._saving.values(), Row(SIZE, b"size", _key(size))])
+            self._saving = {}
             self.size, self._turns_saved = size, self._turns_begun
             saved, self._saved = self._saved, asyncio.Event()
             saved.set()

@@ -8,23 +8,40 @@ it works in the background, add that to `run`.
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable
 
+from quorate.agent.cases import Cases
 from quorate.agent.credentials import CredentialDesk
 from quorate.agent.desk import AgentDesk
+from quorate.agent.intake import Intake
+from quorate.agent.judging import Judge
 from quorate.agent.logbook import Logbook
+from quorate.agent.paying import Payer
+from quorate.agent.shelf import TextShelf
+from quorate.agent.steps import StepJobs
 from quorate.agent.tools import AgentTools
+from quorate.agent.working import StepWorkers
 from quorate.doors.verbs.credentials import AGENT_CREDENTIALS
 from quorate.doors.verbs.table import AGENT, LOG, Desks
+from quorate.errors import WorldError
+
+log = logging.getLogger("quorate.agent")
+
+TICK_S = 1.0
 
 
 class Agent:
     def __init__(self, tools: AgentTools) -> None:
         self.tools = tools
         self.logbook = Logbook(tools)
+        self.shelf, self.cases = TextShelf(tools), Cases(tools)
+        self.intake = Intake(tools, self.shelf, self.cases)
+        judge, payer = Judge(tools, self.shelf), Payer(tools, self.shelf, self.cases)
+        self.workers = StepWorkers(tools, self.cases, StepJobs(tools, self.shelf), judge, payer)
         self.desks: Desks = {
             AGENT_CREDENTIALS: CredentialDesk(tools),
-            AGENT: AgentDesk(tools),
+            AGENT: AgentDesk(tools, self.shelf, self.cases, self.intake),
             LOG: self.logbook,
         }
 
@@ -34,4 +51,15 @@ class Agent:
             duties.create_task(self.tools.journal.keep_saving())
             await self.logbook.open()  # first: it writes entry 0, and refuses a folder from an old copy
             duties.create_task(self.logbook.run())
+            self.workers.start(duties)
+            duties.create_task(self._keep_time())
             ready()
+
+    async def _keep_time(self) -> None:
+        while True:
+            try:
+                self.intake.run_schedules()
+            except WorldError as fault:
+                log.warning("a schedule has to wait: %s", fault)
+            self.cases.tick()
+            await asyncio.sleep(TICK_S)

@@ -4,12 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from quorate.clauses.case_state import Case, StepGivenUp, StepHeld, StepRun
+from quorate.agent.cases import Cases
+from quorate.agent.findings import CaseFiles
+from quorate.agent.shelf import TextShelf
+from quorate.agent.tools import AgentTools
+from quorate.clauses.case_state import Case, StepGivenUp, StepHeld, StepRun, WitnessesCounted
 from quorate.clauses.clause import Step
 from quorate.clauses.conditions import Outputs, amount_of
 from quorate.clauses.cover import Cover, event_key, payout_of
 from quorate.clauses.entries import PaymentAsked, trail_of
 from quorate.clauses.events import Event
+from quorate.client.covers import read_cover
 from quorate.texts.cel import Fault
 
 
@@ -47,3 +52,26 @@ def news_of_cover(case: Case, run: StepRun, cover: Cover) -> StepHeld | StepGive
         return StepHeld(name, f"the cover lacks {lack:,} micro-credits: quorate cover fund")
     terms = cover.terms
     return StepHeld(name, f"{len(run.approvers)} of {len(terms.witnesses)} witnesses agree; {terms.needed} are needed")
+
+
+class Payer:
+    """Does the work of the stages `asking` and `owed`. Approvals reach the case from the desk for witnesses."""
+
+    def __init__(self, tools: AgentTools, shelf: TextShelf, cases: Cases) -> None:
+        self._tools, self._shelf, self._cases = tools, shelf, cases
+
+    async def ask(self, case: Case, run: StepRun) -> PaymentAsked | StepGivenUp:
+        clause = self._shelf.clause(case.start.clause)
+        step = clause.step(run.step.name)
+        cover = await read_cover(self._tools.client, step.contract)
+        # Nothing is awaited from here on, so the trail has every entry before the payment's own.
+        case = self._cases.tell(case.id, WitnessesCounted(len(cover.terms.witnesses)))
+        files, entries = CaseFiles(self._tools, clause, case), list(map(self._tools.journal.entry, case.entries))
+        return payment_asked(case, step, files.event, files.seen, entries, self._tools.now_ms())
+
+    async def collect(self, case: Case, run: StepRun) -> StepHeld | StepGivenUp | None:
+        assert run.asked is not None
+        cover = await read_cover(self._tools.client, run.asked.contract)
+        case = self._cases.named(case.id)
+        present = case.run_of(run.step.name)
+        return news_of_cover(case, present, cover) if present and present.asked else None

@@ -20,7 +20,9 @@ from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.agent.control import AgentConfig
 from quorate.agent.parts import Agent
 from quorate.agent.tools import AgentTools
+from quorate.agent.working import JOBS_AT_ONCE
 from quorate.client.client import aconnect
+from quorate.client.courier import CONNECTIONS_MAX
 from quorate.doors.relay import answer_relayed
 from quorate.errors import QuorateError
 from quorate.node.home import AGENT_SOCKET
@@ -35,6 +37,7 @@ async def serve(folder: Path) -> None:
     async with contextlib.AsyncExitStack() as held:
         held.push_async_callback(store.close)
         client = await held.enter_async_context(await aconnect(folder.parents[1], config.user))
+        client.proposer.courier.allow_at_once(JOBS_AT_ONCE + CONNECTIONS_MAX)  # each job that runs keeps one waiting
         agent, is_ready = Agent(AgentTools(folder, client, store, SystemClock())), asyncio.Event()
         gc.freeze()
         working = asyncio.create_task(agent.run(is_ready.set))

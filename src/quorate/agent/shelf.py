@@ -15,7 +15,7 @@ from quorate.clauses.entries import NO_LABELS, EntryLabels, FileName, TextPublis
 from quorate.clauses.read import checked_clause, read_clause
 from quorate.clauses.triggers import require_no_circle
 from quorate.errors import BadText, PolicyRefused, StaleText, UnknownClause
-from quorate.model.case_views import TextKind
+from quorate.model.case_views import TextKind, TextState
 from quorate.ports import Row
 from quorate.texts.authorities import Authorities
 from quorate.texts.signed import CLAUSE_TYPE, SignedText, read_signed
@@ -62,7 +62,7 @@ class TextShelf:
         for _, row in tools.store.scan(TEXTS):
             self._note(msgspec.msgpack.decode(row, type=KeptText))
 
-    def state_of(self, text: KeptText) -> str:
+    def state_of(self, text: KeptText) -> TextState:
         if text.is_withdrawn:
             return "withdrawn"
         if self.newest[text.facts.kind, text.facts.name].digest != text.digest:
@@ -105,10 +105,7 @@ class TextShelf:
         else:
             now_ms, name = self._tools.now_ms(), self._tools.files.put(envelope)
             self._keep(text := KeptText(facts, signed.digest, name, signed.payload, now_ms, sealed=sealed))
-            said = {"text": facts.kind, "name": facts.name, "version": facts.version, "envelope": name}
-            self._tools.journal.add(
-                [TextPublished(at_ms=now_ms, labels=self._labels(text), digest=text.digest, **said)]  # type: ignore[arg-type]
-            )
+            self._tools.journal.add([self._published(text)])
         await self._tools.journal.saved()
         return text
 
@@ -147,6 +144,17 @@ class TextShelf:
             if path not in sealed or (files.get(sealed[path]) or b"")[SALT_BYTES:] != given[path]:
                 sealed[path] = files.put(salted(self._tools.draw(SALT_BYTES), given[path]), private=True)
         return sealed
+
+    def _published(self, text: KeptText) -> TextPublished:
+        return TextPublished(
+            at_ms=text.published_ms,
+            labels=self._labels(text),
+            text=text.facts.kind,
+            name=text.facts.name,
+            version=text.facts.version,
+            digest=text.digest,
+            envelope=text.envelope,
+        )
 
     def _labels(self, text: KeptText) -> EntryLabels:
         return self.clause(text.digest).labels() if text.facts.kind == "clause" else NO_LABELS

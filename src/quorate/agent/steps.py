@@ -11,10 +11,10 @@ from quorate.agent.shelf import TextShelf
 from quorate.agent.tools import AgentTools
 from quorate.clauses.case_state import Case, StepHeld, StepRun, Voted
 from quorate.clauses.clause import Step
-from quorate.clauses.conditions import arguments_of, goes_on
+from quorate.clauses.conditions import arguments_of, goes_on, output_of
 from quorate.clauses.entries import StepInput, StepSubmitted, StepVoted, file_name
 from quorate.clauses.read import steps_read_by
-from quorate.clauses.step_files import KeptOutput, seen_output
+from quorate.clauses.step_files import KeptOutput
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.results import Result
@@ -25,6 +25,7 @@ from quorate.errors import (
     JobFailed,
     PeerError,
     QuorateError,
+    QuotaReached,
     StateConflict,
     UnaffordableJob,
     UserError,
@@ -75,7 +76,7 @@ class StepJobs:
                 if quote.error:
                     return StepHeld(step.name, quote.detail)
             job = await self._submitted(draft, key)
-        except (CohortTooLarge, UnaffordableJob) as lack:
+        except (CohortTooLarge, QuotaReached, UnaffordableJob) as lack:
             return StepHeld(step.name, lack.message)
         program = clause.files.get(step.program) or file_name(step.program.encode())
         heading = case.heading(step.name, self._tools.now_ms())
@@ -124,7 +125,8 @@ class StepJobs:
         if kept is None:
             return Voted(entry, "again" if isinstance(fault, StateConflict) else "failed")
         files = CaseFiles(self._tools, clause, case)
-        answer = step.go_on is None or goes_on(step, files.event, files.seen | {step.name: seen_output(step, kept)})
+        seen = {step.name: output_of(kept.output.stdout)}
+        answer = step.go_on is None or goes_on(step, files.event, files.seen | seen)
         if isinstance(answer, Fault):
             # The words of a fault may quote the output, and the log is public.
             reason = "`go_on` has no answer" + ("" if step.private else f": {answer.reason}")

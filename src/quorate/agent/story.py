@@ -8,8 +8,8 @@ from quorate.agent.findings import CaseFiles
 from quorate.clauses import entries as told
 from quorate.clauses.case_state import Case, StepRun
 from quorate.clauses.clause import Clause
-from quorate.clauses.conditions import output_words, reading_words
-from quorate.clauses.step_files import KeptOutput, seen_output
+from quorate.clauses.conditions import output_of, output_words, reading_words
+from quorate.clauses.step_files import KeptOutput
 from quorate.errors import Gone
 from quorate.model.case_views import CaseLine, CaseStanding, CaseView
 from quorate.texts.signed import read_signed
@@ -100,7 +100,9 @@ class CaseStory:
         out = sum(entry.left_out.values())
         rules = ", ".join(f'"{rule}"' for rule in sorted(entry.left_out))
         how = f"{out} left out: {rules}" if out else f'allowed by "{entry.rule}"'
-        return CaseLine("policy", "policy", f"{entry.providers} of {entry.providers + out} providers", how, entry.attempt)
+        return CaseLine(
+            "policy", "policy", f"{entry.providers} of {entry.providers + out} providers", how, entry.attempt
+        )
 
     def _voted(self, entry: told.StepVoted) -> CaseLine:
         step, name = self._clause.step(entry.step), entry.output
@@ -109,7 +111,7 @@ class CaseStory:
 
         def found() -> str:
             kept = KeptOutput.of(self._files.file(name), private=step.private)
-            return output_words(step, seen_output(step, kept)) or f"{len(kept.output.stdout):,} bytes"
+            return output_words(step, output_of(kept.output.stdout)) or f"{len(kept.output.stdout):,} bytes"
 
         how = f"{entry.agreed} of {entry.asked} agree" + ", sealed" * step.private
         how += f"; {entry.reason}" if entry.reason else ""

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 
 from quorate.adapters.disk_folder import DiskFolder
 from quorate.agent.journal import Journal
 from quorate.audit.files import LogFiles
+from quorate.clauses.entries import entry_of
 from quorate.client.client import Client
 from quorate.crypto.signing import Identity
+from quorate.model.identity import KeyBundle
+from quorate.node.trust_folder import TrustFolder
 from quorate.ports import Clock, Store
+from quorate.texts.signed import Resolver
 
 
 class AgentTools:
@@ -24,7 +29,17 @@ class AgentTools:
         self.owner: Identity = client.proposer.notary.identity
         self.network = client.parties.network
         self.journal = Journal(store)
+        self.draw = client.proposer.draw
+        self.resolve: Resolver = self._keys_of
+        self._trust = TrustFolder(folder.parents[1])
+        self._latest_ms = entry_of(self.journal.entry(self.journal.size - 1)).at_ms if self.journal.size else 0
         self.files = LogFiles(DiskFolder(folder / "files"))
 
+    def _keys_of(self, did: str) -> Sequence[bytes | KeyBundle]:
+        return self._trust.trust().resolver(self.now_ms())(did)
+
     def now_ms(self) -> int:
-        return self.clock.now_ms()
+        """It never goes back, also not over a restart. After the clock is set back, it stands still for that long. So
+        nothing that has expired counts again."""
+        self._latest_ms = max(self._latest_ms, self.clock.now_ms())
+        return self._latest_ms

@@ -16,7 +16,7 @@ from quorate.agent.tools import AgentTools
 from quorate.clauses.case import rank
 from quorate.clauses.case_state import Case, CaseEvent, StepGivenUp, StepHeld, StepRun
 from quorate.clauses.entries import Entry
-from quorate.errors import NoNetwork, QuorateError, TooFast, WorldError
+from quorate.errors import PolicyRefused, QuorateError, TooFast, WorldError
 
 log = logging.getLogger("quorate.agent")
 
@@ -112,12 +112,13 @@ class StepWorkers:
         """None means: try again. No fault of one case ends the agent."""
         try:
             return await self._done(case, run, prepared)
-        except (WorldError, NoNetwork, TooFast) as fault:
+        except (WorldError, TooFast) as fault:
             # While a job is being submitted, nobody knows whether it exists.
             return None if run.stage in _WITH_JOB else StepHeld(run.step.name, type(fault).__name__)
         except QuorateError as fault:
             if run.stage in ("judging", "starting", "asking"):
-                return StepGivenUp(run.step.name, "failed", f"{fault.field}: {fault.message}"[:500])
+                said = f"{fault.field}: {fault.message}".removeprefix(": ")[:500]
+                return StepGivenUp(run.step.name, "denied" if isinstance(fault, PolicyRefused) else "failed", said)
             log.warning("case %s, step %s: %s", case.id[:16], run.step.name, fault)
         except Exception:
             log.exception("case %s, step %s", case.id[:16], run.step.name)

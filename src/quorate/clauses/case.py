@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeAlias
 
+import msgspec
 from msgspec.structs import replace
 
 from quorate.clauses.case_state import (
@@ -30,18 +31,25 @@ from quorate.clauses.case_state import (
     StepRun,
     StepStage,
     Voted,
+    WitnessesCounted,
 )
+from quorate.clauses.clause import Clause, Step
 from quorate.clauses.entries import (
     CaseEnded,
     CaseRewound,
+    CaseStarted,
     Entry,
+    FileName,
     PaymentApproved,
     PaymentAsked,
     PaymentMade,
     StepJudged,
     StepLate,
     StepSubmitted,
+    file_name,
 )
+from quorate.clauses.events import Event
+from quorate.clauses.triggers import start_ms
 from quorate.errors import InvalidField, NotFinished
 from quorate.model.units import DAY_MS
 
@@ -55,9 +63,34 @@ AGEING_MS = 60_000
 CaseChange: TypeAlias = tuple[Case, tuple[Entry, ...]]
 
 
+def case_id_of(clause_digest: str, source: str, event_id: str) -> str:
+    return file_name(msgspec.json.encode(["quorate case", clause_digest, source, event_id]))
+
+
+def begin(clause: Clause, event: Event, envelope: FileName, sealed: dict[str, FileName], now_ms: int) -> Case:
+    """The case waits for its turn. Its first entry is its `start`."""
+
+    def planned(each: Step) -> PlannedStep:
+        return PlannedStep(each.name, clause.labels(each).model, each.within_ms or 0, each.kind == "pay")
+
+    start = CaseStarted(
+        at_ms=now_ms,
+        labels=clause.labels(),
+        case=case_id_of(clause.digest, event.source, event.id),
+        attempt=1,
+        clause=clause.digest,
+        trigger=clause.on.kind,
+        source=event.source,
+        event_id=event.id,
+        event=envelope,
+    )
+    steps, late = tuple(map(planned, clause.steps)), clause.late and planned(clause.late)
+    return Case(start, steps, late, clause.priority, now_ms, start_ms(clause, event, now_ms), sealed)
+
+
 def rank(case: Case) -> int:
     """The lowest goes first. All cases age alike, so their order never changes."""
-    return case.start.at_ms - case.priority * AGEING_MS
+    return case.due_ms - case.priority * AGEING_MS
 
 
 def deadline(case: Case) -> int | None:
@@ -88,6 +121,8 @@ def _handled(case: Case, event: CaseEvent) -> CaseChange:
             return _ticked(case)
         case Objected():
             return _objected(case, event)
+        case WitnessesCounted():
+            return replace(case, witnesses=event.witnesses), ()
         case Rewind():
             return _rewound(case, event)
     about = event.entry if isinstance(event, Judged | Voted) else event
@@ -154,7 +189,7 @@ def _held(case: Case, run: StepRun, event: StepHeld) -> CaseChange:
 
 def _given_up(case: Case, run: StepRun, event: StepGivenUp) -> CaseChange:
     is_last = run.step == case.steps[-1]
-    end = event.end if is_last or event.end == "failed" else None
+    end = event.end if is_last or event.end in ("denied", "failed") else None
     return _left(case, run, end, f"step {run.step.name}: {event.reason}"), ()
 
 
@@ -248,8 +283,9 @@ def _rewound(case: Case, event: Rewind) -> CaseChange:
         said = f"the case has not reached a step {event.step[:40]!a}"
         raise InvalidField(said, field="step", limit=", ".join(reached), fix="name one of them")
     kept = {name: case.outputs[name] for name in reached[: reached.index(event.step)] if name in case.outputs}
-    fresh = Case(case.start, case.steps, case.late, case.priority, case.last_ms, case.attempt + 1)
-    fresh = replace(fresh, outputs=kept, last_step=event.step, paid_micro=case.paid_micro, entries=case.entries)
+    fresh = Case(case.start, case.steps, case.late, case.priority, case.last_ms, case.due_ms, event.sealed)
+    fresh = replace(fresh, attempt=case.attempt + 1, outputs=kept)
+    fresh = replace(fresh, last_step=event.step, paid_micro=case.paid_micro, entries=case.entries)
     return fresh, (CaseRewound(**fresh.heading(event.step, case.last_ms), reason=event.reason),)
 
 

@@ -71,13 +71,17 @@ class StepOutput(_Frozen, frozen=True):
 class Case(_Frozen, frozen=True):
     """One event under one clause. `runs` has the step in progress, and beside it the `late` step after a breach. `end`
     may be known while a job is still running: the case is over only when `ended_ms` is set. `last_ms` is the latest
-    time that it has seen. The agent fills `entries` with their indexes in the log."""
+    time that it has seen. It waits at least until `due_ms`. `sealed` has the private files of this attempt.
+    The agent fills `entries` with their indexes in the log."""
 
     start: CaseStarted
     steps: tuple[PlannedStep, ...]
     late: PlannedStep | None
     priority: int
     last_ms: int
+    due_ms: int = 0
+    sealed: dict[str, FileName] = {}
+    witnesses: int = 0
     attempt: int = 1
     is_waiting: bool = True
     runs: tuple[StepRun, ...] = ()
@@ -112,7 +116,7 @@ class Case(_Frozen, frozen=True):
 
     def client_key(self, run: StepRun) -> str:
         """The same for every agent with the same keys, and after every restart. So a step is one job."""
-        key = f"{self.start.labels.clause}/{self.id}/{self.attempt}/{run.step.name}"
+        key = f"{self.start.labels.clause}/{self.id[:28]}/{self.attempt}/{run.step.name}"
         return f"{key}/{run.tries}" if run.tries else key
 
 
@@ -152,7 +156,7 @@ class StepGivenUp(_Frozen, frozen=True):
     """The step cannot be made, or has nothing to do. No job of it exists."""
 
     step: str
-    end: Literal["done", "paid", "failed"]
+    end: Literal["done", "paid", "denied", "failed"]
     reason: str
 
 
@@ -163,9 +167,18 @@ class Objected(_Frozen, frozen=True):
     needed: int
 
 
+class WitnessesCounted(_Frozen, frozen=True):
+    """So many have a seat at the cover."""
+
+    witnesses: int
+
+
 class Rewind(_Frozen, frozen=True):
+    """The new attempt gets the private files `sealed`."""
+
     step: str
     reason: str
+    sealed: dict[str, FileName] = {}
 
 
 CaseEvent: TypeAlias = (
@@ -180,5 +193,6 @@ CaseEvent: TypeAlias = (
     | PaymentAsked
     | PaymentApproved
     | PaymentMade
+    | WitnessesCounted
     | Rewind
 )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from pathlib import Path
 from typing import Any, Literal, TypeVar
 
@@ -22,6 +22,7 @@ from quorate.model.case_views import (
     TextOrder,
     TextView,
 )
+from quorate.model.workspace import RunFile
 from quorate.node.home import AGENT_SOCKET
 from quorate.node.site.agents import agent_folder
 
@@ -49,9 +50,11 @@ class Clauses:
     async def agent(self) -> AgentView:
         return await self.ask(verbs.agent_state, None)
 
-    async def publish(self, envelope: bytes, files: Iterable[bytes] = ()) -> TextView:
+    async def publish(self, envelope: bytes, files: Mapping[str, bytes] = {}) -> TextView:
         """Raises BadText, TooFewSignatures or StaleText."""
-        return await self.ask(verbs.publish_text, TextOrder(envelope, tuple(files)))
+        return await self.ask(
+            verbs.publish_text, TextOrder(envelope, tuple(RunFile(*each) for each in sorted(files.items())))
+        )
 
     async def texts(self) -> tuple[TextView, ...]:
         return (await self.ask(verbs.list_texts, None)).texts
@@ -103,7 +106,7 @@ class BlockingClauses:
     def agent(self) -> AgentView:
         return self._run(self._clauses.agent())
 
-    def publish(self, envelope: bytes, files: Iterable[bytes] = ()) -> TextView:
+    def publish(self, envelope: bytes, files: Mapping[str, bytes] = {}) -> TextView:
         return self._run(self._clauses.publish(envelope, files))
 
     def texts(self) -> tuple[TextView, ...]:

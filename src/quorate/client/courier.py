@@ -80,6 +80,10 @@ class Courier:
         """A courier to the same door that shares no connection and no session with this one."""
         return Courier(self._address, key)
 
+    def allow_at_once(self, questions: int) -> None:
+        """Call it while no question is under way."""
+        self._places = asyncio.Semaphore(questions)
+
     async def __aenter__(self) -> Courier:
         return self
 

@@ -29,7 +29,7 @@ from quorate.errors import (
     WrongResult,
 )
 from quorate.model.call import CallOutcome
-from quorate.model.codec import decode
+from quorate.model.codec import decode, encode
 from quorate.model.demands import SIMULATED
 from quorate.model.outcome import Delivered, Outcome
 from quorate.model.output import ArrayLog, ArrayOutcome, Log, Output
@@ -122,6 +122,10 @@ class Result:
         """What the program wrote to standard output, or returned. Raises MissingKey, WrongKey, or PeerError if no copy
         is good. Raises InvalidField for an array: use `elements` there."""
         return self._output().stdout
+
+    def canonical(self) -> bytes:
+        """The bytes that the members have voted on, for `receipt.verify.check_result`. Raises as `decrypt` does."""
+        return encode(self._any_output())
 
     def arrays(self) -> tuple[Any, ...]:
         """The outputs of a plan, as numpy arrays of integers. Raises the errors of `decrypt`."""

@@ -8,9 +8,11 @@ import msgspec
 
 from quorate.model.codec import Value
 from quorate.model.units import MIB, Small
+from quorate.model.workspace import RunFiles
 
 TextKind: TypeAlias = Literal["clause", "policy", "order"]
 CaseStanding: TypeAlias = Literal["waiting", "open", "owed", "done", "paid", "not met", "denied", "stopped", "failed"]
+TextState: TypeAlias = Literal["stands", "replaced", "withdrawn", "expired"]
 CASE_GOES_ON = ("waiting", "open", "owed")
 
 
@@ -27,11 +29,11 @@ class AgentView(msgspec.Struct, frozen=True):
 
 
 class TextOrder(Value, frozen=True, tag="text_order"):
-    """A signed text as a DSSE envelope, with the programs and data files that it names by their digests."""
+    """A signed text as a DSSE envelope, with the programs and data files that it names."""
 
     size_max = 64 * MIB
     envelope: Annotated[bytes, msgspec.Meta(max_length=MIB)]
-    files: Annotated[tuple[bytes, ...], msgspec.Meta(max_length=1_024)]
+    files: RunFiles
 
 
 class TextView(msgspec.Struct, frozen=True):
@@ -42,7 +44,7 @@ class TextView(msgspec.Struct, frozen=True):
     name: str
     version: int
     digest: str
-    state: Literal["stands", "replaced", "withdrawn", "expired"]
+    state: TextState
     published_ms: int
     signers: tuple[str, ...]
     authorities: tuple[str, ...]
@@ -63,6 +65,7 @@ class EventEffect(msgspec.Struct, frozen=True):
     outcome: Literal["started", "known", "not met"]
     case: str
     reading: str
+    short: str = ""
 
 
 class EventAnswer(msgspec.Struct, frozen=True):
@@ -75,7 +78,7 @@ class CaseLine(msgspec.Struct, frozen=True):
     """One line of a case's story: its trigger, a decision of policy, a step or a payment. `what` is the finding, and
     `how` says who stands behind it. A line that is not `final` will still change."""
 
-    kind: Literal["trigger", "policy", "step", "payment", "late", "rewind"]
+    kind: Literal["trigger", "policy", "step", "payment", "late", "objection", "rewind"]
     name: str
     what: str
     how: str
@@ -85,11 +88,13 @@ class CaseLine(msgspec.Struct, frozen=True):
 
 
 class CaseView(msgspec.Struct, frozen=True):
-    """One event under one clause. `clause` is name@version. `step` is the one in progress, or the last one. `changes`
+    """One event under one clause. `short` is the shortest beginning of its id that names only this case.
+    `clause` is name@version. `step` is the one in progress, or the last one. `changes`
     grows with each change. `entries` are the indexes of its entries in the log. A list leaves `lines` and `entries`
     empty."""
 
     case: str
+    short: str
     clause: str
     clause_digest: str
     source: str

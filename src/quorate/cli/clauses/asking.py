@@ -1,0 +1,38 @@
+"""Asks an agent on behalf of a command."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Annotated, TypeVar
+
+from cyclopts import Parameter
+
+from quorate.cli import foreground
+
+if TYPE_CHECKING:
+    from quorate.client.clauses import Clauses
+
+T = TypeVar("T")
+AgentName = Annotated[str, Parameter(help="A further agent of this machine (default: main, which the node relays to).")]
+
+
+def with_agent(agent: str, work: Callable[[Clauses], Awaitable[T]]) -> T:
+    from quorate.client.address import courier_for
+    from quorate.client.clauses import Clauses
+    from quorate.node.config import home_folder
+
+    async def inside() -> T:
+        async with courier_for(home := home_folder()) as courier:
+            return await work(Clauses(courier).of_agent(home, agent) if agent else Clauses(courier))
+
+    return foreground.run(inside)
+
+
+def start_if_needed(agent: str) -> None:
+    """The machine of a tenant has no agent of its own."""
+    from quorate.agent.control import start_agent
+    from quorate.node.config import home_folder
+    from quorate.node.home import MAIN_AGENT, is_of_tenant
+
+    if not is_of_tenant(str(home := home_folder())):
+        start_agent(home, agent or MAIN_AGENT)

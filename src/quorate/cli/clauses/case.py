@@ -1,0 +1,160 @@
+"""`quorate case`: shows and rewinds cases."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Annotated, Literal
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.clauses.asking import AgentName, with_agent
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.model.case_views import CaseLine, CaseStanding, CaseView
+
+if TYPE_CHECKING:
+    from quorate.client.clauses import Clauses
+
+CaseId = Annotated[str, Parameter(help="The id of the case, or its first digits.")]
+
+app = App(
+    name="case",
+    help="A case is one event under one clause.",
+    help_epilogue=epilogue("quorate case list\nquorate case show 7c1e --watch", *WORLD),
+)
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate case show 7c1e --watch",
+        errors.UnknownCase,
+        errors.InvalidField,
+        errors.PolicyRefused,
+        errors.JobFailed,
+        *WORLD,
+    )
+)
+def show(case: CaseId, /, *, watch: bool = False, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Show the story of a case: its event, what policy said, each step, and the payment.
+
+    Parameters
+    ----------
+    watch
+        Print each line when it is certain, until the case ends. The exit code then says if it was denied or failed.
+    """
+    foreground.on_interruption(f"interrupted; the case goes on: quorate case show {case[:64]}")
+    view = with_agent(agent, lambda clauses: _watched(clauses, case, output) if watch else clauses.case(case))
+    if not watch:
+        return _say_case(view, output)
+    if view.state in ("denied", "stopped", "failed"):
+        from quorate.doors.problems import exit_code
+
+        return exit_code(errors.JobFailed("") if view.state == "failed" else errors.PolicyRefused(""))
+    return 0
+
+
+@app.command(name="list", help_epilogue=epilogue("quorate case list --clause flood --state owed", *WORLD))
+def listing(
+    *,
+    clause: str = "",
+    state: Literal["any", CaseStanding] = "any",
+    limit: int = 20,
+    agent: AgentName = "",
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Show the cases that owe money, and then the newest.
+
+    Parameters
+    ----------
+    clause
+        Only those of this name, or name@version.
+    state
+        Only those in this state.
+    limit
+        The most to show.
+    """
+    from quorate.texts.strict import time_text
+
+    found = with_agent(agent, lambda clauses: clauses.cases(clause, state, limit))
+    if output.json:
+        render.say_json(found)
+    elif not found.cases:
+        render.say("no cases")
+    else:
+        rows = (
+            (one.short, one.clause, one.event_id[:24], one.state, one.step, time_text(one.started_ms // 1000 * 1000))
+            for one in found.cases
+        )
+        render.say_table(("case", "clause", "event", "state", "step", "started"), rows)
+        if found.more:
+            render.note("there are more: raise --limit")
+    return 0
+
+
+@app.command(
+    help_epilogue=epilogue(
+        'quorate case rewind 7c1e --to loss --reason "a parcel was missing"',
+        errors.UnknownCase,
+        errors.NotFinished,
+        errors.InvalidField,
+        errors.Gone,
+        *WORLD,
+    )
+)
+def rewind(case: CaseId, /, *, to: str, reason: str, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Go on from an earlier step, as a new attempt. Nothing is erased.
+
+    The new attempt gets the sealed files that were published last. If it finds a higher amount, the difference is paid.
+    If it finds a lower one, nothing is paid or taken back.
+
+    Parameters
+    ----------
+    to
+        The first step that runs again.
+    reason
+        Why. It goes into the public log.
+    """
+    view = with_agent(agent, lambda clauses: clauses.rewind(case, to, reason))
+    if output.json:
+        render.say_json(view)
+    else:
+        render.say(f"case {view.short} goes on at {to}, as attempt {view.attempt}")
+    return 0
+
+
+async def _watched(clauses: Clauses, case: str, output: OutputOptions) -> CaseView:
+    printed, reason = 0, ""
+    async for view in clauses.watch(case):
+        if output.json:
+            render.say_json_line(view)
+            continue
+        final = [line for line in view.lines if line.final]
+        _say_lines(final[printed:])
+        if view.reason not in ("", reason) and not view.ended and view.state != "owed":
+            render.note(f"waits: {view.reason}")
+        printed, reason = len(final), view.reason
+    if not output.json:
+        _say_end(view)
+    return view
+
+
+def _say_case(view: CaseView, output: OutputOptions) -> int:
+    if output.json:
+        render.say_json(view)
+    else:
+        _say_lines(view.lines)
+        _say_end(view)
+    return 0
+
+
+def _say_lines(lines: Iterable[CaseLine]) -> None:
+    for line in lines:
+        render.say(f"{line.name:<7} {line.what:<22}  {line.how}".rstrip())
+
+
+def _say_end(view: CaseView) -> None:
+    """The lines tell of a payment and of a step in progress themselves."""
+    if view.state not in ("open", "owed") and (view.state != "paid" or view.reason):
+        render.say(f"{view.state:<7} {view.reason}".rstrip())

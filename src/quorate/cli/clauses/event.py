@@ -1,0 +1,71 @@
+"""`quorate event send`: signs an event, and hands it to the agent."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import render
+from quorate.cli.clauses.asking import AgentName, with_agent
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+
+EXAMPLE = "quorate event send rain.json --as met-office"
+app = App(name="event", help="Signed events start the cases of clauses.", help_epilogue=epilogue(EXAMPLE, *WORLD))
+
+
+@app.command(
+    help_epilogue=epilogue(
+        EXAMPLE,
+        errors.UnreadableFile,
+        errors.BadEvent,
+        errors.EventConflict,
+        errors.QueueFull,
+        errors.MissingKey,
+        *WORLD,
+    )
+)
+def send(file: Path, /, *, did: str = "", agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Sign an event and send it. The same event never starts a second case, so you may always send it again.
+
+    Parameters
+    ----------
+    file
+        A CloudEvent in JSON. Without `time` it gets the present one. An event that is signed already is sent as it is.
+    did
+        Sign under this did:web, whose document names your key.
+    """
+    envelope = _envelope(file, did)
+    answer = with_agent(agent, lambda clauses: clauses.send_event(envelope))
+    if output.json:
+        render.say_json(answer)
+        return 0
+    for effect in answer.effects:
+        under = f" under {effect.clause}" if len(answer.effects) > 1 else ""
+        if effect.outcome == "known":
+            render.say(f"known: case {effect.short}{under}")
+        else:
+            done = f"case {effect.short} started" if effect.case else "no case"
+            render.say(f"{answer.id}: {effect.reading}: {done}{under}")
+    return 0
+
+
+def _envelope(file: Path, did: str) -> bytes:
+    from quorate.clauses.events import signed_event
+    from quorate.client.drafting.sources import content_of
+    from quorate.client.keyring import keyring_of
+    from quorate.node.config import home_folder
+    from quorate.texts.signed import ENVELOPE_BYTES_MAX
+    from quorate.texts.strict import read_json
+
+    content = content_of(file, "file", ENVELOPE_BYTES_MAX)
+    fields = read_json(content, str(file), errors.BadEvent, ENVELOPE_BYTES_MAX)
+    if isinstance(fields, dict) and "payloadType" in fields:
+        if did:
+            raise errors.ContradictoryOptions("the event is signed already", field="did", fix="leave it out")
+        return content
+    sender = keyring_of(home_folder()).identity()
+    return signed_event(content, sender, time.time_ns() // 1_000_000, str(file), did).to_bytes()
