@@ -23,6 +23,7 @@ from quorate.agent.steps import StepJobs
 from quorate.agent.tools import AgentTools
 from quorate.agent.working import StepWorkers
 from quorate.doors.verbs.credentials import AGENT_CREDENTIALS
+from quorate.doors.verbs.policies import AGENT_POLICY
 from quorate.doors.verbs.table import AGENT, LOG, Desks
 from quorate.errors import WorldError
 
@@ -37,11 +38,12 @@ class Agent:
         self.logbook = Logbook(tools)
         self.shelf, self.cases = TextShelf(tools), Cases(tools)
         self.intake = Intake(tools, self.shelf, self.cases)
-        judge, payer = Judge(tools, self.shelf), Payer(tools, self.shelf, self.cases)
+        judge, payer = Judge(tools, self.shelf.log_rules), Payer(tools, self.shelf, self.cases)
         self.workers = StepWorkers(tools, self.cases, StepJobs(tools, self.shelf), judge, payer)
         self.desks: Desks = {
             AGENT_CREDENTIALS: CredentialDesk(tools),
             AGENT: AgentDesk(tools, self.shelf, self.cases, self.intake),
+            AGENT_POLICY: judge,
             LOG: self.logbook,
         }
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import NamedTuple
 
 import msgspec
@@ -16,6 +16,8 @@ from quorate.clauses.read import checked_clause, read_clause
 from quorate.clauses.triggers import require_no_circle
 from quorate.errors import BadText, PolicyRefused, StaleText, UnknownClause
 from quorate.model.case_views import TextKind, TextState
+from quorate.policy.read import EmergencyOrder
+from quorate.policy.rulebook import content_of
 from quorate.ports import Row
 from quorate.texts.authorities import Authorities
 from quorate.texts.signed import CLAUSE_TYPE, SignedText, read_signed
@@ -51,11 +53,10 @@ class KeptText(msgspec.Struct, frozen=True):
 
 
 class TextShelf:
-    """`checks` has a function for each payload type. It raises unless the text may stand."""
+    """Which policies and orders stand is kept by the client, for all commands of this machine."""
 
     def __init__(self, tools: AgentTools) -> None:
         self._tools = tools
-        self.checks: dict[str, Callable[[SignedText], TextFacts]] = {CLAUSE_TYPE: self._checked_clause}
         self.by_digest: dict[FileName, KeptText] = {}
         self.newest: dict[tuple[TextKind, str], KeptText] = {}
         self._clauses: dict[FileName, Clause] = {}
@@ -65,7 +66,9 @@ class TextShelf:
     def state_of(self, text: KeptText) -> TextState:
         if text.is_withdrawn:
             return "withdrawn"
-        if self.newest[text.facts.kind, text.facts.name].digest != text.digest:
+        if text.facts.kind == "clause":
+            return "stands" if self.newest["clause", text.facts.name].digest == text.digest else "replaced"
+        if text.digest not in self._tools.client.policies.book().texts:
             return "replaced"
         return "expired" if 0 < text.facts.until_ms <= self._tools.now_ms() else "stands"
 
@@ -94,26 +97,43 @@ class TextShelf:
     async def publish(self, envelope: bytes, files: Mapping[str, bytes]) -> KeptText:
         """The same text again changes nothing, except the sealed files that later cases and attempts get."""
         signed = read_signed(envelope, None)
-        if signed.payload_type not in self.checks:
-            raise BadText(f"holds {signed.payload_type!r}", field="envelope", limit=", ".join(self.checks))
-        facts, known = self.checks[signed.payload_type](signed), self.by_digest.get(signed.digest)
-        if known and (state := self.state_of(known)) != "stands":
-            raise StaleText(f"{known.id} is {state}", field="version", fix="sign a higher version")
-        sealed = self._keep_files(signed, files, known)
-        if known:
-            self._keep(text := msgspec.structs.replace(known, sealed=sealed))
-        else:
-            now_ms, name = self._tools.now_ms(), self._tools.files.put(envelope)
-            self._keep(text := KeptText(facts, signed.digest, name, signed.payload, now_ms, sealed=sealed))
-            self._tools.journal.add([self._published(text)])
+        if signed.payload_type != CLAUSE_TYPE:
+            _require_named(files, ())
+            await self._tools.client.policies.adopt(signed)
+            return await self.log_rules(signed)
+        facts, known = self._checked_clause(signed), self.by_digest.get(signed.digest)
+        if known and known.is_withdrawn:
+            raise StaleText(f"{known.id} is withdrawn", field="version", fix="sign a higher version")
+        sealed = self._keep_files(read_clause(signed.payload), files, known)
+        self._keep(text := msgspec.structs.replace(known or self._logged(signed, facts), sealed=sealed))
         await self._tools.journal.saved()
+        return text
+
+    async def log_rules(self, signed: SignedText) -> KeptText:
+        """Writes a policy or an order that stands on this machine into the log, unless it is there."""
+        if signed.digest not in self.by_digest:
+            content = content_of(signed)
+            authorities = self._tools.client.policies.book().authorities_for(content) or Authorities((), 0)
+            named = (each.keyid for each in signed.signatures)
+            signers = tuple(did for did in named if did in authorities.dids or not authorities.dids)
+            facts = TextFacts("policy", content.name, content.version, authorities, signers)
+            if isinstance(content, EmergencyOrder):
+                facts = facts._replace(kind="order", until_ms=content.until_ms)
+            self._keep(self._logged(signed, facts))
+            await self._tools.journal.saved()
+        return self.by_digest[signed.digest]
+
+    def _logged(self, signed: SignedText, facts: TextFacts) -> KeptText:
+        envelope = self._tools.files.put(signed.to_bytes())
+        self._note(text := KeptText(facts, signed.digest, envelope, signed.payload, self._tools.now_ms()))
+        self._tools.journal.add([self._published(text)])
         return text
 
     async def withdraw(self, kind: TextKind, name: str) -> KeptText:
         text = self.named(kind, name)
-        if kind == "policy":
+        if kind != "clause":
             fix = "let its authorities sign a higher version"
-            raise PolicyRefused("nobody lifts a policy alone", field="kind", limit="clause or order", fix=fix)
+            raise PolicyRefused(f"nobody lifts {text.id} alone", field="kind", limit="clause", fix=fix)
         if self.state_of(text) == "replaced":
             raise StaleText(f"{text.id} is replaced", field="name", fix=f"withdraw {text.facts.name}")
         if not text.is_withdrawn:
@@ -129,12 +149,9 @@ class TextShelf:
         require_no_circle(clause, self.standing_clauses())
         return TextFacts("clause", clause.name, clause.version, clause.authorities, signers)
 
-    def _keep_files(self, signed: SignedText, given: Mapping[str, bytes], known: KeptText | None) -> dict[str, str]:
-        clause, files = read_clause(signed.payload) if signed.payload_type == CLAUSE_TYPE else None, self._tools.files
-        if odd := set(given) - {*(clause.public_paths + clause.sealed_paths if clause else ())}:
-            raise BadText("the text does not name this file", field=min(odd)[:128], fix="leave it out")
-        if clause is None:
-            return {}
+    def _keep_files(self, clause: Clause, given: Mapping[str, bytes], known: KeptText | None) -> dict[str, str]:
+        files = self._tools.files
+        _require_named(given, clause.public_paths + clause.sealed_paths)
         clause.require_files(given)
         require_runnable(clause, given)
         for path in clause.public_paths:
@@ -167,3 +184,8 @@ class TextShelf:
         key, self.by_digest[text.digest] = (text.facts.kind, text.facts.name), text
         if key not in self.newest or self.newest[key].facts.version <= text.facts.version:
             self.newest[key] = text
+
+
+def _require_named(given: Mapping[str, bytes], paths: tuple[str, ...]) -> None:
+    if odd := set(given) - set(paths):
+        raise BadText("the text does not name this file", field=min(odd)[:128], fix="leave it out")

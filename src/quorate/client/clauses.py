@@ -62,8 +62,8 @@ class Clauses:
     async def text(self, name: str, kind: TextKind = "clause") -> TextView:
         return await self.ask(verbs.show_text, verbs.TextName(name, kind))
 
-    async def withdraw(self, name: str, kind: TextKind = "clause") -> TextView:
-        return await self.ask(verbs.withdraw_text, verbs.TextName(name, kind))
+    async def withdraw(self, name: str) -> TextView:
+        return await self.ask(verbs.withdraw_text, verbs.TextName(name))
 
     async def send_event(self, envelope: bytes) -> EventAnswer:
         """Raises BadEvent, EventConflict, or QueueFull with the time to come back."""
@@ -115,8 +115,8 @@ class BlockingClauses:
     def text(self, name: str, kind: TextKind = "clause") -> TextView:
         return self._run(self._clauses.text(name, kind))
 
-    def withdraw(self, name: str, kind: TextKind = "clause") -> TextView:
-        return self._run(self._clauses.withdraw(name, kind))
+    def withdraw(self, name: str) -> TextView:
+        return self._run(self._clauses.withdraw(name))
 
     def send_event(self, envelope: bytes) -> EventAnswer:
         return self._run(self._clauses.send_event(envelope))

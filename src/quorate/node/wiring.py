@@ -84,6 +84,8 @@ def build(config: NodeConfig) -> Shell:
     genesis = load_genesis(Path(config.home))
     identity = Identity.from_bytes(read_secret(config.folder / "identity.key"))
     node = Shell(genesis, value_digest(genesis), identity, _ports(config, genesis, identity), config.keep_days)
+    trusted = TrustFolder(Path(config.home))
+    node.policies.resolver = lambda at_ms: trusted.trust().resolver(at_ms)
     for role in config.roles:
         node.take(ROLES[role](config, node))
     return node

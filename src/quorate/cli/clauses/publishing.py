@@ -23,7 +23,7 @@ def add_commands(app: App) -> None:
     app.command(publish, help_epilogue=epilogue("quorate clause publish flood.toml", *refusals, *WORLD))
     app.command(listing, name="list", help_epilogue=epilogue("quorate clause list", *WORLD))
     app.command(show, help_epilogue=epilogue("quorate clause show flood@1", errors.UnknownClause, *WORLD))
-    refusals_too = (errors.UnknownClause, errors.StaleText, errors.PolicyRefused)
+    refusals_too = (errors.UnknownClause, errors.StaleText)
     app.command(withdraw, help_epilogue=epilogue("quorate clause withdraw flood", *refusals_too, *WORLD))
 
 
@@ -71,9 +71,9 @@ def show(name: Name, /, *, kind: Kind = "clause", agent: AgentName = "", output:
     return 0
 
 
-def withdraw(name: Name, /, *, kind: Kind = "clause", agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
-    """End a clause or an emergency order. Open cases go on. Only a higher version can bring it back."""
-    return say_text(with_agent(agent, lambda clauses: clauses.withdraw(name, kind)), output)
+def withdraw(name: Name, /, *, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """End a clause. Its open cases go on. Only a higher version can bring it back."""
+    return say_text(with_agent(agent, lambda clauses: clauses.withdraw(name)), output)
 
 
 def say_text(view: TextView, output: OutputOptions) -> int:
