@@ -45,7 +45,7 @@ class Office(Clauses):
     def __init__(self, world: World, name: str = "main") -> None:
         self.world, self.name = world, name
         self.owner = world.town.identities[world.town.customers[0]]
-        self.met = Identity.generate(world.town.dice("met").randbytes)
+        self.met = Identity.generate(self.owner.bundle.suite, world.town.dice("met").randbytes)
         self.names = {"office": did_of(self.owner.node_id), "met": did_of(self.met.node_id)}
         self.clock = VirtualClock()
         self.life = Life(name)

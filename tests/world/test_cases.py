@@ -96,8 +96,8 @@ def test_a_member_with_another_result_is_named_and_liars_without_a_majority_star
         assert [(vote.verified, vote.output) for vote in office.entries(told.StepVoted)] == [(False, None)]
         assert len(world.jobs.states) == 1
 
-    play(outvoted, providers=4, members={"wrong": 1})
-    play(split, providers=4, members={"wrong": 2})
+    play(outvoted, providers=4, members={"wrong_byte": 1})
+    play(split, providers=4, members={"colluder": 2})
 
 
 def test_strangers_cost_nothing_durable_and_a_conflict_is_kept_once() -> None:
@@ -142,7 +142,10 @@ def test_open_cases_end_under_their_own_version_and_a_text_never_comes_back() ->
         await office.kill()
         await office.start()
         ends = [await office.wait(effect.case) for effect in (old, new)]
-        assert [(end.clause, end.state, end.step) for end in ends] == [("flood@2", "done", "b"), ("flood@3", "done", "c")]
+        assert [(end.clause, end.state, end.step) for end in ends] == [
+            ("flood@2", "done", "b"),
+            ("flood@3", "done", "c"),
+        ]
         assert (await office.text("flood@2")).state == "replaced"
         with pytest.raises(BadEvent, match="no clause waits"):
             await office.report("later")
@@ -200,7 +203,9 @@ def test_two_agents_with_the_same_keys_and_many_kills_make_each_job_once() -> No
         for office in offices:
             counted = Counter(type(entry) for entry in office.entries())
             assert (counted[told.CaseStarted], counted[told.CaseEnded]) == (events, events)
-            assert sorted(vote.job for vote in office.entries(told.StepVoted)) == sorted(map(bytes.hex, world.jobs.states))
+            assert sorted(vote.job for vote in office.entries(told.StepVoted)) == sorted(
+                map(bytes.hex, world.jobs.states)
+            )
 
     play(story, providers=4)
 
@@ -230,7 +235,9 @@ def test_a_flood_gets_a_time_to_come_back_and_low_priority_gains_one_a_minute() 
         for name, source, after_s in (("low", "low", 0), ("overtakes", "high", 110), ("too late", "high", 20)):
             office.clock.ahead_ms += 1000 * after_s
             await office.report(name.replace(" ", "-"), source=source)
-        answers = await asyncio.gather(*(office.report(f"{n}", source="high") for n in range(9)), return_exceptions=True)
+        answers = await asyncio.gather(
+            *(office.report(f"{n}", source="high") for n in range(9)), return_exceptions=True
+        )
         assert {(type(answer), answer.retry_after_s) for answer in answers} == {(QueueFull, 30)}
         assert (await office.report("low", source="low")).outcome == "known"
 
@@ -253,7 +260,11 @@ def test_a_breach_is_an_entry_and_starts_the_late_step_while_the_job_runs_on() -
         slow = step("slow", "stdin", f'{PRIVATE}\nwithin = "5s"')
         await office.enact(slow + late, sealed={"stdin": b"long 12"})
         case = await office.ended("slow")
-        assert [(line.kind, line.name) for line in case.lines[1:]] == [("late", "slow"), ("step", "late"), ("step", "slow")]
+        assert [(line.kind, line.name) for line in case.lines[1:]] == [
+            ("late", "slow"),
+            ("step", "late"),
+            ("step", "slow"),
+        ]
         assert case.state == "done"
 
         await office.enact(step("huge", more='memory_mib = 2048\nbudget = 1\nwithin = "20s"'), version=2)
