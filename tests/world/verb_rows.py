@@ -27,6 +27,7 @@ from quorate.model.access import JoinTenant, SignInOrder
 from quorate.model.access_views import TenantInvitationOrder, TenantOrder, TokenOrder
 from quorate.model.admission_views import InvitationOrder, RemovalOrder
 from quorate.model.anchor import Anchor
+from quorate.model.audit_views import DeletionOrder, RerunOrder
 from quorate.model.case_views import RewindOrder, TextOrder
 from quorate.model.credential_views import CredentialCheck, CredentialOrder, PresentationOrder, StatusOrder
 from quorate.model.enclave import EvidenceOrder
@@ -150,6 +151,11 @@ def of_agent(scope: str, question: Any = None) -> Row:
 ROWS = {
     **dict.fromkeys(("agent_state", "list_texts", "list_cases"), of_agent("clauses:read", {})),
     **dict.fromkeys(("log_state", "log_checkpoint"), of_agent("public", {})),
+    **dict.fromkeys(("search_log", "check_log"), of_agent("clauses:read", {})),
+    "show_lineage": of_agent("clauses:read", {"name": "7c1e"}),
+    "reindex_log": of_agent("clauses:write", {}),
+    "delete_files": of_agent("clauses:write", DeletionOrder("", "7c1e", "asked for")),
+    "rerun_step": of_agent("clauses:write", RerunOrder("7c1e", "", 0, "once")),
     "log_tile": of_agent("public", {"tile": "entries/000.p/1"}),
     "log_file": of_agent("public", {"digest": "00" * 32}),
     "post_anchor": Row("jobs:submit", lambda scene: scene.anchor, "NotAllowed"),

@@ -143,7 +143,7 @@ def _gone(name: FileName, deletions: list[tuple[int, Entry]]) -> Gone:
     if not deletions:
         return Gone(f"{name} {_LOST}", field="file", fix="put it back from a copy")
     place, entry = deletions[-1]
-    said = f"{name} was deleted on {date_of(entry.at_ms)} UTC (entry {place}: {getattr(entry, 'reason', '')})"
+    said = f"{name} was deleted on {date_of(entry.at_ms)} (entry {place}: {getattr(entry, 'reason', '')})"
     return Gone(said, field="file", fix="use an export that was made before")
 
 

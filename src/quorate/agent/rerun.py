@@ -24,18 +24,30 @@ from quorate.clauses.events import read_event
 from quorate.clauses.step_files import KeptOutput
 from quorate.client.draft import Draft
 from quorate.client.here import arun_here
-from quorate.errors import InvalidField, RerunDiffers
+from quorate.errors import BrokenLog, InvalidField, RerunDiffers
 from quorate.model.audit_views import RerunOrder, RerunView
 from quorate.model.codec import decode, encode
 from quorate.model.job import JobCore
 from quorate.model.outcome import Receipt
 from quorate.model.output import Output
+from quorate.model.workspace import RunFile
 from quorate.receipt.exam import Exam
 from quorate.receipt.verify import check_result
 from quorate.texts.signed import EVENT_TYPE, read_signed
 
 WAIT_S = 30.0
-_SAME = ("limits", "resources", "proof", "budget_micro", "timeouts", "regions", "demands", "started_ms", "cause", "labels")
+_SAME = (
+    "limits",
+    "resources",
+    "proof",
+    "budget_micro",
+    "timeouts",
+    "regions",
+    "demands",
+    "started_ms",
+    "cause",
+    "labels",
+)
 """What the second job takes from the first. With cause and labels, the policies judge it as they judge the step."""
 
 ReadKept = Callable[[FileName], Awaitable[bytes]]
@@ -71,7 +83,8 @@ async def repeated_step(
     vote = _verified_vote(clause, entries, step_name, attempt)
     submitted = next(each for each in entries if isinstance(each, StepSubmitted) and each.job == vote.job)
     start = next(each for each in entries if isinstance(each, CaseStarted))
-    assert vote.receipt and vote.output, "a verified step has both"
+    if vote.receipt is None or vote.output is None:
+        raise BrokenLog("is verified, but names no receipt or no output", field=f"step {vote.step}")
     step = clause.step(vote.step)
     program = await read(submitted.program) if step.program in clause.files else b""
     inputs = {each.name: await _content(each, start, read) for each in submitted.inputs}
@@ -85,7 +98,8 @@ async def repeated_step(
 async def rerun_here(step: RepeatedStep) -> RerunView:
     """Runs the step on this machine, in the same jail as at a provider. It needs no network."""
     (ran,) = (await arun_here(step.draft)).elements
-    return step.compared(Output(ran.status, ran.exit_code, ran.output, ran.files), "", "")
+    files = tuple(RunFile(*each) for each in sorted(ran.files.items()))
+    return step.compared(Output(ran.status, ran.exit_code, ran.written, files), "", "")
 
 
 class Reruns:

@@ -124,7 +124,9 @@ class Retention:
     def _uses(self, index: LogIndex) -> Iterator[FileUse]:
         """A clause uses its files when it is published. So they also go if no case has ever run them."""
         published = (use for digest in self._clause_digests() for use in index.uses(digest) if use.kind == "published")
-        of_clauses = (use._replace(name=name, kind="clause") for use in published for name in files_of(self._shelf, use.name))
+        of_clauses = (
+            use._replace(name=name, kind="clause") for use in published for name in files_of(self._shelf, use.name)
+        )
         return merge(index.uses(), sorted(of_clauses))
 
     def _clause_digests(self) -> list[FileName]:

@@ -19,6 +19,8 @@ def first_difference(first: Output, again: Output) -> str:
 
 
 def _place(old: bytes, new: bytes) -> str:
-    at = next((at for at, pair in enumerate(zip(old, new, strict=False)) if pair[0] != pair[1]), min(len(old), len(new)))
+    at = next(
+        (at for at, pair in enumerate(zip(old, new, strict=False)) if pair[0] != pair[1]), min(len(old), len(new))
+    )
     line = old.count(b"\n", 0, at) + 1
     return f"differs at byte {at:,}, in line {line:,} ({len(old):,} bytes then, {len(new):,} now)"

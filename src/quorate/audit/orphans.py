@@ -12,7 +12,7 @@ Fact = tuple[str, ...]
 
 
 class OrphanSearch:
-    """`files` has the files that must be there, each with the place of an entry that names it. `deleted` has the others."""
+    """`files` has the files that must be there, and `deleted` the others. Each has the place of its last entry."""
 
     def __init__(self) -> None:
         self.findings: list[str] = []

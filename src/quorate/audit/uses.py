@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
-
 from quorate.clauses import entries as kinds
 from quorate.clauses.entries import Entry, FileName
+from quorate.texts.strict import time_text
 
 
 def kind_of(entry: Entry) -> str:
@@ -13,7 +12,7 @@ def kind_of(entry: Entry) -> str:
 
 
 def date_of(at_ms: int) -> str:
-    return datetime.fromtimestamp(min(max(at_ms // 1000, 0), 253_402_300_799), UTC).strftime("%Y-%m-%d %H:%M:%S")
+    return time_text(at_ms // 1000 * 1000)
 
 
 def kept_files(entry: Entry) -> tuple[FileName, ...]:

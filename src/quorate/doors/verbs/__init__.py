@@ -10,6 +10,7 @@ package, so it imports the node for annotations only. Each subject has a file, w
 
 from quorate.doors.verbs import (
     access,
+    audits,
     clauses,
     credentials,
     disputes,
@@ -117,8 +118,8 @@ __all__ = [
     "SpotFinding",
     "Verb",
     "access",
-    "audits",
     "account",
+    "audits",
     "back_up",
     "backups",
     "cancel",
