@@ -52,6 +52,13 @@ class Office(Clauses):
         self.life.over = True
         self._dice = world.town.dice(f"agent {name}")
         self.store = SyncedStore(world.town.weather, self._dice, lambda row: None)
+        self._mortal = asyncio.ensure_future(self._end_with_story())
+
+    async def _end_with_story(self) -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await self.life.end()
 
     async def start(self) -> Office:
         world, is_ready = self.world, asyncio.Event()

@@ -270,7 +270,8 @@ def test_a_breach_is_an_entry_and_starts_the_late_step_while_the_job_runs_on() -
         await office.enact(step("huge", more='memory_mib = 2048\nbudget = 1\nwithin = "20s"'), version=2)
         effect = await office.report("huge")
         await asyncio.sleep(10)
-        assert (waiting := await office.case(effect.case)).state == "open" and waiting.reason
+        waiting = await office.case(effect.case)
+        assert (waiting.state, bool(waiting.reason)) == ("open", True), waiting.reason
         assert "waited in vain" in (await office.wait(effect.case)).reason
         assert (len(office.entries(told.StepLate)), len(office.entries(told.StepJudged)) < 12) == (2, True)
         assert len(world.jobs.states) == 2
