@@ -66,7 +66,7 @@ class _OnTable(_Table, frozen=True, kw_only=True, rename={"senders": "from"}):
 
 
 class _DemandTable(_Table, frozen=True, kw_only=True, rename={"issuers": "from"}):
-    type: _Line
+    type: Literal["program", "model"]
     issuers: Annotated[tuple[str, ...], Meta(min_length=1, max_length=16)]
 
 
@@ -263,6 +263,8 @@ class _Reader:
             raise BadText(f"{program!r} is no known kind of program", field=f"{field}.run", limit=limit)
         if table.runtime and kind != "script":
             raise BadText("only a Python script has a runtime", field=f"{field}.runtime")
+        if table.credentials and kind == "function":
+            raise BadText("a credential names a file, and a function is none", field=f"{field}.credentials")
         demands = (
             Demand(each.type, tuple(self._did(word, f"{field}.credentials") for word in each.issuers))
             for each in table.credentials or ()

@@ -166,7 +166,7 @@ def demanded(
     """The first presentation that holds. `about` is its kind and its subject. Raises with the reason if none holds."""
     kind, subject = about
     refusal: BadCredential | RevokedCredential = BadCredential(
-        f"{subject[:23]} has no credential as a {kind}",
+        f"is missing: one of the kind {kind} is demanded",
         field="credential",
         limit=f"issued by {', '.join(sorted(issuers)[:4])}",
         fix=f"quorate credential issue {kind} FILE, or quorate credential add FILE",
