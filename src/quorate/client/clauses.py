@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from pathlib import Path
 from typing import Any, Literal, TypeVar
 
@@ -23,6 +23,7 @@ from quorate.model.case_views import (
     TextView,
 )
 from quorate.model.policy_views import PolicyComparison
+from quorate.model.workspace import RunFile
 from quorate.node.home import AGENT_SOCKET
 from quorate.node.site.agents import agent_folder
 
@@ -50,9 +51,11 @@ class Clauses:
     async def agent(self) -> AgentView:
         return await self.ask(verbs.agent_state, None)
 
-    async def publish(self, envelope: bytes, files: Iterable[bytes] = ()) -> TextView:
+    async def publish(self, envelope: bytes, files: Mapping[str, bytes] = {}) -> TextView:
         """Raises BadText, TooFewSignatures or StaleText."""
-        return await self.ask(verbs.publish_text, TextOrder(envelope, tuple(files)))
+        return await self.ask(
+            verbs.publish_text, TextOrder(envelope, tuple(RunFile(*each) for each in sorted(files.items())))
+        )
 
     async def texts(self) -> tuple[TextView, ...]:
         return (await self.ask(verbs.list_texts, None)).texts
@@ -60,8 +63,8 @@ class Clauses:
     async def text(self, name: str, kind: TextKind = "clause") -> TextView:
         return await self.ask(verbs.show_text, verbs.TextName(name, kind))
 
-    async def withdraw(self, name: str, kind: TextKind = "clause") -> TextView:
-        return await self.ask(verbs.withdraw_text, verbs.TextName(name, kind))
+    async def withdraw(self, name: str) -> TextView:
+        return await self.ask(verbs.withdraw_text, verbs.TextName(name))
 
     async def compare_policy(self, text: bytes) -> PolicyComparison:
         """Which decisions of the log would change under the policy with this text."""
@@ -108,7 +111,7 @@ class BlockingClauses:
     def agent(self) -> AgentView:
         return self._run(self._clauses.agent())
 
-    def publish(self, envelope: bytes, files: Iterable[bytes] = ()) -> TextView:
+    def publish(self, envelope: bytes, files: Mapping[str, bytes] = {}) -> TextView:
         return self._run(self._clauses.publish(envelope, files))
 
     def texts(self) -> tuple[TextView, ...]:
@@ -117,8 +120,8 @@ class BlockingClauses:
     def text(self, name: str, kind: TextKind = "clause") -> TextView:
         return self._run(self._clauses.text(name, kind))
 
-    def withdraw(self, name: str, kind: TextKind = "clause") -> TextView:
-        return self._run(self._clauses.withdraw(name, kind))
+    def withdraw(self, name: str) -> TextView:
+        return self._run(self._clauses.withdraw(name))
 
     def compare_policy(self, text: bytes) -> PolicyComparison:
         return self._run(self._clauses.compare_policy(text))

@@ -96,7 +96,7 @@ async def show_text(desk: ClauseDesk, caller: Caller, ask: TextName) -> TextView
 
 @verb("DELETE", "/v1/texts/{name}", Scope.CLAUSES_WRITE, role=AGENT)
 async def withdraw_text(desk: ClauseDesk, caller: Caller, ask: TextName) -> TextView:
-    """Ends a text. The open cases of a clause go on to their end."""
+    """Ends a clause. Its open cases go on to their end. A policy or an order ends only by a higher version."""
     return await desk.withdraw(ask)
 
 
