@@ -9,7 +9,7 @@ from collections import Counter
 import pytest
 from tests.support.long_mode import sample
 from tests.world.offices import FILES, Office, step
-from tests.world.test_contract_calls import KEEPER
+from tests.world.test_retention import COUNTER
 from tests.world.world import World, play
 
 from quorate.clauses import entries as told
@@ -267,13 +267,13 @@ def test_a_breach_is_an_entry_and_starts_the_late_step_while_the_job_runs_on() -
         ]
         assert case.state == "done"
 
-        await office.enact(step("huge", more='memory_mib = 2048\nbudget = 1\nwithin = "20s"'), version=2)
+        await office.enact(step("huge", more='budget = 1\nwithin = "20s"'), version=2)
         effect = await office.report("huge")
         await asyncio.sleep(10)
         waiting = await office.case(effect.case)
         assert (waiting.state, bool(waiting.reason)) == ("open", True), waiting.reason
         assert "waited in vain" in (await office.wait(effect.case)).reason
-        assert (len(office.entries(told.StepLate)), len(office.entries(told.StepJudged)) < 12) == (2, True)
+        assert (len(office.entries(told.StepLate)), len(office.entries(told.StepJudged))) == (2, 3)
         assert len(world.jobs.states) == 2
 
     play(story, providers=4)
@@ -346,7 +346,7 @@ def test_a_rewind_is_a_new_attempt_with_the_newest_sealed_files() -> None:
         assert isinstance((await asyncio.gather(*orders, return_exceptions=True))[1], IdempotencyConflict)
         after = await office.wait(effect.case)
         assert (after.attempt, after.lines[:4], after.entries[:11]) == (2, before.lines, before.entries)
-        assert [line.what for line in after.lines[2:]] == ["1", "10 bytes", "attempt 2", "2", "10 bytes"]
+        assert [line.what for line in after.lines[2:]] == ["1", "mm 143", "attempt 2", "2", "mm 143"]
         assert len({vote.output for vote in office.entries(told.StepVoted) if vote.step == "last"}) == 1
         assert len(world.jobs.states) == 5
 
@@ -356,11 +356,12 @@ def test_a_rewind_is_a_new_attempt_with_the_newest_sealed_files() -> None:
 def test_calls_that_race_for_one_contract_each_take_effect_once() -> None:
     async def story(world: World) -> None:
         office, spare = await Office(world).start(), await Office(world, "spare").start()
-        contract = await world.customers[0].deploy(KEEPER)
+        contract = await world.customers[0].deploy(COUNTER)
         before = (await world.customers[0].contract(contract)).head.version
         for each in (office, spare):
-            await each.enact(f'[[step]]\nname = "note"\ncall = "{contract}.keep"\n')
-        ends = await asyncio.gather(*(each.ended(f"ev-{n}") for n in range(3) for each in (office, spare)))
+            await each.enact(f'[[step]]\nname = "note"\ncall = "{contract}.add"\narguments = ["event.data.mm"]\n')
+        orders = ((office, "012"), (spare, "210"))
+        ends = await asyncio.gather(*(each.ended(f"ev-{n}") for each, numbers in orders for n in numbers))
         assert [end.state for end in ends] == ["done"] * 6
         assert Counter(vote.verified for vote in office.entries(told.StepVoted))[True] == 3
         assert len(world.jobs.states) > 3, "the calls must have raced"

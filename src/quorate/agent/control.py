@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import socket
 import time
 from pathlib import Path
@@ -13,12 +12,11 @@ from quorate.client.keyring import USER, keyring_of
 from quorate.doors.problems import error_named
 from quorate.errors import ContradictoryOptions, NoNetwork, WorldError
 from quorate.node.config import check_socket_path
-from quorate.node.home import AGENT_SOCKET, AGENTS, MAIN_AGENT, has_door, start_command
+from quorate.node.home import AGENT_SOCKET, MAIN_AGENT, has_door, start_command
 from quorate.node.site import processes
-from quorate.node.site.agents import agent_folder, running_agents
+from quorate.node.site.agents import agent_folder, in_charge_of, running_agents, spawn_agent
 from quorate.node.site.processes import Process
 
-ENTRY = ("-m", "quorate.agent.process")
 START_S = 60.0
 
 
@@ -37,14 +35,10 @@ def start_agent(home: Path, name: str = MAIN_AGENT, user: str = "") -> bool:
         raise NoNetwork(f"no node runs under {home}", field="QUORATE_HOME", fix=start_command(home))
     for each in (folder.parent, folder):
         each.mkdir(mode=0o700, exist_ok=True)
-    with (folder / "start.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with in_charge_of(folder):
         _configure(home, folder, user)
         running = running_agents(home, name)
-        if not running:
-            process, _ = processes.spawn(home / AGENTS, Process(name, "agent", 0), ENTRY)
-            processes.record(folder, [process])
-        _await_socket(folder, running[0] if running else process)
+        _await_socket(folder, running[0] if running else spawn_agent(folder))
     return bool(running)
 
 

@@ -19,13 +19,13 @@ from quorate.clauses.clause import Clause
 from quorate.clauses.conditions import answer_words, is_met, reading_words
 from quorate.clauses.entries import CaseEnded, Entry, EventReceived, FileName, file_name
 from quorate.clauses.events import Event, opened_event, require_for
-from quorate.errors import BadEvent, EventConflict, QuorateError
+from quorate.errors import BadEvent, EventConflict, QuorateError, WorldError
 from quorate.model.case_views import EventAnswer, EventEffect
 from quorate.ports import Row
 
 log = logging.getLogger("quorate.agent")
 
-SEEN = "event"
+SEEN, UNFOLLOWED = "event", "unfollowed case"
 CONFLICTS_KEPT = 8
 """For one event. More of them prove nothing new."""
 
@@ -126,7 +126,11 @@ class Intake:
         if self._seen(clause, event) is None:
             self._begin(clause, event, event.payload, met=is_met(clause, event))
 
-    def run_schedules(self) -> None:
+    def start_due(self) -> None:
+        """Starts the runs of schedules, and the cases that a fault of the disk has kept from following another."""
+        for key, row in list(self._tools.store.scan(UNFOLLOWED)):
+            self._tools.journal.add(rows=[Row(UNFOLLOWED, key, None)])
+            self._start_after(msgspec.msgpack.decode(row, type=Case))
         now_ms = self._tools.now_ms()
         for text in self._shelf.standing("clause"):
             clause = self._shelf.clause(text.digest)
@@ -136,8 +140,10 @@ class Intake:
                 self._next_run_ms[clause.digest] = triggers.next_run_ms(clause, now_ms) or 2**63
 
     def _follow(self, case: Case, entries: Sequence[Entry]) -> None:
-        if not any(isinstance(entry, CaseEnded) for entry in entries):
-            return
+        if any(isinstance(entry, CaseEnded) for entry in entries):
+            self._start_after(case)
+
+    def _start_after(self, case: Case) -> None:
         before = self._shelf.clause(case.start.clause)
         for clause in self._shelf.standing_clauses():
             if (clause.on.kind, clause.on.source) != ("after", before.name):
@@ -149,6 +155,8 @@ class Intake:
                     clause, before, case.id, case.end or "", files.event.at_ms, files.seen
                 ):
                     self._begin_own(clause, event)
+            except WorldError:
+                self._tools.journal.add(rows=[Row(UNFOLLOWED, case.id.encode(), msgspec.msgpack.encode(case))])
             except QuorateError as fault:
                 log.warning("%s does not start after case %s: %s", clause.id, case.id[:16], fault)
 

@@ -60,7 +60,7 @@ class Agent:
     async def _keep_time(self) -> None:
         while True:
             try:
-                self.intake.run_schedules()
+                self.intake.start_due()
             except WorldError as fault:
                 log.warning("a schedule has to wait: %s", fault)
             self.cases.tick()

@@ -24,7 +24,9 @@ def payment_asked(
     """What happens to a run in the stage `asking`. `entries` are all that the case has until now."""
     amount = amount_of(step, event, outputs)
     if isinstance(amount, Fault):
-        return StepGivenUp(step.name, "failed", amount.reason)
+        # The words of a fault may quote a private output, and the log is public.
+        is_private = any(output.private for output in case.outputs.values())
+        return StepGivenUp(step.name, "failed", "`amount` has no answer" + ("" if is_private else f": {amount.reason}"))
     if not amount:
         return StepGivenUp(step.name, "paid" if case.paid_micro else "done", "nothing is owed")
     return PaymentAsked(

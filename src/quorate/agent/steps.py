@@ -82,6 +82,9 @@ class StepJobs:
         heading = case.heading(step.name, self._tools.now_ms())
         return StepSubmitted(**heading, job=job, program=program, private=step.private, inputs=prepared.inputs)
 
+    async def exists(self, case: Case, run: StepRun, prepared: PreparedStep) -> bool:
+        return await self._client.knows(case.client_key(run), prepared.draft)
+
     async def _submitted(self, draft: Draft, key: str) -> str:
         try:
             return await self._client.submit(draft, key)

@@ -6,6 +6,7 @@ import asyncio
 import heapq
 import itertools
 import logging
+from collections import defaultdict
 from collections.abc import Sequence
 
 from quorate.agent.cases import Cases
@@ -23,6 +24,7 @@ log = logging.getLogger("quorate.agent")
 JOBS_AT_ONCE = 64
 """More would only wait at the providers, where their clocks run and rank does not count."""
 AGAIN_S, AGAIN_S_MAX = 0.5, 30.0
+UNREACHED = "the node or the ledger does not answer"
 _WITH_JOB = ("starting", "running", "cancelling")
 
 
@@ -65,6 +67,7 @@ class StepWorkers:
     def __init__(self, tools: AgentTools, cases: Cases, jobs: StepJobs, judge: Judge, payer: Payer) -> None:
         self._tools, self._cases, self._jobs, self._judge, self._payer = tools, cases, jobs, judge, payer
         self.places = JobPlaces(JOBS_AT_ONCE)
+        self._callers = defaultdict[str, JobPlaces](lambda: JobPlaces(1))
         self._tasks: dict[str, dict[tuple[int, str, bool], asyncio.Task[None]]] = {}
 
     def start(self, tasks: asyncio.TaskGroup) -> None:
@@ -87,26 +90,36 @@ class StepWorkers:
 
     async def _work(self, case_id: str, key: tuple[int, str, bool]) -> None:
         place, pause_s, prepared = f"{case_id} {key}", AGAIN_S, dict[int, PreparedStep]()
+        lines: list[JobPlaces] = []
         try:
             while key in self._tasks.get(case_id, ()):
                 case = self._cases.live[case_id]
                 run = case.run_of(key[1])
                 assert run is not None
-                if run.stage in _WITH_JOB:
-                    self.places.hold(place)
-                elif not run.step.pays:
-                    await self.places.take(place, rank(case))
+                await self._queue(lines := self._lines(run), place, case, run)
                 await self._tools.journal.saved()
                 event = await self._tried(self._cases.live[case_id], run, prepared)
                 after = self._cases.tell(case_id, event).run_of(key[1]) if event else run
-                if after and (after.stage == run.stage or after.waits_for):
+                if after and (after.stage == run.stage or (after.stage == "judging" and after.waits_for)):
                     prepared.clear()
-                    if after.stage not in _WITH_JOB:
-                        self.places.leave(place)
+                    _leave(() if after.stage in _WITH_JOB else lines, place)
                     await asyncio.sleep(pause_s)
                     pause_s = min(2 * pause_s, AGAIN_S_MAX)
         finally:
-            self.places.leave(place)
+            _leave(lines, place)
+
+    def _lines(self, run: StepRun) -> list[JobPlaces]:
+        """Of two calls of one contract at once, one would lose. So they take turns."""
+        if run.step.contract:
+            return [self._callers[run.step.contract], self.places]
+        return [] if run.step.pays else [self.places]
+
+    async def _queue(self, lines: Sequence[JobPlaces], place: str, case: Case, run: StepRun) -> None:
+        for line in lines:
+            if run.stage in _WITH_JOB:
+                line.hold(place)
+            else:
+                await line.take(place, rank(case))
 
     async def _tried(self, case: Case, run: StepRun, prepared: dict[int, PreparedStep]) -> CaseEvent | None:
         """None means: try again. No fault of one case ends the agent."""
@@ -114,10 +127,14 @@ class StepWorkers:
             return await self._done(case, run, prepared)
         except (WorldError, TooFast) as fault:
             # While a job is being submitted, nobody knows whether it exists.
-            return None if run.stage in _WITH_JOB else StepHeld(run.step.name, type(fault).__name__)
+            return (
+                None
+                if run.stage in _WITH_JOB
+                else StepHeld(run.step.name, fault.message if isinstance(fault, TooFast) else UNREACHED)
+            )
         except QuorateError as fault:
             if run.stage in ("judging", "starting", "asking"):
-                said = f"{fault.field}: {fault.message}".removeprefix(": ")[:500]
+                said = str(fault)[:500]
                 return StepGivenUp(run.step.name, "denied" if isinstance(fault, PolicyRefused) else "failed", said)
             log.warning("case %s, step %s: %s", case.id[:16], run.step.name, fault)
         except Exception:
@@ -129,12 +146,7 @@ class StepWorkers:
             case "judging" if run.step.pays:
                 return await self._judge.judge(case, run, None)
             case "judging" | "starting":
-                if run.tries not in prepared:
-                    prepared[run.tries] = await self._jobs.prepared(case, run)
-                draft, inputs = prepared[run.tries]
-                if run.stage == "judging":
-                    return await self._judge.judge(case, run, draft)
-                return await self._jobs.submit(case, run, PreparedStep(self._judge.permitted(draft, run), inputs))
+                return await self._started(case, run, prepared)
             case "asking":
                 return await self._payer.ask(case, run)
             case "owed":
@@ -142,3 +154,18 @@ class StepWorkers:
             case "cancelling" if not (await self._tools.client.status(run.job)).ended:
                 await self._tools.client.cancel(run.job)
         return await self._jobs.vote(case, run)
+
+    async def _started(self, case: Case, run: StepRun, prepared: dict[int, PreparedStep]) -> CaseEvent:
+        """`prepared` has the job only if it was judged just now."""
+        if run.stage == "judging":
+            prepared[run.tries] = made = await self._jobs.prepared(case, run)
+            return await self._judge.judge(case, run, made.draft)
+        made = prepared.get(run.tries) or await self._jobs.prepared(case, run)
+        if run.tries not in prepared and not await self._jobs.exists(case, run, made):
+            return StepHeld(run.step.name, run.waits_for)  # the decision may be days old, so it is made again
+        return await self._jobs.submit(case, run, made._replace(draft=self._judge.permitted(made.draft, run)))
+
+
+def _leave(lines: Sequence[JobPlaces], place: str) -> None:
+    for line in lines:
+        line.leave(place)

@@ -71,7 +71,8 @@ def begin(clause: Clause, event: Event, envelope: FileName, sealed: dict[str, Fi
     """The case waits for its turn. Its first entry is its `start`."""
 
     def planned(each: Step) -> PlannedStep:
-        return PlannedStep(each.name, clause.labels(each).model, each.within_ms or 0, each.kind == "pay")
+        called = each.contract if each.kind == "call" else ""
+        return PlannedStep(each.name, clause.labels(each).model, each.within_ms or 0, each.kind == "pay", called)
 
     start = CaseStarted(
         at_ms=now_ms,
@@ -168,13 +169,14 @@ def _pays(case: Case) -> bool:
 def _judged(case: Case, run: StepRun, event: Judged) -> CaseChange:
     entry = event.entry
     # A step that waits is judged again and again. Only a decision that says something new is recorded.
-    is_new = not event.waits_for or run.decision is None or _gist(run.decision) != _gist(entry)
+    is_new = run.decision is None or _gist(run.decision) != _gist(entry)
     entries = (entry,) if is_new else ()
     if not entry.allowed:
         return _left(case, run, "denied", f"step {run.step.name}: {entry.rule}"), (entry,)
     stage: StepStage = "judging" if event.waits_for else "asking" if run.step.pays else "starting"
     decision = entry if is_new else run.decision
-    return _with(case, run, stage=stage, permit=event.permit, waits_for=event.waits_for, decision=decision), entries
+    waits_for = event.waits_for or run.waits_for
+    return _with(case, run, stage=stage, permit=event.permit, waits_for=waits_for, decision=decision), entries
 
 
 def _gist(entry: StepJudged) -> StepJudged:
@@ -203,7 +205,7 @@ def _voted(case: Case, run: StepRun, event: Voted) -> CaseChange:
     if entry.job != run.job:
         return case, ()
     if event.verdict == "again" and run.tries < TRIES_MAX and case.end != "stopped":
-        return _with(case, run, stage="judging", job="", tries=run.tries + 1), (entry,)
+        return _with(case, run, stage="judging", job="", decision=None, tries=run.tries + 1), (entry,)
     if not entry.verified or entry.output is None:
         return _left(case, run, "failed", f"step {name}: {entry.reason}"), (entry,)
     case = replace(case, outputs=case.outputs | {name: StepOutput(entry.job, entry.output, event.private)})

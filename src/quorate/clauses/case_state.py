@@ -27,12 +27,14 @@ class _Frozen(msgspec.Struct, frozen=True):
 
 
 class PlannedStep(_Frozen, frozen=True):
-    """What the machine knows of a step. `model` is its label. `within_ms` is 0 if the clause promises no time."""
+    """What the machine knows of a step. `model` is its label. `within_ms` is 0 if the clause promises no time.
+    `contract` is the one that it calls."""
 
     name: str
     model: str
     within_ms: int = 0
     pays: bool = False
+    contract: str = ""
 
 
 class StepPermit(_Frozen, frozen=True):

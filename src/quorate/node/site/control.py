@@ -320,8 +320,8 @@ def memory_kib(pid: int) -> int:
 def down(home: Path, *, purge: bool = False) -> list[str]:
     """Stops every recorded process, the requester's side first, and returns the names of those that ran. With `purge`,
     it also removes the whole network with its keys. It may be called if nothing runs."""
-    agents = [f"agent {name}" for name in stop_agents(home)]
     end_supervisor(home)
+    agents = [f"agent {name}" for name in stop_agents(home)]
     running = [process for process in recorded(home) if is_alive(process)]
     stop(running)
     (home / RECORD).unlink(missing_ok=True)

@@ -1,7 +1,8 @@
 """Starts a process of a site again when it has ended: `python -m quorate.node.site.supervisor QUORATE_HOME`.
 
 One supervisor watches all processes of a network. It is their parent, so it knows how each of them ended. It writes
-this into the record that `quorate localnet status` and `quorate doctor` read. It does nothing else:
+this into the record that `quorate localnet status` and `quorate doctor` read. It also starts agents again
+(`agents.py`). It does nothing else:
 
 * It stops no process. `quorate localnet down` ends the supervisor first and then the others, so that none of them is
   started again. If the supervisor itself is killed, the network goes on. `quorate localnet up` then starts a new
@@ -26,6 +27,7 @@ from typing import TextIO
 
 import msgspec
 
+from quorate.node.site.agents import revive_agents, running_agents
 from quorate.node.site.processes import (
     RECORD,
     Process,
@@ -41,6 +43,7 @@ from quorate.node.site.processes import (
 )
 
 LOOK_S = 0.2
+AGENTS_LOOK_S = 5.0
 PAUSE_S_MIN = 0.5
 PAUSE_S_MAX = 60.0
 WELL_S = 60.0
@@ -98,7 +101,12 @@ def watch(home: Path, *, foreground: bool = False) -> None:
         signal.signal(number, lambda number, _: asked.append(number))
     watched = [Watched(home, process) for process in recorded(home)]
     logs = {one.process.name: _end_of_log(home / one.process.name) for one in watched if foreground}
+    agents_due = 0.0
     while not asked and (home / RECORD).exists():
+        if time.monotonic() >= agents_due:
+            agents_due = time.monotonic() + AGENTS_LOOK_S
+            for name in revive_agents(home):
+                _say(f"agent {name} is started again")
         for one in watched:
             if one.is_waiting and time.monotonic() >= one.due:
                 _start(one, watched)
@@ -112,7 +120,7 @@ def watch(home: Path, *, foreground: bool = False) -> None:
             _bury_orphans({one.process.pid for one in watched if not one.is_waiting})
         time.sleep(LOOK_S)
     if foreground:
-        stop([*(one.process for one in watched), *warm_processes(home)])
+        stop([*running_agents(home), *(one.process for one in watched), *warm_processes(home)])
         (home / RECORD).unlink(missing_ok=True)
         _show(logs)
 
