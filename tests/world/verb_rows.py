@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from itertools import count
 from typing import Any, NamedTuple
@@ -21,14 +22,19 @@ from quorate.crypto.digests import blob_digest
 from quorate.doors import verbs
 from quorate.doors.verbs import access
 from quorate.language.assembler import assemble
-from quorate.mail.orders import own_registration
+from quorate.mail.orders import own_registration, signed_order
 from quorate.model.access import JoinTenant, SignInOrder
 from quorate.model.access_views import TenantInvitationOrder, TenantOrder, TokenOrder
 from quorate.model.admission_views import InvitationOrder, RemovalOrder
+from quorate.model.anchor import Anchor
+from quorate.model.audit_views import DeletionOrder, RerunOrder
+from quorate.model.case_views import RewindOrder, TextOrder
+from quorate.model.credential_views import CredentialCheck, CredentialOrder, PresentationOrder, StatusOrder
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.friends import FriendOrder, Repayment
 from quorate.model.holding import ReservationOrder, ReservationWish
 from quorate.model.money import MoneyOrder
+from quorate.model.policy_views import FactsWanted
 from quorate.model.submission import Await, JobIds
 from quorate.model.ticket import TicketTerms
 from quorate.model.views import Ids
@@ -55,6 +61,10 @@ class Scene:
             await ann.contract(self.contract)
             await ann.add_data(__file__)
             await world.customers[0].send(2_000_000, self.ann.account)
+            tools, network = ann.proposer, ann.parties.network
+            anchor = Anchor(network, b"\7" * 32, 1, bytes(32), ())
+            self.anchor = signed_order(tools.notary.identity, network, anchor, os.urandom)
+            await tools.courier.ask(verbs.logs.post_anchor, self.anchor)
             await ann.tickets.buy()
             await ann.tickets.refund()
             await ann.add_stake(1)
@@ -133,7 +143,35 @@ def not_here(**fields: str) -> Row:
     return Row("node:operate", lambda scene: fields, "PolicyRefused", "PolicyRefused", owner="PolicyRefused")
 
 
+def of_agent(scope: str, question: Any = None) -> Row:
+    """The check of the caller passes. But this world has no agent."""
+    return Row(scope, lambda scene: question, "PolicyRefused", "PolicyRefused", owner="PolicyRefused")
+
+
 ROWS = {
+    **dict.fromkeys(("agent_state", "list_texts", "list_cases"), of_agent("clauses:read", {})),
+    **dict.fromkeys(("log_state", "log_checkpoint"), of_agent("public", {})),
+    **dict.fromkeys(("search_log", "check_log"), of_agent("clauses:read", {})),
+    "show_lineage": of_agent("clauses:read", {"name": "7c1e"}),
+    "reindex_log": of_agent("clauses:write", {}),
+    "delete_files": of_agent("clauses:write", DeletionOrder("", "7c1e", "asked for")),
+    "rerun_step": of_agent("clauses:write", RerunOrder("7c1e", "", 0, "once")),
+    "log_tile": of_agent("public", {"tile": "entries/000.p/1"}),
+    "log_file": of_agent("public", {"digest": "00" * 32}),
+    "post_anchor": Row("jobs:submit", lambda scene: scene.anchor, "NotAllowed"),
+    "last_anchor": Row("signed-in", lambda scene: {"account": scene.ann.account, "log": "07" * 32}),
+    "publish_text": of_agent("clauses:write", TextOrder(b"{}", ())),
+    "show_text": of_agent("clauses:read", {"name": "flood"}),
+    "withdraw_text": of_agent("clauses:write", {"name": "flood"}),
+    **dict.fromkeys(("list_credentials", "issuer_papers"), of_agent("node:operate", {})),
+    "issue_credential": of_agent("node:operate", CredentialOrder("node", "did:quorate:" + "0" * 64, {})),
+    "present_credential": of_agent("node:operate", PresentationOrder("7c1e", ())),
+    "set_credential_status": of_agent("node:operate", StatusOrder("7c1e", "revoked")),
+    "add_credential_file": of_agent("node:operate", b"{}"),
+    "check_credential": of_agent("clauses:read", CredentialCheck("a.b.c~", ("did:web:a.example",))),
+    "send_event": of_agent("public", b"{}"),
+    "show_case": of_agent("clauses:read", {"case": "7c1e"}),
+    "rewind_case": of_agent("clauses:write", RewindOrder("7c1e", 1, "loss", "a wrong map")),
     **dict.fromkeys(("genesis", "problems", "health", "readiness", "challenge"), plain("public")),
     "sign_in": Row("public", Scene.sign_in),
     "join_tenant": Row("public", Scene.joining),
@@ -206,6 +244,10 @@ ROWS = {
     "reservation_offer": Row("owner", lambda scene: ReservationWish(1), owner="ReservationInPast"),
     "reserve": Row("owner", lambda scene: ReservationOrder("00" * 32, "00" * 32), owner="UnknownReservation"),
     "end_reservation": Row("owner", lambda scene: {"reservation": "00"}, owner="UnknownReservation"),
+    "list_policies": plain("node:operate"),
+    "adopt_policy": Row("node:operate", lambda scene: b"{}", *["BadText"] * 4),
+    "policy_facts": Row("jobs:read", lambda scene: FactsWanted()),
+    "compare_policy": of_agent("clauses:read", b"policy"),
     "friends": plain("node:operate"),
     "add_friend": Row("node:operate", lambda scene: FriendOrder("p00", vouch=True)),
     "remove_friend": Row("node:operate", Scene.spare_friend),

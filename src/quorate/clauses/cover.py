@@ -9,8 +9,11 @@ from importlib.resources import files
 from typing import NamedTuple
 
 from blake3 import blake3
+from msgspec.structs import replace
 
+from quorate.clauses.clause import Clause
 from quorate.clauses.entries import PaymentAsked
+from quorate.clauses.read import steps_read_by
 from quorate.errors import BadContract, InvalidField
 from quorate.language import binary
 from quorate.language.state import ContractState
@@ -63,6 +66,9 @@ class Cover(NamedTuple):
             return None
         return Payout(event, record[:ID_BYTES], _number(record[ID_BYTES : ID_BYTES + 8]), record[ID_BYTES + 8 :])
 
+    def payouts(self) -> list[Payout]:
+        return [paid for key in self.state if key.startswith(b"p") and (paid := self.paid(key[1:]))]
+
     def due_micro(self, payout: Payout) -> int:
         """What this payout would move now. It is 0 if the event has got as much already."""
         paid = self.paid(payout.event)
@@ -86,6 +92,12 @@ def event_key(source: str, event_id: str) -> str:
     """What a cover pays once for. It leaves out clause, version, log and attempt, because the office chooses those."""
     parts = (b"quorate cover event", source.encode(), event_id.encode())
     return hashlib.sha256(b"".join(hashlib.sha256(part).digest() for part in parts)).hexdigest()
+
+
+def steps_deciding(clause: Clause) -> set[str]:
+    """The steps whose outputs decide whether money is paid, and how much. A witness must see them."""
+    conditions = [each for step in clause.steps for each in (step.go_on, step.amount) if each]
+    return {step.name for step in clause.steps if step.go_on} | {name for one in conditions for name in steps_read_by(one)}
 
 
 def payout_of(asked: PaymentAsked) -> Payout:
@@ -114,7 +126,7 @@ def first_state(terms: CoverTerms) -> ContractState:
 
 def program_of(terms: CoverTerms) -> bytes:
     """The shipped binary, born with these terms."""
-    return binary.encode(_shipped()._replace(state_key=first_state(terms).key))
+    return binary.encode(replace(_shipped(), state_key=first_state(terms).key))
 
 
 def terms_of(program: bytes, state: Mapping[bytes, bytes]) -> CoverTerms:

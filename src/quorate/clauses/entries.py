@@ -107,7 +107,8 @@ class CaseStarted(_OfCase, frozen=True, kw_only=True, tag="started"):
 
 class StepJudged(_OfStep, frozen=True, kw_only=True, tag="decision"):
     """`policies` are the digests of the texts that stood, and `question` is what they were asked. `left_out` counts
-    the providers that each rule has refused. `credentials` are those that the step has relied on."""
+    the providers that each rule has refused. `credentials` are those that the step has relied on. `policy` is the
+    name@version that has the `rule`. `shadow` says what each policy in shadow mode would have done."""
 
     allowed: bool
     rule: str
@@ -116,6 +117,8 @@ class StepJudged(_OfStep, frozen=True, kw_only=True, tag="decision"):
     providers: int
     left_out: dict[str, int]
     credentials: tuple[FileName, ...]
+    policy: str = ""
+    shadow: tuple[str, ...] = ()
 
 
 class StepInput(_Fields, frozen=True, kw_only=True):
@@ -129,14 +132,19 @@ class StepInput(_Fields, frozen=True, kw_only=True):
 
 
 class StepSubmitted(_OfStep, frozen=True, kw_only=True, tag="submitted"):
+    """`opening` is a private file with the salt of a sealed job's commitment to its input (`JobKeys.secret.salt`). With
+    it, a reader can see that the job got exactly these inputs."""
+
     job: str
     program: FileName
     private: bool
     inputs: tuple[StepInput, ...]
+    opening: FileName | None = None
 
 
 class StepVoted(_OfStep, frozen=True, kw_only=True, tag="vote"):
-    """The job has ended. Only a `verified` step has an `output`, which is salted if the step is private."""
+    """The job has ended. Only a `verified` step has an `output`, which is salted if the step is private. See
+    `step_files.KeptOutput`."""
 
     job: str
     verified: bool

@@ -63,6 +63,9 @@ class DoorKey(NamedTuple):
 class Courier:
     """The connections of one client to one node."""
 
+    answer_bytes_max: int | None = None
+    """Set it for a node that is not your own."""
+
     def __init__(self, door: Path | DoorAddress, key: DoorKey | None = None) -> None:
         self._address = door
         self.url = OWN_SOCKET if isinstance(door, Path) else door.url
@@ -79,6 +82,10 @@ class Courier:
     def apart(self, key: DoorKey | None = None) -> Courier:
         """A courier to the same door that shares no connection and no session with this one."""
         return Courier(self._address, key)
+
+    def allow_at_once(self, questions: int) -> None:
+        """Call it while no question is under way."""
+        self._places = asyncio.Semaphore(questions)
 
     async def __aenter__(self) -> Courier:
         return self
@@ -167,7 +174,7 @@ class Courier:
         connection = self._idle.pop() if self._idle else await self._connect()
         connection.authorization = session
         try:
-            answer = await connection.ask(method, path, body, patience_s)
+            answer = await connection.ask(method, path, body, patience_s, self.answer_bytes_max)
         except TimeoutError:
             connection.close()
             raise _too_slow() from None

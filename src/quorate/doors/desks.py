@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from quorate.doors.verbs.table import (
     ACCESS,
+    ANCHORS,
     CHANNELS,
     EVERY_NODE,
     FRIENDS,
     GRANTS,
     ISSUER,
     LEAVING,
+    POLICY,
     PURSE,
     REGISTRY,
     RESERVATIONS,
@@ -21,11 +23,13 @@ from quorate.node.access.desk import TenantDesk
 from quorate.node.access.gate import Gatekeeper
 from quorate.node.access.grants import GrantBook
 from quorate.node.access.registry import Registry
+from quorate.node.anchor_desk import AnchorDesk
 from quorate.node.channel_desk import ChannelDesk
 from quorate.node.channels import ChannelSide
 from quorate.node.friends import Friends
 from quorate.node.issuer import Issuer
 from quorate.node.leaving import LeavingDesk
+from quorate.node.policy_desk import PolicyDesk
 from quorate.node.purse import Purse
 from quorate.node.roles.requester.desk import JobDesk
 from quorate.node.roles.requester.role import Requester
@@ -56,9 +60,11 @@ def desks_of(node: Shell) -> Desks:
         ACCESS: gate,
         REGISTRY: registry,
         PURSE: purse,
+        POLICY: PolicyDesk(node, gate.log, desks.get("requester")),
         FRIENDS: friends,
         CHANNELS: channels,
         SCORES: ScoreReader(node, purse),
+        ANCHORS: AnchorDesk(node, purse),
         LEAVING: LeavingDesk(node, purse, channels),
         **desks,
     }

@@ -8,7 +8,20 @@ Routes, the API document and the client's requests are made from that.
 package, so it imports the node for annotations only. Each subject has a file, which must be imported here.
 """
 
-from quorate.doors.verbs import access, disputes, friends, grants, owning, reservations, tickets
+from quorate.doors.verbs import (
+    access,
+    audits,
+    clauses,
+    credentials,
+    disputes,
+    friends,
+    grants,
+    logs,
+    owning,
+    policies,
+    reservations,
+    tickets,
+)
 from quorate.doors.verbs.admission import (
     invitation_named,
     invitations,
@@ -106,6 +119,7 @@ __all__ = [
     "Verb",
     "access",
     "account",
+    "audits",
     "back_up",
     "backups",
     "cancel",
@@ -113,9 +127,11 @@ __all__ = [
     "channels",
     "check_backup",
     "check_chunk",
+    "clauses",
     "close_channel",
     "contract",
     "counts",
+    "credentials",
     "deploy",
     "digest_named",
     "disputes",
@@ -141,6 +157,7 @@ __all__ = [
     "ledger_state",
     "listing",
     "live",
+    "logs",
     "market",
     "members",
     "metrics",
@@ -153,6 +170,7 @@ __all__ = [
     "own_machine",
     "own_price",
     "owning",
+    "policies",
     "problems",
     "providers",
     "put_blob",

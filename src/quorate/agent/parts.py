@@ -1,0 +1,76 @@
+"""Puts an agent together.
+
+To add a part, write its class in a file of this folder, and make it in `Agent.__init__`. If it answers verbs, give it a
+role in `doors/verbs/table.py` whose name begins with `agent`, and add it to `desks`. The node relays each such role. If
+it works in the background, add that to `run`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+
+from quorate.agent.auditor import Auditor
+from quorate.agent.cases import Cases
+from quorate.agent.credentials import CredentialDesk
+from quorate.agent.desk import AgentDesk
+from quorate.agent.intake import Intake
+from quorate.agent.judging import Judge
+from quorate.agent.logbook import Logbook
+from quorate.agent.paying import Payer
+from quorate.agent.rerun import Reruns
+from quorate.agent.retention import Retention
+from quorate.agent.shelf import TextShelf
+from quorate.agent.steps import StepJobs
+from quorate.agent.tools import AgentTools
+from quorate.agent.working import StepWorkers
+from quorate.doors.verbs.credentials import AGENT_CREDENTIALS
+from quorate.doors.verbs.policies import AGENT_POLICY
+from quorate.doors.verbs.table import AGENT, AUDIT, LOG, RERUN, RETENTION, Desks
+from quorate.errors import WorldError
+
+log = logging.getLogger("quorate.agent")
+
+TICK_S = 1.0
+
+
+class Agent:
+    def __init__(self, tools: AgentTools) -> None:
+        self.tools = tools
+        self.logbook = Logbook(tools)
+        self.shelf, self.cases = TextShelf(tools), Cases(tools)
+        self.intake = Intake(tools, self.shelf, self.cases)
+        judge, payer = Judge(tools, self.shelf.log_rules), Payer(tools, self.shelf, self.cases)
+        self.workers = StepWorkers(tools, self.cases, StepJobs(tools, self.shelf), judge, payer)
+        self.auditor = Auditor(tools, self.logbook, self.shelf)
+        self.retention = Retention(tools, self.auditor, self.shelf, self.cases)
+        self.desks: Desks = {
+            AGENT_CREDENTIALS: CredentialDesk(tools),
+            AGENT: AgentDesk(tools, self.shelf, self.cases, self.intake),
+            AGENT_POLICY: judge,
+            LOG: self.logbook,
+            AUDIT: self.auditor,
+            RETENTION: self.retention,
+            RERUN: Reruns(tools, self.auditor, self.shelf),
+        }
+
+    async def run(self, ready: Callable[[], None]) -> None:
+        """Works until it is cancelled. Calls `ready` when the desks may be asked."""
+        async with asyncio.TaskGroup() as duties:
+            duties.create_task(self.tools.journal.keep_saving())
+            await self.logbook.open()  # first: it writes entry 0, and refuses a folder from an old copy
+            duties.create_task(self.logbook.run())
+            duties.create_task(self.retention.run())
+            self.workers.start(duties)
+            duties.create_task(self._keep_time())
+            ready()
+
+    async def _keep_time(self) -> None:
+        while True:
+            try:
+                self.intake.start_due()
+            except WorldError as fault:
+                log.warning("a schedule has to wait: %s", fault)
+            self.cases.tick()
+            await asyncio.sleep(TICK_S)

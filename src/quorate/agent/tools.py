@@ -1,0 +1,45 @@
+"""What every part of an agent works with: keys, client, store, journal and clock."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from quorate.adapters.disk_folder import DiskFolder
+from quorate.agent.journal import Journal
+from quorate.audit.files import LogFiles
+from quorate.clauses.entries import entry_of
+from quorate.client.client import Client
+from quorate.crypto.signing import Identity
+from quorate.model.identity import KeyBundle
+from quorate.node.trust_folder import TrustFolder
+from quorate.ports import Clock, Store
+from quorate.texts.signed import Resolver
+
+
+class AgentTools:
+    """`folder` is the agent's own. `client` has the keys of `owner`, and is the only way to jobs and ledger. Write to
+    `store` through `journal` only."""
+
+    def __init__(self, folder: Path, client: Client, store: Store, clock: Clock) -> None:
+        self.folder = folder
+        self.client = client
+        self.store = store
+        self.clock = clock
+        self.owner: Identity = client.proposer.notary.identity
+        self.network = client.parties.network
+        self.journal = Journal(store)
+        self.draw = client.proposer.draw
+        self.resolve: Resolver = self._keys_of
+        self._trust = TrustFolder(folder.parents[1])
+        self._latest_ms = entry_of(self.journal.entry(self.journal.size - 1)).at_ms if self.journal.size else 0
+        self.files = LogFiles(DiskFolder(folder / "files"))
+
+    def _keys_of(self, did: str) -> Sequence[bytes | KeyBundle]:
+        return self._trust.trust().resolver(self.now_ms())(did)
+
+    def now_ms(self) -> int:
+        """It never goes back, also not over a restart. After the clock is set back, it stands still for that long. So
+        nothing that has expired counts again."""
+        self._latest_ms = max(self._latest_ms, self.clock.now_ms())
+        return self._latest_ms
