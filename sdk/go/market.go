@@ -104,6 +104,7 @@ func (c *Client) providerNamed(ctx context.Context, text string) (values.Digest,
 
 // Dispute has a settled public job judged by a jury, and returns the id of the jury's job. You pay the jury, at most
 // the budget (0 is the usual one), and get that back if it refutes the result. Status of the jury has IsUpheld and Refuted.
+// Beside the budget you pledge one bond for each accused member. It comes back only if the result is refuted.
 func (c *Client) Dispute(ctx context.Context, job string, budget int64) (string, error) {
 	news, err := Ask[values.CaseNews](ctx, c, "case", Parameters{"job": job}, nil)
 	told := news.Case

@@ -2199,16 +2199,18 @@ type Redemption struct {
 func (Redemption) ValueNoun() string { return "redemption" }
 
 // Ledger event: the job `jury`, with `jurors` members, had another result than `job`. The `members` that had agreed on
-// that one lost `lost_micro` together. The settlement of the jury has the payments.
+// that one lost `lost_micro` together. The settlement of the jury has the payments. If `job` was itself a jury,
+// `restored` has those whom it had refuted for the right result.
 type Refuted struct {
-	Network   Digest   `json:"network"`
-	Job       Digest   `json:"job"`
-	Jury      Digest   `json:"jury"`
-	Jurors    int64    `json:"jurors"`
-	Members   []Digest `json:"members"`
-	LostMicro int64    `json:"lost_micro"`
-	Height    int64    `json:"height"`
-	TimeMs    int64    `json:"time_ms"`
+	Network   Digest          `json:"network"`
+	Job       Digest          `json:"job"`
+	Jury      Digest          `json:"jury"`
+	Jurors    int64           `json:"jurors"`
+	Members   []Digest        `json:"members"`
+	LostMicro int64           `json:"lost_micro"`
+	Restored  []RestoredScore `json:"restored"`
+	Height    int64           `json:"height"`
+	TimeMs    int64           `json:"time_ms"`
 }
 
 func (Refuted) ValueNoun() string { return "refuted" }
@@ -2281,8 +2283,9 @@ type Renewed struct {
 
 func (Renewed) ValueNoun() string { return "renewed" }
 
-// `kind` says what the account did. All but attempted and dissented change the score of its operator. `absent` stands
-// for one hour. An account is `cleared` if the jury that had refuted it is refuted in turn.
+// `kind` says what the account did. All but attempted, dissented and cleared change its operator's score. `absent`
+// stands for one hour. An account is `cleared` if the jury that had refuted it is refuted in turn, with the account's
+// own result. The event `Refuted` then has its new score.
 type ReputationEvent struct {
 	Account Digest `json:"account"`
 	Kind    string `json:"kind"`
@@ -2295,6 +2298,12 @@ type Resources struct {
 	StorageBytes       int64 `json:"storage_bytes"`
 	BandwidthBytesPerS int64 `json:"bandwidth_bytes_per_s"`
 	GpuUnits           int64 `json:"gpu_units"`
+}
+
+// An appeal has cleared `account`. Its operator now has this `score`.
+type RestoredScore struct {
+	Account Digest `json:"account"`
+	Score   int64  `json:"score"`
 }
 
 // The providers that may be drawn, sorted. Agreements name the roster by its digest, so many jobs can share one.
@@ -2666,10 +2675,10 @@ type Tensors struct {
 
 func (Tensors) ValueNoun() string { return "tensors" }
 
-// A signed text as a DSSE envelope, with the programs and data files that it names by their digests.
+// A signed text as a DSSE envelope, with the programs and data files that it names.
 type TextOrder struct {
-	Envelope []byte   `json:"envelope"`
-	Files    [][]byte `json:"files"`
+	Envelope []byte    `json:"envelope"`
+	Files    []RunFile `json:"files"`
 }
 
 func (TextOrder) ValueNoun() string { return "text_order" }
@@ -3014,17 +3023,25 @@ type CaseLine struct {
 	Job     string `json:"job"`
 }
 
+// The links of one case, causes first. `other_cases` counts the older cases that name the same file.
+type CaseLineage struct {
+	Case       string        `json:"case"`
+	Links      []LineageLink `json:"links"`
+	OtherCases int64         `json:"other_cases"`
+}
+
 // Cases that owe money come first, then the newest. `more` says that the limit has left some out.
 type CaseList struct {
 	Cases []CaseView `json:"cases"`
 	More  bool       `json:"more"`
 }
 
-// One event under one clause. `clause` is name@version. `step` is the one in progress, or the last one. `changes`
-// grows with each change. `entries` are the indexes of its entries in the log. A list leaves `lines` and `entries`
-// empty.
+// One event under one clause. `short` is the shortest beginning of its id that names only this case. `clause` is
+// name@version. `step` is the one in progress, or the last one. `changes` grows with each change. `entries` are the
+// indexes of its entries in the log. A list leaves `lines` and `entries` empty.
 type CaseView struct {
 	Case         string     `json:"case"`
+	Short        string     `json:"short"`
 	Clause       string     `json:"clause"`
 	ClauseDigest string     `json:"clause_digest"`
 	Source       string     `json:"source"`
@@ -3071,6 +3088,20 @@ type ChunkCheck struct {
 	IsSound bool `json:"is_sound"`
 }
 
+// The newest checkpoint that a witness has cosigned. `key` verifies the cosignature. `envelope` is the statement in
+// which the witness's account has signed both.
+type CosignedNote struct {
+	Witness  string `json:"witness"`
+	Key      string `json:"key"`
+	Size     int64  `json:"size"`
+	Note     string `json:"note"`
+	Envelope []byte `json:"envelope"`
+}
+
+type CosignedNotes struct {
+	Notes []CosignedNote `json:"notes"`
+}
+
 // The caller's jobs. `periods` are oldest first and have no gaps; `total` is all of them together. `open` jobs have
 // not ended, and `need_wraps` of those wait for their client. `escrow_micro` is held for jobs now.
 type Counts struct {
@@ -3080,6 +3111,57 @@ type Counts struct {
 	Open        int64         `json:"open"`
 	NeedWraps   int64         `json:"need_wraps"`
 	EscrowMicro int64         `json:"escrow_micro"`
+}
+
+// `presentation` is the text itself. Only the `issuers` count. An `at_ms` of 0 means now.
+type CredentialCheck struct {
+	Presentation string   `json:"presentation"`
+	Issuers      []string `json:"issuers"`
+	AtMs         int64    `json:"at_ms"`
+}
+
+// Says what a file was: a credential, a status list or a DID document.
+type CredentialFile struct {
+	Added string `json:"added"`
+}
+
+type CredentialList struct {
+	Credentials []CredentialView `json:"credentials"`
+}
+
+// The `subject` of a node or a person is its did:quorate. That of any other kind is `urn:sha256:` and the digest of
+// its file.
+type CredentialOrder struct {
+	Kind    string            `json:"kind"`
+	Subject string            `json:"subject"`
+	Claims  map[string]string `json:"claims"`
+	Days    int64             `json:"days"`
+}
+
+// `text` is the SD-JWT with exactly these `claims`. `fault` says why it does not hold, and is empty if it does.
+type CredentialView struct {
+	ID        string            `json:"id"`
+	Kind      string            `json:"kind"`
+	Subject   string            `json:"subject"`
+	Issuer    string            `json:"issuer"`
+	Claims    map[string]string `json:"claims"`
+	IssuedMs  int64             `json:"issued_ms"`
+	ExpiresMs int64             `json:"expires_ms"`
+	Fault     string            `json:"fault"`
+	Text      string            `json:"text"`
+}
+
+// Names one `file`, or a `case` with all its private files. `reason` goes into the public log.
+type DeletionOrder struct {
+	File   string `json:"file"`
+	Case   string `json:"case"`
+	Reason string `json:"reason"`
+}
+
+// `shared` files stay, because a standing clause or another case needs them.
+type Deletions struct {
+	Deleted []string `json:"deleted"`
+	Shared  []string `json:"shared"`
 }
 
 // A node that has left stays a `member` while it or its user has money. `free_micro` can be sent now. `stake_micro` is
@@ -3104,6 +3186,7 @@ type EventEffect struct {
 	Outcome string `json:"outcome"`
 	Case    string `json:"case"`
 	Reading string `json:"reading"`
+	Short   string `json:"short"`
 }
 
 // `clock` is the running phase clock, or `none`. `clock_left_ms` is the time left on it.
@@ -3121,6 +3204,33 @@ type Explanation struct {
 	Members     []Member      `json:"members"`
 	Notes       []NoteView    `json:"notes"`
 	Ranking     []RankedNode  `json:"ranking"`
+}
+
+// `region` is the label of a job. Without `providers`, all that can be reached are meant.
+type FactsWanted struct {
+	Region    string   `json:"region"`
+	Providers []string `json:"providers"`
+}
+
+// The newest of `total` entries that fit, in the order of the log.
+type FoundEntries struct {
+	Entries []FoundEntry `json:"entries"`
+	Total   int64        `json:"total"`
+}
+
+// `text` is the entry itself, one line of JSON. `line` says it in words. The ledger has dated the entry at
+// `anchored_ms`, in the block `anchor_height`; both are 0 until then.
+type FoundEntry struct {
+	Place        int64  `json:"place"`
+	Kind         string `json:"kind"`
+	AtMs         int64  `json:"at_ms"`
+	Clause       string `json:"clause"`
+	Case         string `json:"case"`
+	Step         string `json:"step"`
+	Line         string `json:"line"`
+	Text         string `json:"text"`
+	AnchoredMs   int64  `json:"anchored_ms"`
+	AnchorHeight int64  `json:"anchor_height"`
 }
 
 type FriendList struct {
@@ -3176,6 +3286,11 @@ type Health struct {
 	Status string `json:"status"`
 }
 
+// `is_new` is false if the statement has changed nothing: it was known, or the case has gone on.
+type Heard struct {
+	IsNew bool `json:"is_new"`
+}
+
 // A data set that a node keeps for a user.
 type HeldData struct {
 	Digest        string `json:"digest"`
@@ -3186,6 +3301,13 @@ type HeldData struct {
 // Digests in hexadecimal, for questions and answers about blobs.
 type Ids struct {
 	Digests []string `json:"digests"`
+}
+
+// `digest` covers every row of the index. `digest_before` is empty if the old index could not be read.
+type IndexView struct {
+	Entries      int64  `json:"entries"`
+	Digest       string `json:"digest"`
+	DigestBefore string `json:"digest_before"`
 }
 
 // Without an `operator`, the invitation gets a new one. Without a `neighbourhood`, an operator keeps what it has, or
@@ -3208,6 +3330,13 @@ type InvitationView struct {
 	Machines      int64    `json:"machines"`
 	Used          int64    `json:"used"`
 	ExpiresMs     int64    `json:"expires_ms"`
+}
+
+// What other machines need to check an issuer's credentials. `document` is empty for a did:key.
+type IssuerPapers struct {
+	Issuer     string `json:"issuer"`
+	Document   string `json:"document"`
+	StatusList string `json:"status_list"`
 }
 
 // Jobs without their notes, newest first or in the order of the question. `results` are there only if they were asked
@@ -3293,6 +3422,18 @@ type LedgerView struct {
 	Height          int64           `json:"height"`
 }
 
+// One thing that a case has used or made. `id` is the digest of a file, the id of a job, or the place of an entry.
+// `parents` are the ids of what it comes from. `place` is that of the entry that records it.
+type LineageLink struct {
+	Role    string   `json:"role"`
+	Step    string   `json:"step"`
+	ID      string   `json:"id"`
+	Parents []string `json:"parents"`
+	AtMs    int64    `json:"at_ms"`
+	Place   int64    `json:"place"`
+	Line    string   `json:"line"`
+}
+
 // One class of errors, by its name.
 type ListedError struct {
 	Title    string `json:"title"`
@@ -3314,6 +3455,19 @@ type LiveView struct {
 	Ended     bool          `json:"ended"`
 	Members   []MemberPulse `json:"members"`
 	Parts     []LivePart    `json:"parts"`
+}
+
+// What the check of the whole log has found. It lists at most 100 of the `faults`. `deleted` files have an entry that
+// says so. No entry and no clause names the `unnamed` files: a crash leaves such files behind.
+type LogReport struct {
+	Entries  int64    `json:"entries"`
+	Cases    int64    `json:"cases"`
+	Files    int64    `json:"files"`
+	Deleted  int64    `json:"deleted"`
+	Anchored int64    `json:"anchored"`
+	Unnamed  []string `json:"unnamed"`
+	Faults   int64    `json:"faults"`
+	Findings []string `json:"findings"`
 }
 
 // `key` verifies the checkpoints. The ledger has dated the first `anchored` entries, the last of them at
@@ -3547,6 +3701,56 @@ type PlaceView struct {
 	PaidMicro   int64    `json:"paid_micro"`
 }
 
+// A decision of the log that another policy would make differently. `entry` is its index.
+type PolicyChange struct {
+	Entry  int64  `json:"entry"`
+	Case   string `json:"case"`
+	Step   string `json:"step"`
+	Before string `json:"before"`
+	After  string `json:"after"`
+}
+
+// Of the `decisions`, `changed` would differ; `changes` has the newest of them. The questions of `gone` ones were
+// deleted. For `without_offers`, no policy stood, so only the start of the job can be compared.
+type PolicyComparison struct {
+	Decisions     int64          `json:"decisions"`
+	Changed       int64          `json:"changed"`
+	Gone          int64          `json:"gone"`
+	WithoutOffers int64          `json:"without_offers"`
+	Changes       []PolicyChange `json:"changes"`
+}
+
+// `open` counts the jobs of the region that are under way. A tenant is told 0.
+type PolicyFacts struct {
+	Open   int64        `json:"open"`
+	Offers []ShownOffer `json:"offers"`
+}
+
+type PolicyList struct {
+	Texts []PolicyView `json:"texts"`
+}
+
+// A policy or an emergency order. `signers` of its `authorities` have signed. A policy without authorities is the
+// operator's own. `until_ms` is the end of an order.
+type PolicyView struct {
+	Kind        string   `json:"kind"`
+	Name        string   `json:"name"`
+	Version     int64    `json:"version"`
+	Digest      string   `json:"digest"`
+	Shadow      bool     `json:"shadow"`
+	UntilMs     int64    `json:"until_ms"`
+	Signers     []string `json:"signers"`
+	Authorities []string `json:"authorities"`
+	Needed      int64    `json:"needed"`
+	Text        string   `json:"text"`
+}
+
+// `credential` is an id, or the beginning of it. The presentation shows these `claims` and no others.
+type PresentationOrder struct {
+	Credential string   `json:"credential"`
+	Claims     []string `json:"claims"`
+}
+
 // None leaves a setting as it is.
 type PriceOrder struct {
 	FloorMicro    *int64 `json:"floor_micro"`
@@ -3708,6 +3912,26 @@ type Repayment struct {
 	AmountMicro int64  `json:"amount_micro"`
 }
 
+// An empty `step` is the last verified one, and `attempt` 0 the newest. The same `key` finds the same job.
+type RerunOrder struct {
+	Case    string `json:"case"`
+	Step    string `json:"step"`
+	Attempt int64  `json:"attempt"`
+	Key     string `json:"key"`
+}
+
+// `digest` is the SHA-256 of the output of both runs. It is empty while `job` still runs: ask again with the same key.
+// `job` is empty for a run on this machine.
+type RerunView struct {
+	Case     string `json:"case"`
+	Attempt  int64  `json:"attempt"`
+	Step     string `json:"step"`
+	FirstJob string `json:"first_job"`
+	FirstMs  int64  `json:"first_ms"`
+	Job      string `json:"job"`
+	Digest   string `json:"digest"`
+}
+
 // Those that have not ended, and those of the last 30 days. The earliest comes first.
 type ReservationList struct {
 	Reservations []ReservationView `json:"reservations"`
@@ -3762,13 +3986,15 @@ type Risk struct {
 	ByPrice           bool   `json:"by_price"`
 }
 
-// What `account`, a machine of `operator`, did according to the event at `place`. `job` may be empty.
+// What `account`, a machine of `operator`, did according to the event at `place`. `job` may be empty. Only the kind
+// `restored` has a `score`: the one that an appeal has given back.
 type ScoreChange struct {
 	Place    int64  `json:"place"`
 	Operator string `json:"operator"`
 	Account  string `json:"account"`
 	Kind     string `json:"kind"`
 	Job      string `json:"job"`
+	Score    *int64 `json:"score"`
 }
 
 // One page of the feed. The node has checked each event against a signed checkpoint. Go on at `next`. Unless it
@@ -3809,6 +4035,19 @@ type Setting struct {
 	Name    string `json:"name"`
 	State   string `json:"state"`
 	Meaning string `json:"meaning"`
+}
+
+// An offer in CBOR, with the presentations that it names.
+type ShownOffer struct {
+	Offer         []byte   `json:"offer"`
+	Operator      string   `json:"operator"`
+	Presentations []string `json:"presentations"`
+}
+
+// `valid` lifts a suspension. Nothing lifts a revocation.
+type StatusOrder struct {
+	Credential string `json:"credential"`
+	Status     string `json:"status"`
 }
 
 // One of the seven steps of a job. `detail` says what came of it, in a few words.

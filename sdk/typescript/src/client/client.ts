@@ -268,7 +268,8 @@ export class Client {
     return this.door.ask("close_channel", { channel });
   }
 
-  /** Has a settled public job judged, and returns the id of the jury's job. You pay the jury, unless it refutes. */
+  /** Has a settled public job judged, and returns the id of the jury's job. Unless it refutes, you pay the jury, and
+   * beside the budget one bond for each accused member. */
   async dispute(job: string, budgetMicro: Amount = BUDGET_MICRO): Promise<string> {
     const [parties, budget] = [this.#parties, whole(budgetMicro, "budget")];
     const jury = juryJob(job, (await this.door.ask("case", { job })).case, parties, this.genesis, budget);

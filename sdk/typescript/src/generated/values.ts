@@ -2441,7 +2441,8 @@ export interface Redemption {
 
 /**
  * Ledger event: the job `jury`, with `jurors` members, had another result than `job`. The `members` that had agreed on
- * that one lost `lost_micro` together. The settlement of the jury has the payments.
+ * that one lost `lost_micro` together. The settlement of the jury has the payments. If `job` was itself a jury,
+ * `restored` has those whom it had refuted for the right result.
  */
 export interface Refuted {
   readonly type: "refuted";
@@ -2451,6 +2452,7 @@ export interface Refuted {
   readonly jurors: bigint;
   readonly members: ReadonlyArray<Uint8Array>;
   readonly lost_micro: bigint;
+  readonly restored: ReadonlyArray<RestoredScore>;
   readonly height: bigint;
   readonly time_ms: bigint;
 }
@@ -2530,8 +2532,9 @@ export interface Renewed {
 }
 
 /**
- * `kind` says what the account did. All but attempted and dissented change the score of its operator. `absent` stands
- * for one hour. An account is `cleared` if the jury that had refuted it is refuted in turn.
+ * `kind` says what the account did. All but attempted, dissented and cleared change its operator's score. `absent`
+ * stands for one hour. An account is `cleared` if the jury that had refuted it is refuted in turn, with the account's
+ * own result. The event `Refuted` then has its new score.
  */
 export interface ReputationEvent {
   readonly account: Uint8Array;
@@ -2547,6 +2550,14 @@ export interface Resources {
   readonly storage_bytes: bigint;
   readonly bandwidth_bytes_per_s: bigint;
   readonly gpu_units: number;
+}
+
+/**
+ * An appeal has cleared `account`. Its operator now has this `score`.
+ */
+export interface RestoredScore {
+  readonly account: Uint8Array;
+  readonly score: bigint;
 }
 
 /**
@@ -2964,12 +2975,12 @@ export interface Tensors {
 }
 
 /**
- * A signed text as a DSSE envelope, with the programs and data files that it names by their digests.
+ * A signed text as a DSSE envelope, with the programs and data files that it names.
  */
 export interface TextOrder {
   readonly type: "text_order";
   readonly envelope: Uint8Array;
-  readonly files: ReadonlyArray<Uint8Array>;
+  readonly files: ReadonlyArray<RunFile>;
 }
 
 /**
@@ -3349,13 +3360,22 @@ export interface CallerView {
  * says who stands behind it. A line that is not `final` will still change.
  */
 export interface CaseLine {
-  readonly kind: "late" | "payment" | "policy" | "rewind" | "step" | "trigger";
+  readonly kind: "late" | "objection" | "payment" | "policy" | "rewind" | "step" | "trigger";
   readonly name: string;
   readonly what: string;
   readonly how: string;
   readonly attempt: number;
   readonly final: boolean;
   readonly job: string;
+}
+
+/**
+ * The links of one case, causes first. `other_cases` counts the older cases that name the same file.
+ */
+export interface CaseLineage {
+  readonly case: string;
+  readonly links: ReadonlyArray<LineageLink>;
+  readonly other_cases: bigint;
 }
 
 /**
@@ -3367,12 +3387,13 @@ export interface CaseList {
 }
 
 /**
- * One event under one clause. `clause` is name@version. `step` is the one in progress, or the last one. `changes`
- * grows with each change. `entries` are the indexes of its entries in the log. A list leaves `lines` and `entries`
- * empty.
+ * One event under one clause. `short` is the shortest beginning of its id that names only this case. `clause` is
+ * name@version. `step` is the one in progress, or the last one. `changes` grows with each change. `entries` are the
+ * indexes of its entries in the log. A list leaves `lines` and `entries` empty.
  */
 export interface CaseView {
   readonly case: string;
+  readonly short: string;
   readonly clause: string;
   readonly clause_digest: string;
   readonly source: string;
@@ -3426,6 +3447,22 @@ export interface ChunkCheck {
 }
 
 /**
+ * The newest checkpoint that a witness has cosigned. `key` verifies the cosignature. `envelope` is the statement in
+ * which the witness's account has signed both.
+ */
+export interface CosignedNote {
+  readonly witness: string;
+  readonly key: string;
+  readonly size: bigint;
+  readonly note: string;
+  readonly envelope: Uint8Array;
+}
+
+export interface CosignedNotes {
+  readonly notes: ReadonlyArray<CosignedNote>;
+}
+
+/**
  * The caller's jobs. `periods` are oldest first and have no gaps; `total` is all of them together. `open` jobs have
  * not ended, and `need_wraps` of those wait for their client. `escrow_micro` is held for jobs now.
  */
@@ -3436,6 +3473,69 @@ export interface Counts {
   readonly open: number;
   readonly need_wraps: number;
   readonly escrow_micro: bigint;
+}
+
+/**
+ * `presentation` is the text itself. Only the `issuers` count. An `at_ms` of 0 means now.
+ */
+export interface CredentialCheck {
+  readonly presentation: string;
+  readonly issuers: ReadonlyArray<string>;
+  readonly at_ms: number;
+}
+
+/**
+ * Says what a file was: a credential, a status list or a DID document.
+ */
+export interface CredentialFile {
+  readonly added: string;
+}
+
+export interface CredentialList {
+  readonly credentials: ReadonlyArray<CredentialView>;
+}
+
+/**
+ * The `subject` of a node or a person is its did:quorate. That of any other kind is `urn:sha256:` and the digest of
+ * its file.
+ */
+export interface CredentialOrder {
+  readonly kind: "consent" | "model" | "node" | "person" | "program";
+  readonly subject: string;
+  readonly claims: Readonly<Record<string, string>>;
+  readonly days: number;
+}
+
+/**
+ * `text` is the SD-JWT with exactly these `claims`. `fault` says why it does not hold, and is empty if it does.
+ */
+export interface CredentialView {
+  readonly id: string;
+  readonly kind: string;
+  readonly subject: string;
+  readonly issuer: string;
+  readonly claims: Readonly<Record<string, string>>;
+  readonly issued_ms: bigint;
+  readonly expires_ms: bigint;
+  readonly fault: string;
+  readonly text: string;
+}
+
+/**
+ * Names one `file`, or a `case` with all its private files. `reason` goes into the public log.
+ */
+export interface DeletionOrder {
+  readonly file: string;
+  readonly case: string;
+  readonly reason: string;
+}
+
+/**
+ * `shared` files stay, because a standing clause or another case needs them.
+ */
+export interface Deletions {
+  readonly deleted: ReadonlyArray<string>;
+  readonly shared: ReadonlyArray<string>;
 }
 
 /**
@@ -3464,6 +3564,7 @@ export interface EventEffect {
   readonly outcome: "known" | "not met" | "started";
   readonly case: string;
   readonly reading: string;
+  readonly short: string;
 }
 
 /**
@@ -3483,6 +3584,39 @@ export interface Explanation {
   readonly members: ReadonlyArray<Member>;
   readonly notes: ReadonlyArray<NoteView>;
   readonly ranking: ReadonlyArray<RankedNode>;
+}
+
+/**
+ * `region` is the label of a job. Without `providers`, all that can be reached are meant.
+ */
+export interface FactsWanted {
+  readonly region: string;
+  readonly providers: ReadonlyArray<string>;
+}
+
+/**
+ * The newest of `total` entries that fit, in the order of the log.
+ */
+export interface FoundEntries {
+  readonly entries: ReadonlyArray<FoundEntry>;
+  readonly total: bigint;
+}
+
+/**
+ * `text` is the entry itself, one line of JSON. `line` says it in words. The ledger has dated the entry at
+ * `anchored_ms`, in the block `anchor_height`; both are 0 until then.
+ */
+export interface FoundEntry {
+  readonly place: bigint;
+  readonly kind: string;
+  readonly at_ms: bigint;
+  readonly clause: string;
+  readonly case: string;
+  readonly step: string;
+  readonly line: string;
+  readonly text: string;
+  readonly anchored_ms: bigint;
+  readonly anchor_height: bigint;
 }
 
 export interface FriendList {
@@ -3549,6 +3683,13 @@ export interface Health {
 }
 
 /**
+ * `is_new` is false if the statement has changed nothing: it was known, or the case has gone on.
+ */
+export interface Heard {
+  readonly is_new: boolean;
+}
+
+/**
  * A data set that a node keeps for a user.
  */
 export interface HeldData {
@@ -3562,6 +3703,15 @@ export interface HeldData {
  */
 export interface Ids {
   readonly digests: ReadonlyArray<string>;
+}
+
+/**
+ * `digest` covers every row of the index. `digest_before` is empty if the old index could not be read.
+ */
+export interface IndexView {
+  readonly entries: bigint;
+  readonly digest: string;
+  readonly digest_before: string;
 }
 
 /**
@@ -3588,6 +3738,15 @@ export interface InvitationView {
   readonly machines: number;
   readonly used: number;
   readonly expires_ms: bigint;
+}
+
+/**
+ * What other machines need to check an issuer's credentials. `document` is empty for a did:key.
+ */
+export interface IssuerPapers {
+  readonly issuer: string;
+  readonly document: string;
+  readonly status_list: string;
 }
 
 /**
@@ -3682,6 +3841,20 @@ export interface LedgerView {
 }
 
 /**
+ * One thing that a case has used or made. `id` is the digest of a file, the id of a job, or the place of an entry.
+ * `parents` are the ids of what it comes from. `place` is that of the entry that records it.
+ */
+export interface LineageLink {
+  readonly role: "clause" | "code" | "decision" | "end" | "input" | "output" | "payment" | "proof" | "run" | "trigger";
+  readonly step: string;
+  readonly id: string;
+  readonly parents: ReadonlyArray<string>;
+  readonly at_ms: bigint;
+  readonly place: bigint;
+  readonly line: string;
+}
+
+/**
  * One class of errors, by its name.
  */
 export interface ListedError {
@@ -3708,6 +3881,21 @@ export interface LiveView {
   readonly ended: boolean;
   readonly members: ReadonlyArray<MemberPulse>;
   readonly parts: ReadonlyArray<LivePart>;
+}
+
+/**
+ * What the check of the whole log has found. It lists at most 100 of the `faults`. `deleted` files have an entry that
+ * says so. No entry and no clause names the `unnamed` files: a crash leaves such files behind.
+ */
+export interface LogReport {
+  readonly entries: bigint;
+  readonly cases: bigint;
+  readonly files: bigint;
+  readonly deleted: bigint;
+  readonly anchored: bigint;
+  readonly unnamed: ReadonlyArray<string>;
+  readonly faults: bigint;
+  readonly findings: ReadonlyArray<string>;
 }
 
 /**
@@ -3978,6 +4166,66 @@ export interface PlaceView {
 }
 
 /**
+ * A decision of the log that another policy would make differently. `entry` is its index.
+ */
+export interface PolicyChange {
+  readonly entry: bigint;
+  readonly case: string;
+  readonly step: string;
+  readonly before: string;
+  readonly after: string;
+}
+
+/**
+ * Of the `decisions`, `changed` would differ; `changes` has the newest of them. The questions of `gone` ones were
+ * deleted. For `without_offers`, no policy stood, so only the start of the job can be compared.
+ */
+export interface PolicyComparison {
+  readonly decisions: bigint;
+  readonly changed: bigint;
+  readonly gone: bigint;
+  readonly without_offers: bigint;
+  readonly changes: ReadonlyArray<PolicyChange>;
+}
+
+/**
+ * `open` counts the jobs of the region that are under way. A tenant is told 0.
+ */
+export interface PolicyFacts {
+  readonly open: number;
+  readonly offers: ReadonlyArray<ShownOffer>;
+}
+
+export interface PolicyList {
+  readonly texts: ReadonlyArray<PolicyView>;
+}
+
+/**
+ * A policy or an emergency order. `signers` of its `authorities` have signed. A policy without authorities is the
+ * operator's own. `until_ms` is the end of an order.
+ */
+export interface PolicyView {
+  readonly kind: "order" | "policy";
+  readonly name: string;
+  readonly version: bigint;
+  readonly digest: string;
+  readonly shadow: boolean;
+  readonly until_ms: bigint;
+  readonly signers: ReadonlyArray<string>;
+  readonly authorities: ReadonlyArray<string>;
+  readonly needed: number;
+  readonly text: string;
+}
+
+/**
+ * `credential` is an id, or the beginning of it. The presentation shows these `claims` and no others.
+ */
+export interface PresentationOrder {
+  readonly credential: string;
+  readonly claims: ReadonlyArray<string>;
+}
+
+/**
  * None leaves a setting as it is.
  */
 export interface PriceOrder {
@@ -4167,6 +4415,30 @@ export interface Repayment {
 }
 
 /**
+ * An empty `step` is the last verified one, and `attempt` 0 the newest. The same `key` finds the same job.
+ */
+export interface RerunOrder {
+  readonly case: string;
+  readonly step: string;
+  readonly attempt: number;
+  readonly key: string;
+}
+
+/**
+ * `digest` is the SHA-256 of the output of both runs. It is empty while `job` still runs: ask again with the same key.
+ * `job` is empty for a run on this machine.
+ */
+export interface RerunView {
+  readonly case: string;
+  readonly attempt: bigint;
+  readonly step: string;
+  readonly first_job: string;
+  readonly first_ms: bigint;
+  readonly job: string;
+  readonly digest: string;
+}
+
+/**
  * Those that have not ended, and those of the last 30 days. The earliest comes first.
  */
 export interface ReservationList {
@@ -4233,7 +4505,8 @@ export interface Risk {
 }
 
 /**
- * What `account`, a machine of `operator`, did according to the event at `place`. `job` may be empty.
+ * What `account`, a machine of `operator`, did according to the event at `place`. `job` may be empty. Only the kind
+ * `restored` has a `score`: the one that an appeal has given back.
  */
 export interface ScoreChange {
   readonly place: bigint;
@@ -4241,6 +4514,7 @@ export interface ScoreChange {
   readonly account: string;
   readonly kind: string;
   readonly job: string;
+  readonly score: bigint | null;
 }
 
 /**
@@ -4291,6 +4565,23 @@ export interface Setting {
   readonly name: string;
   readonly state: string;
   readonly meaning: string;
+}
+
+/**
+ * An offer in CBOR, with the presentations that it names.
+ */
+export interface ShownOffer {
+  readonly offer: Uint8Array;
+  readonly operator: string;
+  readonly presentations: ReadonlyArray<string>;
+}
+
+/**
+ * `valid` lifts a suspension. Nothing lifts a revocation.
+ */
+export interface StatusOrder {
+  readonly credential: string;
+  readonly status: "revoked" | "suspended" | "valid";
 }
 
 /**
@@ -4701,6 +4992,30 @@ export interface Verbs {
    */
   last_anchor: { takes: { account: string; log: string }; gives: AnchorProof };
   /**
+   * Takes the receipt of a witness's approval. The agent checks it against the network's id.
+   */
+  hand_in_approval: { takes: { body: Uint8Array }; gives: Heard };
+  /**
+   * Reads the whole log and its files from the disk, and asks the ledger. Lists damage, orphans and lost files.
+   */
+  check_log: { takes: {  }; gives: LogReport };
+  /**
+   * Deletes files of ended cases before their time. Each deletion is an entry of the log.
+   */
+  delete_files: { takes: { body: DeletionOrder }; gives: Deletions };
+  /**
+   * The newest entries of the log with these labels.
+   */
+  search_log: { takes: { kind?: "any" | "approval" | "decision" | "deletion" | "ended" | "event" | "late" | "log" | "objection" | "owed" | "payment" | "published" | "rewound" | "started" | "submitted" | "vote" | "withdrawn"; clause?: string; region?: string; domain?: string; risk?: string; model?: string; step?: string; case?: string; job?: string; digest?: string; since_ms?: number; until_ms?: number; before?: number; limit?: number }; gives: FoundEntries };
+  /**
+   * Throws the index away, and makes it again from the log alone.
+   */
+  reindex_log: { takes: {  }; gives: IndexView };
+  /**
+   * What a case, a job or a file comes from, and what came of it.
+   */
+  show_lineage: { takes: { name: string }; gives: CaseLineage };
+  /**
    * The backups that `back_up` has written, newest first.
    */
   backups: { takes: {  }; gives: ReadonlyArray<BackupView> };
@@ -4772,9 +5087,41 @@ export interface Verbs {
    */
   contract: { takes: { body: AskContract }; gives: ContractHead };
   /**
+   * The newest checkpoint of the log that each witness has cosigned.
+   */
+  cosignatures: { takes: {  }; gives: CosignedNotes };
+  /**
+   * Takes a witness's cosignature of a checkpoint.
+   */
+  cosign: { takes: { body: Uint8Array }; gives: Heard };
+  /**
    * How many jobs were settled in each minute or hour, how long they took, and what they cost.
    */
   counts: { takes: { per?: "hour" | "minute"; last?: number }; gives: Counts };
+  /**
+   * What a presentation proves, by the documents and status lists of this machine. It fails if it does not hold.
+   */
+  check_credential: { takes: { body: CredentialCheck }; gives: CredentialView };
+  /**
+   * Gives this machine a credential, a status list or a DID document.
+   */
+  add_credential_file: { takes: { body: Uint8Array }; gives: CredentialFile };
+  /**
+   * The owner's name as an issuer, with its DID document and its newest status list.
+   */
+  issuer_papers: { takes: {  }; gives: IssuerPapers };
+  /**
+   * Revokes or suspends a credential of the agent's owner, or lifts a suspension.
+   */
+  set_credential_status: { takes: { body: StatusOrder }; gives: IssuerPapers };
+  /**
+   * The credentials that this machine holds, with all their claims.
+   */
+  list_credentials: { takes: {  }; gives: CredentialList };
+  /**
+   * Issues a credential in the name of the agent's owner.
+   */
+  issue_credential: { takes: { body: CredentialOrder }; gives: CredentialView };
   /**
    * The data sets that the node keeps for the caller, also granted ones, and how many chunks each lacks.
    */
@@ -4799,6 +5146,10 @@ export interface Verbs {
    * Removes the set that the caller has added under this label. Its chunks stay while a job needs them.
    */
   release_data: { takes: { label: string }; gives: void };
+  /**
+   * The private outputs that an owed payment rests on, sealed to the witness that asks.
+   */
+  disclose: { takes: { body: Uint8Array }; gives: Uint8Array };
   /**
    * Who was drawn for private jobs, with the evidence.
    */
@@ -4982,6 +5333,31 @@ export interface Verbs {
    */
   resume: { takes: {  }; gives: ServiceView };
   /**
+   * Takes a witness's objection to a step. When too few witnesses are left to approve, the job is cancelled.
+   */
+  object_to_step: { takes: { body: Uint8Array }; gives: Heard };
+  /**
+   * The policies and emergency orders by which this node decides.
+   */
+  list_policies: { takes: {  }; gives: PolicyList };
+  /**
+   * Lets a policy or an order in a DSSE envelope stand at this node only, as a provider needs it. An office posts it to
+   * /v1/texts, so that its log and its client get it too.
+   */
+  adopt_policy: { takes: { body: Uint8Array }; gives: PolicyView };
+  /**
+   * Which decisions of the log would change under the policy in this TOML text. It needs no signature.
+   */
+  compare_policy: { takes: { body: Uint8Array }; gives: PolicyComparison };
+  /**
+   * What a policy needs to know to judge a job now: the offers with their credentials, and the use of the quota.
+   */
+  policy_facts: { takes: { body: FactsWanted }; gives: PolicyFacts };
+  /**
+   * A credential with some of its claims only. A provider of this machine names its own in its offers.
+   */
+  present_credential: { takes: { body: PresentationOrder }; gives: CredentialView };
+  /**
    * Every error with its HTTP status and exit code.
    */
   problems: { takes: {  }; gives: ReadonlyArray<ListedError> };
@@ -5005,6 +5381,10 @@ export interface Verbs {
    * Lowers the debt of a node. No money moves.
    */
   note_repayment: { takes: { body: Repayment }; gives: FriendList };
+  /**
+   * Repeats a step as a new job, which the agent's owner pays. It waits up to 30 seconds for the result.
+   */
+  rerun_step: { takes: { body: RerunOrder }; gives: RerunView };
   /**
    * The cheapest offer to keep machines. It holds for a minute, and costs nothing.
    */
@@ -5078,7 +5458,7 @@ export interface Verbs {
    */
   publish_text: { takes: { body: TextOrder }; gives: TextView };
   /**
-   * Ends a text. The open cases of a clause go on to their end.
+   * Ends a clause. Its open cases go on to their end. A policy or an order ends only by a higher version.
    */
   withdraw_text: { takes: { name: string; kind?: "clause" | "order" | "policy" }; gives: TextView };
   /**
