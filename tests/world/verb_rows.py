@@ -241,6 +241,7 @@ ROWS = {
     "list_policies": plain("node:operate"),
     "adopt_policy": Row("node:operate", lambda scene: b"{}", *["BadText"] * 4),
     "policy_facts": Row("jobs:read", lambda scene: FactsWanted()),
+    "export_case": of_agent("clauses:read", {"case": "7c1e"}),
     "compare_policy": of_agent("clauses:read", b"policy"),
     "friends": plain("node:operate"),
     "add_friend": Row("node:operate", lambda scene: FriendOrder("p00", vouch=True)),

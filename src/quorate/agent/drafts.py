@@ -8,7 +8,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from quorate.clauses.clause import Clause, Step
-from quorate.clauses.step_files import step_workspace
+from quorate.clauses.step_files import STDIN, step_workspace
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
@@ -18,7 +18,6 @@ from quorate.client.drafting.sources import module_of
 from quorate.errors import BadText
 from quorate.model.program import Program
 
-STDIN = "stdin"
 NOWHERE = Path("/dev/null")
 """The folder of a step's script. No module lies beside it, because nobody has signed one."""
 MAY_DIFFER = frozenset({"cause", "demands", "call"})

@@ -14,6 +14,7 @@ from collections.abc import Callable
 from quorate.agent.cases import Cases
 from quorate.agent.credentials import CredentialDesk
 from quorate.agent.desk import AgentDesk
+from quorate.agent.exporting import Exporter
 from quorate.agent.intake import Intake
 from quorate.agent.judging import Judge
 from quorate.agent.logbook import Logbook
@@ -23,6 +24,7 @@ from quorate.agent.steps import StepJobs
 from quorate.agent.tools import AgentTools
 from quorate.agent.working import StepWorkers
 from quorate.doors.verbs.credentials import AGENT_CREDENTIALS
+from quorate.doors.verbs.exports import AGENT_EXPORT
 from quorate.doors.verbs.policies import AGENT_POLICY
 from quorate.doors.verbs.table import AGENT, LOG, Desks
 from quorate.errors import WorldError
@@ -43,6 +45,7 @@ class Agent:
         self.desks: Desks = {
             AGENT_CREDENTIALS: CredentialDesk(tools),
             AGENT: AgentDesk(tools, self.shelf, self.cases, self.intake),
+            AGENT_EXPORT: Exporter(tools, self.cases, self.logbook),
             AGENT_POLICY: judge,
             LOG: self.logbook,
         }

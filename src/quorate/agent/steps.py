@@ -78,9 +78,17 @@ class StepJobs:
             job = await self._submitted(draft, key)
         except (CohortTooLarge, QuotaReached, UnaffordableJob) as lack:
             return StepHeld(step.name, lack.message)
+        keys = (
+            await self._client.proposer.submitter.keys.unless_public(JobId(bytes.fromhex(job)))
+            if step.private
+            else None
+        )
+        opening = keys and self._tools.files.put(keys.secret.salt, private=True)
         program = clause.files.get(step.program) or file_name(step.program.encode())
         heading = case.heading(step.name, self._tools.now_ms())
-        return StepSubmitted(**heading, job=job, program=program, private=step.private, inputs=prepared.inputs)
+        return StepSubmitted(
+            **heading, job=job, program=program, private=step.private, inputs=prepared.inputs, opening=opening
+        )
 
     async def _submitted(self, draft: Draft, key: str) -> str:
         try:

@@ -45,7 +45,7 @@ class AuditLog:
 
     def __init__(self, folder: Folder, signer: NoteSigner) -> None:
         self.folder, self.key, self.origin = folder, signer.key, signer.name
-        self._signer = signer
+        self.signer = signer
         self._unsure = False
         note = folder.read(CHECKPOINT)
         if note is None:
@@ -93,7 +93,7 @@ class AuditLog:
 
     def checkpoint(self, size: int | None = None) -> bytes:
         """The signed note of `head`. The same size always gives the same bytes."""
-        return self._signer.checkpoint(self.head(size))
+        return self.signer.checkpoint(self.head(size))
 
     def inclusion(self, index: int, size: int | None = None) -> tuple[Digest, ...]:
         """The path for `notes.check_inclusion`."""

@@ -18,6 +18,7 @@ from nacl.signing import SigningKey, VerifyKey
 
 from quorate.crypto.merkle import SHA256, folded, has_grown
 from quorate.errors import BadSignature, BrokenLog, InvalidField, LogForked
+from quorate.texts.signed import SignedText, TextSignature
 
 NOTE_BYTES_MAX = 16 * 1024
 _LOG, _WITNESS = b"\x01", b"\x04"
@@ -58,6 +59,11 @@ class NoteSigner:
         """The line that a witness adds to a checkpoint. It says: at this time I knew no other history of this log."""
         return self._line(_WITNESS, at_s.to_bytes(8, "big"), _cosigned_text(head, at_s))
 
+    def envelope(self, payload_type: str, payload: bytes) -> SignedText:
+        """A DSSE envelope that any library can verify. No note can pass for it: a note's first line has no space."""
+        text = SignedText(payload_type, payload)
+        return text.with_signature(TextSignature(self.key, self._private.sign(text.signed_bytes()).signature))
+
     def _line(self, kind: bytes, prefix: bytes, message: bytes) -> bytes:
         if kind != self._public.kind:
             raise TypeError("the key of a log does not cosign, and that of a witness signs no checkpoint")
@@ -75,6 +81,11 @@ def checked_head(note: bytes, key: str) -> TreeHead:
     if not all(public.has_signed(head.text(), signature) for signature in signatures):
         raise BrokenLog("its signature does not verify", field="checkpoint")
     return head
+
+
+def log_point(key: str) -> bytes:
+    """The plain Ed25519 key of a log. Raises InvalidField."""
+    return _public_key(key, _LOG).point
 
 
 def stated_head(note: bytes) -> TreeHead:

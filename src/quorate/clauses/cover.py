@@ -97,7 +97,9 @@ def event_key(source: str, event_id: str) -> str:
 def steps_deciding(clause: Clause) -> set[str]:
     """The steps whose outputs decide whether money is paid, and how much. A witness must see them."""
     conditions = [each for step in clause.steps for each in (step.go_on, step.amount) if each]
-    return {step.name for step in clause.steps if step.go_on} | {name for one in conditions for name in steps_read_by(one)}
+    return {step.name for step in clause.steps if step.go_on} | {
+        name for one in conditions for name in steps_read_by(one)
+    }
 
 
 def payout_of(asked: PaymentAsked) -> Payout:

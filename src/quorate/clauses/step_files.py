@@ -1,5 +1,5 @@
-"""How the files of a step become the input of its job, and how its output is kept. The agent makes both with these
-functions, and the check of a case makes them again and compares them with the receipt.
+"""How the files of a step become the input of its job, and how its output is kept. The check of a case makes both
+again, and compares them with the receipt.
 
 An input that comes from an earlier step is named by the digest of that step's output file. So the chain shows in the
 log, also while the values are private.
@@ -10,10 +10,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from quorate.clauses.clause import Step
 from quorate.crypto.digests import KEY_BYTES
+from quorate.errors import InvalidField
 from quorate.model.codec import decode, encode
 from quorate.model.output import Output
 from quorate.model.workspace import RunFile, RunInput, Workspace
+
+STDIN = "stdin"
 
 
 class KeptOutput(NamedTuple):
@@ -38,12 +42,20 @@ class KeptOutput(NamedTuple):
 
 
 def step_workspace(program_name: str, files: Mapping[str, bytes]) -> Workspace:
-    """`files` has the inputs, and a script under `program_name`. A step gets no other file, no variable and no
-    argument, because each of them could change what the signed program does."""
+    """`files` has the inputs, and a script under `program_name`. A step gets no other file and no variable,
+    because each of them could change what the signed program does."""
     ordered = tuple(RunFile(path, files[path]) for path in sorted(files))
     return Workspace(name=program_name, environment=(), files=ordered, data=())
 
 
-def step_input(workspace: Workspace) -> bytes:
-    """The plain input of the job. Its standard input is empty."""
-    return encode(RunInput(workspace=workspace, arguments=(), inputs=(b"",)))
+def step_input(step: Step, script: bytes, inputs: Mapping[str, bytes], *, is_bare: bool) -> bytes:
+    """The plain input of the step's job. A module without imports `is_bare`: it gets only its standard input."""
+    files, stdin = {name: content for name, content in inputs.items() if name != STDIN}, inputs.get(STDIN, b"")
+    if is_bare:
+        if files or step.arguments:
+            raise InvalidField("a module without imports reads no file and no argument", field=step.program)
+        return stdin
+    workspace = step_workspace(
+        step.program.removeprefix("fn:"), files | ({step.program: script} if step.kind == "script" else {})
+    )
+    return encode(RunInput(workspace=workspace, arguments=step.arguments, inputs=(stdin,)))

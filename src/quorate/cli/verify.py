@@ -1,4 +1,4 @@
-"""`quorate verify`: checks a receipt, or the report of an enclave, offline. It looks at the file to tell which."""
+"""`quorate verify`: checks a receipt, a case or an enclave's report, offline. It looks at the file to tell which."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from quorate.doors import problems
 from quorate.model.units import Millis
 
 if TYPE_CHECKING:
+    from quorate.audit.check import CaseCheck
     from quorate.model.units import Digest
     from quorate.receipt.verify import ReceiptCheck
 
@@ -30,18 +31,20 @@ COLOURS = {"valid": "green", "valid_simulated": "yellow", "unauthenticated": "ye
 
 app = App(
     name="verify",
-    help="Verify a receipt or an enclave's report offline.",
+    help="Verify a receipt, a case or an enclave's report offline.",
     help_epilogue=epilogue(
         "quorate verify receipt.json\nquorate verify receipt.json --network-id 4c1f...e0\n"
+        "quorate verify case.zip --network-id 4c1f...e0 --log-key KEY\n"
         "quorate verify report.bin --certificates chain.pem",
         errors.UnreadableFile,
         errors.TooLarge,
         errors.InvalidField,
         errors.OtherVersion,
+        errors.BadExport,
         done="valid",
         others=(
             f"{problems.VALID_SIMULATED} valid, with simulated parts\n"
-            f"{problems.UNAUTHENTICATED} consistent, but nothing pins the network; or the job ran on its own node\n"
+            f"{problems.UNAUTHENTICATED} consistent, but nothing pins network or log; or the job ran on its own node\n"
             f"{problems.INVALID} invalid; of a report, the first line names the error"
         ),
     ),
@@ -53,6 +56,8 @@ def verify(
     file: Annotated[Path, Parameter(show_default=False)],
     *,
     network_id: str = "",
+    log_key: str = "",
+    archive_key: str = "",
     evidence: EvidenceOptions = NO_EVIDENCE,
     output: OutputOptions = PLAIN,
 ) -> int:
@@ -61,15 +66,25 @@ def verify(
     No node is asked. The network id proves that the receipt is from the network you mean. Without it, `verify` can only
     say that the receipt is consistent with itself.
 
+    The zip of a case is checked from its event to its payment. It needs the key of the office's log too.
+
     The file may also be the report of an enclave: AMD SEV-SNP, Intel TDX or SGX, NVIDIA H100, Arm CCA.
 
     Parameters
     ----------
     file
-        The file that `quorate receipt` wrote, or a report.
+        The file that `quorate receipt` or `quorate case export` wrote, or a report.
     network_id
         The id of the network, 64 hexadecimal characters (default: the network under QUORATE_HOME, if there is one).
+    log_key
+        For a case: the key of the log, from somebody you trust.
+    archive_key
+        For a case: the SLH-DSA key that must have sealed it, 64 hexadecimal characters.
     """
+    if log_key or archive_key or _is_zip(file):
+        if evidence != NO_EVIDENCE:
+            raise errors.ContradictoryOptions("a case is no report", field="file", fix="leave out the report's options")
+        return _verify_case(file, network_id, log_key, archive_key, output)
     data = _read(file)
     if is_report(data, evidence):
         if network_id:
@@ -84,6 +99,36 @@ def verify(
     else:
         print_report(report, source)
     return CODES[report.outcome]
+
+
+def _is_zip(path: Path) -> bool:
+    """A pipe is not looked at, because it can be read only once."""
+    return path.suffix == ".zip" or (path.is_file() and _read_some(path, 4) == b"PK\x03\x04")
+
+
+def _verify_case(file: Path, network_id: str, log_key: str, archive_key: str, output: OutputOptions) -> int:
+    from quorate.client.exports import verify_case
+
+    network, source = pinned_network(network_id)
+    report = verify_case(file, network_id=(network or b"").hex(), log_key=log_key, archive_key=archive_key)
+    if output.json:
+        render.say_json({**report.to_dict(), "pinned_by": source})
+    else:
+        _print_case(report)
+    return CODES[report.outcome]
+
+
+def _print_case(report: CaseCheck) -> None:
+    render.console().print(report.line, style=f"bold {COLOURS[report.outcome]}", soft_wrap=True)
+    width = max(len(link.name) for link in report.links)
+    for link in report.links if len(report.links) > 1 else ():
+        render.say(f"{link.name:<{width}}  {link.standing:<20}  {link.sentence}")
+    if report.trust:
+        render.title("What you still trust")
+        for sentence in report.trust:
+            render.say_wrapped(sentence)
+    if report.outcome == "unauthenticated":
+        render.note("to authenticate it: --network-id ID --log-key KEY, with both from someone you trust")
 
 
 def pinned_network(given: str) -> tuple[Digest | None, str]:
@@ -114,16 +159,20 @@ def check_data(data: bytes, network: Digest | None) -> ReceiptCheck:
     return check_json(data, network=network, now_ms=Millis(time.time_ns() // 1_000_000))
 
 
-def _read(path: Path) -> bytes:
-    from quorate.receipt.verify import JSON_BYTES_MAX
-
+def _read_some(path: Path, most: int) -> bytes:
     try:
         with path.open("rb") as file:
-            data = file.read(JSON_BYTES_MAX + 1)
+            return file.read(most)
     except OSError as fault:
         raise errors.UnreadableFile(
             f"{path}: {fault.strerror}", field="receipt", fix="quorate receipt JOB writes one"
         ) from None
+
+
+def _read(path: Path) -> bytes:
+    from quorate.receipt.verify import JSON_BYTES_MAX
+
+    data = _read_some(path, JSON_BYTES_MAX + 1)
     if len(data) > JSON_BYTES_MAX:
         raise errors.TooLarge(
             f"{path} is too large", field="receipt", limit=f"{JSON_BYTES_MAX} bytes", fix="name a receipt"

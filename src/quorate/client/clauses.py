@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Mapping
 from pathlib import Path
 from typing import Any, Literal, TypeVar
 
 from quorate.client.courier import Courier
 from quorate.doors.relay import AgentRelay
-from quorate.doors.verbs import OWNER, Verb, policies
+from quorate.doors.verbs import OWNER, Verb, exports, policies
 from quorate.doors.verbs import clauses as verbs
 from quorate.errors import InvalidField
 from quorate.model.case_views import (
@@ -92,6 +92,10 @@ class Clauses:
         """The case at its end."""
         return [view async for view in self.watch(case)][-1]
 
+    async def export(self, case: str, disclose: Iterable[str] = (), *, archive: bool = False) -> bytes:
+        """The zip of the case, for `quorate.verify_case`. `disclose` names private steps, or `STEP.output`."""
+        return await self.ask(exports.export_case, exports.ExportWish(case_named(case), ",".join(disclose), archive))
+
     async def rewind(self, case: str, step: str, reason: str) -> CaseView:
         """Goes on at `step` as a new attempt. Raises NotFinished while the case is open."""
         view = await self.case(case)
@@ -137,6 +141,9 @@ class BlockingClauses:
 
     def wait(self, case: str) -> CaseView:
         return self._run(self._clauses.wait(case))
+
+    def export(self, case: str, disclose: Iterable[str] = (), *, archive: bool = False) -> bytes:
+        return self._run(self._clauses.export(case, disclose, archive=archive))
 
     def rewind(self, case: str, step: str, reason: str) -> CaseView:
         return self._run(self._clauses.rewind(case, step, reason))

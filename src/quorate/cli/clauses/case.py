@@ -1,8 +1,10 @@
-"""`quorate case`: shows and rewinds cases."""
+"""`quorate case`: shows, exports and rewinds cases."""
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from cyclopts import App, Parameter
@@ -121,6 +123,55 @@ def rewind(case: CaseId, /, *, to: str, reason: str, agent: AgentName = "", outp
         render.say_json(view)
     else:
         render.say(f"case {view.short} goes on at {to}, as attempt {view.attempt}")
+    return 0
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate case export 7c1e -o case.zip\nquorate case export 7c1e -o case.zip --disclose loss --archive",
+        errors.UnknownCase,
+        errors.InvalidField,
+        errors.Gone,
+        errors.BrokenLog,
+        *WORLD,
+    )
+)
+def export(
+    case: CaseId,
+    /,
+    *,
+    out: Annotated[Path, Parameter(name=("--out", "-o"))] = Path("case.zip"),
+    disclose: tuple[str, ...] = (),
+    archive: bool = False,
+    agent: AgentName = "",
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Write one zip with which an outsider checks the whole case offline: `quorate verify`.
+
+    Parameters
+    ----------
+    out
+        The file to write.
+    disclose
+        A private step whose inputs and output go into the zip, or STEP.output for its output alone. Repeat it for each.
+    archive
+        Seal the zip with SLH-DSA too, for checks in decades.
+    """
+    from quorate.audit.manifest import contents_of
+    from quorate.audit.zips import unzipped
+    from quorate.cli.files_out import write_whole
+
+    data = with_agent(agent, lambda clauses: clauses.export(case, disclose, archive=archive))
+    manifest, key, _ = contents_of(unzipped(data))
+    write_whole(out, data, secret=bool(disclose))
+    pins = {"network_id": manifest.network, "log_key": key} | ({"archive_key": manifest.archive_key} if archive else {})
+    if output.json:
+        render.say_json({"file": str(out), "case": manifest.case, "bytes": len(data), "disclosed": disclose, **pins})
+    else:
+        private = f"discloses {', '.join(disclose)}" if disclose else "no private value"
+        render.say(f"{out}: case {manifest.case[:16]}, {len(data):,} bytes, {private}")
+        options = " ".join(f"--{name.replace('_', '-')} {value}" for name, value in pins.items())
+        render.say(f"quorate verify {shlex.quote(str(out))} {options}")
     return 0
 
 

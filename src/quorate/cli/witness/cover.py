@@ -73,7 +73,9 @@ def new(
 
     async def work(client: Client) -> int:
         accounts = [await covers.account_called(client, home, one) for one in witness]
-        contract = await covers.deploy_cover(client, CoverTerms(tuple(one[:ID_BYTES] for one in accounts), needed, most))
+        contract = await covers.deploy_cover(
+            client, CoverTerms(tuple(one[:ID_BYTES] for one in accounts), needed, most)
+        )
         covers.name_cover(home, name, contract)
         if fund:
             try:
@@ -132,6 +134,8 @@ async def _shown(client: Client, name: str, contract: str, output: OutputOptions
         render.say_json({"name": name, "contract": contract, **people, **money, "events_paid": len(paid)})
         return 0
     render.say(f"{name} is {contract}")
-    render.say(f"it pays when {terms.needed} of {len(terms.witnesses)} witnesses agree, at most {terms.most_micro:,} an event")
+    render.say(
+        f"it pays when {terms.needed} of {len(terms.witnesses)} witnesses agree, at most {terms.most_micro:,} an event"
+    )
     render.say(f"it holds {render.money(cover.balance_micro)}; events paid: {len(paid)}, with {paid_micro:,} in all")
     return 0

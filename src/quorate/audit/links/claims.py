@@ -1,0 +1,59 @@
+"""The credentials that a decision has relied on, as of its time."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from quorate.audit.links.story import Story
+from quorate.clauses.clause import Step
+from quorate.clauses.demands import demands_at, require_demands
+from quorate.clauses.entries import StepJudged
+from quorate.credentials.checking import Proved, Trust, claims_of, proved
+from quorate.credentials.dids import documents_of
+from quorate.credentials.dossier import Dossier, read_dossier
+from quorate.credentials.tokens import read_list
+from quorate.errors import MissingExtra
+from quorate.policy.facts import Fields
+from quorate.policy.rulebook import Rulebook
+
+UNCHECKED = "this program cannot check credentials: pip install quorate[credentials]"
+
+
+class Vouched(NamedTuple):
+    """`is_checked` is false if the library for credentials is not installed."""
+
+    credentials: tuple[Proved, ...] = ()
+    is_checked: bool = True
+
+    def of(self, provider: object) -> dict[str, Fields]:
+        """What each issuer says about one provider."""
+        return dict(claims_of((one for one in self.credentials if one.subject == provider), "node"))
+
+
+def check_credentials(story: Story, step: Step, entry: StepJudged, book: Rulebook) -> Vouched:
+    """Each must hold, and come from an issuer that a policy or the clause names."""
+    story.link = f"{step.name}: credentials"
+    dossiers = [read_dossier(story.file(name, "a credential with its status list")) for name in entry.credentials]
+    issuers = {*book.issuers, *(issuer for _, demand in demands_at(story.clause, step) for issuer in demand.issuers)}
+    try:
+        found = tuple(
+            proved(one.presentation, _trust(story, one, entry.at_ms), issuers, entry.at_ms) for one in dossiers
+        )
+    except MissingExtra:
+        story.found(f"{len(dossiers)} credentials; {UNCHECKED}", is_shown=False)
+        return Vouched(is_checked=False)
+    if entry.allowed:
+        require_demands(story.clause, step, found)
+    if found:
+        told = story.told_of(one.issuer for one in found)
+        kinds = ", ".join(sorted({one.kind for one in found}))
+        story.found(f"{len(found)} held at the time of the decision ({kinds}){told}", is_shown=not told)
+    return Vouched(found)
+
+
+def _trust(story: Story, dossier: Dossier, at_ms: int) -> Trust:
+    """The reader's own lists count too, since the office may show one from before a revocation."""
+    own = story.records.trust
+    documents = documents_of([dossier.document.encode()] if dossier.document else [])
+    lists = [one for one in own.lists if one.fields.issued_ms <= at_ms]
+    return Trust({**documents, **own.documents}, (read_list(dossier.status_list), *lists))

@@ -1,0 +1,121 @@
+"""The decision before a step: which policies stood, and what they answer when they are asked again."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from typing import NamedTuple
+
+from quorate.audit.links.claims import Vouched, check_credentials
+from quorate.audit.links.start import published_text
+from quorate.audit.links.story import Story
+from quorate.clauses.clause import Step
+from quorate.clauses.demands import demands_at
+from quorate.clauses.entries import StepJudged, TextPublished, TextWithdrawn
+from quorate.model.grant import did_of
+from quorate.policy.facts import JobQuestion, job_facts, offer_facts
+from quorate.policy.rulebook import Rulebook
+from quorate.policy.rules import NO_POLICY, Decision, decide_each
+from quorate.policy.starting import judged
+from quorate.receipt.exam import Exam, StepFailed, require, short
+from quorate.texts.strict import read_json, typed
+
+QUESTION_BYTES_MAX = 8 << 20
+
+
+class Permit(NamedTuple):
+    """A decision that was made again, with what it rests on."""
+
+    book: Rulebook
+    open: int
+    at_ms: int
+    start: Decision
+    vouched: Vouched
+
+
+class Rulebooks:
+    """Follows the policies and orders through the log, and checks the signatures of each."""
+
+    def __init__(self, story: Story) -> None:
+        self._story, self._book = story, Rulebook()
+        self._ahead = [
+            (index, entry)
+            for index, entry in story.entries.items()
+            if isinstance(entry, TextWithdrawn) or (isinstance(entry, TextPublished) and entry.text != "clause")
+        ]
+
+    def between(self, first: int, last: int) -> Iterator[Rulebook]:
+        """Each rulebook that has stood between two entries, since a text may arrive while a step is being judged."""
+        while self._ahead and self._ahead[0][0] < last:
+            index, entry = self._ahead.pop(0)
+            if index > first:
+                yield self._book
+            self._book = self._changed(entry)
+        yield self._book
+
+    def _changed(self, entry: TextPublished | TextWithdrawn) -> Rulebook:
+        if isinstance(entry, TextWithdrawn):
+            require(all(one.digest != entry.digest for one in self._book.policies), "the office has lifted a policy")
+            return Rulebook.of(text for digest, text in self._book.texts.items() if digest != entry.digest)
+        text = published_text(self._story, entry)
+        self._book.checked(text, entry.at_ms, self._story.resolver(entry.at_ms))
+        return self._book.taking(text)
+
+
+def check_decision(story: Story, step: Step, entry: StepJudged, books: Collection[Rulebook]) -> Permit | None:
+    """None if the step may not start."""
+    if not entry.allowed and not entry.policy:
+        require(any(demands_at(story.clause, step)), "the step is refused, and no rule or credential is in its way")
+        story.found(f"refused: {entry.rule}", is_shown=False)
+        return None
+    if step.kind == "pay":  # it is no job of the office: each witness asks its own policy
+        require(entry.allowed, "no policy of the office judges a payment")
+        return Permit(Rulebook(), 0, entry.at_ms, NO_POLICY, check_credentials(story, step, entry, Rulebook()))
+    book = next((one for one in books if sorted(one.in_force(entry.at_ms)) == sorted(entry.policies)), None)
+    if book is None:
+        raise StepFailed("it names other policies and orders than those that stood")
+    question, vouched = _question(story, step, entry), check_credentials(story, step, entry, book)
+    story.link = f"{step.name}: policy"
+    for offer in question.offers if vouched.is_checked else ():
+        require(
+            offer.get("claims", {}) == vouched.of(offer.get("provider")), "an offer has other claims than are proven"
+        )
+    again = judged(book, question, entry.at_ms)
+    require(entry.allowed == (again.start.allowed or again.is_full), f"the step is {again.start.line}")
+    counted = (entry.providers, entry.left_out) == (again.providers, again.left_out)
+    named = (entry.policy, entry.rule) == (again.start.policy, again.start.rule or "-")
+    require(counted and named, f"the entry differs from the policy's answer: {again.line}")
+    story.found(again.line)
+    return Permit(book, question.open, entry.at_ms, again.start, vouched) if again.start.allowed else None
+
+
+def check_permit(story: Story, permit: Permit, exam: Exam) -> None:
+    """The office has written the question. So the policy is asked again about the receipt's job and members."""
+    core, book = exam.job.core, permit.book
+    facts = job_facts(core)
+    again = judged(book, JobQuestion(facts, permit.open, ()), permit.at_ms).start
+    require(again.allowed, f"the job that ran is {again.line}")
+    named = core.cause and (core.cause.policy, core.cause.rule)
+    require(named == (permit.start.policy, permit.start.rule), "the receipt names another rule than the decision")
+    if core.is_drawn_by_ledger or not book.enforced:
+        return
+    offers = [offer_facts(exam.offers[one], exam.operators[one], permit.vouched.of(did_of(one))) for one in exam.asked]
+    unproven = 0
+    for member, offer, decision in zip(
+        exam.asked, offers, decide_each(book.enforced, "offer", facts, offers), strict=True
+    ):
+        # A provider may have shown its credential only after the decision. The log then lacks it.
+        may_have = bool(exam.offers[member].credentials) and not offer["claims"]
+        require(decision.allowed or may_have, f"the member {short(member)} is {decision.line}")
+        unproven += not decision.allowed
+    lack = f"; no credential of {unproven} of them was checked here" if unproven else ""
+    story.found(f"the policy allows all {len(offers)} members that were asked{lack}", is_shown=not lack)
+
+
+def _question(story: Story, step: Step, entry: StepJudged) -> JobQuestion:
+    clause, content = story.clause, story.file(entry.question, f"what the policy was asked about {step.name}")
+    question = typed(read_json(content, "question", bytes_max=QUESTION_BYTES_MAX), JobQuestion, "question")
+    due = {"region": clause.region, "domain": clause.domain, "risk": clause.risk, "clause": clause.name}
+    due |= {"step": step.name, "data_class": step.data_class, "purpose": step.purpose}
+    for name, value in {**due, "private": step.private}.items():
+        require(question.job.get(name) == value, f"the policy was asked about another {name} than that of the clause")
+    return question

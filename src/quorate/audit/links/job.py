@@ -1,0 +1,188 @@
+"""The job of a step: its receipt, its program, its input and its result."""
+
+from __future__ import annotations
+
+from quorate.audit.files import unsalted
+from quorate.audit.links.story import StepResult, Story
+from quorate.clauses.clause import Input, Step
+from quorate.clauses.conditions import arguments_of, event_input, output_of, output_words
+from quorate.clauses.entries import FileName, StepInput, StepSubmitted, StepVoted, file_name
+from quorate.clauses.read import steps_read_by
+from quorate.clauses.step_files import KeptOutput, step_input
+from quorate.crypto.commitments import salted
+from quorate.crypto.digests import blob_digest
+from quorate.execute.contracts.outcomes import arguments_value
+from quorate.execute.functions.task import function_program
+from quorate.execute.runtimes.published import runtime_of
+from quorate.execute.wasm.policy import ENTRY_DEFAULT
+from quorate.model.cause import Cause, JobLabels
+from quorate.model.codec import decode, encode
+from quorate.model.grant import did_of
+from quorate.model.job import JobCore
+from quorate.model.outcome import Receipt
+from quorate.model.workspace import RUN_INPUT
+from quorate.receipt.exam import Exam, StepFailed, require
+from quorate.receipt.verify import check, check_result
+from quorate.texts.cel import Fault
+from quorate.verify.methods import method_of
+
+AGREEING_MIN = 3
+"""The smallest quorum that a client chooses by itself."""
+
+
+def receipt_in(story: Story, name: FileName | None, what: str) -> Receipt:
+    story.receipts.append(decode(story.file(name, what), Receipt))
+    return story.receipts[-1]
+
+
+def check_receipt(story: Story, step: Step, vote: StepVoted) -> Exam:
+    """The receipt verifies, and the office has signed its job for this very step, on the terms of the clause."""
+    receipt = receipt_in(story, vote.receipt, f"the receipt of {step.name}")
+    report = check(receipt, network=story.records.network)
+    # A job that has failed may not be settled yet. Without steps, it has run on the office's own node.
+    is_enough = report.outcome == "valid" or (not vote.verified and report.outcome != "invalid" and bool(report.steps))
+    require(is_enough, f"the receipt is {report.line}")
+    exam, clause = Exam(receipt), story.clause
+    core = exam.job.core
+    require(report.job == vote.job, "the receipt is of another job")
+    require(did_of(core.requester) == story.opened.owner, "the job is not one of the log's owner")
+    if core.cause is None or core.disputes is not None:
+        raise StepFailed("the job names no clause, or is that of a jury")
+    _check_cause(story, step, vote, core.cause)
+    labels = JobLabels(clause.region, clause.domain, clause.risk, step.data_class, step.purpose)
+    require(core.labels == labels, "the job has other labels than the clause")
+    privacy = ("private" if step.private else "public", ())
+    require((core.privacy_level, core.privacy) == privacy, f"the clause wants a {privacy[0]} job")
+    proof = exam.agreement.proof
+    is_quorum = proof.method == step.proof and method_of(proof).least >= AGREEING_MIN
+    require(step.kind == "call" or is_quorum, f"the clause wants a {step.proof} in which {AGREEING_MIN} or more agree")
+    for name, due in (("fuel", step.fuel), ("memory_bytes", step.memory_bytes)):
+        require(due in (None, getattr(core.limits, name)), f"the job has another limit of {name} than the clause")
+    require(
+        core.budget_micro <= (step.budget_micro or core.budget_micro), "the job's budget is over that of the clause"
+    )
+    return exam
+
+
+def _check_cause(story: Story, step: Step, vote: StepVoted, cause: Cause) -> None:
+    clause = story.clause
+    read = {each.step for each in step.inputs if each.step} | {
+        one for each in step.values for one in steps_read_by(each)
+    }
+    for what, named, due in (
+        ("clause", (cause.clause, cause.digest.hex()), (clause.id, clause.digest)),
+        ("count of signatures", (cause.signed, cause.authorities), (len(story.signers), len(clause.authorities.dids))),
+        ("case", cause.case, vote.case),
+        ("attempt or step", (cause.attempt, cause.step), (vote.attempt, step.name)),
+        ("parent", {job.hex() for job in cause.parents}, {story.results[name].job for name in read}),
+    ):
+        require(named == due, f"the job names another {what}")
+
+
+def check_program(story: Story, step: Step, core: JobCore) -> None:
+    """A script is a file of the job's input, so `check_input` looks at that."""
+    program = core.program
+    plain = (core.elements, core.arguments, core.data, program.dependencies, core.output_media) == (1, (), (), (), "")
+    require(plain, "the job has elements, arguments, data sets or modules that the clause does not name")
+    if step.kind == "call":
+        called = core.call and (core.call.contract.hex(), program.entry, core.call.deposit_micro)
+        require(called == (step.contract, step.program, 0), f"the job is no call of {step.program} in that contract")
+    elif step.kind == "function":
+        due = function_program(step.program.removeprefix("fn:"))
+        require(
+            (program.kind, program.digest, program.entry) == (due.kind, due.digest, due.entry), "another function ran"
+        )
+    elif step.kind == "script":
+        known = runtime_of(program.digest)
+        is_known = known is not None and known.program == program and step.runtime in ("", known.name)
+        require(is_known, "the runtime is not that of the clause, or this version of Quorate does not know it")
+    else:
+        due_module = ("wasm", blob_digest(_module(_program(story, step))), ENTRY_DEFAULT.get(program.profile))
+        require((program.kind, program.digest, program.entry) == due_module, f"another module ran than {step.program}")
+
+
+def _program(story: Story, step: Step) -> bytes:
+    return story.file(story.clause.files[step.program], step.program)
+
+
+def _module(program: bytes) -> bytes:
+    if program.startswith(b"\0asm"):
+        return program
+    import wasmtime
+
+    try:
+        return bytes(wasmtime.wat2wasm(program.decode()))
+    except (wasmtime.WasmtimeError, UnicodeDecodeError):
+        raise StepFailed("the program of the clause is no WebAssembly") from None
+
+
+def check_input(story: Story, step: Step, entry: StepSubmitted, exam: Exam) -> None:
+    """Makes the job's input again from the sources that the clause names."""
+    job, told = exam.job, {each.name: each for each in entry.inputs}
+    named = [(each.name, each.source) for each in entry.inputs]
+    require(named == [(each.name, each.source) for each in step.inputs], "its inputs are not those of the clause")
+    signed = story.clause.files.get(step.program) or file_name(step.program.encode())
+    require((entry.program, entry.private) == (signed, step.private), "its program is not that of the clause")
+    inputs = {each.name: _content(story, each, told[each.name]) for each in step.inputs}
+    script = _program(story, step) if step.kind == "script" else b""
+    salt = story.disclosed(entry.opening, f"the salt of the input of {step.name}") if step.private else b""
+    words = ", ".join(f"{each.name} from {each.source}" for each in step.inputs) or "no file"
+    shown = {name: content for name, content in inputs.items() if content is not None}
+    if salt is None or len(shown) < len(inputs):
+        inside = f", and that the script was {step.program}" if script else ""
+        story.found(f"sealed: {words}{inside}", is_shown=False)
+        return
+    is_bare = job.core.program.profile in ("pure", "contract") and step.kind != "function"
+    require(job.core.input_media == ("" if is_bare else RUN_INPUT), "the job reads its input in another form")
+    plain = _arguments(story, step) if step.kind == "call" else step_input(step, script, shown, is_bare=is_bare)
+    is_same = salted(salt, plain) == job.salted if step.private else blob_digest(plain) == job.input_digest
+    require(is_same, "the job has got another input or script than the clause says")
+    story.found("the arguments of the clause" if step.kind == "call" else words)
+
+
+def _content(story: Story, given: Input, told: StepInput) -> bytes | None:
+    """None if it is private and not disclosed."""
+    content: bytes | None
+    if given.source == "sealed":
+        require(told.salted, f"{given.name} has no salt")
+        kept = story.disclosed(told.digest, f"{given.name}, with its salt")
+        return kept and unsalted(kept)
+    if given.step:
+        due, content = story.results[given.step].file, story.results[given.step].content
+    elif given.source == "file":
+        content = story.file(due := story.clause.files[given.name], given.name)
+    else:
+        due = file_name(content := event_input(given.source, story.event))
+    require(told.digest == due, f"{given.name} does not come from {given.source}")
+    return content
+
+
+def _arguments(story: Story, step: Step) -> bytes:
+    values = arguments_of(step, story.event, story.values)
+    if isinstance(values, Fault):
+        raise StepFailed(f"the clause gives no arguments: {values.reason}")
+    return encode(arguments_value(tuple(value.encode() if isinstance(value, str) else value for value in values)))
+
+
+def check_output(story: Story, step: Step, vote: StepVoted, exam: Exam) -> None:
+    """The output is the one that won the vote, and the ledger has accepted that vote."""
+    verdict, settlement = exam.receipt.verdict, exam.settlement
+    if verdict.vote is None or settlement is None or not (verdict.accepted and settlement.accepted):
+        raise StepFailed("no result was accepted")
+    require(verdict.vote.status == "success", f"the members agree that the program ended with {verdict.vote.status}")
+    require(not settlement.call or settlement.call.result in ("applied", "read"), "the call has had no effect")
+    agreed = len(verdict.rounds[-1].agreed)
+    require(vote.agreed == agreed, f"{agreed} members have agreed, not {vote.agreed}")
+    story.found(f"{step.program}: {agreed} of {len(exam.asked)} agree" + ", sealed" * step.private)
+    story.link, what = f"{step.name}: result", f"the output of {step.name}"
+    content = story.disclosed(vote.output, what) if step.private and vote.output else story.file(vote.output, what)
+    assert vote.output is not None
+    if content is None:
+        story.results[step.name] = StepResult(vote.job, vote.output, None, None)
+        story.found("sealed, and not disclosed", is_shown=False)
+        return
+    kept = KeptOutput.of(content, private=step.private)
+    check_result(exam.receipt, kept.canonical, kept.out_key)
+    stdout = kept.output.stdout
+    story.results[step.name] = result = StepResult(vote.job, vote.output, stdout, output_of(stdout))
+    story.found(output_words(step, result.value) or f"{len(stdout):,} bytes")
