@@ -1,0 +1,191 @@
+"""A policy is asked before a job starts, for each offer, at the provider and at the doors."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from dataclasses import replace
+
+import pytest
+from tests.support.policy_texts import ANYTHING, STAYS, authority, policy_text, rule, signed_order, signed_policy
+from tests.world.customers import InnerDoor
+from tests.world.holding import job_of, now_ms
+from tests.world.tenants import person, raw, restart
+from tests.world.test_contract_calls import KEEPER
+from tests.world.world import World, play
+
+from quorate import Job
+from quorate.client.credentials.cabinet import Cabinet
+from quorate.client.draft import Draft
+from quorate.client.keyring import Keyring
+from quorate.crypto.digests import blob_digest
+from quorate.crypto.vault import Vault
+from quorate.doors import verbs
+from quorate.doors.verbs.policies import adopt_policy
+from quorate.errors import JobError, NotAllowed, PolicyRefused, QuorateError, QuotaReached
+from quorate.model.cause import labels_of
+from quorate.model.grant import did_of
+from quorate.model.submission import Await
+from quorate.node.trust_folder import TrustFolder
+from quorate.policy.rulebook import Rulebook
+
+NOT_P00 = rule("not operator-0", deny='offer.operator == "operator-0"')
+
+
+def labelled(draft: Draft, **labels: str) -> Draft:
+    return replace(draft, labels=labels_of(labels))
+
+
+async def stand(world: World, *rules: str, version: int = 1, head: str = "") -> None:
+    await world.customers[0].policies.adopt(signed_policy(policy_text(*rules, version=version, head=head)))
+
+
+async def members(world: World, draft: Draft) -> set[str]:
+    """All who could have been drawn."""
+    client = world.customers[0]
+    assert (await client.wait(job := await client.submit(draft))).ok
+    return {world._names[entry.provider] for entry in (await client.receipt(job)).roster.entries}
+
+
+async def certified(world: World, regions: dict[str, str]) -> tuple[Cabinet, dict[str, str]]:
+    Keyring(world._folder / "ministry").begin(authority("ministry"), Vault.generate(os.urandom))
+    ministry, ids = Cabinet(world._folder, "ministry", lambda: now_ms(world)), {}
+    world.nodes[0].role.presentations.folder = TrustFolder(world._folder)
+    for name, region in regions.items():
+        provider = world.computers[name].role
+        ids[name] = ministry.issue("node", did_of(provider.node.node_id), {"region": region}).id
+        ministry.present(ids[name], ["region"])
+        (shown,) = (one.encode() for one in ministry.folder.shown(did_of(provider.node.node_id)))
+        await provider.node.ports.blobs.put_many([shown])
+        provider.node.put(lambda turn, one=provider, d=blob_digest(shown): one.promise.offer_credentials((d,), turn))
+    await asyncio.sleep(15)
+    return ministry, ids
+
+
+def test_restricted_data_stays_with_certified_providers_and_never_goes_elsewhere() -> None:
+    pytest.importorskip("openvc")
+
+    async def story(world: World) -> None:
+        client = world.customers[0]
+        ministry, ids = await certified(world, {"p00": "TG", "p01": "TG", "p02": "TG", "p03": "DE"})
+        await stand(world, ANYTHING, rule("stays in TG", deny=STAYS), head=f'issuers = ["{ministry.issuer().did}"]')
+        secret = labelled(world.draft(b"abc", private=True), data_class="restricted")
+        assert len(await members(world, world.draft(b"abc", private=True))) == 5
+        assert await members(world, secret) == {"p00", "p01", "p02"}
+        told = await client.explain((await client.list())[0].job)
+        assert [one.rule for one in told.removed] == ['policy "stays in TG"'] * 2
+        assert any('2 of 5 providers left out by togo@1, rule "stays in TG"' in one.text for one in told.notes)
+        ministry.revoke(ids["p02"])
+        with pytest.raises(QuorateError, match='rule policy "stays in TG" removed 3'):
+            await client.run(secret)
+
+    play(story, providers=5)
+
+
+def test_every_way_to_buy_keeps_to_the_policy() -> None:
+    async def story(world: World) -> None:
+        client = world.customers[0]
+        call = Job.builder().call(await client.contract(await client.deploy(KEEPER)), "keep").build()
+        await client.channels.open("p00", 1_000_000)
+        assert await members(world, world.draft(b"abc", "trust", private=True)) == {"p00"}
+        await stand(world, ANYTHING, NOT_P00)
+        await restart(world)
+        for draft in (world.draft(b"abc", "trust", private=True), job_of(b"abc", "auction"), world.draft(b"abc")):
+            assert "p00" not in await members(world, draft)
+        with pytest.raises(PolicyRefused, match="the ledger draws"):
+            await client.submit(call)
+        spares = rule("not operator-0", deny='!job.drawn_by_ledger && offer.operator == "operator-0"')
+        await stand(world, ANYTHING, spares, version=2)
+        assert (await client.run(call)).ok
+
+    play(story, providers=4)
+
+
+def test_the_client_gives_no_key_to_a_member_that_its_node_should_have_left_out() -> None:
+    async def story(world: World) -> None:
+        await stand(world, ANYTHING, NOT_P00)
+        world.nodes[0].role.node.policies.book = Rulebook()
+        with pytest.raises(PolicyRefused, match=r'member \w+ is refused by togo@1, rule "not operator-0"'):
+            await world.customers[0].submit(world.draft(b"abc", private=True))
+        await asyncio.sleep(5)
+        assert not world.computers["p00"].role.leases.live
+        assert (await world.customers[0].list())[0].state == "cancelled"
+
+    play(story, providers=3)
+
+
+def test_a_refused_job_never_starts_and_a_shadow_policy_only_records() -> None:
+    async def story(world: World) -> None:
+        client, ads = world.customers[0], labelled(world.draft(b"abc", "trust"), purpose="ads")
+        rules = ANYTHING, rule("no ads", deny='job.purpose == "ads"')
+        await stand(world, *rules, head="shadow = true")
+        assert (await client.wait(job := await client.submit(ads))).ok
+        assert any('in shadow mode: refused by togo@1, rule "no ads"' in one.text for one in (await client.explain(job)).notes)
+        await stand(world, *rules, version=2)
+        for deed in (client.quote(ads), client.submit_many([world.draft(b"abc", "trust"), ads])):
+            with pytest.raises(PolicyRefused, match='togo@2, rule "no ads"'):
+                await deed
+        assert len(await client.list()) == 1
+        lines = [one.outcome for one in (await client.access.log(20)).lines if one.verb == "policy at start"]
+        assert lines[0].startswith('refused by togo@2, rule "no ads"')
+
+    play(story, providers=1)
+
+
+def test_a_quota_limits_a_burst_until_an_order_raises_it() -> None:
+    async def story(world: World) -> None:
+        client, long = world.customers[0], labelled(job_of(b"long 40"), region="TG")
+        await client.policies.adopt(signed_policy(policy_text(ANYTHING, head="quota = { TG = 1 }", of="abc"), "ab"))
+        with pytest.raises(QuotaReached):
+            await client.submit_many([long, long])
+        first = await client.submit(long, "first")
+        assert await client.submit(long, "first") == first
+        with pytest.raises(QuotaReached, match="quota of TG: 1 at once") as full:
+            await client.submit(long)
+        assert full.value.retry_after_s
+        await client.submit(labelled(long, region="BJ"))
+        await client.policies.adopt(signed_order(now_ms(world) + 5_000, "ac"))
+        await client.submit(long)
+        await asyncio.sleep(5)
+        with pytest.raises(QuotaReached):
+            await client.submit(long)
+        await asyncio.sleep(120)
+        await client.submit(long)
+
+    play(story, providers=2)
+
+
+def test_a_provider_refuses_by_its_own_policy() -> None:
+    async def story(world: World) -> None:
+        client, draft = world.customers[0], world.draft(b"abc", "trust")
+        own = signed_policy(policy_text(ANYTHING, rule("no ads", deny='job.purpose == "ads"'), name="house"))
+        await InnerDoor(world.computers["p00"]).ask(adopt_policy, own.to_bytes())
+        await restart(world, "p00")
+        assert (await client.run(draft)).ok
+        job = await client.submit(labelled(draft, purpose="ads"))
+        with pytest.raises(JobError):
+            await client.wait(job)
+        assert 'its policy house@1, rule "no ads"' in (await client.explain(job)).members[0].said
+
+    play(story, providers=1)
+
+
+def test_the_doors_ask_who_may_read_which_result() -> None:
+    async def story(world: World) -> None:
+        ann, ben = await person(world, "ann", "research"), await person(world, "ben", "clinic")
+        only_keys = rule("no tokens", deny='job.data_class == "restricted" && reader.via != "session"')
+        await stand(world, ANYTHING, only_keys)
+        job = await ann.client.submit(labelled(world.draft(b"abc", "trust"), data_class="restricted"))
+        assert (await ann.client.wait(job)).decrypt() == b"cba"
+        waiting = Await((bytes.fromhex(job),), 0, final=False, results=True)
+        asks = [(verb, verbs.JobName(job[:8])) for verb in (verbs.result, verbs.receipt, verbs.job_secrets)]
+        for tenant in ("research", ""):
+            token = await world.customers[0].access.new_token(f"ci{tenant}", ["jobs:read", "results:read"], tenant=tenant)
+            door = InnerDoor(world.nodes[0], token=token.token, tcp=True)
+            for verb, ask in (*asks, (verbs.live, verbs.LogPlace(job)), (verbs.wait, waiting)):
+                with pytest.raises(NotAllowed, match='togo@1, rule "no tokens"'):
+                    await door.ask(verb, ask)
+            assert (await door.ask(verbs.status, verbs.JobName(job))).ended
+        assert (await raw(ben.door, verbs.result, verbs.JobName(job))).status == 404
+
+    play(story, providers=1)
