@@ -10,6 +10,7 @@ package, so it imports the node for annotations only. Each subject has a file, w
 
 from quorate.doors.verbs import (
     access,
+    audits,
     clauses,
     credentials,
     disputes,
@@ -118,6 +119,7 @@ __all__ = [
     "Verb",
     "access",
     "account",
+    "audits",
     "back_up",
     "backups",
     "cancel",
