@@ -51,8 +51,13 @@ def measured(prices: list[int]) -> tuple[float, float]:
     ours = [read_policy(text.encode())]
     forbids = (rule.replace("offer.", "context.offer.").replace("job.", "context.job.") for rule in DENIES)
     whoever = "(principal, action, resource)"
-    theirs = cedarpy.PolicySet.from_str(f"permit{whoever};" + "".join(f"forbid{whoever} when {{{one}}};" for one in forbids))
-    job, who = {name: JOB[name] for name in ("region", "data_class")}, {"principal": 'U::"a"', "action": 'A::"b"', "resource": 'R::"c"'}
+    theirs = cedarpy.PolicySet.from_str(
+        f"permit{whoever};" + "".join(f"forbid{whoever} when {{{one}}};" for one in forbids)
+    )
+    job, who = (
+        {name: JOB[name] for name in ("region", "data_class")},
+        {"principal": 'U::"a"', "action": 'A::"b"', "resource": 'R::"c"'},
+    )
     contexts = ({"job": job, "offer": {"base_micro": price, "proven": {"region": region}}} for price, region in pairs)
     requests = [who | {"context": context} for context in contexts]
     allowed = [one.allowed for one in decide_each(ours, "offer", JOB, offers)]

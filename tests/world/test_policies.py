@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import os
+import time
 from dataclasses import replace
 
 import pytest
 from tests.support.policy_texts import ANYTHING, STAYS, authority, policy_text, rule, signed_order, signed_policy
 from tests.world.customers import InnerDoor
 from tests.world.holding import job_of, now_ms
+from tests.world.offices import Office, step
 from tests.world.tenants import person, raw, restart
 from tests.world.test_contract_calls import KEEPER
 from tests.world.world import World, play
 
 from quorate import Job
+from quorate.clauses.entries import StepJudged, StepSubmitted, TextPublished
 from quorate.client.credentials.cabinet import Cabinet
 from quorate.client.draft import Draft
 from quorate.client.keyring import Keyring
@@ -22,7 +25,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.crypto.vault import Vault
 from quorate.doors import verbs
 from quorate.doors.verbs.policies import adopt_policy
-from quorate.errors import JobError, NotAllowed, PolicyRefused, QuorateError, QuotaReached
+from quorate.errors import BadText, JobError, NotAllowed, PolicyRefused, QuorateError, QuotaReached
 from quorate.model.cause import labels_of
 from quorate.model.grant import did_of
 from quorate.model.submission import Await
@@ -49,7 +52,8 @@ async def members(world: World, draft: Draft) -> set[str]:
 
 async def certified(world: World, regions: dict[str, str]) -> tuple[Cabinet, dict[str, str]]:
     Keyring(world._folder / "ministry").begin(authority("ministry"), Vault.generate(os.urandom))
-    ministry, ids = Cabinet(world._folder, "ministry", lambda: now_ms(world)), {}
+    issued_ms = min(now_ms(world), time.time_ns() // 1_000_000)  # the library refuses a date after its own today
+    ministry, ids = Cabinet(world._folder, "ministry", lambda: issued_ms), {}
     world.nodes[0].role.presentations.folder = TrustFolder(world._folder)
     for name, region in regions.items():
         provider = world.computers[name].role
@@ -68,7 +72,7 @@ def test_restricted_data_stays_with_certified_providers_and_never_goes_elsewhere
     async def story(world: World) -> None:
         client = world.customers[0]
         ministry, ids = await certified(world, {"p00": "TG", "p01": "TG", "p02": "TG", "p03": "DE"})
-        await stand(world, ANYTHING, rule("stays in TG", deny=STAYS), head=f'issuers = ["{ministry.issuer().did}"]')
+        await stand(world, ANYTHING, rule("stays in TG", deny=STAYS), head=f'issuers = ["{ministry.issuer().issuer}"]')
         secret = labelled(world.draft(b"abc", private=True), data_class="restricted")
         assert len(await members(world, world.draft(b"abc", private=True))) == 5
         assert await members(world, secret) == {"p00", "p01", "p02"}
@@ -120,7 +124,9 @@ def test_a_refused_job_never_starts_and_a_shadow_policy_only_records() -> None:
         rules = ANYTHING, rule("no ads", deny='job.purpose == "ads"')
         await stand(world, *rules, head="shadow = true")
         assert (await client.wait(job := await client.submit(ads))).ok
-        assert any('in shadow mode: refused by togo@1, rule "no ads"' in one.text for one in (await client.explain(job)).notes)
+        assert any(
+            'in shadow mode: refused by togo@1, rule "no ads"' in one.text for one in (await client.explain(job)).notes
+        )
         await stand(world, *rules, version=2)
         for deed in (client.quote(ads), client.submit_many([world.draft(b"abc", "trust"), ads])):
             with pytest.raises(PolicyRefused, match='togo@2, rule "no ads"'):
@@ -180,7 +186,9 @@ def test_the_doors_ask_who_may_read_which_result() -> None:
         waiting = Await((bytes.fromhex(job),), 0, final=False, results=True)
         asks = [(verb, verbs.JobName(job[:8])) for verb in (verbs.result, verbs.receipt, verbs.job_secrets)]
         for tenant in ("research", ""):
-            token = await world.customers[0].access.new_token(f"ci{tenant}", ["jobs:read", "results:read"], tenant=tenant)
+            token = await world.customers[0].access.new_token(
+                f"ci{tenant}", ["jobs:read", "results:read"], tenant=tenant
+            )
             door = InnerDoor(world.nodes[0], token=token.token, tcp=True)
             for verb, ask in (*asks, (verbs.live, verbs.LogPlace(job)), (verbs.wait, waiting)):
                 with pytest.raises(NotAllowed, match='togo@1, rule "no tokens"'):
@@ -189,3 +197,56 @@ def test_the_doors_ask_who_may_read_which_result() -> None:
         assert (await raw(ben.door, verbs.result, verbs.JobName(job))).status == 404
 
     play(story, providers=1)
+
+
+TWO_STEPS = step("flood") + step("loss", "steps.flood", "private = true")
+
+
+async def publish(office: Office, *rules: str, version: int = 1, head: str = "") -> None:
+    text = signed_policy(policy_text(*rules, version=version, head=head, of="abc"), "ab")
+    await office.publish(text.to_bytes())
+
+
+def test_a_step_after_a_refused_one_never_starts_and_old_decisions_can_be_made_again() -> None:
+    async def story(world: World) -> None:
+        office, no_floods = await Office(world).start(), rule("no floods", deny='job.step == "flood"')
+        picky = rule("not operator-0", deny='job.data_class == "restricted" && offer.operator == "operator-0"')
+        await office.enact(TWO_STEPS)
+        await publish(office, ANYTHING, picky)
+        await publish(office, ANYTHING, no_floods, version=2, head="shadow = true")
+        case = await office.ended("first")
+        assert case.state == "done"
+        assert ("4 of 5 providers", '1 left out: "not operator-0"') in [(one.what, one.how) for one in case.lines]
+        first = office.entries(StepJudged)[0]
+        assert (first.policy, first.shadow) == ("togo@1", ('refused by togo@2, rule "no floods"',))
+        for rules, steps in (((picky,), []), ((), ["loss"]), ((picky, no_floods), ["flood"])):
+            found = await office.compare_policy(policy_text(ANYTHING, *rules, version=9))
+            assert (found.decisions, [one.step for one in found.changes]) == (2, steps)
+        with pytest.raises(BadText):
+            await office.compare_policy(b"policy")
+        await publish(office, ANYTHING, no_floods, version=3)
+        assert (await office.ended("second")).state == "denied"
+        assert len(office.entries(StepSubmitted)) == len(await world.customers[0].list()) == 2
+        last = office.entries(StepJudged)[-1]
+        assert (last.step, last.allowed, last.policy, last.rule) == ("flood", False, "togo@3", "no floods")
+
+    play(story, providers=5)
+
+
+def test_a_step_waits_for_providers_and_for_its_quota_and_the_order_is_in_the_log() -> None:
+    async def story(world: World) -> None:
+        office = await Office(world).start()
+        await office.enact(step("flood"))
+        await publish(office, ANYTHING, rule("nobody", deny="true", at="offer"))
+        case = (await office.report("first")).case
+        await asyncio.sleep(20)
+        assert '4 of 4 providers left out by togo@1, rule "nobody"' in str(await office.case(case))
+        await publish(office, ANYTHING, version=2, head="quota = { TG = 0 }")
+        await asyncio.sleep(60)
+        assert "quota of TG: 0 at once" in str(await office.case(case))
+        assert not office.entries(StepSubmitted)
+        await office.publish((order := signed_order(now_ms(world) + 600_000, "bc")).to_bytes())
+        assert (await office.wait(case)).state == "done"
+        assert office.entries(TextPublished)[-1].digest == order.digest == office.entries(StepJudged)[-1].policies[-1]
+
+    play(story, providers=4)

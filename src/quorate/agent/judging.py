@@ -8,25 +8,27 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterator
-from dataclasses import replace
+from collections.abc import Iterator
 
 import msgspec
 
+from quorate.agent.shelf import TextShelf
 from quorate.agent.tools import AgentTools
 from quorate.clauses.case_state import Case, Judged, StepPermit, StepRun
+from quorate.clauses.demands import demands_at, presentations_for
 from quorate.clauses.entries import StepJudged, TextPublished, entry_of
 from quorate.client.draft import Draft
 from quorate.client.policies import Asked
 from quorate.credentials.dossier import dossier_of
 from quorate.model.policy_views import PolicyChange, PolicyComparison
+from quorate.node.trust_folder import TrustFolder
 from quorate.policy.facts import JobQuestion, job_facts
 from quorate.policy.read import Policy, read_policy
 from quorate.policy.review import differs, under
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import NO_POLICY
 from quorate.policy.starting import Judgement, judged, shadow_lines
-from quorate.texts.signed import SignedText, read_signed
+from quorate.texts.signed import read_signed
 from quorate.texts.strict import json_bytes
 from quorate.verify.methods import method_of
 
@@ -35,22 +37,22 @@ CHANGES_SHOWN = 1_000
 
 
 class Judge:
-    """`log_text` writes a text that stands on this machine into the log, unless it is there."""
-
-    def __init__(self, tools: AgentTools, log_text: Callable[[SignedText], Awaitable[object]]) -> None:
+    def __init__(self, tools: AgentTools, shelf: TextShelf) -> None:
         self._tools = tools
         self._policies = tools.client.policies
-        self._log_text = log_text
+        self._shelf = shelf
+        self._papers = TrustFolder(tools.folder.parents[1])
 
     async def judge(self, case: Case, run: StepRun, draft: Draft | None) -> Judged:
         """A payment has no draft. It is no job of the agent: the witnesses judge it by their own policies."""
         heading = case.heading(run.step.name, self._tools.now_ms())
         at_ms, book = heading["at_ms"], self._policies.book() if draft else Rulebook()
         for digest in (texts := book.in_force(at_ms)):
-            await self._log_text(book.texts[digest])
+            await self._shelf.log_rules(book.texts[digest])
         asked = await self._asked(case, run, draft, book) if draft else None
         found = judged(book, asked.question, at_ms) if asked else Judgement(NO_POLICY)
-        dossiers = (dossier_of(one, asked.trust, at_ms) for one in asked.presentations) if asked else ()
+        dossiers = self._demanded(case, run, at_ms)
+        dossiers += [dossier_of(one, asked.trust, at_ms) for one in asked.presentations] if asked else []
         entry = StepJudged(
             **heading,
             allowed=found.start.allowed or found.is_full,
@@ -67,9 +69,15 @@ class Judge:
         waits_for = found.line if found.is_full or is_short else ""
         return Judged(entry, StepPermit(found.start.policy, found.start.rule), waits_for)
 
-    def permitted(self, draft: Draft, run: StepRun) -> Draft:
-        """The job needs no further terms: node and client hold it to the policies by its labels."""
-        return replace(draft)
+    def _demanded(self, case: Case, run: StepRun, at_ms: int) -> list[bytes]:
+        """The dossiers of what the clause demands of its programs. Raises BadCredential or RevokedCredential."""
+        clause = self._shelf.clause(case.start.clause)
+        if not any(demands_at(clause, step := clause.step(run.step.name))):
+            return []
+        trust = self._papers.trust()
+        return [
+            dossier_of(one, trust, at_ms) for one in presentations_for(clause, step, self._papers.held(), trust, at_ms)
+        ]
 
     async def _asked(self, case: Case, run: StepRun, draft: Draft, book: Rulebook) -> Asked:
         job = job_facts(self._tools.client.placer.core(draft))

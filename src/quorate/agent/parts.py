@@ -41,7 +41,7 @@ class Agent:
         self.logbook = Logbook(tools)
         self.shelf, self.cases = TextShelf(tools), Cases(tools)
         self.intake = Intake(tools, self.shelf, self.cases)
-        judge, payer = Judge(tools, self.shelf.log_rules), Payer(tools, self.shelf, self.cases)
+        judge, payer = Judge(tools, self.shelf), Payer(tools, self.shelf, self.cases)
         self.workers = StepWorkers(tools, self.cases, StepJobs(tools, self.shelf), judge, payer)
         self.auditor = Auditor(tools, self.logbook, self.shelf)
         self.retention = Retention(tools, self.auditor, self.shelf, self.cases)

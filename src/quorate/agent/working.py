@@ -163,7 +163,7 @@ class StepWorkers:
         made = prepared.get(run.tries) or await self._jobs.prepared(case, run)
         if run.tries not in prepared and not await self._jobs.exists(case, run, made):
             return StepHeld(run.step.name, run.waits_for)  # the decision may be days old, so it is made again
-        return await self._jobs.submit(case, run, made._replace(draft=self._judge.permitted(made.draft, run)))
+        return await self._jobs.submit(case, run, made)
 
 
 def _leave(lines: Sequence[JobPlaces], place: str) -> None:

@@ -38,11 +38,10 @@ class PlannedStep(_Frozen, frozen=True):
 
 
 class StepPermit(_Frozen, frozen=True):
-    """The policy and rule that have allowed a step. `terms` are what its job must demand, in the judge's own form."""
+    """The policy and rule that have allowed a step."""
 
     policy: str = ""
     rule: str = ""
-    terms: bytes = b""
 
 
 class StepRun(_Frozen, frozen=True):

@@ -41,7 +41,9 @@ def check(file: TextFile, /, *, output: OutputOptions = PLAIN) -> int:
     if is_order(data := _completed(file, stand_ins=True), str(file)):
         order = read_order(data, str(file))
         order.require_running(_now_ms())
-        return _say(output, {"order": order.id, "raises": order.raises, "until_ms": order.until_ms}, f"good; {order.line}")
+        return _say(
+            output, {"order": order.id, "raises": order.raises, "until_ms": order.until_ms}, f"good; {order.line}"
+        )
     policy = read_policy(data, str(file))
     report = reviewed(policy, str(file))
     lines = [f"good; {policy.id} has {plural(len(policy.rules), 'rule')}; {plural(len(report.conflicts), 'conflict')}"]
@@ -215,7 +217,9 @@ def listing(*, of: Of = "", output: OutputOptions = PLAIN) -> int:
         views = foreground.ask(list_policies, None, process=of).texts
     if output.json or not views:
         return _say(output, {"texts": views}, "no policy stands, so nothing is refused: quorate policy publish FILE")
-    modes = (f"until {time_text(one.until_ms)}" if one.until_ms else "shadow" if one.shadow else "enforced" for one in views)
+    modes = (
+        f"until {time_text(one.until_ms)}" if one.until_ms else "shadow" if one.shadow else "enforced" for one in views
+    )
     rows = ((f"{one.name}@{one.version}", one.kind, mode, _signed(one)) for one, mode in zip(views, modes, strict=True))
     render.say_table(("name", "kind", "state", "signed"), rows)
     return 0

@@ -94,10 +94,8 @@ def offer_facts(offer: Offer, operator: str, claims: IssuersClaims) -> Fields:
 
 def proven_by(issuers: Iterable[str], claims: IssuersClaims) -> Fields:
     """A claim on which two trusted issuers disagree is not proven."""
-    found: Fields = {}
-    disputed = set()
-    for issuer in issuers:
-        for name, value in claims.get(issuer, {}).items():
-            if found.setdefault(name, value) != value:
-                disputed.add(name)
-    return {"region": ""} | ({name: found[name] for name in found if name not in disputed} if disputed else found)
+    said = [claims[issuer] for issuer in issuers if issuer in claims]
+    if len(said) == 1:
+        return {"region": "", **said[0]}
+    pairs = (pair for one in said for pair in one.items())
+    return {"region": ""} | {name: value for name, value in pairs if all(one.get(name, value) == value for one in said)}

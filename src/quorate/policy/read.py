@@ -13,7 +13,7 @@ import msgspec
 from quorate.errors import BadText, StaleText
 from quorate.policy.facts import BESIDE_JOB, SAMPLE, AskedAt
 from quorate.texts.authorities import Authorities, authorities_of, did_named
-from quorate.texts.cel import Condition, ConditionList, tokens_of
+from quorate.texts.cel import Condition, ConditionList, FirstYes, tokens_of
 from quorate.texts.strict import read_toml, time_ms, time_text, typed
 
 RULES_MAX = 64
@@ -62,10 +62,11 @@ class PolicyRule(NamedTuple):
 
 
 class RulesAt(NamedTuple):
-    """The rules of one place. They read only these `fields` of its own variable."""
+    """The rules of one place, those that deny first. They read only these `fields` of its own variable."""
 
     rules: tuple[PolicyRule, ...]
     conditions: ConditionList
+    first: FirstYes
     fields: tuple[str, ...]
 
 
@@ -198,7 +199,10 @@ def _reads(text: str, field: str) -> frozenset[tuple[str, str]]:
 
 
 def _rules_at(place: AskedAt, all_rules: tuple[PolicyRule, ...]) -> RulesAt:
-    rules, own = tuple(rule for rule in all_rules if place in rule.places), BESIDE_JOB[place]
+    rules = tuple(sorted((rule for rule in all_rules if place in rule.places), key=lambda rule: rule.allows))
+    conditions, own = [rule.condition for rule in rules], BESIDE_JOB[place]
     names = {name for rule in rules for variable, name in rule.reads if variable == own}
     fields = tuple(SAMPLE[own]) if "" in names else tuple(sorted(names))
-    return RulesAt(rules, ConditionList([rule.condition for rule in rules]), fields)
+    return RulesAt(
+        rules, ConditionList(conditions), FirstYes(conditions, sum(not rule.allows for rule in rules)), fields
+    )

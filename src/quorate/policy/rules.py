@@ -61,14 +61,20 @@ def decide_each(
 
 def _decisions(policy: Policy, at: AskedAt, job: Fields, others: Sequence[Fields | None]) -> list[Decision]:
     """Offers that differ only in what no rule reads are asked once."""
-    here, known, found = policy.at[at], dict[str, Decision](), []
+    here, own, known, found = policy.at[at], BESIDE_JOB[at], dict[str, Decision](), []
+    by_place = [
+        *(Decision(rule.allows, policy.id, rule.name) for rule in here.rules),
+        Decision(False, policy.id, SILENCE),
+    ]
     # `repr` escapes NUL and half characters. Only facts with them need the slow check of `texts.cel`.
     is_plain = "\\" not in repr(job)
     for other in others:
         seen = _seen(policy, here, other)
         if (decision := known.get(key := repr(seen))) is None:
-            said = _answers(here, at, job, seen, is_plain=is_plain and "\\" not in key)
-            decision = known[key] = _weighed(policy, here, said)
+            facts = {"job": job} if seen is None else {"job": job, own: seen}
+            place = here.first.place(facts) if is_plain and "\\" not in key else None
+            decision = _weighed(policy, here, here.conditions.answers(facts)) if place is None else by_place[place]
+            known[key] = decision
         found.append(decision)
     return found
 
@@ -80,11 +86,6 @@ def _seen(policy: Policy, here: RulesAt, other: Fields | None) -> Fields | None:
     if "proven" in here.fields:
         seen["proven"] = proven_by(policy.issuers, other.get("claims", {}))
     return seen
-
-
-def _answers(here: RulesAt, at: AskedAt, job: Fields, seen: Fields | None, *, is_plain: bool) -> Sequence[bool | Fault]:
-    facts = {"job": job} if seen is None else {"job": job, BESIDE_JOB[at]: seen}
-    return here.conditions.answers(facts, is_plain=is_plain)
 
 
 def _weighed(policy: Policy, here: RulesAt, said: Sequence[bool | Fault]) -> Decision:

@@ -111,6 +111,32 @@ class ConditionList:
         return [each.answer(facts, is_plain=is_plain) for each in self._conditions]
 
 
+class FirstYes:
+    """Finds the first yes among `conditions` in one call, and asks none after it. Those from `all_from` on are all
+    asked, so that a fault of any of them shows."""
+
+    def __init__(self, conditions: Sequence[Condition], all_from: int) -> None:
+        texts = [f"({each.text}\n)" for each in conditions]
+        chain = "".join(f"{text} ? {place + 1} : " for place, text in enumerate(texts[:all_from]))
+        bits = "".join(f" - ({text} ? {1 << place} : 0)" for place, text in enumerate(texts[all_from:]))
+        self._all_from = all_from
+        try:
+            self._program = _compiled(f"{chain}0{bits}", tuple(sorted({v for c in conditions for v in c.variables})))
+        except RuntimeError:  # each condition is one level deeper than the one before
+            self._program = None
+
+    def place(self, facts: Facts) -> int | None:
+        """The index of the first yes, or -1 without any. None after a fault, or if there are too many conditions.
+        `facts` must be plain."""
+        try:
+            found = self._program and self._program.eval(data=facts).plain_value()
+        except (RuntimeError, ValueError, TypeError, OverflowError):
+            return None
+        if type(found) is not int:
+            return None
+        return found - 1 if found >= 0 else self._all_from + (found & -found).bit_length() - 1
+
+
 def plain_facts(facts: Facts) -> dict[str, Any]:
     """The facts as dicts and lists, which the library wants. Raises ValueError for NaN, NUL and huge integers, and
     RecursionError for deep values."""

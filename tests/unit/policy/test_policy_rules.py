@@ -34,6 +34,16 @@ def test_a_deny_wins_in_any_order_and_silence_is_a_no() -> None:
     assert decide([policy(ANYTHING)], START) == Decision(True, "togo@1", "anything")
 
 
+@pytest.mark.parametrize("count", [3, 31])
+def test_the_first_deny_or_else_the_first_allow_is_named(count: int) -> None:
+    """So many rules no longer fit into one expression."""
+    allows = [rule(f"allow {n}", allow=f"job.replicas > {count - n}") for n in range(count)]
+    many = policy(*allows, *(rule(f"deny {n}", deny=f"job.budget_micro > {count - n}") for n in range(count)))
+    for n in range(count):
+        for field, name in (("replicas", "allow"), ("budget_micro", "deny")):
+            assert decide([many], Question("start", RESTRICTED | {field: count - n + 1}, None)).rule == f"{name} {n}"
+
+
 def test_every_policy_must_allow() -> None:
     for both in permutations((policy(ANYTHING), policy(rule("no", deny="true"), name="benin"))):
         assert decide(both, START) == Decision(False, "benin@1", "no")
