@@ -38,7 +38,7 @@ class Judgement(NamedTuple):
 
     @property
     def line(self) -> str:
-        gone = Counter(one.reason for one in self.offers if not one.allowed)
+        gone = Counter(one.reason for one in self.offers if not one.allowed and self.start.allowed)
         said = (f"{count} of {len(self.offers)} providers left out by {why}" for why, count in sorted(gone.items()))
         return "; ".join((self.start.line, *said))
 
