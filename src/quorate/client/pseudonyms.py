@@ -12,6 +12,7 @@ from quorate.client.client import aconnect
 from quorate.client.courier import Courier
 from quorate.client.keyring import PSEUDONYMS, USER, Keyring, pseudonym_folder, pseudonym_keyring
 from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import Identity
 from quorate.doors import verbs
 from quorate.errors import NameTaken, PolicyRefused, TooFewCredits
 from quorate.mail.orders import own_registration
@@ -58,21 +59,29 @@ def new_pseudonym(purpose: str, home: str | Path = "") -> IdentityView:
     return _view(site, purpose)
 
 
-async def fund_pseudonym(purpose: str, home: str | Path = "") -> None:
-    """Opens its account, and pays one allowance from the account of the user's own node. Each job names that node
-    anyway, so the payment shows nothing more. Raises TooFewCredits."""
+async def open_pseudonym(purpose: str, home: str | Path = "") -> Identity:
+    """Opens its account, so that it can be paid."""
     site = home_folder(str(home))
     keyring = pseudonym_keyring(site, purpose)
     if address_in(keyring.folder) or not (site / "node").is_dir():
         said, fix = "only for a pseudonym at your own node", f"quorate tenant join INVITATION --as {purpose}"
         raise PolicyRefused(said, field="name", fix=fix)
     identity, courier = keyring.identity(), Courier(site / DOOR)
-    async with await aconnect(site, "node") as node, await aconnect(site, pseudonym_folder(purpose)) as pseudonym:
+    async with await aconnect(site, pseudonym_folder(purpose)) as pseudonym:
         try:
-            await courier.ask(verbs.open_account, own_registration(identity, node.parties.network, secrets.token_bytes))
+            network = pseudonym.parties.network
+            await courier.ask(verbs.open_account, own_registration(identity, network, secrets.token_bytes))
         finally:
             await courier.close()
         await pseudonym.grants.address()
+    return identity
+
+
+async def fund_pseudonym(purpose: str, home: str | Path = "") -> None:
+    """Opens its account, and pays one allowance from the account of the user's own node. Each job names that node
+    anyway, so the payment shows nothing more. Raises TooFewCredits."""
+    identity = await open_pseudonym(purpose, home)
+    async with await aconnect(home_folder(str(home)), "node") as node:
         try:
             await node.send(ALLOWANCE_MICRO, identity.node_id.hex())
         except TooFewCredits:

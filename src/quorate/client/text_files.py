@@ -6,13 +6,16 @@ byte. Authorities on different machines pass both files on.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from pathlib import Path
 
 from quorate.clauses.clause import Clause
 from quorate.client.drafting.sources import content_of
+from quorate.crypto.signing import Identity
 from quorate.errors import TooFewSignatures
+from quorate.model.grant import did_of
 from quorate.model.units import MIB
-from quorate.texts.signed import ENVELOPE_BYTES_MAX, SignedText, read_signed
+from quorate.texts.signed import ENVELOPE_BYTES_MAX, Resolver, SignedText, read_signed
 from quorate.texts.strict import TEXT_BYTES_MAX
 
 FILE_BYTES_MAX = 32 * MIB
@@ -48,6 +51,12 @@ def signed_at(path: Path, payload_type: str, noun: str = "clause") -> SignedText
         said = "has changed since it was signed" if signatures_path(path).exists() else "is not signed"
         raise TooFewSignatures(said, field=str(path), fix=f"quorate {noun} sign {path} --as AUTHORITY")
     return text
+
+
+def own_name(identity: Identity, dids: Iterable[str], resolve: Resolver) -> str:
+    """The one of `dids` for which the identity can sign, such as a did:web. Else its own did:quorate."""
+    own = did_of(identity.node_id)
+    return next((did for did in dids if did == own or identity.bundle in resolve(did)), own)
 
 
 def files_beside(path: Path, clause: Clause, *, sealed: bool = True) -> dict[str, bytes]:

@@ -139,7 +139,7 @@ def _say_some(tried: list[TriedEvent]) -> None:
 def _checked_files(file: Path, clause: Clause) -> dict[str, str]:
     """The digests of the public files. Each program is checked as `quorate run` would check it."""
     from quorate.clauses.entries import file_name
-    from quorate.client.drafting.python.packing import Script, packed_script
+    from quorate.client.drafting.python.script import Script, packed_script
     from quorate.client.drafting.sources import module_of
     from quorate.client.text_files import files_beside
 
@@ -200,7 +200,7 @@ def sign(file: File, /, *, pin: bool = False, output: OutputOptions = PLAIN) -> 
 
     home, before = home_folder(), text_at(file)
     identity, data = keyring_of(home).identity(), _completed(file, before, home, pin=pin)
-    clause, resolve = read_clause(data, str(file)), TrustFolder(home).resolver(time.time_ns() // 1_000_000)
+    clause, resolve = read_clause(data, str(file)), TrustFolder(home).trust().resolver(time.time_ns() // 1_000_000)
     dids, needed = clause.authorities
     me = own_name(identity, dids, resolve)
     if me not in dids and clause.version == 1:
