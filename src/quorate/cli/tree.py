@@ -130,7 +130,14 @@ app.command(
 )
 app.command("quorate.cli.access.token:app", name="token", help="Let a program without a key use the node.")
 app.command("quorate.cli.compute:app", name="compute", help="The verbs of jobs once more: compute run is run.")
-app.command("quorate.cli.witness.cover:app", name="cover", help="Put money aside that witnesses pay out, once an event.")
+app.command("quorate.cli.clauses.clause:app", name="clause", help="Write, sign and publish rules that start jobs.")
+app.command("quorate.cli.clauses.event:app", name="event", help="Send a signed event to the clauses that wait for it.")
+app.command("quorate.cli.clauses.case:app", name="case", help="Follow what an event has started.")
+app.command("quorate.cli.clauses.audit:app", name="audit", help="Search and check the log of all cases.")
+app.command("quorate.cli.clauses.agent:app", name="agent", help="Start and stop the process that runs cases.")
+app.command(
+    "quorate.cli.witness.cover:app", name="cover", help="Put money aside that witnesses pay out, once an event."
+)
 app.command("quorate.cli.runtime:app", name="runtime", help="Install Python for the providers of this machine.")
 app.command("quorate.cli.market.function:app", name="function", help="Sell functions of installed Python packages.")
 app.command(
@@ -140,6 +147,12 @@ app.command(
 )
 app.command("quorate.cli.model:app", name="model", help="Test what a provider could learn from a split model.")
 app.command("quorate.cli.keys:app", name="key", help="Show your keys, make a pseudonym, or begin a new vault.")
+app.command(
+    "quorate.cli.credential:app",
+    name="credential",
+    help="Say who a node, a person, a program or a model is; check and revoke it.",
+)
+app.command("quorate.cli.policy:app", name="policy", help="Say by signed rules what may run where, and who reads it.")
 app.command("quorate.cli.tickets:app", name="ticket", help="Buy tickets that pay for jobs without your name.")
 app.command(
     "quorate.cli.grants:app", name="grant", help="Let another person open a result, or use a job, a blob or a function."

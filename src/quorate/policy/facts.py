@@ -6,11 +6,12 @@ exception: `offer.proven` always has `region`, and any other claim only if it wa
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import Any, Literal, TypeAlias
 
 import msgspec
 
+from quorate.credentials.checking import IssuersClaims
 from quorate.model.cause import LABELS
 from quorate.model.grant import did_of
 from quorate.model.job import JobCore
@@ -53,7 +54,6 @@ class JobQuestion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """All that is asked before a job starts. `open` counts the other jobs of its region that are under way. The log
     keeps this beside each decision, so that the decision can be made again."""
 
-    at_ms: int
     job: Fields
     open: int
     offers: tuple[Fields, ...]
@@ -76,7 +76,7 @@ def job_facts(core: JobCore) -> Fields:
     }
 
 
-def offer_facts(offer: Offer, operator: str, claims: Mapping[str, Fields]) -> Fields:
+def offer_facts(offer: Offer, operator: str, claims: IssuersClaims) -> Fields:
     """`claims` has what each issuer vouches for. Each policy makes `proven` of those that it trusts. If no ledger has
     proven the operator, the field is missing, and a rule that needs it fails."""
     return {
@@ -92,12 +92,10 @@ def offer_facts(offer: Offer, operator: str, claims: Mapping[str, Fields]) -> Fi
     }
 
 
-def proven_by(issuers: Iterable[str], claims: Mapping[str, Fields]) -> Fields:
+def proven_by(issuers: Iterable[str], claims: IssuersClaims) -> Fields:
     """A claim on which two trusted issuers disagree is not proven."""
-    found: Fields = {}
-    disputed = set()
-    for issuer in issuers:
-        for name, value in claims.get(issuer, {}).items():
-            if repr(found.setdefault(name, value)) != repr(value):
-                disputed.add(name)
-    return {"region": ""} | ({name: found[name] for name in found if name not in disputed} if disputed else found)
+    said = [claims[issuer] for issuer in issuers if issuer in claims]
+    if len(said) == 1:
+        return {"region": "", **said[0]}
+    pairs = (pair for one in said for pair in one.items())
+    return {"region": ""} | {name: value for name, value in pairs if all(one.get(name, value) == value for one in said)}

@@ -10,11 +10,11 @@ from typing import Annotated, Any, NamedTuple
 
 import msgspec
 
-from quorate.errors import BadText
+from quorate.errors import BadText, StaleText
 from quorate.policy.facts import BESIDE_JOB, SAMPLE, AskedAt
 from quorate.texts.authorities import Authorities, authorities_of, did_named
-from quorate.texts.cel import Condition, ConditionList, tokens_of
-from quorate.texts.strict import read_toml, time_ms, typed
+from quorate.texts.cel import Condition, ConditionList, FirstYes, tokens_of
+from quorate.texts.strict import read_toml, time_ms, time_text, typed
 
 RULES_MAX = 64
 ANY_REGION = "*"
@@ -62,10 +62,11 @@ class PolicyRule(NamedTuple):
 
 
 class RulesAt(NamedTuple):
-    """The rules of one place. They read only these `fields` of its own variable."""
+    """The rules of one place, those that deny first. They read only these `fields` of its own variable."""
 
     rules: tuple[PolicyRule, ...]
     conditions: ConditionList
+    first: FirstYes
     fields: tuple[str, ...]
 
 
@@ -102,6 +103,24 @@ class EmergencyOrder(NamedTuple):
     @property
     def id(self) -> str:
         return f"{self.name}@{self.version}"
+
+    @property
+    def line(self) -> str:
+        raised = ", ".join(f"{region} may have {jobs:,} jobs at once" for region, jobs in sorted(self.raises.items()))
+        return f"{raised} until {time_text(self.until_ms)}"
+
+    def require_running(self, now_ms: int) -> None:
+        if self.until_ms <= now_ms:
+            said = f"the order ended at {time_text(self.until_ms)}"
+            raise StaleText(said, field="until", fix="write a later date, and sign again")
+
+
+def unbound_names(data: bytes, file: str) -> list[str]:
+    """The authorities that are no DID, and not under [names] either."""
+    if is_order(data, file):
+        return []
+    keys = typed(read_toml(data, file), _PolicyKeys, file)
+    return [word for word in keys.authorities or () if word not in keys.names and not word.startswith("did:")]
 
 
 def is_order(data: bytes, file: str = "policy") -> bool:
@@ -180,7 +199,10 @@ def _reads(text: str, field: str) -> frozenset[tuple[str, str]]:
 
 
 def _rules_at(place: AskedAt, all_rules: tuple[PolicyRule, ...]) -> RulesAt:
-    rules, own = tuple(rule for rule in all_rules if place in rule.places), BESIDE_JOB[place]
+    rules = tuple(sorted((rule for rule in all_rules if place in rule.places), key=lambda rule: rule.allows))
+    conditions, own = [rule.condition for rule in rules], BESIDE_JOB[place]
     names = {name for rule in rules for variable, name in rule.reads if variable == own}
     fields = tuple(SAMPLE[own]) if "" in names else tuple(sorted(names))
-    return RulesAt(rules, ConditionList([rule.condition for rule in rules]), fields)
+    return RulesAt(
+        rules, ConditionList(conditions), FirstYes(conditions, sum(not rule.allows for rule in rules)), fields
+    )

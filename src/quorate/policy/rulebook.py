@@ -10,12 +10,13 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from quorate.errors import BadText, PolicyRefused, StaleText, TooLarge
+from quorate.model.policy_views import PolicyView
 from quorate.policy.read import ANY_REGION, EmergencyOrder, Policy, read_order, read_policy
 from quorate.texts.authorities import Authorities, require_successor
-from quorate.texts.signed import ORDER_TYPE, POLICY_TYPE, Resolver, SignedText, no_resolver, signers_of
-from quorate.texts.strict import time_text
+from quorate.texts.signed import ORDER_TYPE, POLICY_TYPE, Resolver, SignedText, no_resolver, read_signed, signers_of
 
 POLICIES_MAX, ORDERS_MAX = 16, 256
+NOBODY = Authorities((), 0)
 
 
 def content_of(text: SignedText) -> Policy | EmergencyOrder:
@@ -40,6 +41,14 @@ class Rulebook:
         for text in texts:
             book = book.taking(text)
         return book
+
+    @classmethod
+    def from_bytes(cls, data: bytes) -> Rulebook:
+        return cls.of(read_signed(line, None) for line in data.splitlines())
+
+    def to_bytes(self) -> bytes:
+        """One envelope a line."""
+        return b"".join(text.to_bytes() + b"\n" for text in self.texts.values())
 
     def __bool__(self) -> bool:
         return bool(self.policies)
@@ -70,6 +79,13 @@ class Rulebook:
 
     def authorities_for(self, content: Policy | EmergencyOrder) -> Authorities | None:
         return content.authorities if isinstance(content, Policy) else self._ruling(content.policy).authorities
+
+    def asked_to_sign(self, content: Policy | EmergencyOrder) -> tuple[Authorities, Authorities]:
+        """The authorities of a text, and those of the version that it replaces, as far as they are known here."""
+        is_policy = isinstance(content, Policy)
+        named = self._named(content.name if isinstance(content, Policy) else content.policy)
+        own = self.authorities_for(content) if is_policy or named else None
+        return own or NOBODY, (named[0].authorities if named else None) or NOBODY
 
     def checked(self, text: SignedText, now_ms: int, resolve: Resolver = no_resolver) -> tuple[str, ...]:
         """Those who stand behind a text that may join. Raises BadText, StaleText, TooFewSignatures or BadSignature."""
@@ -124,9 +140,7 @@ class Rulebook:
 
     def _require_new_order(self, new: EmergencyOrder, now_ms: int) -> None:
         policy = self._ruling(new.policy)
-        if new.until_ms <= now_ms:
-            said = f"the order ended at {time_text(new.until_ms)}"
-            raise StaleText(said, field="until", fix="write a later date, and sign again")
+        new.require_running(now_ms)
         if policy.authorities is None:
             fix = "raise the quota in a new version of the policy"
             raise PolicyRefused(f"{policy.id} names no authorities who could sign it", field="order", fix=fix)
@@ -144,3 +158,21 @@ def _require_newer(new: Policy | EmergencyOrder, old: Policy | EmergencyOrder) -
     if new.version <= old.version:
         said, fix = f"version {new.version} is not above {old.id}", f"write version = {old.version + 1}, and sign again"
         raise StaleText(said, field="version", fix=fix)
+
+
+def view_of(book: Rulebook, digest: str) -> PolicyView:
+    content = content_of(text := book.texts[digest])
+    dids, needed = book.authorities_for(content) or ((), 0)
+    signers = dict.fromkeys(one.keyid for one in text.signatures if one.keyid in dids or not dids)
+    return PolicyView(
+        kind="policy" if isinstance(content, Policy) else "order",
+        name=content.name,
+        version=content.version,
+        digest=digest,
+        shadow=isinstance(content, Policy) and content.shadow,
+        until_ms=0 if isinstance(content, Policy) else content.until_ms,
+        signers=tuple(signers),
+        authorities=dids,
+        needed=needed,
+        text=text.payload.decode(),
+    )

@@ -27,6 +27,8 @@ LEAVING = "leaving"
 RESERVATIONS = "reservations"
 FRIENDS = "friends"
 """And for the friends of a node."""
+POLICY = "policy"
+"""And for its policies."""
 ACCESS, REGISTRY = "access", "registry"
 """Every process also has a `Gatekeeper`, which knows who calls, and a `Registry` with its tokens."""
 TENANTS, GRANTS, ISSUER = "tenants", "grants", "issuer"
@@ -35,6 +37,7 @@ AGENT, RELAY = "agent", "relay"
 """An agent answers every role whose name begins with `agent`. The node has only a relay to it (`doors/relay.py`)."""
 LOG, ANCHORS = "agent log", "anchors"
 """The log is a part of the agent. Every node has the desk for anchors."""
+AUDIT, RETENTION, RERUN = "agent audit", "agent retention", "agent rerun"
 HEX = re.compile(r"[0-9a-f]+")
 JOBS_PER_POINT = 4
 """A question that names many jobs costs more, because the node reads each of them."""
@@ -117,6 +120,8 @@ class Verb(Generic[Q, A]):
             fix = f"ask a node that has the role {self.role}" + ": the founder's" * (self.role == "authority")
             raise PolicyRefused(f"this node cannot answer {self.name}", field="role", limit=self.role, fix=fix)
         run = partial(self._function, desks[self.role], caller)
+        if caller.via != "socket" and self.scope in _READING and desks[POLICY].book:
+            run = partial(desks[POLICY].reading, self.scope, caller, run)  # inside the guard, which hides others' jobs
         if caller.identities is None or self.guard is None:
             return run(ask)
         return self.guard(Visit(desks, caller, self, run), ask)
