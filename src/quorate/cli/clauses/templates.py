@@ -52,7 +52,9 @@ TEMPLATES = {
 def template_named(name: str) -> Template:
     if name not in TEMPLATES:
         fix = "; ".join(f"{each}: {template.purpose}" for each, template in TEMPLATES.items())
-        raise InvalidField(f"{name[:48]!r} is no template" if name else "missing", field="template", fix=f"name one. {fix}")
+        raise InvalidField(
+            f"{name[:48]!r} is no template" if name else "missing", field="template", fix=f"name one. {fix}"
+        )
     return TEMPLATES[name]
 
 

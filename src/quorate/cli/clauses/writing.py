@@ -20,9 +20,7 @@ if TYPE_CHECKING:
 File = Annotated[Path, Parameter(help="The file of the clause.")]
 EVENTS_BYTES_MAX = 64 << 20
 SHOWN_MAX = 3
-NO_MODEL = (
-    "no language model writes clauses here: none comes with this program, and people sign what a clause says word for word"
-)
+NO_MODEL = "no language model writes clauses here: none comes with this program, and people sign what a clause says word for word"
 
 
 def add_commands(app: App) -> None:
@@ -166,9 +164,13 @@ def _notes(file: Path, clause: Clause, digests: dict[str, str], unbound: list[st
         if step.kind == "pay"
     ]
     if clause.sealed_paths:
-        notes.append(f"no signature binds what is sealed, so whoever publishes chooses it: {', '.join(clause.sealed_paths)}")
+        notes.append(
+            f"no signature binds what is sealed, so whoever publishes chooses it: {', '.join(clause.sealed_paths)}"
+        )
     if unbound:
-        notes.append(f"not under [names] yet: {', '.join(unbound)}; `clause sign` adds your keys and covers of these names")
+        notes.append(
+            f"not under [names] yet: {', '.join(unbound)}; `clause sign` adds your keys and covers of these names"
+        )
     if changed := _changed(clause, digests):
         notes.append(f"{changed} has changed since its digest was written: quorate clause sign {file} --pin --as NAME")
     if (kept := kept_signatures(file)) and kept.digest != clause.digest:
@@ -205,7 +207,9 @@ def sign(file: File, /, *, pin: bool = False, output: OutputOptions = PLAIN) -> 
     me = own_name(identity, dids, resolve)
     if me not in dids and clause.version == 1:
         limit = ", ".join(map(clause.name_of, dids))
-        raise errors.BadText(f"{clause.name_of(me)} is no authority of {clause.id}", field="as", limit=limit, fix="--as NAME")
+        raise errors.BadText(
+            f"{clause.name_of(me)} is no authority of {clause.id}", field="as", limit=limit, fix="--as NAME"
+        )
     kept, text = kept_signatures(file), with_signatures(file, CLAUSE_TYPE, data).signed_by(identity, me)
     signers = [clause.name_of(did) for did in signers_of(text, resolve) if did in dids]
     if data != before:
@@ -221,7 +225,9 @@ def sign(file: File, /, *, pin: bool = False, output: OutputOptions = PLAIN) -> 
         return 0
     others = [name for name in map(clause.name_of, dids) if name not in signers]
     then = f"publish {file}" if len(signers) >= needed else f"sign {file} --as {others[0]}"
-    render.say(f"{clause.id} is signed by {len(signers)} of {len(dids)} authorities and needs {needed}; next: quorate clause {then}")
+    render.say(
+        f"{clause.id} is signed by {len(signers)} of {len(dids)} authorities and needs {needed}; next: quorate clause {then}"
+    )
     return 0
 
 
