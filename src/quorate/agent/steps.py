@@ -90,6 +90,9 @@ class StepJobs:
             **heading, job=job, program=program, private=step.private, inputs=prepared.inputs, opening=opening
         )
 
+    async def exists(self, case: Case, run: StepRun, prepared: PreparedStep) -> bool:
+        return await self._client.knows(case.client_key(run), prepared.draft)
+
     async def _submitted(self, draft: Draft, key: str) -> str:
         try:
             return await self._client.submit(draft, key)

@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 from quorate.client.access import BlockingAccess
 from quorate.client.anonymous import aconnect_anonymously, client_of_job
+from quorate.client.audits import BlockingAudits
 from quorate.client.channels import BlockingChannels
 from quorate.client.clauses import BlockingClauses
 from quorate.client.client import COLLUDERS_PER_MILLE, Client, Home, aconnect
@@ -106,6 +107,10 @@ class Quorate:
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join()
         self._loop.close()
+
+    @property
+    def audit(self) -> BlockingAudits:
+        return BlockingAudits(self._client.audit, self._run)
 
     @property
     def clauses(self) -> BlockingClauses:
