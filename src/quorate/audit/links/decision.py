@@ -9,17 +9,18 @@ from quorate.audit.links.claims import Vouched, check_credentials
 from quorate.audit.links.start import published_text
 from quorate.audit.links.story import Story
 from quorate.clauses.clause import Step
-from quorate.clauses.demands import demands_at
 from quorate.clauses.entries import StepJudged, TextPublished, TextWithdrawn
 from quorate.model.grant import did_of
 from quorate.policy.facts import JobQuestion, job_facts, offer_facts
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import NO_POLICY, Decision, decide_each
-from quorate.policy.starting import judged
+from quorate.policy.starting import judged, shadow_lines
 from quorate.receipt.exam import Exam, StepFailed, require, short
 from quorate.texts.strict import read_json, typed
 
 QUESTION_BYTES_MAX = 8 << 20
+JUDGING_MS = 10_000
+"""An entry has the time at which the decision was recorded. An order may have ended while it was made."""
 
 
 class Permit(NamedTuple):
@@ -63,29 +64,32 @@ class Rulebooks:
 
 def check_decision(story: Story, step: Step, entry: StepJudged, books: Collection[Rulebook]) -> Permit | None:
     """None if the step may not start."""
-    if not entry.allowed and not entry.policy:
-        require(any(demands_at(story.clause, step)), "the step is refused, and no rule or credential is in its way")
-        story.found(f"refused: {entry.rule}", is_shown=False)
-        return None
     if step.kind == "pay":  # it is no job of the office: each witness asks its own policy
         require(entry.allowed, "no policy of the office judges a payment")
         return Permit(Rulebook(), 0, entry.at_ms, NO_POLICY, check_credentials(story, step, entry, Rulebook()))
-    book = next((one for one in books if sorted(one.in_force(entry.at_ms)) == sorted(entry.policies)), None)
-    if book is None:
-        raise StepFailed("it names other policies and orders than those that stood")
+    book, at_ms = _standing(entry, books)
     question, vouched = _question(story, step, entry), check_credentials(story, step, entry, book)
     story.link = f"{step.name}: policy"
     for offer in question.offers if vouched.is_checked else ():
         require(
             offer.get("claims", {}) == vouched.of(offer.get("provider")), "an offer has other claims than are proven"
         )
-    again = judged(book, question, entry.at_ms)
+    again = judged(book, question, at_ms)
     require(entry.allowed == (again.start.allowed or again.is_full), f"the step is {again.start.line}")
     counted = (entry.providers, entry.left_out) == (again.providers, again.left_out)
     named = (entry.policy, entry.rule) == (again.start.policy, again.start.rule or "-")
     require(counted and named, f"the entry differs from the policy's answer: {again.line}")
+    require(entry.shadow == shadow_lines(book, question, at_ms), "the shadow policies answer otherwise")
     story.found(again.line)
-    return Permit(book, question.open, entry.at_ms, again.start, vouched) if again.start.allowed else None
+    return Permit(book, question.open, at_ms, again.start, vouched) if again.start.allowed else None
+
+
+def _standing(entry: StepJudged, books: Collection[Rulebook]) -> tuple[Rulebook, int]:
+    for at_ms in (entry.at_ms, entry.at_ms - JUDGING_MS):
+        for book in books:
+            if sorted(book.in_force(at_ms)) == sorted(entry.policies):
+                return book, at_ms
+    raise StepFailed("it names other policies and orders than those that stood")
 
 
 def check_permit(story: Story, permit: Permit, exam: Exam) -> None:
