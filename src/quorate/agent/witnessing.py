@@ -1,0 +1,126 @@
+"""Answers witnesses. Who is one is not the agent's choice: the cover of a clause names them on the ledger."""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+import msgspec
+
+from quorate.agent.cases import Cases
+from quorate.agent.logbook import Logbook
+from quorate.agent.paying import Payer
+from quorate.agent.shelf import TextShelf
+from quorate.agent.tools import AgentTools
+from quorate.audit.notes import checked_head, cosigned_at_s
+from quorate.clauses.case_state import Case, Objected, StepRun
+from quorate.clauses.clause import Clause
+from quorate.clauses.cover import CoverTerms, steps_deciding
+from quorate.clauses.entries import StepObjected
+from quorate.clauses.testimony import (
+    AboutStep,
+    Approving,
+    Cosigning,
+    DisclosureWish,
+    Objection,
+    disclosure_context,
+    opened_testimony,
+)
+from quorate.crypto.sealing import seal_to
+from quorate.errors import BadContract, BadSignature, Gone, LogForked, NotAllowed, NotFinished, UnknownContract
+from quorate.model.codec import decode
+from quorate.model.grant import account_of
+from quorate.model.outcome import Receipt
+from quorate.model.witness_views import CosignedNote, CosignedNotes, Heard
+from quorate.ports import Row
+
+COSIGNED = "cosigned"
+_Said = TypeVar("_Said", bound=AboutStep)
+
+
+class Witnessing:
+    def __init__(self, tools: AgentTools, shelf: TextShelf, cases: Cases, logbook: Logbook, payer: Payer) -> None:
+        self._tools, self._shelf, self._cases, self._logbook, self._payer = tools, shelf, cases, logbook, payer
+        saved = (msgspec.msgpack.decode(row, type=CosignedNote) for _, row in tools.store.scan(COSIGNED))
+        self._notes = {one.witness: one for one in saved}
+
+    def cosigned(self) -> CosignedNotes:
+        return CosignedNotes(tuple(self._notes[witness] for witness in sorted(self._notes)))
+
+    async def cosign(self, envelope: bytes) -> Heard:
+        """Only the newest of each witness is kept, and it makes no entry. An entry would need the next cosignature."""
+        log = self._logbook.log
+        witness, said = opened_testimony(envelope, Cosigning, log.key)
+        if witness not in self._notes and not await self._is_witness_of_any(witness):
+            raise _stranger(witness, "any clause of this agent")
+        head = checked_head(said.note.encode(), log.key)
+        if cosigned_at_s(said.note.encode(), said.key) is None:
+            raise BadSignature("has no cosignature under this key", field="note")
+        if head.size > len(log) or log.head(head.size) != head:
+            raise LogForked("the witness has cosigned another history of this log", field="note")
+        if witness in self._notes and self._notes[witness].size >= head.size:
+            return Heard(is_new=False)
+        self._notes[witness] = note = CosignedNote(witness, said.key, head.size, said.note, envelope)
+        await self._tools.journal.record(rows=[Row(COSIGNED, witness.encode(), msgspec.msgpack.encode(note))])
+        return Heard(is_new=True)
+
+    async def take_objection(self, envelope: bytes) -> Heard:
+        witness, said, terms, case = await self._heard(envelope, Objection)
+        self._shelf.clause(case.start.clause).step(said.step)
+        if case.ended_ms or case.is_waiting or case.attempt != said.attempt or witness in case.objectors:
+            return Heard(is_new=False)
+        heading, file = case.heading(said.step, self._tools.now_ms()), self._tools.files.put(envelope)
+        entry = StepObjected(**heading, witness=witness, rule=said.rule, envelope=file)
+        self._cases.tell(case.id, Objected(entry, terms.objections_needed))
+        await self._tools.journal.saved()
+        return Heard(is_new=True)
+
+    async def disclose(self, envelope: bytes) -> bytes:
+        """Only outputs are disclosed, and only while the payment is owed. Sealed inputs never are."""
+        _, said, _, case = await self._heard(envelope, DisclosureWish)
+        if _owed(case, said) is None:
+            raise NotFinished("this step owes nothing now", field="case", fix="ask when the log shows it as owed")
+        deciding = steps_deciding(self._shelf.clause(case.start.clause))
+        outputs = [output for name, output in case.outputs.items() if output.private and name in deciding]
+        files = [self._tools.files.get(output.file) for output in outputs]
+        if None in files:
+            raise Gone("an output of this case is no longer kept", field="case")
+        draw = self._tools.client.proposer.draw
+        return seal_to(said.seal_key, msgspec.msgpack.encode(files), disclosure_context(said), draw)
+
+    async def take_approval(self, envelope: bytes) -> Heard:
+        witness, said, _, case = await self._heard(envelope, Approving)
+        if (run := _owed(case, said)) is None or witness in run.approvers:
+            return Heard(is_new=False)
+        await self._payer.take(case, run, witness, decode(said.receipt, Receipt))
+        return Heard(is_new=True)
+
+    async def _heard(self, envelope: bytes, kind: type[_Said]) -> tuple[str, _Said, CoverTerms, Case]:
+        """The case is as it stands after the last await. Raises NotAllowed unless the signer is its witness."""
+        witness, said = opened_testimony(envelope, kind, self._logbook.log.key)
+        clause = self._shelf.clause(self._cases.named(said.case).start.clause)
+        terms = await self._terms(clause)
+        if terms is None or terms.seat_of(account_of(witness)) is None:
+            raise _stranger(witness, clause.id)
+        return witness, said, terms, self._cases.named(said.case)
+
+    async def _is_witness_of_any(self, witness: str) -> bool:
+        digests = {case.start.clause for case in self._cases.live.values()}
+        for clause in (*self._shelf.standing_clauses(), *map(self._shelf.clause, sorted(digests))):
+            if (terms := await self._terms(clause)) and terms.seat_of(account_of(witness)) is not None:
+                return True
+        return False
+
+    async def _terms(self, clause: Clause) -> CoverTerms | None:
+        try:
+            return await self._payer.terms(clause.steps[-1].contract) if clause.steps[-1].kind == "pay" else None
+        except (UnknownContract, BadContract):
+            return None
+
+
+def _owed(case: Case, said: AboutStep) -> StepRun | None:
+    run = case.run_of(said.step)
+    return run if run and run.stage == "owed" and case.attempt == said.attempt else None
+
+
+def _stranger(witness: str, of: str) -> NotAllowed:
+    return NotAllowed(f"{witness} is no witness of {of}", field="signer", fix="use the key that the cover names: --as")

@@ -1,0 +1,91 @@
+"""What a witness has agreed to, and what follows from it for a step and for a payment. Nothing here asks anybody.
+
+A clause is accepted by the digest of its text, which names authorities, senders, programs, cover and receiver. So no
+text that an office publishes by itself ever leads to an approval.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from quorate.clauses.clause import Clause, Step
+from quorate.clauses.cover import Cover, payout_of
+from quorate.clauses.entries import Entry, PaymentAsked
+from quorate.clauses.events import AHEAD_MS_MAX, Event
+from quorate.clauses.testimony import RULE_CHARACTERS_MAX
+from quorate.clauses.triggers import start_ms
+from quorate.errors import BadText
+from quorate.policy.facts import SAMPLE, JobQuestion
+from quorate.policy.read import Policy
+from quorate.policy.rulebook import Rulebook
+from quorate.policy.rules import decide_each
+from quorate.policy.starting import judged
+from quorate.texts.signed import Resolver, no_resolver
+from quorate.texts.strict import time_text
+
+
+@dataclass(frozen=True)
+class Charter:
+    """`clauses` are by their digests. `resolver` gives the keys of DIDs as of a time, from the witness's own papers."""
+
+    log_key: str
+    clauses: Mapping[str, Clause]
+    policies: tuple[Policy, ...] = ()
+    corrections: bool = True
+    resolver: Callable[[int], Resolver] = field(default=lambda at_ms: no_resolver)
+
+    def __post_init__(self) -> None:
+        for clause in self.clauses.values():
+            if clause.steps[-1].kind != "pay":
+                raise BadText("pays nothing, so it has no witnesses", field=clause.id, fix="leave it out")
+            if clause.on.kind == "after":
+                said = "starts after another case, and an office could make two such cases of one event"
+                raise BadText(said, field=clause.id, fix="pay in the clause that takes the signed event")
+        if shadow := next((policy for policy in self.policies if policy.shadow), None):
+            raise BadText("is a shadow policy, and a witness enforces its own", field=shadow.id, fix="remove `shadow`")
+
+
+def objection_to(
+    charter: Charter, clause: Clause, step: Step, asked: JobQuestion | None, theirs: Sequence[Policy]
+) -> str:
+    """The rule by which the witness refuses a step, or nothing. `asked` is the office's question to its own policies,
+    which are `theirs`. What the clause says of the job counts more than what the office says."""
+    said = asked.job if asked else {}
+    job = {name: said[name] if type(said.get(name)) is type(one) else one for name, one in SAMPLE["job"].items()}
+    job |= {"region": clause.region, "domain": clause.domain, "risk": clause.risk, "clause": clause.name}
+    job |= {"step": step.name, "data_class": step.data_class, "purpose": step.purpose, "private": step.private}
+    job |= {"here": step.kind == "pay", "drawn_by_ledger": step.kind == "call"}
+    question = JobQuestion(0, job, asked.open if asked else 0, asked.offers if asked else ())
+    own = judged(Rulebook(charter.policies), question)
+    refusals = [] if own.start.allowed else [own.start]
+    if own.offers:
+        allowed = decide_each(theirs, "offer", job, question.offers)
+        refusals += [mine for mine, other in zip(own.offers, allowed, strict=True) if other.allowed and not mine.allowed]
+    rule = refusals[0].reason if refusals else ""
+    return "".join(letter if " " <= letter <= "~" else "?" for letter in rule[:RULE_CHARACTERS_MAX])
+
+
+def refusal_of_time(clause: Clause, event: Event, since_ms: int, now_ms: int) -> str:
+    """The dates in a log are the office's word. Without its own clock, a witness would pay for a flood of ten years ago,
+    or for next year's runs of a schedule."""
+    if event.at_ms > now_ms + AHEAD_MS_MAX:
+        return f"the event is dated {time_text(event.at_ms)}, which is in the future"
+    if start_ms(clause, event, event.at_ms) < since_ms - clause.on.late_ms:
+        return f"the event of {time_text(event.at_ms)} was too old when this witness began; --since moves that time"
+    return ""
+
+
+def refusal_of_money(charter: Charter, cover: Cover, asked: PaymentAsked, entries: Sequence[Entry]) -> str:
+    """An event that has been paid gets more only as a correction: by a later attempt of the very case that paid it."""
+    payout = payout_of(asked)
+    if refusal := cover.refusal(payout):
+        return refusal
+    if (paid := cover.paid(payout.event)) is None:
+        return ""
+    if not cover.due_micro(payout):
+        return f"the event has got {paid.amount_micro:,} already"
+    earlier = (one.trail for one in entries if isinstance(one, PaymentAsked) and one.attempt < asked.attempt)
+    if paid.trail.hex() not in earlier:
+        return "the event was paid in another case: under another version, another clause or another log"
+    return "" if charter.corrections else "this witness approves no corrections"

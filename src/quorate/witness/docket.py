@@ -1,0 +1,87 @@
+"""Sorts the entries of a log by their cases, and says what a witness has to do."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import NamedTuple
+
+from quorate.clauses.entries import (
+    CaseEnded,
+    CaseRewound,
+    CaseStarted,
+    Entry,
+    LogOpened,
+    PaymentApproved,
+    PaymentAsked,
+    StepJudged,
+    StepObjected,
+    TextPublished,
+    TextWithdrawn,
+    entry_of,
+)
+from quorate.errors import BrokenLog
+
+
+class SeenCase(NamedTuple):
+    """`entries` are by their index in the log."""
+
+    start: CaseStarted
+    entries: dict[int, Entry]
+
+    @property
+    def present(self) -> list[Entry]:
+        """The entries of the last attempt."""
+        entries = list(self.entries.values())
+        return entries[max(at for at, one in enumerate(entries) if at == 0 or isinstance(one, CaseRewound)) :]
+
+    def decisions(self) -> list[StepJudged]:
+        """The last decision about each step that the office has let begin."""
+        return list({one.step: one for one in self.present if isinstance(one, StepJudged) and one.allowed}.values())
+
+    def has_word_of(self, witness: str) -> bool:
+        """Whether the log has an objection or an approval of this witness, in the last attempt."""
+        return any(isinstance(one, StepObjected | PaymentApproved) and one.witness == witness for one in self.present)
+
+
+class Docket:
+    """It keeps only indexes. `texts` are those of entry 0 and of all texts. `envelopes` has the file of each text.
+    `owing` has the index of the entry in which a case asks for money."""
+
+    def __init__(self, accepted: Collection[str]) -> None:
+        self._accepted = accepted
+        self.size = 0
+        self.texts: list[int] = []
+        self.envelopes: dict[str, str] = {}
+        self.places: dict[str, list[int]] = {}
+        self.open: dict[str, None] = {}
+        self.owing: dict[str, int] = {}
+
+    def take(self, data: bytes) -> str:
+        """Takes the next entry. Says what is odd about it, if anything."""
+        index, self.size = self.size, self.size + 1
+        try:
+            entry = entry_of(data)
+        except BrokenLog as fault:
+            return f"entry {index} {fault.message}"
+        if isinstance(entry, LogOpened | TextPublished | TextWithdrawn):
+            self.texts.append(index)
+        if isinstance(entry, TextPublished):
+            self.envelopes[entry.digest] = entry.envelope
+            if entry.text == "clause" and entry.digest not in self._accepted:
+                return f"{entry.name}@{entry.version} is not a text that this witness accepts; it approves none of its cases"
+        if isinstance(entry, CaseStarted) and entry.clause in self._accepted:
+            self.places.setdefault(entry.case, [])
+        if (case := getattr(entry, "case", "")) in self.places:
+            self._note(case, index, entry)
+        return ""
+
+    def _note(self, case: str, index: int, entry: Entry) -> None:
+        self.places[case].append(index)
+        if isinstance(entry, CaseStarted | CaseRewound):
+            self.open[case] = None
+        if isinstance(entry, CaseEnded):
+            self.open.pop(case, None)
+        if isinstance(entry, CaseEnded | CaseRewound):
+            self.owing.pop(case, None)
+        if isinstance(entry, PaymentAsked):
+            self.owing[case] = index
