@@ -148,6 +148,8 @@ def of_agent(scope: str, question: Any = None) -> Row:
 
 
 ROWS = {
+    "cosignatures": of_agent("public", {}),
+    **dict.fromkeys(("cosign", "object_to_step", "disclose", "hand_in_approval"), of_agent("public", b"{}")),
     **dict.fromkeys(("agent_state", "list_texts", "list_cases"), of_agent("clauses:read", {})),
     **dict.fromkeys(("log_state", "log_checkpoint"), of_agent("public", {})),
     "log_tile": of_agent("public", {"tile": "entries/000.p/1"}),

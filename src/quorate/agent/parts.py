@@ -25,6 +25,8 @@ from quorate.agent.working import StepWorkers
 from quorate.doors.verbs.credentials import AGENT_CREDENTIALS
 from quorate.doors.verbs.policies import AGENT_POLICY
 from quorate.doors.verbs.table import AGENT, LOG, Desks
+from quorate.agent.witnessing import Witnessing
+from quorate.doors.verbs.witnesses import WITNESSES
 from quorate.errors import WorldError
 
 log = logging.getLogger("quorate.agent")
@@ -45,6 +47,7 @@ class Agent:
             AGENT: AgentDesk(tools, self.shelf, self.cases, self.intake),
             AGENT_POLICY: judge,
             LOG: self.logbook,
+            WITNESSES: Witnessing(tools, self.shelf, self.cases, self.logbook, payer),
         }
 
     async def run(self, ready: Callable[[], None]) -> None:

@@ -1,4 +1,5 @@
-"""The last step of a case: the agent asks for a payment, and waits for it. It cannot move the money itself."""
+"""The last step of a case: the agent asks for a payment, and waits for it. It cannot move the money itself.
+It believes only receipts and the ledger."""
 
 from __future__ import annotations
 
@@ -11,11 +12,21 @@ from quorate.agent.tools import AgentTools
 from quorate.clauses.case_state import Case, StepGivenUp, StepHeld, StepRun, WitnessesCounted
 from quorate.clauses.clause import Step
 from quorate.clauses.conditions import Outputs, amount_of
-from quorate.clauses.cover import Cover, event_key, payout_of
-from quorate.clauses.entries import PaymentAsked, trail_of
+from quorate.clauses.cover import Cover, CoverTerms, event_key, payout_of
+from quorate.clauses.entries import PaymentApproved, PaymentAsked, PaymentMade, entry_bytes, entry_of, trail_of
 from quorate.clauses.events import Event
 from quorate.client.covers import read_cover
+from quorate.clauses.approvals import approval_in
+from quorate.errors import BadCommitment
+from quorate.model.codec import encode
+from quorate.model.outcome import Receipt
+from quorate.model.units import DAY_MS
+from quorate.ports import Row
 from quorate.texts.cel import Fault
+
+TRANSFERS = "transfer"
+OTHER_RECEIPTS_MS, PAYING_RECEIPT_MS = 600_000, DAY_MS
+"""How long a paid case waits for the receipts of the earlier votes, and for that of the vote that has paid."""
 
 
 def payment_asked(
@@ -59,6 +70,8 @@ class Payer:
 
     def __init__(self, tools: AgentTools, shelf: TextShelf, cases: Cases) -> None:
         self._tools, self._shelf, self._cases = tools, shelf, cases
+        self._terms: dict[str, CoverTerms] = {}
+        self._paid_since_ms: dict[bytes, int] = {}
 
     async def ask(self, case: Case, run: StepRun) -> PaymentAsked | StepGivenUp:
         clause = self._shelf.clause(case.start.clause)
@@ -69,9 +82,49 @@ class Payer:
         files, entries = CaseFiles(self._tools, clause, case), list(map(self._tools.journal.entry, case.entries))
         return payment_asked(case, step, files.event, files.seen, entries, self._tools.now_ms())
 
-    async def collect(self, case: Case, run: StepRun) -> StepHeld | StepGivenUp | None:
-        assert run.asked is not None
-        cover = await read_cover(self._tools.client, run.asked.contract)
+    async def terms(self, contract: str) -> CoverTerms:
+        """They never change, so the ledger is asked once."""
+        if contract not in self._terms:
+            self._terms[contract] = (await read_cover(self._tools.client, contract)).terms
+        return self._terms[contract]
+
+    async def take(self, case: Case, run: StepRun, witness: str, receipt: Receipt) -> None:
+        """Records an approval that its receipt proves. Call `terms` first. Raises BadCommitment."""
+        tools, asked = self._tools, run.asked
+        assert asked is not None
+        approval = approval_in(receipt, asked, tools.network)
+        if approval.witness != witness:
+            raise BadCommitment("is that of another account", field="approval")
+        heading, file = case.heading(asked.step, tools.now_ms()), tools.files.put(encode(receipt))
+        if approval.moved_micro:
+            made = PaymentMade(**heading, job=approval.job, to=asked.to, amount_micro=approval.moved_micro)
+            tools.journal.add(rows=[Row(TRANSFERS, _name(asked), entry_bytes(made))])
+        self._cases.tell(case.id, PaymentApproved(**heading, witness=witness, job=approval.job, receipt=file))
+        if (made_now := self._transfer(asked)) and len(run.approvers) + 1 >= self._terms[asked.contract].needed:
+            self._cases.tell(case.id, made_now)
+        await tools.journal.saved()
+
+    async def collect(self, case: Case, run: StepRun) -> StepHeld | StepGivenUp | PaymentMade | None:
+        """A witness that keeps its receipt to itself must not keep a paid case open for ever."""
+        asked, now_ms = run.asked, self._tools.clock.monotonic_ms()
+        assert asked is not None
+        cover = await read_cover(self._tools.client, asked.contract)
         case = self._cases.named(case.id)
-        present = case.run_of(run.step.name)
-        return news_of_cover(case, present, cover) if present and present.asked else None
+        if (present := case.run_of(run.step.name)) is None or present.asked != asked:
+            return None
+        if cover.paid((payout := payout_of(asked)).event) == payout:
+            waited_ms = now_ms - self._paid_since_ms.setdefault(_name(asked), now_ms)
+            if (made := self._transfer(asked)) and waited_ms >= OTHER_RECEIPTS_MS:
+                return made
+            if waited_ms >= PAYING_RECEIPT_MS:
+                said = "the ledger has paid, but no witness has handed in the receipt of the transfer"
+                return StepGivenUp(asked.step, "paid" if case.paid_micro else "done", said)
+        return news_of_cover(case, present, cover)
+
+    def _transfer(self, asked: PaymentAsked) -> PaymentMade | None:
+        row = self._tools.journal.load(TRANSFERS, _name(asked))
+        return made if row and isinstance(made := entry_of(row), PaymentMade) else None
+
+
+def _name(asked: PaymentAsked) -> bytes:
+    return f"{asked.case}/{asked.attempt}".encode()

@@ -77,6 +77,11 @@ def checked_head(note: bytes, key: str) -> TreeHead:
     return head
 
 
+def require_log_key(key: str) -> None:
+    """Raises InvalidField."""
+    _public_key(key, _LOG)
+
+
 def stated_head(note: bytes) -> TreeHead:
     """What the checkpoint says, without a look at its signatures."""
     return _parts(note)[0]

@@ -77,7 +77,7 @@ class OwnPolicies:
 
     def check(self, text: SignedText) -> tuple[str, ...]:
         """Raises BadText, StaleText, TooFewSignatures or BadSignature unless the text may stand."""
-        return self.book().checked(text, _now_ms(), self._trust().resolver(_now_ms()))
+        return self.book().checked(text, _now_ms(), self.trust().resolver(_now_ms()))
 
     async def adopt(self, text: SignedText) -> PolicyView:
         """Lets a policy or an order stand here, and at the user's own node. A tenant's holds for its client only."""
@@ -99,7 +99,7 @@ class OwnPolicies:
     async def question(self, job: Fields, issuers: Collection[str]) -> Asked:
         """What a policy would be asked about this job now. The credentials are checked here."""
         facts = await self._courier.ask(verbs.policy_facts, FactsWanted(job["region"]))
-        trust = self._trust()
+        trust = self.trust()
         held = [self._held(one, trust, issuers) for one in facts.offers]
         offers = (
             offer_facts(offer_of(one.offer), one.operator, claims_of(own.values(), "node"))
@@ -117,12 +117,12 @@ class OwnPolicies:
 
     def _claims(self, shown: Sequence[ShownOffer], issuers: Collection[str], offer: Offer) -> IssuersClaims:
         own = next((one for one in shown if offer_of(one.offer).provider == offer.provider), None)
-        return claims_of(self._held(own, self._trust(), issuers).values(), "node") if own else {}
+        return claims_of(self._held(own, self.trust(), issuers).values(), "node") if own else {}
 
     def _held(self, shown: ShownOffer, trust: Trust, issuers: Collection[str]) -> dict[str, Proved]:
         return holding(shown.presentations, did_of(offer_of(shown.offer).provider), trust, issuers, _now_ms())
 
-    def _trust(self) -> Trust:
+    def trust(self) -> Trust:
         return self._folder(self._home()).trust()
 
 

@@ -51,13 +51,15 @@ def objection_to(
 ) -> str:
     """The rule by which the witness refuses a step, or nothing. `asked` is the office's question to its own policies,
     which are `theirs`. What the clause says of the job counts more than what the office says."""
+    if step.kind == "pay":
+        return ""
     said = asked.job if asked else {}
     job = {name: said[name] if type(said.get(name)) is type(one) else one for name, one in SAMPLE["job"].items()}
     job |= {"region": clause.region, "domain": clause.domain, "risk": clause.risk, "clause": clause.name}
     job |= {"step": step.name, "data_class": step.data_class, "purpose": step.purpose, "private": step.private}
-    job |= {"here": step.kind == "pay", "drawn_by_ledger": step.kind == "call"}
-    question = JobQuestion(0, job, asked.open if asked else 0, asked.offers if asked else ())
-    own = judged(Rulebook(charter.policies), question)
+    job |= {"here": False, "drawn_by_ledger": step.kind == "call"}
+    question = JobQuestion(job, asked.open if asked else 0, asked.offers if asked else ())
+    own = judged(Rulebook(charter.policies), question, 0)
     refusals = [] if own.start.allowed else [own.start]
     if own.offers:
         allowed = decide_each(theirs, "offer", job, question.offers)

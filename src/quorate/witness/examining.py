@@ -8,6 +8,7 @@ import contextlib
 import msgspec
 
 from quorate.audit.check import CaseCheck, CaseRecords, check_case
+from quorate.audit.uses import kept_files
 from quorate.clauses.entries import PaymentAsked, StepJudged, file_name
 from quorate.clauses.events import read_event
 from quorate.clauses.testimony import DisclosureWish, disclosure_context, signed_testimony
@@ -97,7 +98,7 @@ class Examiner:
 
         entries = {index: self._history.entry(index) for index in (*self._docket.texts, *case.entries)}
         records = CaseRecords(entries, fetched, self._client.parties.network, self._charter.resolver)
-        wanted = [name for entry in case.entries.values() for name in files_named_by(entry)]
+        wanted = [name for entry in case.entries.values() for name in kept_files(entry)]
         while True:
             for name in wanted:
                 files[name] = files[name] if name in files else await self._office.file(name)

@@ -201,7 +201,7 @@ class Witness:
 
     async def _judge(self, case: SeenCase) -> None:
         name = case.start.case
-        if not case.has_word_of(self.did) and (found := await self._examiner.objection(case)):
+        if not case.has_word_of(self.did) and (found := await self._examiner.objection(case, case.decisions())):
             judged, rule = found
             about = {"log": self._charter.log_key, "case": name, "attempt": judged.attempt, "step": judged.step}
             await self._testify(witnesses.object_to_step, msgspec.convert({**about, "rule": rule}, Objection))

@@ -20,6 +20,7 @@ from quorate.doors.verbs import (
     policies,
     reservations,
     tickets,
+    witnesses,
 )
 from quorate.doors.verbs.admission import (
     invitation_named,
@@ -192,5 +193,6 @@ __all__ = [
     "tickets",
     "timeline",
     "wait",
+    "witnesses",
     "wrap",
 ]

@@ -1,0 +1,161 @@
+"""`quorate witness follow`: runs a witness in the foreground."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.witness.charter import Charter
+    from quorate.witness.following import Deed
+
+EXAMPLE = (
+    "quorate witness follow https://office.example:8443 --as auditor \\\n"
+    "    --log-key $KEY --clause flood.toml --policy mine.toml"
+)
+PAGE = epilogue(
+    EXAMPLE,
+    errors.UnreadableFile,
+    errors.InvalidField,
+    errors.BadText,
+    errors.BadContract,
+    errors.NotAllowed,
+    errors.MissingKey,
+    errors.LogForked,
+    *WORLD,
+)
+AUTHORITY_BYTES_MAX = 1 << 20
+
+app = App(name="witness", help="Follow the log of an office; approve its payments.", help_epilogue=PAGE)
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class FollowOptions:
+    """What a witness agrees to."""
+
+    log_key: str
+    """The key of the office's log. Get it from the office by another way than the URL."""
+    clause: tuple[Path, ...]
+    """A clause that you have read and accept, byte for byte. Repeat it for others, and for each new version."""
+    policy: tuple[Path, ...] = ()
+    """Your own policy. You object to each step that it refuses, and approve no payment after such a step."""
+    compare: tuple[Path, ...] = ()
+    """A file in which another witness's checkpoint arrives. It is read again at each look."""
+    no_corrections: bool = False
+    """Approve nothing more for an event that was paid, not even the difference after a rewind."""
+    since: Annotated[str, Parameter(show_default=False)] = ""
+    """Approve nothing for events that were too old at this time, such as 2026-03-01T00:00:00Z (default: your first
+    start)."""
+    authority: Annotated[Path | None, Parameter(show_default=False)] = None
+    """Certificates in PEM that vouch for the office's https (default: those of the system)."""
+
+
+@app.command(help_epilogue=PAGE)
+def follow(url: str, /, *, options: FollowOptions, output: OutputOptions = PLAIN) -> int:
+    """Follow a log until you are stopped: cosign it, object to steps, and approve payments from your own account.
+
+    It prints one line for each thing that it does. It ends by itself only when it has evidence of two histories.
+
+    Parameters
+    ----------
+    url
+        The node of the office: https://HOST:PORT, or unix:PATH on this machine.
+    """
+    import signal
+
+    charter = _charter(options)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    foreground.on_interruption("the witness has stopped; it goes on where it was when you start it again")
+    return foreground.with_client(lambda client: _follow(client, url, charter, options, output))
+
+
+def _charter(options: FollowOptions) -> Charter:
+    from quorate.audit.notes import require_log_key
+    from quorate.clauses.read import read_clause
+    from quorate.client.text_files import text_at
+    from quorate.policy.read import read_policy
+    from quorate.witness.charter import Charter
+
+    require_log_key(options.log_key)
+    clauses = [read_clause(text_at(path), str(path)) for path in options.clause]
+    policies = tuple(read_policy(text_at(path), str(path)) for path in options.policy)
+    return Charter(options.log_key, {one.digest: one for one in clauses}, policies, not options.no_corrections)
+
+
+async def _follow(client: Client, url: str, charter: Charter, options: FollowOptions, output: OutputOptions) -> int:
+    import contextlib
+    import dataclasses
+
+    from quorate.adapters.clock import SystemClock
+    from quorate.adapters.disk_folder import DiskFolder
+    from quorate.adapters.files import make_private_folder
+    from quorate.adapters.storage.sqlite import SqliteStore
+    from quorate.audit.ownership import log_id
+    from quorate.client.courier import Courier
+    from quorate.client.drafting.sources import content_of
+    from quorate.model.access import DoorAddress
+    from quorate.texts.strict import time_ms
+    from quorate.witness.following import Witness, WitnessTools
+    from quorate.witness.office import Office
+
+    pem = content_of(options.authority, "authority", AUTHORITY_BYTES_MAX) if options.authority else b""
+    courier = Courier(DoorAddress(url, authority=pem.decode(errors="replace")))
+    since_ms = time_ms(options.since, "since", errors.InvalidField) if options.since else None
+    await _require_seats(client, charter)
+    charter = dataclasses.replace(charter, resolver=lambda at_ms: client.policies.trust().resolver(at_ms))
+    folder = client.proposer.keyring.folder / "witness" / log_id(charter.log_key).hex()[:16]
+    make_private_folder(folder)
+    if not output.json:
+        render.note(f"your checkpoint and any evidence are kept in {folder}")
+    store = SqliteStore(folder / "store.db")  # its lock keeps a second process out of this folder
+    async with courier, contextlib.AsyncExitStack() as held:
+        held.push_async_callback(store.close)
+        tools = WitnessTools(
+            client,
+            Office(courier),
+            store,
+            DiskFolder(folder),
+            SystemClock(),
+            lambda deed: _say(deed, output),
+            lambda: _peers(options.compare),
+            since_ms,
+        )
+        await Witness(charter, tools).run()
+    return 0
+
+
+async def _require_seats(client: Client, charter: Charter) -> None:
+    from quorate.client.covers import read_cover
+
+    for clause in charter.clauses.values():
+        if (await read_cover(client, clause.steps[-1].contract)).terms.seat_of(client.parties.requester) is None:
+            said = f"the cover of {clause.id} does not name your key as a witness"
+            raise errors.NotAllowed(said, field="as", fix="choose the key that it names: --as NAME")
+
+
+def _peers(paths: tuple[Path, ...]) -> dict[str, bytes]:
+    """A file may arrive later."""
+    from quorate.audit.notes import NOTE_BYTES_MAX
+
+    found = {}
+    for path in (path for path in paths if path.is_file()):
+        with path.open("rb") as file:
+            found[f"the checkpoint in {path}"] = file.read(NOTE_BYTES_MAX + 1)
+    return found
+
+
+def _say(deed: Deed, output: OutputOptions) -> None:
+    if output.json:
+        render.say_json_line(deed)
+    else:
+        render.say(f"{deed.kind:<9} " + (f"case {deed.case[:8]}: " if deed.case else "") + deed.text)

@@ -1,0 +1,161 @@
+"""Witnesses in a world: production witnesses, each at a node of its own, on a line to an office that may lose or lie."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any
+
+from tests.support.memory_folder import MemoryFolder
+from tests.world.clock import Life, VirtualClock
+from tests.world.customers import customer
+from tests.world.disks import SyncedStore
+from tests.world.offices import ON_RAIN, Office, step
+from tests.world.world import World
+
+from quorate.audit.log import AuditLog
+from quorate.audit.notes import NoteSigner
+from quorate.clauses.cover import Cover, CoverTerms
+from quorate.clauses.read import read_clause
+from quorate.client.courier import Courier
+from quorate.client.covers import deploy_cover, fund_cover, read_cover
+from quorate.doors.verbs import Verb, logs
+from quorate.errors import NoNetwork
+from quorate.model.witness_views import Heard
+from quorate.policy.read import read_policy
+from quorate.texts.signed import read_signed
+from quorate.witness.charter import Charter
+from quorate.witness.following import Deed, Witness, WitnessTools
+from quorate.witness.office import Office as OfficeLine
+
+PAY = '[[step]]\nname = "pay"\npay = "cover"\nto = "farmers"\namount = "steps.loss.mm * 1000"\n'
+STEPS = step("mirror") + step("loss", "steps.mirror", "private = true") + PAY
+"""The event's reading comes back as a sealed result, and a thousand micro-credits are paid for each millimetre."""
+MOST = 500_000
+CAST = {"providers": 4, "nodes": 4, "strangers": 1}
+
+
+class Line(Courier):
+    """Loses so many questions, and as many answers. With `other_log`, the office shows that log instead of its own."""
+
+    def __init__(self, office: Office, name: str) -> None:
+        super().__init__(Path("door.sock"))
+        self.office, self.lost_per_mille = office, 0
+        self.deaf_to: Verb[Any, Any] | None = None
+        self.other_log: AuditLog | None = None
+        self.changed: Callable[[Verb[Any, Any], Any], Any] = lambda verb, answer: answer
+        self._dice = office.world.town.dice(f"line of {name}")
+
+    async def ask(self, verb: Verb[Any, Any], question: Any, wait_ms: int = 0) -> Any:
+        self._lose()
+        if verb is self.deaf_to:
+            return Heard(is_new=True)
+        if self.other_log and verb is logs.log_checkpoint:
+            return self.other_log.checkpoint().decode()
+        if self.other_log and verb is logs.log_tile:
+            return self.other_log.tile(f"tile/{question.tile}")
+        answer = await self.office.ask(verb, question)
+        self._lose()
+        return self.changed(verb, answer)
+
+    def _lose(self) -> None:
+        if self._dice.randrange(1000) < self.lost_per_mille:
+            raise NoNetwork("the line has lost it")
+
+
+class Outsider:
+    """The witness with the keys of one of the world's customers. Its store and folder outlive a kill."""
+
+    witness: Witness
+
+    def __init__(self, office: Office, place: int) -> None:
+        self.world, self._place, name = office.world, place, f"witness {place}"
+        self.identity = self.world.town.identities[self.world.town.customers[place]]
+        self.line, self.folder, self.life = Line(office, name), MemoryFolder(), Life(name)
+        self.deeds: list[Deed] = []
+        self.peers: dict[str, bytes] = {}
+        self._dice = self.world.town.dice(name)
+        self._store = SyncedStore(self.world.town.weather, self._dice, lambda row: None)
+        self._mortal = asyncio.ensure_future(self._end_with_story())
+
+    async def _end_with_story(self) -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await self.life.end()
+
+    def follow(self, *envelopes: bytes, policy: str = "", corrections: bool = True) -> None:
+        clauses = [read_clause(read_signed(one, None).payload) for one in envelopes]
+        policies = (read_policy(policy.encode()),) if policy else ()
+        key = self.line.office.agent_process.logbook.log.key
+        self._charter = Charter(key, {one.digest: one for one in clauses}, policies, corrections)
+        self.start()
+
+    def start(self) -> None:
+        world, keys = self.world, self.world.customers[self._place].proposer.keyring.folder
+        client = customer(world.nodes[self._place], self.identity, world.town.genesis, keys, self._dice)
+        line, clock = OfficeLine(self.line), VirtualClock()
+        tools = WitnessTools(client, line, self._store, self.folder, clock, self.deeds.append, lambda: self.peers)
+        self.witness, self.life = Witness(self._charter, tools), Life(self.life.name)
+        self.running = self.life.begin(self.witness.run())
+
+    async def kill(self) -> None:
+        """As by a power cut."""
+        self._store = self._store.crash()
+        await self.life.end()
+
+    def said(self, kind: str) -> str:
+        return "\n".join(deed.text for deed in self.deeds if deed.kind == kind)
+
+
+class Insured:
+    """An office, a cover that needs two of three witnesses, and the farmers who are paid."""
+
+    contract: str
+    envelope: bytes
+
+    def __init__(self, world: World, office: Office | None = None) -> None:
+        self.world, self.office = world, office or Office(world)
+        self.witnesses = [Outsider(self.office, place) for place in (1, 2, 3)]
+        self._farmers = world.town.identities[world.town.strangers[0]].node_id.hex()
+
+    async def begin(self, money: int, steps: str = STEPS, on: str = ON_RAIN, **more: Any) -> Insured:
+        client = self.world.customers[0]
+        self._had_micro = (await client.account(self._farmers)).balance_micro
+        terms = CoverTerms(tuple(one.identity.node_id[:16] for one in self.witnesses), 2, MOST)
+        self.contract = await deploy_cover(client, terms)
+        await self.fund(money)
+        self.office.names |= {"cover": self.contract, "farmers": self._farmers}
+        await self.office.start()
+        await self.office.enact(steps, on, **more)
+        self.envelope = self.office.clause(steps, on)
+        return self
+
+    def follow(self, *others: bytes, **more: Any) -> None:
+        for witness in self.witnesses:
+            witness.follow(self.envelope, *others, **more)
+
+    async def fund(self, money: int) -> None:
+        await fund_cover(self.world.customers[0], self.contract, money)
+
+    async def cover(self) -> Cover:
+        return await read_cover(self.world.customers[0], self.contract)
+
+    async def got(self) -> int:
+        """What the ledger says that the farmers have received."""
+        return (await self.world.customers[0].account(self._farmers)).balance_micro - self._had_micro
+
+    def second_history(self, entries: Sequence[bytes]) -> AuditLog:
+        """Other entries under the key of the office's log."""
+        agent = self.office.agent_process
+        seed = (agent.tools.folder / "log.key").read_bytes()
+        log = AuditLog(MemoryFolder(), NoteSigner(agent.logbook.log.origin, seed))
+        log.append(0, entries)
+        return log
+
+
+async def until(holds: Callable[[], object], within_s: float = 120) -> None:
+    async with asyncio.timeout(within_s):
+        while not holds():
+            await asyncio.sleep(0.2)
