@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
+from quorate.audit.check import CaseRecords, check_case
 from tests.support.long_mode import sample
 from tests.world.offices import Office, step
 from tests.world.weather import Weather
 from tests.world.witnesses import CAST, MOST, PAY, Insured, until
 from tests.world.world import World, play
 
-from quorate.audit.check import CaseRecords, check_case
 from quorate.audit.notes import TreeHead, check_growth, checked_head, cosigned_at_s
 from quorate.clauses import entries as told
 from quorate.clauses.approvals import APPROVE
@@ -91,7 +91,7 @@ def test_a_case_stays_owed_while_votes_or_money_lack_and_then_pays_once() -> Non
     play(story, **CAST)
 
 
-@pytest.mark.parametrize("seed", range(sample(1, 2)))
+@pytest.mark.parametrize("seed", range(sample(1, in_ci=3)))
 def test_with_losses_and_kills_each_event_is_paid_exactly_once(seed: int) -> None:
     readings = {f"ev-{number}": 121 + number for number in range(4)}
 

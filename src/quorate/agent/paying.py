@@ -9,6 +9,7 @@ from quorate.agent.cases import Cases
 from quorate.agent.findings import CaseFiles
 from quorate.agent.shelf import TextShelf
 from quorate.agent.tools import AgentTools
+from quorate.clauses.approvals import approval_in
 from quorate.clauses.case_state import Case, StepGivenUp, StepHeld, StepRun, WitnessesCounted
 from quorate.clauses.clause import Step
 from quorate.clauses.conditions import Outputs, amount_of
@@ -16,7 +17,6 @@ from quorate.clauses.cover import Cover, CoverTerms, event_key, payout_of
 from quorate.clauses.entries import PaymentApproved, PaymentAsked, PaymentMade, entry_bytes, entry_of, trail_of
 from quorate.clauses.events import Event
 from quorate.client.covers import read_cover
-from quorate.clauses.approvals import approval_in
 from quorate.errors import BadCommitment
 from quorate.model.codec import encode
 from quorate.model.outcome import Receipt
@@ -35,7 +35,9 @@ def payment_asked(
     """What happens to a run in the stage `asking`. `entries` are all that the case has until now."""
     amount = amount_of(step, event, outputs)
     if isinstance(amount, Fault):
-        return StepGivenUp(step.name, "failed", amount.reason)
+        # The words of a fault may quote a private output, and the log is public.
+        is_private = any(output.private for output in case.outputs.values())
+        return StepGivenUp(step.name, "failed", "`amount` has no answer" + ("" if is_private else f": {amount.reason}"))
     if not amount:
         return StepGivenUp(step.name, "paid" if case.paid_micro else "done", "nothing is owed")
     return PaymentAsked(

@@ -63,7 +63,9 @@ def objection_to(
     refusals = [] if own.start.allowed else [own.start]
     if own.offers:
         allowed = decide_each(theirs, "offer", job, question.offers)
-        refusals += [mine for mine, other in zip(own.offers, allowed, strict=True) if other.allowed and not mine.allowed]
+        refusals += [
+            mine for mine, other in zip(own.offers, allowed, strict=True) if other.allowed and not mine.allowed
+        ]
     rule = refusals[0].reason if refusals else ""
     return "".join(letter if " " <= letter <= "~" else "?" for letter in rule[:RULE_CHARACTERS_MAX])
 

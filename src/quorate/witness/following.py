@@ -193,7 +193,9 @@ class Witness:
         line = self.signer.cosignature(head, self._tools.clock.now_ms() // 1000)
         note = with_cosignatures(self.history.note, [line])
         self._tools.folder.write({NOTE_FILE: note})
-        await self._testify(witnesses.cosign, Cosigning(log=self._charter.log_key, key=self.signer.key, note=note.decode()))
+        await self._testify(
+            witnesses.cosign, Cosigning(log=self._charter.log_key, key=self.signer.key, note=note.decode())
+        )
         self._cosigned_size = head.size
         self._say("cosign", Deed("cosigned", "", f"{head.size:,} entries"))
 

@@ -9,6 +9,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
+from quorate.cli.clauses import rerun
 from quorate.cli.clauses.asking import AgentName, with_agent
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
@@ -24,6 +25,7 @@ app = App(
     help="A case is one event under one clause.",
     help_epilogue=epilogue("quorate case list\nquorate case show 7c1e --watch", *WORLD),
 )
+rerun.add_commands(app)
 
 
 @app.command(

@@ -1,0 +1,52 @@
+"""`quorate case rerun`: repeats a step, and compares the two outputs."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import render
+from quorate.cli.clauses.asking import AgentName
+from quorate.cli.clauses.audit import with_audits
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+
+
+def add_commands(app: App) -> None:
+    example = "quorate case rerun 7c1e --step flood\nquorate case rerun case.zip"
+    faults = (errors.RerunDiffers, errors.Gone, errors.UnknownCase, errors.InvalidField, errors.BadExport)
+    app.command(rerun, help_epilogue=epilogue(example, *faults, *WORLD))
+
+
+def rerun(
+    case: Annotated[str, Parameter(help="The id of a case, its first digits, or the zip of its export.")],
+    /,
+    *,
+    step: str = "",
+    attempt: int = 0,
+    agent: AgentName = "",
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Repeat a step with the same program, input, clock and random numbers, and compare the outputs.
+
+    For a case of your agent it is a new job, which you pay. For an export it runs on this machine, without a network.
+
+    Parameters
+    ----------
+    step
+        Its name (default: the last step with a verified result).
+    attempt
+        The attempt of a rewound case (default: the newest).
+    """
+    from quorate.audit.uses import date_of
+
+    view = with_audits(agent, lambda audits: audits.rerun(case, step, attempt))
+    if output.json:
+        render.say_json(view)
+    else:
+        where = f"job {view.job[:8]}" if view.job else "this machine"
+        first = f"job {view.first_job[:8]} on {date_of(view.first_ms)[:10]}"
+        render.say(f"same: step {view.step} gives {view.digest[:16]} at {where}, as at {first}")
+    return 0
