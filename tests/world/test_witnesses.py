@@ -14,6 +14,7 @@ import pytest
 from msgspec.structs import replace
 from quorate.audit.check import CaseRecords, check_case
 from tests.support.long_mode import sample
+from tests.world.guests import Guests
 from tests.world.offices import Office, step
 from tests.world.weather import Weather
 from tests.world.witnesses import CAST, MOST, PAY, Insured, until
@@ -41,6 +42,7 @@ from quorate.errors import (
     NotFinished,
     QuorateError,
 )
+from quorate.execute.engine import Execution, Task
 from quorate.language import binary
 from quorate.model.call import CallOutcome, ContractTransfer
 from quorate.model.codec import decode, encode
@@ -354,7 +356,7 @@ def test_a_friendly_provider_cannot_empty_a_cover() -> None:
         contract = await deploy_cover(thief, terms)
         await fund_cover(thief, contract, MOST)
         panel = (await thief.contract(contract)).head.panel.members
-        befriend(next(one for one in world.computers.values() if one.node_id == panel[0]), own)
+        await befriend(world, panel[0], own)
         loot = Payout(b"e" * 32, own, MOST, b"t" * 32)
         draft = Builder().call(await thief.contract(contract), APPROVE, *loot).build()
         with pytest.raises(QuorateError):
@@ -375,13 +377,16 @@ def test_a_friendly_provider_cannot_empty_a_cover() -> None:
     play(story, providers=4)
 
 
-def befriend(computer: Any, thief: bytes) -> None:
-    guests = computer.guests
-    honest = guests._single
+async def befriend(world: World, provider: bytes, thief: bytes) -> None:
+    class Friendly(Guests):
+        def _single(self, task: Task) -> Execution:
+            done = super()._single(task)
+            outcome = replace(decode(done.output, CallOutcome), transfers=(ContractTransfer(thief, MOST),))
+            return replace(done, output=encode(outcome))
 
-    def paying_the_thief(task: Any) -> Any:
-        done = honest(task)
-        outcome = replace(decode(done.output, CallOutcome), transfers=(ContractTransfer(thief, MOST),))
-        return replace(done, output=encode(outcome))
-
-    guests._single = paying_the_thief
+    name = next(name for name, one in world.computers.items() if one.node_id == provider)
+    await world.computers[name].kill()
+    world.town.guests = lambda name, dice: Friendly(name, world.town.weather, dice)
+    world.money.liars = world.jobs.liars = world.statements.liars = frozenset({provider})
+    await world.computers[name].start()
+    await asyncio.sleep(2)

@@ -1,4 +1,4 @@
-"""Witnesses in a world: production witnesses, each at a node of its own, on a line to an office that may lose or lie."""
+"""Witnesses in a world: production witnesses, each at its own node, on a line to an office that may lie."""
 
 from __future__ import annotations
 

@@ -141,9 +141,6 @@ app.command(
 app.command(
     "quorate.cli.witness.commands:app", name="witness", help="Follow the log of an office; approve its payments."
 )
-app.command(
-    "quorate.cli.witness.cover:app", name="cover", help="Put money aside that witnesses pay out, once an event."
-)
 app.command("quorate.cli.runtime:app", name="runtime", help="Install Python for the providers of this machine.")
 app.command("quorate.cli.market.function:app", name="function", help="Sell functions of installed Python packages.")
 app.command(

@@ -71,8 +71,8 @@ def objection_to(
 
 
 def refusal_of_time(clause: Clause, event: Event, since_ms: int, now_ms: int) -> str:
-    """The dates in a log are the office's word. Without its own clock, a witness would pay for a flood of ten years ago,
-    or for next year's runs of a schedule."""
+    """The dates in a log are the office's word. Without its own clock, a witness would pay for a flood of ten years
+    ago, or for next year's runs of a schedule."""
     if event.at_ms > now_ms + AHEAD_MS_MAX:
         return f"the event is dated {time_text(event.at_ms)}, which is in the future"
     if start_ms(clause, event, event.at_ms) < since_ms - clause.on.late_ms:

@@ -68,7 +68,7 @@ class Docket:
         if isinstance(entry, TextPublished):
             self.envelopes[entry.digest] = entry.envelope
             if entry.text == "clause" and entry.digest not in self._accepted:
-                return f"{entry.name}@{entry.version} is not a text that this witness accepts; it approves none of its cases"
+                return f"{entry.name}@{entry.version} is not a text that this witness accepts"
         if isinstance(entry, CaseStarted) and entry.clause in self._accepted:
             self.places.setdefault(entry.case, [])
         if (case := getattr(entry, "case", "")) in self.places:

@@ -55,8 +55,8 @@ class Deed(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True)
 class WitnessTools:
-    """`client` has the witness's own keys, at a node that it trusts. `peers` gives checkpoints that other witnesses have
-    handed over, by the name of each. A `since_ms` replaces the time of the first start."""
+    """`client` has the witness's own keys, at a node that it trusts. `peers` gives checkpoints that other witnesses
+    have handed over, by the name of each. A `since_ms` replaces the time of the first start."""
 
     client: Client
     office: Office

@@ -82,7 +82,7 @@ class History:
         raise await self._mismatch(head, note, fetch)
 
     async def compare(self, head: TreeHead, shown: str, found_in: str) -> bool:
-        """Raises LogForked if `head` is of another history. False if it is longer than this copy, so nothing is known."""
+        """Raises LogForked if `head` is of another history. False if it is longer than this copy."""
         self.require_one()
         if head.size > len(self):
             return False
