@@ -387,6 +387,6 @@ async def befriend(world: World, provider: bytes, thief: bytes) -> None:
     name = next(name for name, one in world.computers.items() if one.node_id == provider)
     await world.computers[name].kill()
     world.town.guests = lambda name, dice: Friendly(name, world.town.weather, dice)
-    world.money.liars = world.jobs.liars = world.statements.liars = frozenset({provider})
+    world.jobs._liars = frozenset({provider})
     await world.computers[name].start()
     await asyncio.sleep(2)

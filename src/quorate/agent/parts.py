@@ -15,6 +15,7 @@ from quorate.agent.auditor import Auditor
 from quorate.agent.cases import Cases
 from quorate.agent.credentials import CredentialDesk
 from quorate.agent.desk import AgentDesk
+from quorate.agent.exporting import Exporter
 from quorate.agent.intake import Intake
 from quorate.agent.judging import Judge
 from quorate.agent.logbook import Logbook
@@ -27,6 +28,7 @@ from quorate.agent.tools import AgentTools
 from quorate.agent.witnessing import Witnessing
 from quorate.agent.working import StepWorkers
 from quorate.doors.verbs.credentials import AGENT_CREDENTIALS
+from quorate.doors.verbs.exports import AGENT_EXPORT
 from quorate.doors.verbs.policies import AGENT_POLICY
 from quorate.doors.verbs.table import AGENT, AUDIT, LOG, RERUN, RETENTION, Desks
 from quorate.doors.verbs.witnesses import WITNESSES
@@ -50,6 +52,7 @@ class Agent:
         self.desks: Desks = {
             AGENT_CREDENTIALS: CredentialDesk(tools),
             AGENT: AgentDesk(tools, self.shelf, self.cases, self.intake),
+            AGENT_EXPORT: Exporter(tools, self.cases, self.logbook),
             AGENT_POLICY: judge,
             LOG: self.logbook,
             WITNESSES: Witnessing(tools, self.shelf, self.cases, self.logbook, payer),
