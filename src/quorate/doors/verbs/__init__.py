@@ -22,6 +22,7 @@ from quorate.doors.verbs import (
     policies,
     reservations,
     tickets,
+    witnesses,
 )
 from quorate.doors.verbs.admission import (
     invitation_named,
@@ -196,5 +197,6 @@ __all__ = [
     "tickets",
     "timeline",
     "wait",
+    "witnesses",
     "wrap",
 ]
