@@ -149,6 +149,8 @@ def of_agent(scope: str, question: Any = None) -> Row:
 
 
 ROWS = {
+    "cosignatures": of_agent("public", {}),
+    **dict.fromkeys(("cosign", "object_to_step", "disclose", "hand_in_approval"), of_agent("public", b"{}")),
     **dict.fromkeys(("agent_state", "list_texts", "list_cases"), of_agent("clauses:read", {})),
     **dict.fromkeys(("log_state", "log_checkpoint"), of_agent("public", {})),
     **dict.fromkeys(("search_log", "check_log"), of_agent("clauses:read", {})),
@@ -247,6 +249,7 @@ ROWS = {
     "list_policies": plain("node:operate"),
     "adopt_policy": Row("node:operate", lambda scene: b"{}", *["BadText"] * 4),
     "policy_facts": Row("jobs:read", lambda scene: FactsWanted()),
+    "export_case": of_agent("clauses:read", {"case": "7c1e"}),
     "compare_policy": of_agent("clauses:read", b"policy"),
     "friends": plain("node:operate"),
     "add_friend": Row("node:operate", lambda scene: FriendOrder("p00", vouch=True)),

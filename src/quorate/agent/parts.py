@@ -15,6 +15,7 @@ from quorate.agent.auditor import Auditor
 from quorate.agent.cases import Cases
 from quorate.agent.credentials import CredentialDesk
 from quorate.agent.desk import AgentDesk
+from quorate.agent.exporting import Exporter
 from quorate.agent.intake import Intake
 from quorate.agent.judging import Judge
 from quorate.agent.logbook import Logbook
@@ -24,10 +25,13 @@ from quorate.agent.retention import Retention
 from quorate.agent.shelf import TextShelf
 from quorate.agent.steps import StepJobs
 from quorate.agent.tools import AgentTools
+from quorate.agent.witnessing import Witnessing
 from quorate.agent.working import StepWorkers
 from quorate.doors.verbs.credentials import AGENT_CREDENTIALS
+from quorate.doors.verbs.exports import AGENT_EXPORT
 from quorate.doors.verbs.policies import AGENT_POLICY
 from quorate.doors.verbs.table import AGENT, AUDIT, LOG, RERUN, RETENTION, Desks
+from quorate.doors.verbs.witnesses import WITNESSES
 from quorate.errors import WorldError
 
 log = logging.getLogger("quorate.agent")
@@ -41,15 +45,17 @@ class Agent:
         self.logbook = Logbook(tools)
         self.shelf, self.cases = TextShelf(tools), Cases(tools)
         self.intake = Intake(tools, self.shelf, self.cases)
-        judge, payer = Judge(tools, self.shelf.log_rules), Payer(tools, self.shelf, self.cases)
+        judge, payer = Judge(tools, self.shelf), Payer(tools, self.shelf, self.cases)
         self.workers = StepWorkers(tools, self.cases, StepJobs(tools, self.shelf), judge, payer)
         self.auditor = Auditor(tools, self.logbook, self.shelf)
         self.retention = Retention(tools, self.auditor, self.shelf, self.cases)
         self.desks: Desks = {
             AGENT_CREDENTIALS: CredentialDesk(tools),
             AGENT: AgentDesk(tools, self.shelf, self.cases, self.intake),
+            AGENT_EXPORT: Exporter(tools, self.cases, self.logbook),
             AGENT_POLICY: judge,
             LOG: self.logbook,
+            WITNESSES: Witnessing(tools, self.shelf, self.cases, self.logbook, payer),
             AUDIT: self.auditor,
             RETENTION: self.retention,
             RERUN: Reruns(tools, self.auditor, self.shelf),

@@ -14,6 +14,7 @@ from quorate.doors.verbs import (
     clauses,
     credentials,
     disputes,
+    exports,
     friends,
     grants,
     logs,
@@ -21,6 +22,7 @@ from quorate.doors.verbs import (
     policies,
     reservations,
     tickets,
+    witnesses,
 )
 from quorate.doors.verbs.admission import (
     invitation_named,
@@ -140,6 +142,7 @@ __all__ = [
     "events",
     "evidence",
     "explain",
+    "exports",
     "friends",
     "genesis",
     "get_blob",
@@ -194,5 +197,6 @@ __all__ = [
     "tickets",
     "timeline",
     "wait",
+    "witnesses",
     "wrap",
 ]
