@@ -101,7 +101,7 @@ def test_only_the_browser_with_the_code_gets_in(board: Dashboard, jobs: dict[str
     with httpx2.Client(base_url=board.url, trust_env=False, timeout=PATIENCE_S) as stranger:
         for code in (board.code, ""):
             assert stranger.post("/enter", headers={"quorate-code": code}).status_code == 401
-        assert {stranger.get(path.format(job=jobs["done"])).status_code for path in PAGES} == {401}
+        assert {stranger.get(path.format(job=jobs["done"], case="7c1e")).status_code for path in PAGES} == {401}
         stranger.cookies = board.http.cookies  # as a server on another port gets them
         assert {stranger.post(path.format(job=jobs["done"])).status_code for path in BUTTONS} == {401}
         page = f"/jobs/{jobs['done']}"
@@ -247,7 +247,7 @@ def test_nonsense_is_refused_in_words(board: Dashboard) -> None:
     for value in ("", "\0/..", "9" * 500):
         fields = dict.fromkeys(names, value)
         for path in PAGES:
-            assert board.http.get(path.format(job="zz"), params=fields).status_code < 500, (path, value)
+            assert board.http.get(path.format(job="zz", case="zz"), params=fields).status_code < 500, (path, value)
         for path in BUTTONS.keys() - {"/node/drain"}:
             assert board.http.post(path.format(job="zz"), data=fields).status_code < 500, (path, value)
     broken = {"content-type": "multipart/form-data; boundary=x"}

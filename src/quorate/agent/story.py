@@ -115,7 +115,7 @@ class CaseStory:
 
         how = f"{entry.agreed} of {entry.asked} agree" + ", sealed" * step.private
         how += f"; {entry.reason}" if entry.reason else ""
-        return CaseLine("step", entry.step, _unless_gone(found), how, entry.attempt, job=entry.job)
+        return CaseLine("step", entry.step, _unless_gone(found), how, entry.attempt, job=entry.job, verified=True)
 
     def _paid(self, entry: told.PaymentMade) -> CaseLine:
         times = "once" if entry.amount_micro == self._case.paid_micro else f"in attempt {entry.attempt}"

@@ -23,10 +23,10 @@ from quorate.crypto.digests import blob_digest
 from quorate.dashboard.entry import Doorkeeper
 from quorate.dashboard.jinja_pages import html_of
 from quorate.dashboard.page import Asking, Download, Elsewhere, Headline, Page, PageAnswer
-from quorate.dashboard.pages import access, contracts, job, jobs, ledger, market, network, submit, verify
+from quorate.dashboard.pages import access, clauses, contracts, job, jobs, ledger, market, network, submit, verify
 from quorate.doors.problems import problem_of
 from quorate.doors.sites import SameSite
-from quorate.errors import InvalidField, NoNetwork, NotSignedIn, QuorateError, TooLarge, UnknownJob
+from quorate.errors import InvalidField, NoNetwork, NotSignedIn, QuorateError, TooLarge, UnknownCase, UnknownJob
 from quorate.model.job import INPUT_BYTES_MAX
 
 PageMaker = Callable[[Asking], Awaitable[PageAnswer]]
@@ -44,6 +44,9 @@ PAGES: Mapping[str, PageMaker] = {
     "/prices": market.prices,
     "/ledger": ledger.show,
     "/contracts": contracts.show,
+    "/clauses": clauses.listing,
+    "/clauses/cases/{case}": clauses.show_case,
+    "/clauses/cases/{case}/export": clauses.save_export,
     "/verify": verify.show,
     "/access": access.show,
 }
@@ -68,9 +71,9 @@ BUTTONS: Mapping[str, PageMaker] = {
     "/access/tokens/revoke": access.revoke_token,
     "/access/grants/end": access.end_grant,
 }
-DOWNLOADS = (job.save_result, job.save_log, job.save_receipt)
-OPENING = Page("frame", Headline("busy", "Opening the job"))
-"""What the cookie alone gets for a job. The script then asks again with the form key."""
+DOWNLOADS = (job.save_result, job.save_log, job.save_receipt, clauses.save_export)
+OPENING: Mapping[PageMaker, str] = {job.show: "Opening the job", clauses.show_case: "Opening the case"}
+"""What the cookie alone gets for a page with private results. The script then asks again with the form key."""
 STATIC = {"style.css": "text/css", "live.js": "text/javascript", "icon.svg": "image/svg+xml"}
 HEADERS = {
     "content-security-policy": "default-src 'none'; script-src 'self'; connect-src 'self'; style-src 'self'; "
@@ -86,6 +89,7 @@ TROUBLES: Mapping[type[QuorateError], str] = {
     NoNetwork: "Your node does not answer",
     NotSignedIn: "You are not signed in",
     UnknownJob: "There is no such job",
+    UnknownCase: "There is no such case",
 }
 
 
@@ -114,8 +118,8 @@ class _Site:
         is_form = request.method == "POST"
         form_key = request.headers.get("quorate-form", "" if is_form or handler in DOWNLOADS else None)
         self._keeper.require(request.cookies.get(_cookie_name(request), ""), form_key)
-        if form_key is None and handler is job.show:
-            return _response(request, OPENING)
+        if form_key is None and handler in OPENING:
+            return _response(request, Page("frame", Headline("busy", OPENING[handler])))
         try:
             given = await _form(request) if is_form else request.query_params.multi_items()
             fields = ImmutableMultiDict[str, str | UploadFile]([*given, *request.path_params.items()])

@@ -76,7 +76,8 @@ class EventAnswer(msgspec.Struct, frozen=True):
 
 class CaseLine(msgspec.Struct, frozen=True):
     """One line of a case's story: its trigger, a decision of policy, a step or a payment. `what` is the finding, and
-    `how` says who stands behind it. A line that is not `final` will still change."""
+    `how` says who stands behind it. A line that is not `final` will still change. Only a step that is
+    `verified` has a finding."""
 
     kind: Literal["trigger", "policy", "step", "payment", "late", "objection", "rewind"]
     name: str
@@ -85,6 +86,7 @@ class CaseLine(msgspec.Struct, frozen=True):
     attempt: Small
     final: bool = True
     job: str = ""
+    verified: bool = False
 
 
 class CaseView(msgspec.Struct, frozen=True):

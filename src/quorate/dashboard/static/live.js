@@ -153,7 +153,7 @@ document.addEventListener("click", async ({ target }) => {
 // A link cannot bring the form key, so the script fetches the file.
 document.addEventListener("click", async (event) => {
   const link = event.target.closest("a");
-  if (!/^\/jobs\/\w+\/\w+$/.test(link?.pathname)) return;
+  if (!/^\/(jobs|clauses\/cases)\/\w+\/\w+$/.test(link?.pathname)) return;
   event.preventDefault();
   try {
     const answer = await fetch(link.href, { headers: keyed() });
