@@ -33,7 +33,7 @@ PAY = '[[step]]\nname = "pay"\npay = "cover"\nto = "farmers"\namount = "steps.lo
 STEPS = step("mirror") + step("loss", "steps.mirror", "private = true") + PAY
 """The event's reading comes back as a sealed result, and a thousand micro-credits are paid for each millimetre."""
 MOST = 500_000
-CAST = {"providers": 4, "nodes": 4, "strangers": 1}
+CAST = {"providers": 4, "nodes": 4, "strangers": 1, "longest_s": 400}
 
 
 class Line(Courier):
@@ -96,7 +96,7 @@ class Outsider:
         world, keys = self.world, self.world.customers[self._place].proposer.keyring.folder
         client = customer(world.nodes[self._place], self.identity, world.town.genesis, keys, self._dice)
         line, clock = OfficeLine(self.line), VirtualClock()
-        tools = WitnessTools(client, line, self._store, self.folder, clock, self.deeds.append, lambda: self.peers)
+        tools = WitnessTools(client, line, self._store, self.folder, clock, self._note, lambda: self.peers)
         self.witness, self.life = Witness(self._charter, tools), Life(self.life.name)
         self.running = self.life.begin(self.witness.run())
 
@@ -104,6 +104,10 @@ class Outsider:
         """As by a power cut."""
         self._store = self._store.crash()
         await self.life.end()
+
+    def _note(self, deed: Deed) -> None:
+        print(self.life.name, deed)  # noqa: T201 (a test that fails shows it)
+        self.deeds.append(deed)
 
     def said(self, kind: str) -> str:
         return "\n".join(deed.text for deed in self.deeds if deed.kind == kind)

@@ -80,13 +80,13 @@ def follow(url: str, /, *, options: FollowOptions, output: OutputOptions = PLAIN
 
 
 def _charter(options: FollowOptions) -> Charter:
-    from quorate.audit.notes import require_log_key
+    from quorate.audit.notes import log_point
     from quorate.clauses.read import read_clause
     from quorate.client.text_files import text_at
     from quorate.policy.read import read_policy
     from quorate.witness.charter import Charter
 
-    require_log_key(options.log_key)
+    log_point(options.log_key)
     clauses = [read_clause(text_at(path), str(path)) for path in options.clause]
     policies = tuple(read_policy(text_at(path), str(path)) for path in options.policy)
     return Charter(options.log_key, {one.digest: one for one in clauses}, policies, not options.no_corrections)
