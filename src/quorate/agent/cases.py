@@ -100,11 +100,12 @@ class Cases:
                 self._step(self.live[case_id], CaseTick())
         self._let_in()
 
-    async def changed(self, case: Case, wait_s: float) -> None:
-        """Returns when the case differs from this state, or after the time."""
-        if self.named(case.id).changes == case.changes:
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._changed.setdefault(case.id, asyncio.Event()).wait(), wait_s)
+    async def changed(self, case_id: str, changes: int, wait_s: float) -> None:
+        """Returns when the case has more changes than these or has ended, or after the time."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(wait_s):
+                while case_id in self.live and self.live[case_id].changes <= changes:
+                    await self._changed.setdefault(case_id, asyncio.Event()).wait()
 
     def _step(self, case: Case, event: CaseEvent) -> None:
         after, entries = machine.step(case, event, self._tools.now_ms())

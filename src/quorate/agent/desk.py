@@ -83,8 +83,8 @@ class AgentDesk:
 
     async def case(self, ask: CaseName) -> CaseView:
         case = self._cases.named(ask.case)
-        if ask.wait_ms and case.changes <= ask.changes:
-            await self._cases.changed(case, ask.wait_ms / 1000)
+        if ask.wait_ms:
+            await self._cases.changed(case.id, ask.changes, ask.wait_ms / 1000)
         return await self._told(self._cases.named(case.id))
 
     async def rewind(self, order: RewindOrder) -> CaseView:

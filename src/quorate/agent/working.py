@@ -127,11 +127,8 @@ class StepWorkers:
             return await self._done(case, run, prepared)
         except (WorldError, TooFast) as fault:
             # While a job is being submitted, nobody knows whether it exists.
-            return (
-                None
-                if run.stage in _WITH_JOB
-                else StepHeld(run.step.name, fault.message if isinstance(fault, TooFast) else UNREACHED)
-            )
+            said = fault.message if isinstance(fault, TooFast) else UNREACHED
+            return None if run.stage in _WITH_JOB else StepHeld(run.step.name, said)
         except QuorateError as fault:
             if run.stage in ("judging", "starting", "asking"):
                 said = str(fault)[:500]

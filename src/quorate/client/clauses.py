@@ -22,6 +22,7 @@ from quorate.model.case_views import (
     TextOrder,
     TextView,
 )
+from quorate.model.json_form import EXACT_MAX
 from quorate.model.policy_views import PolicyComparison
 from quorate.model.workspace import RunFile
 from quorate.node.home import AGENT_SOCKET
@@ -90,7 +91,10 @@ class Clauses:
 
     async def wait(self, case: str) -> CaseView:
         """The case at its end."""
-        return [view async for view in self.watch(case)][-1]
+        while True:
+            view = await self.ask(verbs.show_case, verbs.CaseName(case_named(case), EXACT_MAX, WAIT_MS))
+            if view.ended:
+                return view
 
     async def rewind(self, case: str, step: str, reason: str) -> CaseView:
         """Goes on at `step` as a new attempt. Raises NotFinished while the case is open."""

@@ -35,7 +35,7 @@ class TextName(Parameters, frozen=True):
 
 
 class CaseName(Parameters, frozen=True):
-    """The answer waits up to `wait_ms` until the case has more `changes` than these."""
+    """The answer waits up to `wait_ms` until the case has more `changes` than these, or has ended."""
 
     case: CaseWord
     changes: Annotated[int, msgspec.Meta(ge=0, le=2**53 - 1)] = 0

@@ -1,7 +1,7 @@
 """Starts, finds and stops the agents of a site.
 
-Each has the record of its process in its own folder. While that record exists the agent is wanted: the supervisor starts
-it again after a crash, and when the site starts.
+Each has the record of its process in its own folder. While that record exists the agent is wanted: the supervisor
+starts it again after a crash, and when the site starts.
 """
 
 from __future__ import annotations
