@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import shutil
 from pathlib import Path
 
@@ -88,7 +89,7 @@ def test_an_agent_from_an_old_copy_does_not_start_and_a_lost_log_comes_back(tmp_
         office = await Office(world).start()
         await office.enact(step("a"))
         await office.kill()
-        folder, old_store = folder_of(office), office.store.crash()
+        folder, old_rows = folder_of(office), copy.deepcopy(office.store._kinds)
         shutil.copytree(folder, tmp_path / "old")
         await office.start()
         await office.ended("ev-1")
@@ -101,7 +102,7 @@ def test_an_agent_from_an_old_copy_does_not_start_and_a_lost_log_comes_back(tmp_
         assert office.agent_process.logbook.log.head() == head
         await office.kill()
 
-        office.store = old_store
+        office.store._kinds, office.store._sorted = old_rows, {}
         for said in ("the agent's store only 2", f"do not continue the {head.size} that are anchored"):
             with pytest.raises(ExceptionGroup) as refusal:
                 await office.start()

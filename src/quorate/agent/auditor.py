@@ -49,7 +49,7 @@ class Auditor:
             return content
         async with self.index() as index:
             deletions = entries_at(self._log, index.search({"kind": "deletion", "digest": name}, 1))
-        raise _gone(name, deletions)
+        raise gone(name, deletions)
 
     async def search(self, wanted: EntryFilter) -> FoundEntries:
         filters = msgspec.structs.asdict(wanted) | {"limit": 0, "kind": "" if wanted.kind == "any" else wanted.kind}
@@ -139,7 +139,8 @@ def files_of(shelf: TextShelf, digest: FileName) -> set[FileName]:
     return {*shelf.clause(digest).files.values(), *text.sealed.values()} if text.facts.kind == "clause" else set()
 
 
-def _gone(name: FileName, deletions: list[tuple[int, Entry]]) -> Gone:
+def gone(name: FileName, deletions: list[tuple[int, Entry]]) -> Gone:
+    """The error for a missing file. `deletions` are the entries that have deleted it, with their places."""
     if not deletions:
         return Gone(f"{name} {_LOST}", field="file", fix="put it back from a copy")
     place, entry = deletions[-1]

@@ -7,11 +7,18 @@ receipt has. So a program that reads either gives the same bytes a year later.
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from quorate.agent.auditor import Auditor
+from quorate.agent.auditor import Auditor, gone
+from quorate.audit.verify import ExportPins, check_export
+from quorate.audit.manifest import contents_of
+from quorate.audit.zips import unzipped
+from quorate.clauses.read import read_clause
+from quorate.clauses.entries import FileDeleted, TextPublished, entry_of
+from quorate.errors import BadExport, Gone
 from quorate.agent.drafts import run_builder
 from quorate.agent.shelf import TextShelf
 from quorate.agent.tools import AgentTools
@@ -33,7 +40,7 @@ from quorate.model.output import Output
 from quorate.model.workspace import RunFile
 from quorate.receipt.exam import Exam
 from quorate.receipt.verify import check_result
-from quorate.texts.signed import EVENT_TYPE, read_signed
+from quorate.texts.signed import CLAUSE_TYPE, EVENT_TYPE, read_signed
 
 WAIT_S = 30.0
 _SAME = (
@@ -95,8 +102,27 @@ async def repeated_step(
     return RepeatedStep(vote, _like(draft, exam.job.core), kept.canonical, exam.agreement.engine)
 
 
-async def rerun_here(step: RepeatedStep) -> RerunView:
-    """Runs the step on this machine, in the same jail as at a provider. It needs no network."""
+async def rerun_export(data: bytes, step_name: str = "", attempt: int = 0) -> RerunView:
+    """Repeats a step of an export on this machine, in the same jail as at a provider. It needs no network. The zip must
+    hold together, but only `quorate verify` says whose it is. Raises BadExport, Gone and RerunDiffers."""
+    if (report := check_export(data, ExportPins())).outcome == "invalid":
+        raise BadExport(report.line, field="export")
+    files = contents_of(unzipped(data)).files
+    named = (re.fullmatch(r"entries/([0-9]+)\.json", path) for path in files)
+    placed = sorted((int(found[1]), entry_of(files[found[0]])) for found in named if found)
+
+    async def read(name: FileName) -> bytes:
+        if (content := files.get(f"files/{name}")) is not None:
+            return content
+        if deletions := [each for each in placed if isinstance(each[1], FileDeleted) and each[1].file == name]:
+            raise gone(name, deletions)
+        raise Gone(f"{name} is not in this export", field="file", fix="ask for an export that discloses the step")
+
+    entries = [entry for _, entry in placed if getattr(entry, "case", "") == report.case]
+    digest = next(each.clause for each in entries if isinstance(each, CaseStarted))
+    text = next(each for _, each in placed if isinstance(each, TextPublished) and each.digest == digest)
+    clause = read_clause(read_signed(await read(text.envelope), CLAUSE_TYPE).payload)
+    step = await repeated_step(clause, entries, step_name, attempt, read)
     (ran,) = (await arun_here(step.draft)).elements
     files = tuple(RunFile(*each) for each in sorted(ran.files.items()))
     return step.compared(Output(ran.status, ran.exit_code, ran.written, files), "", "")

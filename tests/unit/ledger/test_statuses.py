@@ -30,6 +30,7 @@ from quorate.ledger.state import genesis_state, with_account, with_escrow, withd
 from quorate.ledger.status import NOT_YET, PRECEDENCE, Status
 from quorate.model.agreement import LedgerTrust
 from quorate.model.assignment import Assignment
+from quorate.model.anchor import LOGS_MAX, Anchor
 from quorate.model.channel import CHANNELS_MAX
 from quorate.model.claim import RoundAbort
 from quorate.model.codec import Value, decode
@@ -370,6 +371,22 @@ _of_channel(Status.VOUCHER_FOREIGN, lambda pipe: pipe.draw(pipe.voucher(20, chan
 _of_channel(Status.VOUCHER_TOO_HIGH, lambda pipe: pipe.draw(pipe.amount + 1))
 _of_channel(Status.WRONG_SIGNER, lambda pipe: pipe.draw(pipe.voucher(20, pipe.payee)))
 _of_channel(Status.NOT_AUTHORISED, lambda pipe: pipe.draw(20, "close"))
+
+
+@case(Status.TOO_MANY_LOGS)
+def _one_log_more() -> tuple[World, Identity, Value]:
+    world = World()
+    anchors = [Anchor(world.network, digest("log", bytes([at])), 1, digest("root"), ()) for at in range(LOGS_MAX + 1)]
+    assert {world.status(world.requester, anchor) for anchor in anchors[1:]} == {"ok"}
+    return world, world.requester, anchors[0]
+
+
+@case(Status.LOG_FORKED)
+def _another_root() -> tuple[World, Identity, Value]:
+    world = World()
+    anchor = Anchor(world.network, digest("log"), 1, digest("root"), ())
+    assert world.status(world.requester, anchor) == "ok"
+    return world, world.requester, msgspec.structs.replace(anchor, root=digest("another root"))
 
 
 @case(Status.TOO_MANY_CHANNELS)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
+from pathlib import Path
 from typing import Annotated
 
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import render
+from quorate.cli import foreground, render
 from quorate.cli.clauses.asking import AgentName
 from quorate.cli.clauses.audit import with_audits
 from quorate.cli.everywhere import PLAIN, OutputOptions
@@ -42,11 +44,21 @@ def rerun(
     """
     from quorate.audit.uses import date_of
 
-    view = with_audits(agent, lambda audits: audits.rerun(case, step, attempt))
+    if re.fullmatch("[0-9a-fA-F]+", case):
+        view = with_audits(agent, lambda audits: audits.rerun(case, step, attempt))
+    elif agent:
+        raise errors.ContradictoryOptions("an export runs without an agent", field="agent", fix="leave it out")
+    else:
+        from quorate.agent.rerun import rerun_export
+        from quorate.audit.zips import EXPORT_BYTES_MAX
+        from quorate.client.drafting.sources import content_of
+
+        data = content_of(Path(case), "case", EXPORT_BYTES_MAX)
+        view = foreground.run(lambda: rerun_export(data, step, attempt))
     if output.json:
         render.say_json(view)
     else:
-        where = f"job {view.job[:8]}" if view.job else "this machine"
+        where = f"in job {view.job[:8]}" if view.job else "on this machine"
         first = f"job {view.first_job[:8]} on {date_of(view.first_ms)[:10]}"
-        render.say(f"same: step {view.step} gives {view.digest[:16]} at {where}, as at {first}")
+        render.say(f"same: step {view.step} gives {view.digest[:16]} {where}, as in {first}")
     return 0

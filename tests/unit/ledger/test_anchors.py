@@ -1,0 +1,43 @@
+"""Anchors: the ledger dates a log, and takes no second history of it. `test_statuses.py` has the limit of logs."""
+
+from __future__ import annotations
+
+from tests.support.ledger_world import World
+
+from quorate.audit.tiles import new_tree
+from quorate.crypto.digests import digest
+from quorate.ledger.anchors import last_anchor
+from quorate.ledger.invariants import check
+from quorate.model.anchor import Anchor
+
+LOG = digest("log")
+ENTRIES = [b"entry %d" % index for index in range(9)]
+
+
+def anchor_of(world: World, entries: list[bytes], old_size: int) -> Anchor:
+    tree = new_tree()
+    tree.extend(entries)
+    return Anchor(world.network, LOG, len(tree), tree.root(), tree.growth(old_size))
+
+
+def test_only_a_log_that_continues_its_last_anchor_is_anchored_and_it_gets_the_time_of_its_block() -> None:
+    world = World(archived=True)
+    office, before_ms = world.requester, world.now
+    assert world.status(office, anchor_of(world, ENTRIES[:3], 0)) == "ok"
+    assert world.status(office, anchor_of(world, ENTRIES[:5], 3)) == "ok"
+    first = last_anchor(world.state, office.node_id, LOG)
+    assert first is not None
+    assert (first.anchored.height, before_ms <= first.anchored.time_ms <= world.now) == (world.state.height, True)
+
+    world.wait(5_000)
+    world.crash()
+    forged = [b"forged", *ENTRIES[1:]]
+    for entries, old_size in ((ENTRIES[:4], 3), (forged[:5], 5), (forged, 5), (forged, 0), (ENTRIES, 3)):
+        assert world.status(office, anchor_of(world, entries, old_size)) == "log_forked"
+    assert world.status(office, anchor_of(world, ENTRIES[:5], 5)) == "ok"
+    assert last_anchor(world.state, office.node_id, LOG) == first, "the same anchor keeps its first time"
+
+    assert world.status(world.providers[0], anchor_of(world, forged, 0)) == "ok", "that is another account's log"
+    assert world.status(office, anchor_of(world, ENTRIES, 5)) == "ok"
+    assert world.status(office, anchor_of(world, [], 0)) == "malformed"
+    check(world.state)
