@@ -18,12 +18,13 @@ from _machine import facts
 from quorate.adapters.disk_folder import DiskFolder
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.agent.journal import Journal
+from quorate.agent.logbook import BATCH_ENTRIES as BATCH
 from quorate.audit.index import LogIndex
 from quorate.audit.log import AuditLog
 from quorate.audit.notes import NoteSigner
 from quorate.clauses.entries import Entry, EntryLabels, StepInput, StepSubmitted, StepVoted, entry_bytes, file_name
 
-ENTRIES, BATCH = 100_000, 1_000
+ENTRIES = 100_000
 RATE_GOAL_MIN, INDEX_GOAL_S_MAX = 20_000, 30
 SIGNER = NoteSigner("office.example/log", bytes(32))
 
@@ -89,7 +90,9 @@ def main() -> None:
     made = list(entries())
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
-        figures = appended(folder / "log", made) | asyncio.run(through_journal(folder / "agent", made)) | indexed(folder)
+        figures = (
+            appended(folder / "log", made) | asyncio.run(through_journal(folder / "agent", made)) | indexed(folder)
+        )
         print(json.dumps({"figures": figures, "machine": facts(folder), "peers": {}}))
 
 

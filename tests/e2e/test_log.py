@@ -82,7 +82,7 @@ class Office(NamedTuple):
 
 @pytest.fixture(scope="module")
 def office() -> Iterator[Office]:
-    with running(switches=Switches(http=TcpDoor("127.0.0.1", 0))) as network:
+    with running(switches=Switches(door=TcpDoor("127.0.0.1:0"))) as network:
         client, owner = network.client(), Keyring(network.home / "client").identity()
         start_agent(network.home)
         text = CLAUSE.format(owner=did_of(owner.node_id), digest=file_name(DICE)).encode()
@@ -135,7 +135,9 @@ def test_go_reads_the_log_at_the_door_without_a_token(office: Office, tlog_check
 
 
 def test_the_commands_search_trace_and_check(office: Office) -> None:
-    found = json.loads(office.says("audit", "search", "--model", "dice.wasm", "--kind", "vote", "--since", "2020-01-01", "--json"))
+    found = json.loads(
+        office.says("audit", "search", "--model", "dice.wasm", "--kind", "vote", "--since", "2020-01-01", "--json")
+    )
     assert [entry["step"] for entry in found["entries"]] == ["roll", "hidden"]
     assert "parcels.csv from sealed" in office.says("audit", "lineage", office.case[:6])
     assert office.says("audit", "check").startswith("whole: 10 entries")

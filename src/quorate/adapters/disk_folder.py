@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from quorate.adapters.files import (
@@ -17,6 +17,7 @@ from quorate.adapters.files import (
 )
 
 _UNFINISHED = ".new"
+_OPEN_AT_ONCE = 64
 
 
 class DiskFolder:
@@ -32,14 +33,14 @@ class DiskFolder:
             raise world_error(fault, self._path / name, "reading") from None
 
     def write(self, files: Mapping[str, bytes]) -> None:
-        paths = {self._path / name: content for name, content in files.items()}
-        folders = {path.parent for path in paths}
+        paths = [(self._path / name, content) for name, content in files.items()]
+        folders = {path.parent for path, _ in paths}
         try:
             for folder in folders:
                 if not folder.exists():
                     make_private_folder(folder)
-            for path, content in paths.items():
-                _place(path, content)
+            for at in range(0, len(paths), _OPEN_AT_ONCE):
+                _place(paths[at : at + _OPEN_AT_ONCE])
             for folder in folders:
                 sync_folder(folder)
         except OSError as fault:
@@ -78,13 +79,16 @@ def _unfinished(path: Path) -> Path:
     return path.with_name(path.name + _UNFINISHED)
 
 
-def _place(path: Path, content: bytes) -> None:
-    fresh = _unfinished(path)
-    fresh.unlink(missing_ok=True)
-    descriptor = create_private_file(fresh)
-    try:
-        write_all(descriptor, content)
-        sync_descriptor(descriptor)
-    finally:
-        os.close(descriptor)
-    fresh.replace(path)
+def _place(files: Sequence[tuple[Path, bytes]]) -> None:
+    """Writes all files before it syncs the first, so that the file system can do most of its work for all together."""
+    with contextlib.ExitStack() as opened:
+        descriptors = []
+        for path, content in files:
+            _unfinished(path).unlink(missing_ok=True)
+            descriptors.append(create_private_file(_unfinished(path)))
+            opened.callback(os.close, descriptors[-1])
+            write_all(descriptors[-1], content)
+        for descriptor in descriptors:
+            sync_descriptor(descriptor)
+    for path, _ in files:
+        _unfinished(path).replace(path)

@@ -13,25 +13,34 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from quorate.agent.auditor import Auditor, gone
-from quorate.audit.verify import ExportPins, check_export
-from quorate.audit.manifest import contents_of
-from quorate.audit.zips import unzipped
-from quorate.clauses.read import read_clause
-from quorate.clauses.entries import FileDeleted, TextPublished, entry_of
-from quorate.errors import BadExport, Gone
 from quorate.agent.drafts import run_builder
 from quorate.agent.shelf import TextShelf
 from quorate.agent.tools import AgentTools
 from quorate.audit.differences import first_difference
 from quorate.audit.files import unsalted
+from quorate.audit.manifest import contents_of
+from quorate.audit.verify import ExportPins, check_export
+from quorate.audit.zips import unzipped
 from quorate.clauses.clause import Clause
 from quorate.clauses.conditions import event_input
-from quorate.clauses.entries import CaseStarted, Entry, FileName, StepInput, StepSubmitted, StepVoted, file_name
+from quorate.clauses.entries import (
+    CaseStarted,
+    Entry,
+    FileDeleted,
+    FileName,
+    StepInput,
+    StepSubmitted,
+    StepVoted,
+    TextPublished,
+    entry_of,
+    file_name,
+)
 from quorate.clauses.events import read_event
+from quorate.clauses.read import read_clause
 from quorate.clauses.step_files import KeptOutput
 from quorate.client.draft import Draft
 from quorate.client.here import arun_here
-from quorate.errors import BrokenLog, InvalidField, RerunDiffers
+from quorate.errors import BadExport, BrokenLog, Gone, InvalidField, RerunDiffers
 from quorate.model.audit_views import RerunOrder, RerunView
 from quorate.model.codec import decode, encode
 from quorate.model.job import JobCore

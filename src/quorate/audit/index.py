@@ -1,7 +1,7 @@
 """The index by which entries are found: an SQLite file that follows from the log alone.
 
-It has the labels of each entry and the digests that it names, never the entry itself. So it needs no syncs: an index
-that is damaged, or belongs to another history, is thrown away and made again.
+It has the labels of each entry and the digests that it names, never the entry itself. An index that is damaged, or
+belongs to another history, is thrown away and made again.
 """
 
 from __future__ import annotations
@@ -23,6 +23,8 @@ BATCH_ENTRIES = 2_048
 _SCHEMA = """
 PRAGMA journal_mode=WAL;
 PRAGMA synchronous=NORMAL;
+PRAGMA cache_size=-32000;
+PRAGMA wal_autocheckpoint=16000;
 CREATE TABLE IF NOT EXISTS entries (
     place INTEGER PRIMARY KEY, kind TEXT, at_ms INTEGER, name TEXT, clause TEXT, region TEXT, domain TEXT, risk TEXT,
     model TEXT, case_id TEXT, step TEXT, job TEXT);

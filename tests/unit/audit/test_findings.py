@@ -31,7 +31,9 @@ def paid_case() -> list[told.Entry]:
         told.CaseStarted(**of, clause=CLAUSE, trigger="event", source="rain", event_id="ev", event=EVENT),
         decision,
         told.StepSubmitted(**of, step="loss", job="aa", program=CODE, private=False, inputs=(rain,)),
-        told.StepVoted(**of, step="loss", job="aa", verified=True, agreed=4, asked=4, receipt="6" * 64, output=OUT, reason=""),
+        told.StepVoted(
+            **of, step="loss", job="aa", verified=True, agreed=4, asked=4, receipt="6" * 64, output=OUT, reason=""
+        ),
         replace(decision, step="pay"),
         told.PaymentAsked(**of, step="pay", contract="c", event="e", to="fund", amount_micro=7, trail="t"),
         told.PaymentApproved(**of, step="pay", witness="w", job="bb", receipt="7" * 64),
@@ -78,7 +80,10 @@ def test_a_payment_leads_back_to_its_trigger_and_a_program_on_to_the_payment() -
     links = links_of(list(enumerate(paid_case()))[2:])
     whole = "clause trigger decision code input run proof output decision payment proof payment end"
     assert " ".join(link.role for link in links_through(links, "bb")) == whole
-    assert " ".join(link.role for link in links_through(links, CODE[:4])) == "code run proof output payment proof payment end"
+    assert (
+        " ".join(link.role for link in links_through(links, CODE[:4]))
+        == "code run proof output payment proof payment end"
+    )
 
 
 def test_a_file_is_due_when_its_last_case_has_been_over_for_as_long_as_the_clause_says() -> None:

@@ -29,8 +29,8 @@ from quorate.ledger.quotas import REGISTRATIONS, used
 from quorate.ledger.state import genesis_state, with_account, with_escrow, withdrawn
 from quorate.ledger.status import NOT_YET, PRECEDENCE, Status
 from quorate.model.agreement import LedgerTrust
-from quorate.model.assignment import Assignment
 from quorate.model.anchor import LOGS_MAX, Anchor
+from quorate.model.assignment import Assignment
 from quorate.model.channel import CHANNELS_MAX
 from quorate.model.claim import RoundAbort
 from quorate.model.codec import Value, decode
