@@ -15,10 +15,13 @@ import msgspec
 
 from quorate.agent.tools import AgentTools
 from quorate.clauses.case_state import Case, Judged, StepPermit, StepRun
+from quorate.clauses.clause import Clause
+from quorate.clauses.demands import demands_at, presentations_for
 from quorate.clauses.entries import StepJudged, TextPublished, entry_of
 from quorate.client.draft import Draft
 from quorate.client.policies import Asked
 from quorate.credentials.dossier import dossier_of
+from quorate.errors import BadCredential, MissingExtra, RevokedCredential
 from quorate.model.policy_views import PolicyChange, PolicyComparison
 from quorate.policy.facts import JobQuestion, job_facts
 from quorate.policy.read import Policy, read_policy
@@ -37,7 +40,10 @@ CHANGES_SHOWN = 1_000
 class Judge:
     """`log_text` writes a text that stands on this machine into the log, unless it is there."""
 
-    def __init__(self, tools: AgentTools, log_text: Callable[[SignedText], Awaitable[object]]) -> None:
+    def __init__(
+        self, tools: AgentTools, log_text: Callable[[SignedText], Awaitable[object]], clause_of: Callable[[str], Clause]
+    ) -> None:
+        self._clause_of = clause_of
         self._tools = tools
         self._policies = tools.client.policies
         self._log_text = log_text
@@ -51,21 +57,33 @@ class Judge:
         asked = await self._asked(case, run, draft, book) if draft else None
         found = judged(book, asked.question, at_ms) if asked else Judgement(NO_POLICY)
         dossiers = (dossier_of(one, asked.trust, at_ms) for one in asked.presentations) if asked else ()
+        of_programs, lack = self._demanded(case, run, at_ms)
         entry = StepJudged(
             **heading,
-            allowed=found.start.allowed or found.is_full,
-            rule=found.start.rule or "-",
+            allowed=(found.start.allowed or found.is_full) and not lack,
+            rule=lack or found.start.rule or "-",
             policy=found.start.policy,
             policies=tuple(texts),
             question=self._tools.files.put(json_bytes(asked.question if asked else None)),
             providers=found.providers,
             left_out=found.left_out,
-            credentials=tuple(map(self._tools.files.put, dossiers)),
+            credentials=tuple(map(self._tools.files.put, (*dossiers, *of_programs))),
             shadow=shadow_lines(book, asked.question, at_ms) if asked else (),
         )
         is_short = draft is not None and found.left_out and found.providers < method_of(draft.proof).places
         waits_for = found.line if found.is_full or is_short else ""
         return Judged(entry, StepPermit(found.start.policy, found.start.rule), waits_for)
+
+    def _demanded(self, case: Case, run: StepRun, at_ms: int) -> tuple[list[bytes], str]:
+        """The dossiers of the programs that the step relies on, or else what is wrong with their credentials."""
+        clause, folder = self._clause_of(case.start.clause), self._tools.trusted
+        if not any(demands_at(clause, step := clause.step(run.step.name))):
+            return [], ""
+        try:
+            shown = presentations_for(clause, step, folder.held(), trust := folder.trust(), at_ms)
+        except (BadCredential, RevokedCredential, MissingExtra) as fault:
+            return [], f"{fault.field} {fault.message}".strip()[:200]
+        return [dossier_of(one, trust, at_ms) for one in shown], ""
 
     def permitted(self, draft: Draft, run: StepRun) -> Draft:
         """The job needs no further terms: node and client hold it to the policies by its labels."""

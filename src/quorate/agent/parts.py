@@ -38,7 +38,8 @@ class Agent:
         self.logbook = Logbook(tools)
         self.shelf, self.cases = TextShelf(tools), Cases(tools)
         self.intake = Intake(tools, self.shelf, self.cases)
-        judge, payer = Judge(tools, self.shelf.log_rules), Payer(tools, self.shelf, self.cases)
+        judge = Judge(tools, self.shelf.log_rules, self.shelf.clause)
+        payer = Payer(tools, self.shelf, self.cases)
         self.workers = StepWorkers(tools, self.cases, StepJobs(tools, self.shelf), judge, payer)
         self.desks: Desks = {
             AGENT_CREDENTIALS: CredentialDesk(tools),

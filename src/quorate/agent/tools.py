@@ -31,12 +31,12 @@ class AgentTools:
         self.journal = Journal(store)
         self.draw = client.proposer.draw
         self.resolve: Resolver = self._keys_of
-        self._trust = TrustFolder(folder.parents[1])
+        self.trusted = TrustFolder(folder.parents[1])
         self._latest_ms = entry_of(self.journal.entry(self.journal.size - 1)).at_ms if self.journal.size else 0
         self.files = LogFiles(DiskFolder(folder / "files"))
 
     def _keys_of(self, did: str) -> Sequence[bytes | KeyBundle]:
-        return self._trust.trust().resolver(self.now_ms())(did)
+        return self.trusted.trust().resolver(self.now_ms())(did)
 
     def now_ms(self) -> int:
         """It never goes back, also not over a restart. After the clock is set back, it stands still for that long. So

@@ -23,6 +23,7 @@ from quorate.crypto.did import did_key, parse_did_key
 from quorate.crypto.signing import UNDATED_MS
 from quorate.errors import BadCredential, PeerError, RevokedCredential
 from quorate.model.identity import KeyBundle, Suite
+from quorate.texts.strict import read_json, typed
 
 DOCUMENT_BYTES_MAX = 64 * 1024
 KEY, WEB = "did:key:", "did:web:"
@@ -94,12 +95,8 @@ def require_web(did: str) -> str:
 
 
 def read_document(data: bytes) -> DidDocument:
-    if len(data) > DOCUMENT_BYTES_MAX:
-        raise BadCredential(f"{len(data):,} bytes", field="DID document", limit=f"{DOCUMENT_BYTES_MAX:,} bytes")
-    try:
-        document = msgspec.json.decode(data, type=DidDocument)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as fault:
-        raise BadCredential(str(fault)[:200], field="DID document", fix="ask its owner for it again") from None
+    fields = read_json(data, "DID document", BadCredential, DOCUMENT_BYTES_MAX)
+    document = typed(fields, DidDocument, "DID document", BadCredential)
     require_web(document.id)
     if len({document.whole(key.id) for key in document.verification_method}) < len(document.verification_method):
         raise BadCredential("two keys have one id", field="DID document", fix="give each key its own")
@@ -150,12 +147,12 @@ def _as_did_key(key: DidKey) -> str:
 
 @lru_cache(maxsize=256)
 def _keys_in(did: str) -> tuple[bytes | KeyBundle, ...]:
-    """A component of a hybrid never stands alone."""
+    """A single Ed25519 key may be an identity or a plain key. A component of a hybrid never stands alone."""
     try:
         bundle = parse_did_key(did)
     except PeerError:
         return ()
-    return (bundle.ed25519,) if (bundle.suite, bundle.created_ms) == (Suite.ED25519, UNDATED_MS) else (bundle,)
+    return (bundle, bundle.ed25519) if (bundle.suite, bundle.created_ms) == (Suite.ED25519, UNDATED_MS) else (bundle,)
 
 
 def signing_key(did: str, key_id: str, documents: Documents) -> DidKey:

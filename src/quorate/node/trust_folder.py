@@ -20,7 +20,7 @@ from typing import TypeVar
 from quorate.adapters.files import make_private_folder, replace_file, world_error
 from quorate.credentials.checking import Trust, proved, signed_content, statuses_of
 from quorate.credentials.dids import DidDocument, document_bytes, read_document, require_no_step_back
-from quorate.credentials.tokens import LIST_BYTES_MAX, TYPE_PREFIX, presented, read_credential, read_list
+from quorate.credentials.tokens import LIST_BYTES_MAX, TYPE_PREFIX, ListText, presented, read_credential, read_list
 from quorate.errors import BadCredential, InvalidField
 
 SHOWN_MAX = 4
@@ -34,6 +34,10 @@ def _text(data: bytes) -> str:
 def _credential(data: bytes) -> str:
     read_credential(text := _text(data))
     return text
+
+
+def _list(data: bytes) -> ListText:
+    return read_list(_text(data))
 
 
 def _name(text: str) -> str:
@@ -63,7 +67,9 @@ class TrustFolder:
         for name, _, _ in self._entries(ending):
             try:
                 with suppress(FileNotFoundError), (self.path / name).open("rb") as file:
-                    found.append(read(file.read(LIST_BYTES_MAX + 2)))
+                    found.append(read(data := file.read(LIST_BYTES_MAX + 2)))
+                    if ending == ".list" and name != f"{_name(_text(data))}.list":
+                        raise BadCredential("has another digest")
             except (OSError, BadCredential):
                 fix = "delete the file, and get it again"
                 raise BadCredential(f"{self.path / name} is damaged", field="credentials", fix=fix) from None
@@ -73,7 +79,7 @@ class TrustFolder:
         """The same object, as long as no document and no list has changed."""
         if (seen := self._entries(".did.json", ".list")) != self._seen:
             documents = {one.id: one for one in self._read(".did.json", read_document)}
-            self._trust = Trust(documents, tuple(self._read(".list", lambda data: read_list(_text(data)))))
+            self._trust = Trust(documents, tuple(self._read(".list", _list)))
             self._seen = seen
         return self._trust
 

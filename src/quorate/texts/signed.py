@@ -101,7 +101,7 @@ def signers_of(text: SignedText, resolve: Resolver = no_resolver) -> tuple[str, 
         if key is None:
             said = f"the signature of {signature.keyid[:80]} does not fit this text"
             raise BadSignature(said, field="signatures", fix="sign it again")
-        found.setdefault(key, signature.keyid)
+        found.setdefault(key if isinstance(key, bytes) or key.ml_dsa else key.ed25519, signature.keyid)
     return tuple(dict.fromkeys(found.values()))
 
 
