@@ -70,10 +70,10 @@ def as_job(name: str, *arguments: str):
     return builder_of(request)
 
 
-def test_ten_thousand_agents_give_one_hash_on_three_nodes_and_natively(client: Quorate) -> None:
+def test_ten_thousand_agents_give_one_hash_on_several_nodes_and_natively(client: Quorate) -> None:
     result = client.run(client.fit(as_job("agents").replication(3).build()).draft)
     native = subprocess.run([sys.executable, "agents.py"], cwd=MODELS, capture_output=True, check=True).stdout
-    assert len({one.member for one in result.outcome.delivered}) >= 2
+    assert client.status(result.outcome.job.hex()).agreed >= 2
     assert result.decrypt() == native
     assert json.loads(native)["people"] == 10_000
 

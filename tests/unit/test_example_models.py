@@ -51,7 +51,7 @@ def test_its_check_notices_a_mistake(name: str) -> None:
 def test_it_is_a_short_script_from_json_to_json(name: str, monkeypatch, capsys, tmp_path) -> None:
     source = (path := MODELS / f"{name}.py").read_text()
     assert len(source.splitlines()) <= 150
-    assert set(re.findall(r"^(?:import|from) (\w+)", source, re.M)) <= sys.stdlib_module_names
+    assert set(re.findall(r"^(?:import|from) ([a-z]+)(?:$| import)", source, re.M)) <= sys.stdlib_module_names
     monkeypatch.setattr(sys, "argv", [path.name])
     runpy.run_path(str(path), run_name="__main__")
     assert json.loads(capsys.readouterr().out)

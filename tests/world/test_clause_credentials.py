@@ -28,7 +28,9 @@ def cabinet_of(office: Office, user: str) -> Cabinet:
 
 
 def demanding(issuer: str, kind: str = "model") -> str:
-    return step("model", more=f'credentials = [{{ type = "{kind}", from = ["{issuer}"] }}]') + step("next", "steps.model")
+    return step("model", more=f'credentials = [{{ type = "{kind}", from = ["{issuer}"] }}]') + step(
+        "next", "steps.model"
+    )
 
 
 def test_a_program_without_the_demanded_credential_cannot_feed_a_clause() -> None:
@@ -44,7 +46,7 @@ def test_a_program_without_the_demanded_credential_cannot_feed_a_clause() -> Non
         university.issue("model", PROGRAM + b"another", {})
         await office.ended("ev-1")
         assert office.entries(told.CaseEnded)[-1].end == "denied"
-        assert "reverse.wasm is missing" in office.entries(told.CaseEnded)[-1].reason
+        assert "reverse.wasm: is missing" in office.entries(told.CaseEnded)[-1].reason
         assert not office.entries(told.StepSubmitted)
 
         held = university.issue("model", PROGRAM, {"reviewer": "Ama"})
@@ -70,7 +72,7 @@ def test_a_credential_that_is_revoked_in_mid_case_stops_the_next_step() -> None:
         university.revoke(held.id)
         await office.wait(case)
         (ended,) = office.entries(told.CaseEnded)
-        assert (ended.end, ended.reason) == ("denied", f"step next: credential {held.id} of reverse.wasm is revoked")
+        assert (ended.end, ended.reason) == ("denied", f"step next: credential {held.id} of reverse.wasm: is revoked")
         assert [one.step for one in office.entries(told.StepSubmitted)] == ["model"]
 
     play(story)

@@ -11,20 +11,25 @@ import asyncio
 import logging
 from collections.abc import Callable
 
+from quorate.agent.auditor import Auditor
 from quorate.agent.cases import Cases
 from quorate.agent.credentials import CredentialDesk
 from quorate.agent.desk import AgentDesk
+from quorate.agent.exporting import Exporter
 from quorate.agent.intake import Intake
 from quorate.agent.judging import Judge
 from quorate.agent.logbook import Logbook
 from quorate.agent.paying import Payer
+from quorate.agent.rerun import Reruns
+from quorate.agent.retention import Retention
 from quorate.agent.shelf import TextShelf
 from quorate.agent.steps import StepJobs
 from quorate.agent.tools import AgentTools
 from quorate.agent.working import StepWorkers
 from quorate.doors.verbs.credentials import AGENT_CREDENTIALS
+from quorate.doors.verbs.exports import AGENT_EXPORT
 from quorate.doors.verbs.policies import AGENT_POLICY
-from quorate.doors.verbs.table import AGENT, LOG, Desks
+from quorate.doors.verbs.table import AGENT, AUDIT, LOG, RERUN, RETENTION, Desks
 from quorate.errors import WorldError
 
 log = logging.getLogger("quorate.agent")
@@ -38,14 +43,19 @@ class Agent:
         self.logbook = Logbook(tools)
         self.shelf, self.cases = TextShelf(tools), Cases(tools)
         self.intake = Intake(tools, self.shelf, self.cases)
-        judge = Judge(tools, self.shelf.log_rules, self.shelf.clause)
-        payer = Payer(tools, self.shelf, self.cases)
+        judge, payer = Judge(tools, self.shelf), Payer(tools, self.shelf, self.cases)
         self.workers = StepWorkers(tools, self.cases, StepJobs(tools, self.shelf), judge, payer)
+        self.auditor = Auditor(tools, self.logbook, self.shelf)
+        self.retention = Retention(tools, self.auditor, self.shelf, self.cases)
         self.desks: Desks = {
             AGENT_CREDENTIALS: CredentialDesk(tools),
             AGENT: AgentDesk(tools, self.shelf, self.cases, self.intake),
+            AGENT_EXPORT: Exporter(tools, self.cases, self.logbook),
             AGENT_POLICY: judge,
             LOG: self.logbook,
+            AUDIT: self.auditor,
+            RETENTION: self.retention,
+            RERUN: Reruns(tools, self.auditor, self.shelf),
         }
 
     async def run(self, ready: Callable[[], None]) -> None:
@@ -54,6 +64,7 @@ class Agent:
             duties.create_task(self.tools.journal.keep_saving())
             await self.logbook.open()  # first: it writes entry 0, and refuses a folder from an old copy
             duties.create_task(self.logbook.run())
+            duties.create_task(self.retention.run())
             self.workers.start(duties)
             duties.create_task(self._keep_time())
             ready()
@@ -61,7 +72,7 @@ class Agent:
     async def _keep_time(self) -> None:
         while True:
             try:
-                self.intake.run_schedules()
+                self.intake.start_due()
             except WorldError as fault:
                 log.warning("a schedule has to wait: %s", fault)
             self.cases.tick()

@@ -45,7 +45,7 @@ class AuditLog:
 
     def __init__(self, folder: Folder, signer: NoteSigner) -> None:
         self.folder, self.key, self.origin = folder, signer.key, signer.name
-        self._signer = signer
+        self.signer = signer
         self._unsure = False
         note = folder.read(CHECKPOINT)
         if note is None:
@@ -93,7 +93,7 @@ class AuditLog:
 
     def checkpoint(self, size: int | None = None) -> bytes:
         """The signed note of `head`. The same size always gives the same bytes."""
-        return self._signer.checkpoint(self.head(size))
+        return self.signer.checkpoint(self.head(size))
 
     def inclusion(self, index: int, size: int | None = None) -> tuple[Digest, ...]:
         """The path for `notes.check_inclusion`."""
@@ -109,6 +109,13 @@ class AuditLog:
         if place.first + place.width > tiles.count_at(place.level, len(self)):
             raise UnknownBlob(f"the log has only {len(self):,} entries", field=path, fix="fetch the checkpoint first")
         return tiles.bundle_of(self._bundle(place)) if place.level == ENTRIES else tiles.tile_of(self._tree, place)
+
+    def check_tiles(self) -> None:
+        """Raises BrokenLog if the disk has other tiles or another checkpoint. Opening the log mends its tiles."""
+        if self.folder.read(CHECKPOINT) != self.checkpoint():
+            raise BrokenLog("is not the one that the log has signed last", field=CHECKPOINT)
+        if wrong := wrong_tiles(self.folder.read, self._tree):
+            raise BrokenLog("was changed or removed", field=min(wrong), fix="start the agent again")
 
     def _news(self, first: int, entries: Sequence[bytes]) -> list[bytes]:
         if self._unsure:

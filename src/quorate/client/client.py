@@ -23,6 +23,7 @@ from typing import Self
 from quorate.client.access import Access
 from quorate.client.address import courier_for
 from quorate.client.answers import head_of, require_job, status_of
+from quorate.client.audits import Audits
 from quorate.client.channels import Channels
 from quorate.client.clauses import Clauses
 from quorate.client.courier import Courier
@@ -150,6 +151,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, Watching):
         self._spot = SpotChecks(self, notary.identity, courier, self.placer, self._submitter.keys)
         self.access = Access(courier, parties.requester, self.send)
         self.clauses = Clauses(courier)
+        self.audit = Audits(self.clauses)
         self.grants = Granting(parties, notary.identity, courier, self._submitter.keys, self._draw)
         self.proposer = ProposerTools(notary, keyring, courier, self._submitter, self._draw)
         self.tickets = Tickets(notary, keyring, courier, self._draw)

@@ -10,9 +10,11 @@ package, so it imports the node for annotations only. Each subject has a file, w
 
 from quorate.doors.verbs import (
     access,
+    audits,
     clauses,
     credentials,
     disputes,
+    exports,
     friends,
     grants,
     logs,
@@ -118,6 +120,7 @@ __all__ = [
     "Verb",
     "access",
     "account",
+    "audits",
     "back_up",
     "backups",
     "cancel",
@@ -138,6 +141,7 @@ __all__ = [
     "events",
     "evidence",
     "explain",
+    "exports",
     "friends",
     "genesis",
     "get_blob",
