@@ -25,11 +25,13 @@ from quorate.agent.retention import Retention
 from quorate.agent.shelf import TextShelf
 from quorate.agent.steps import StepJobs
 from quorate.agent.tools import AgentTools
+from quorate.agent.witnessing import Witnessing
 from quorate.agent.working import StepWorkers
 from quorate.doors.verbs.credentials import AGENT_CREDENTIALS
 from quorate.doors.verbs.exports import AGENT_EXPORT
 from quorate.doors.verbs.policies import AGENT_POLICY
 from quorate.doors.verbs.table import AGENT, AUDIT, LOG, RERUN, RETENTION, Desks
+from quorate.doors.verbs.witnesses import WITNESSES
 from quorate.errors import WorldError
 
 log = logging.getLogger("quorate.agent")
@@ -53,6 +55,7 @@ class Agent:
             AGENT_EXPORT: Exporter(tools, self.cases, self.logbook),
             AGENT_POLICY: judge,
             LOG: self.logbook,
+            WITNESSES: Witnessing(tools, self.shelf, self.cases, self.logbook, payer),
             AUDIT: self.auditor,
             RETENTION: self.retention,
             RERUN: Reruns(tools, self.auditor, self.shelf),

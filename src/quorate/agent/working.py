@@ -17,7 +17,7 @@ from quorate.agent.tools import AgentTools
 from quorate.clauses.case import rank
 from quorate.clauses.case_state import Case, CaseEvent, StepGivenUp, StepHeld, StepRun
 from quorate.clauses.entries import Entry
-from quorate.errors import PolicyRefused, QuorateError, TooFast, WorldError
+from quorate.errors import BadCredential, PolicyRefused, QuorateError, RevokedCredential, TooFast, WorldError
 
 log = logging.getLogger("quorate.agent")
 
@@ -135,7 +135,8 @@ class StepWorkers:
         except QuorateError as fault:
             if run.stage in ("judging", "starting", "asking"):
                 said = str(fault)[:500]
-                return StepGivenUp(run.step.name, "denied" if isinstance(fault, PolicyRefused) else "failed", said)
+                is_denial = isinstance(fault, PolicyRefused | BadCredential | RevokedCredential)
+                return StepGivenUp(run.step.name, "denied" if is_denial else "failed", said)
             log.warning("case %s, step %s: %s", case.id[:16], run.step.name, fault)
         except Exception:
             log.exception("case %s, step %s", case.id[:16], run.step.name)
