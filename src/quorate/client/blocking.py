@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 from quorate.client.access import BlockingAccess
 from quorate.client.anonymous import aconnect_anonymously, client_of_job
+from quorate.client.audits import BlockingAudits
 from quorate.client.channels import BlockingChannels
 from quorate.client.clauses import BlockingClauses
 from quorate.client.client import COLLUDERS_PER_MILLE, Client, Home, aconnect
@@ -38,6 +39,7 @@ from quorate.model.admission_views import (
 from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
+from quorate.model.dispute import Case
 from quorate.model.friends import FriendView
 from quorate.model.leaving import DepartureView, ServiceView
 from quorate.model.market_views import MarketOrder, MarketView
@@ -106,6 +108,10 @@ class Quorate:
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join()
         self._loop.close()
+
+    @property
+    def audit(self) -> BlockingAudits:
+        return BlockingAudits(self._client.audit, self._run)
 
     @property
     def clauses(self) -> BlockingClauses:
@@ -296,6 +302,9 @@ class Quorate:
 
     def deploy(self, program: bytes, state: bytes = EMPTY_STATE, proof: Proof | None = None) -> str:
         return self._run(self._client.deploy(program, state, proof))
+
+    def jury_terms(self, job: str) -> Case:
+        return self._run(self._client.jury_terms(job))
 
     def dispute(self, job: str, budget_micro: int | None = None) -> str:
         return self._run(self._client.dispute(job, budget_micro))

@@ -10,9 +10,11 @@ package, so it imports the node for annotations only. Each subject has a file, w
 
 from quorate.doors.verbs import (
     access,
+    audits,
     clauses,
     credentials,
     disputes,
+    exports,
     friends,
     grants,
     logs,
@@ -20,6 +22,7 @@ from quorate.doors.verbs import (
     policies,
     reservations,
     tickets,
+    witnesses,
 )
 from quorate.doors.verbs.admission import (
     invitation_named,
@@ -118,6 +121,7 @@ __all__ = [
     "Verb",
     "access",
     "account",
+    "audits",
     "back_up",
     "backups",
     "cancel",
@@ -138,6 +142,7 @@ __all__ = [
     "events",
     "evidence",
     "explain",
+    "exports",
     "friends",
     "genesis",
     "get_blob",
@@ -192,5 +197,6 @@ __all__ = [
     "tickets",
     "timeline",
     "wait",
+    "witnesses",
     "wrap",
 ]
