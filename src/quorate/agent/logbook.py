@@ -33,7 +33,7 @@ log = logging.getLogger("quorate.agent")
 
 KEY_FILE = "log.key"
 BATCH_ENTRIES = 4_096
-GATHER_S = 0.1
+GATHER_S = 1.0
 """Entries of this span share the syncs of one append. They are durable in the journal already."""
 ANCHOR_EVERY_S = 60.0
 AGAIN_S = 2.0

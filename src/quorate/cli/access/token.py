@@ -30,7 +30,7 @@ def new(
         What the access log calls it.
     scope
         What it may do; one or more of jobs:read, jobs:submit, jobs:cancel, results:read, grants:write, tenant:manage,
-        node:operate and metrics:read.
+        node:operate, metrics:read, clauses:read and clauses:write.
     days
         How long it is good, at most 90.
     tenant
