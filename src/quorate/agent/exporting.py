@@ -8,6 +8,7 @@ from quorate.adapters.disk_folder import DiskFolder
 from quorate.agent.cases import Cases
 from quorate.agent.logbook import Logbook
 from quorate.agent.tools import AgentTools
+from quorate.agent.witnessing import Witnessing
 from quorate.audit import archive
 from quorate.audit.check import CaseRecords
 from quorate.audit.export import Backing, disclosed_files, exported, private_files
@@ -21,8 +22,8 @@ ENTRIES_IN_A_TURN = 2_000
 
 
 class Exporter:
-    def __init__(self, tools: AgentTools, cases: Cases, logbook: Logbook) -> None:
-        self._tools, self._cases, self._logbook = tools, cases, logbook
+    def __init__(self, tools: AgentTools, cases: Cases, logbook: Logbook, witnessing: Witnessing) -> None:
+        self._tools, self._cases, self._logbook, self._witnessing = tools, cases, logbook, witnessing
         self._texts: dict[int, TextPublished | TextWithdrawn] = {}
         self._scanned = 0
 
@@ -46,8 +47,9 @@ class Exporter:
             return content
 
         records = CaseRecords(entries, file, tools.network, tools.trust_folder.trust())
+        backing = Backing(self._logbook.log, tools.client.genesis, anchor, self._witnessing.cosigned().notes)
         try:
-            return exported(records, case.id, Backing(self._logbook.log, tools.client.genesis, anchor), secret)
+            return exported(records, case.id, backing, secret)
         except _Deleted as name:
             raise Gone(f"the file {name} is no longer kept", field="case", fix="use an earlier export") from None
 

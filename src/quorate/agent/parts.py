@@ -49,13 +49,14 @@ class Agent:
         self.workers = StepWorkers(tools, self.cases, StepJobs(tools, self.shelf), judge, payer)
         self.auditor = Auditor(tools, self.logbook, self.shelf)
         self.retention = Retention(tools, self.auditor, self.shelf, self.cases)
+        witnessing = Witnessing(tools, self.shelf, self.cases, self.logbook, payer)
         self.desks: Desks = {
             AGENT_CREDENTIALS: CredentialDesk(tools),
             AGENT: AgentDesk(tools, self.shelf, self.cases, self.intake),
-            AGENT_EXPORT: Exporter(tools, self.cases, self.logbook),
+            AGENT_EXPORT: Exporter(tools, self.cases, self.logbook, witnessing),
             AGENT_POLICY: judge,
             LOG: self.logbook,
-            WITNESSES: Witnessing(tools, self.shelf, self.cases, self.logbook, payer),
+            WITNESSES: witnessing,
             AUDIT: self.auditor,
             RETENTION: self.retention,
             RERUN: Reruns(tools, self.auditor, self.shelf),

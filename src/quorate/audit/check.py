@@ -38,8 +38,9 @@ from quorate.texts.strict import time_text
 
 CHAIN_MAX = 16
 """How many cases may have started one another."""
-_ODD = (LookupError, TypeError, ValueError, AttributeError)
+_ODD = (LookupError, TypeError, ValueError, AttributeError, ArithmeticError, RecursionError)
 """What the office's files can cause in code that expects well-formed facts. No such fault may end a witness."""
+UNSEEN = "While the input of a sealed step is not disclosed, the office could have given it any input, and any script."
 WHOLE = (
     "No entry is missing between the first and the last one here: each follows from those before it, and a payment's "
     "trail covers them. Only the whole log shows a later rewind, a withdrawn clause or a policy that was left out. Not "
@@ -88,12 +89,11 @@ def check_case(records: CaseRecords, case: str) -> CaseCheck:
     try:
         story.entries = {index: entry_of(records.entries[index]) for index in sorted(records.entries)}
         check_owner(story)
-        walk = _walked(story, case, max(story.entries) + 1, CHAIN_MAX)
+        return _report(story, _walked(story, case, max(story.entries) + 1, CHAIN_MAX), case)
     except (StepFailed, QuorateError) as fault:
         return invalid(story.link, str(fault), case, tuple(story.links))
     except _ODD as fault:
         return invalid(story.link, f"cannot be read: {fault!r}", case, tuple(story.links))
-    return _report(story, walk, case)
 
 
 def _walked(story: Story, case: str, until: int, depth: int) -> CaseWalk:
@@ -169,6 +169,7 @@ def _trust(story: Story, walk: CaseWalk) -> tuple[str, ...]:
         walk.attempt.approvals
         and f"The witnesses: {named(walk.attempt.approvals)}. The contract that the clause names has counted them.",
         stated and f"The office, for what it only states: {', '.join(dict.fromkeys(stated))}.",
+        any(name.endswith(": input") for name in stated) and UNSEEN,
         clause.sealed_paths
         and f"The office has chosen {', '.join(clause.sealed_paths)}. No authority has signed that.",
         "The office dates its entries, counts its quotas and picks the status lists of credentials."

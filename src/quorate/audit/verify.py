@@ -60,7 +60,7 @@ def check_export(data: bytes, pins: ExportPins) -> CaseCheck:
         report = reading.checked()
     except (BadExport, OtherVersion, MissingExtra):
         raise
-    except (StepFailed, QuorateError, ValueError) as fault:
+    except (StepFailed, QuorateError, ValueError, ArithmeticError) as fault:
         return invalid(reading.path, str(fault), reading.case)
     lacking = [name for name, pin in (("network id", pins.network), ("log key", pins.log_key)) if not pin]
     if report.outcome == "invalid" or not lacking:

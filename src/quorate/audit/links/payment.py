@@ -54,7 +54,7 @@ def check_paid(story: Story, asked: PaymentAsked, approvals: Mapping[str, Approv
     require((entry.to, entry.amount_micro) == (asked.to, moved[0].moved_micro), "the ledger has made another transfer")
     rest = f", the rest of {asked.amount_micro:,}" if entry.amount_micro != asked.amount_micro else ""
     paid = f"{entry.amount_micro:,} to {story.clause.name_of(asked.to)}{rest}"
-    story.found(f"the ledger has paid {paid}; {len(approvals)} witnesses approved this amount and trail")
+    story.found(f"the ledger has paid {paid}; {len(approvals)} approvals have this amount and trail")
 
 
 def check_objection(story: Story, entry: StepObjected) -> None:
