@@ -7,7 +7,7 @@ text that an office publishes by itself ever leads to an approval.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from quorate.clauses.clause import Clause, Step
 from quorate.clauses.cover import Cover, payout_of
@@ -15,25 +15,25 @@ from quorate.clauses.entries import Entry, PaymentAsked
 from quorate.clauses.events import AHEAD_MS_MAX, Event
 from quorate.clauses.testimony import RULE_CHARACTERS_MAX
 from quorate.clauses.triggers import start_ms
+from quorate.credentials.checking import Trust
 from quorate.errors import BadText
 from quorate.policy.facts import SAMPLE, JobQuestion
 from quorate.policy.read import Policy
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import decide_each
 from quorate.policy.starting import judged
-from quorate.texts.signed import Resolver, no_resolver
 from quorate.texts.strict import time_text
 
 
 @dataclass(frozen=True)
 class Charter:
-    """`clauses` are by their digests. `resolver` gives the keys of DIDs as of a time, from the witness's own papers."""
+    """`clauses` are by their digests. `trust` gives the witness's own DID documents and status lists."""
 
     log_key: str
     clauses: Mapping[str, Clause]
     policies: tuple[Policy, ...] = ()
     corrections: bool = True
-    resolver: Callable[[int], Resolver] = field(default=lambda at_ms: no_resolver)
+    trust: Callable[[], Trust] = Trust
 
     def __post_init__(self) -> None:
         for clause in self.clauses.values():

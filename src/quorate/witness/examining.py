@@ -97,7 +97,7 @@ class Examiner:
             return files[name]
 
         entries = {index: self._history.entry(index) for index in (*self._docket.texts, *case.entries)}
-        records = CaseRecords(entries, fetched, self._client.parties.network, self._charter.resolver)
+        records = CaseRecords(entries, fetched, self._client.parties.network, self._charter.trust())
         wanted = [name for entry in case.entries.values() for name in kept_files(entry)]
         while True:
             for name in wanted:

@@ -112,7 +112,7 @@ async def _follow(client: Client, url: str, charter: Charter, options: FollowOpt
     courier = Courier(DoorAddress(url, authority=pem.decode(errors="replace")))
     since_ms = time_ms(options.since, "since", errors.InvalidField) if options.since else None
     await _require_seats(client, charter)
-    charter = dataclasses.replace(charter, resolver=lambda at_ms: client.policies.trust().resolver(at_ms))
+    charter = dataclasses.replace(charter, trust=client.policies.trust)
     folder = client.proposer.keyring.folder / "witness" / log_id(charter.log_key).hex()[:16]
     make_private_folder(folder)
     if not output.json:
