@@ -54,7 +54,8 @@ def check_clause(story: Story, index: int, start: CaseStarted) -> None:
 def check_trigger(story: Story, start: CaseStarted, after: Event | None) -> None:
     """`after` is the event that the end of an earlier case gives, if the reader has checked that case."""
     clause = story.clause
-    story.link, content = "trigger", story.file(start.event, "the event")
+    story.link = "trigger"
+    content = story.file(start.event, "the event")
     require(start.trigger == clause.on.kind, f"{clause.id} is not started by a trigger of the kind {start.trigger}")
     if clause.on.senders:
         event = checked_event(content, clause, start.at_ms, story.resolver(start.at_ms))
