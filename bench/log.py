@@ -1,7 +1,7 @@
 """Durable entries a second of an agent's log, and the time in which its index is made again from the log alone.
 
-The entries are those of cases with three steps. Each batch is synced, with its tiles and a signed checkpoint. The second
-rate also has what an agent does before: it saves the entries in its journal.
+The entries are those of cases with three steps. Each batch is synced, with its tiles and a signed checkpoint. The
+second rate also has what an agent does before: it saves the entries in its journal.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""The log of a real agent: its commands, a Go program that reads it over HTTP, and reruns of a guest that reads its clock
-and draws random numbers."""
+"""The log of a real agent: its commands, a Go program that reads it over HTTP, and reruns of a guest that reads its
+clock and draws random numbers."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from quorate.audit.log import AuditLog
 from quorate.audit.notes import NoteSigner
 from quorate.clauses.entries import file_name
 from quorate.clauses.events import signed_event
-from quorate.client.blocking import BlockingClient
+from quorate.client.blocking import Quorate
 from quorate.client.keyring import Keyring
 from quorate.model.grant import did_of
 from quorate.node.config import TcpDoor, door_url
@@ -71,7 +71,7 @@ private = true
 
 class Office(NamedTuple):
     home: Path
-    client: BlockingClient
+    client: Quorate
     case: str
 
     def says(self, *arguments: str) -> str:
@@ -148,7 +148,7 @@ def test_the_commands_search_trace_and_check(office: Office) -> None:
 def test_a_step_with_clock_and_dice_is_repeated_also_from_an_export(office: Office, tmp_path: Path) -> None:
     case, closed, shown = office.case[:8], tmp_path / "closed.zip", tmp_path / "shown.zip"
     view = office.client.audit.rerun(case, "roll")
-    rolled = office.client.result(view.job).output
+    rolled = office.client.result(view.job).decrypt()
     assert abs(int.from_bytes(rolled[:8], "little") // 10**6 - view.first_ms) < 60_000 < int.from_bytes(rolled[8:])
     digest = json.loads(office.says("case", "rerun", case, "--json"))["digest"]
 
