@@ -1,4 +1,5 @@
-"""`quorate demo`: runs a private job on a local network, in a temporary folder. `market.py` has the second story.
+"""`quorate demo`: runs a private job on a local network, in a temporary folder.
+`market.py` and `flood.py` have the other stories.
 
 It starts six processes with their own keys and stores, and runs a Python script over a CSV file on four providers.
 It stops every process and removes the folder at the end, also after Ctrl-C or an error.
@@ -7,13 +8,14 @@ It stops every process and removes the folder at the end, also after Ctrl-C or a
 from __future__ import annotations
 
 import contextlib
+import os
 import sys
 import time
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
-from cyclopts import App
+from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
@@ -36,7 +38,7 @@ FOLDER, SCRIPT, TABLE = "sales", "sales.py", "sales.csv"
 app = App(
     name="demo",
     help_epilogue=epilogue(
-        "quorate demo\nquorate demo market",
+        "quorate demo\nquorate demo market\nquorate demo flood",
         errors.WorldError,
         errors.PortTaken,
         errors.DiskFull,
@@ -114,6 +116,48 @@ def market(*, output: OutputOptions = PLAIN) -> int:
     if output.json:
         render.say_json(asdict(played) | {"took_ms": took_ms})
     tell.step(f"Done in {render.duration(took_ms)}. Nothing is running, and the network's files are removed.")
+    return 0
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate demo flood\nquorate demo flood -o flood.zip",
+        errors.InvalidField,
+        errors.MissingExtra,
+        errors.WorldError,
+        errors.PortTaken,
+        errors.DiskFull,
+        errors.UnsupportedMachine,
+        done="the farmers were paid once, and the export is valid",
+    )
+)
+def flood(
+    *, out: Annotated[Path, Parameter(name=("--out", "-o"))] = Path("case.zip"), output: OutputOptions = PLAIN
+) -> int:
+    """Show a clause on a local network: rain starts two models, witnesses pay once, and an outsider checks the case.
+
+    Parameters
+    ----------
+    out
+        Where the export of the case stays. A file of this name is replaced.
+    """
+    from quorate.cli.demo.flood import play
+    from quorate.credentials.openvc import require_library
+
+    began, out = time.monotonic(), out.absolute()
+    if out.is_dir() or not os.access(out.parent, os.W_OK):
+        raise errors.InvalidField(f"{out} cannot be written", field="out", fix="name a file in a folder of yours")
+    require_library()
+    foreground.on_interruption("interrupted; the network is stopped and its folder is removed")
+    tell = Telling(quiet=output.json)
+    with temporary_home() as home:
+        _add_runtime(tell)
+        played = play(home, tell, out)
+    took_ms = round(1000 * (time.monotonic() - began))
+    if output.json:
+        render.say_json(asdict(played) | {"took_ms": took_ms})
+    tell.step(f"Done in {render.duration(took_ms)}. Nothing is running. Check the case yourself, on any machine:")
+    tell.line(played.verify)
     return 0
 
 

@@ -7,21 +7,17 @@ while, and one provider is replaced by a liar.
 from __future__ import annotations
 
 import contextlib
-import json
 import os
-import shlex
 import shutil
 import signal
-import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from quorate import errors
 from quorate.cli.demo.lying_provider import start_liar
+from quorate.cli.demo.prompt import Prompt
 from quorate.cli.demo.stage import Telling
 from quorate.cli.examples import example
 from quorate.cli.render import short
@@ -38,11 +34,8 @@ OPERATORS = ("acme", "blue", "cobalt", "dune")
 RUN = "run reverse.wasm --input word.txt --fuel 1e8"
 WORD = "tekram"
 REPORTS = {"may.txt": "The river rose, and the flood came.\n", "june.txt": "The river fell again.\n"}
-PREFACE = ("sealed ", "public ", "price ")
-"""`quorate run` prints these lines before every job."""
 LEDGER_AWAY_S = 20
 PAUSE_S = 0.5
-COMMAND_S_MAX = 90
 
 
 @dataclass(frozen=True)
@@ -56,65 +49,24 @@ class Played:
     held_micro: int
 
 
-class Prompt:
-    """Runs commands in a folder with the files of the story."""
-
-    def __init__(self, home: Path, tell: Telling) -> None:
-        self.home, self.tell = home, tell
-        self.typed: list[dict[str, str]] = []
-        self._folder = home / "desk"
-        (self._folder / "reports").mkdir(parents=True)
-        shutil.copy(example("guests", "reverse.wasm"), self._folder)
-        (self._folder / "word.txt").write_text(f"\n{WORD}")
-        for name, text in REPORTS.items():
-            (self._folder / "reports" / name).write_text(text)
-
-    def show(self, command: str, *, expect: str = "", without: tuple[str, ...] = PREFACE) -> None:
-        """Prints a command and its output, but no line that begins with a word of `without`."""
-        self.tell.line(f"$ quorate {command}")
-        output = self.quietly(command)
-        self.typed.append({"command": f"quorate {command}", "output": output})
-        for line in output.splitlines():
-            if line and not line.startswith(without):
-                self.tell.line(f"  {line}")
-        if expect not in output:
-            raise errors.WorldError(f"quorate {command} did not say {expect!r}", field="demo", fix="report it")
-
-    def quietly(self, command: str) -> str:
-        """What a command prints. Raises WorldError if it fails."""
-        environment = {name: value for name, value in os.environ.items() if name != "QUORATE_AS"}
-        try:
-            done = subprocess.run(
-                [sys.executable, "-m", "quorate", *shlex.split(command)],
-                cwd=self._folder,
-                env=environment | {"QUORATE_HOME": str(self.home)},
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT,
-                text=True,
-                timeout=COMMAND_S_MAX,
-            )
-        except subprocess.TimeoutExpired:
-            said = f"quorate {command} took over {COMMAND_S_MAX} s"
-            raise errors.WorldError(said, field="demo", fix="try again on a quieter machine") from None
-        if done.returncode:
-            last = done.stdout.strip().rpartition("\n")[2].removeprefix("quorate: error: ")
-            raise errors.WorldError(f"quorate {command} failed: {last}", field="demo")
-        return done.stdout
-
-    def asked(self, command: str) -> Any:
-        return json.loads(self.quietly(f"{command} --json"))
-
-
 def play(home: Path, tell: Telling) -> Played:
     """Plays all scenes on a new network under `home`. Raises WorldError if one does not go as told."""
     prompt = Prompt(home, tell)
+    _lay_out(prompt.folder)
     _here_and_away(prompt)
     _function(prompt)
     _auction(prompt)
     jobs, paid_micro = _channel(prompt)
     _jury(prompt)
     return Played(prompt.typed, jobs, paid_micro, *_audit(prompt))
+
+
+def _lay_out(folder: Path) -> None:
+    (folder / "reports").mkdir()
+    shutil.copy(example("guests", "reverse.wasm"), folder)
+    (folder / "word.txt").write_text(f"\n{WORD}")
+    for name, text in REPORTS.items():
+        (folder / "reports" / name).write_text(text)
 
 
 def _here_and_away(prompt: Prompt) -> None:

@@ -1,0 +1,66 @@
+"""Types the commands of a demonstration, each as a process, and shows what they print."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+from quorate import errors
+from quorate.cli.demo.stage import Telling
+
+QUORATE = (sys.executable, "-m", "quorate")
+PREFACE = ("sealed ", "public ", "price ")
+"""`quorate run` prints these lines before every job."""
+COMMAND_S_MAX = 90
+
+
+class Prompt:
+    """Runs commands in a folder with the files of the story."""
+
+    def __init__(self, home: Path, tell: Telling) -> None:
+        self.home, self.tell = home, tell
+        self.typed: list[dict[str, str]] = []
+        self.folder = home / "desk"
+        self.folder.mkdir()
+        inherited = {name: value for name, value in os.environ.items() if name != "QUORATE_AS"}
+        self.environment = inherited | {"QUORATE_HOME": str(home)}
+
+    def show(self, command: str, *, expect: str = "", without: tuple[str, ...] = PREFACE) -> None:
+        """Prints a command and its output, but no line that begins with a word of `without`."""
+        self.tell.line(f"$ quorate {command}")
+        output = self.quietly(command)
+        self.typed.append({"command": f"quorate {command}", "output": output})
+        for line in output.splitlines():
+            if line and not line.startswith(without):
+                self.tell.line(f"  {line}")
+        if expect not in output:
+            raise errors.WorldError(f"quorate {command} did not say {expect!r}", field="demo", fix="report it")
+
+    def quietly(self, command: str) -> str:
+        """What a command prints. Raises WorldError if it fails."""
+        try:
+            done = subprocess.run(
+                [*QUORATE, *shlex.split(command)],
+                cwd=self.folder,
+                env=self.environment,
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                text=True,
+                timeout=COMMAND_S_MAX,
+            )
+        except subprocess.TimeoutExpired:
+            said = f"quorate {command} took over {COMMAND_S_MAX} s"
+            raise errors.WorldError(said, field="demo", fix="try again on a quieter machine") from None
+        if done.returncode:
+            last = done.stdout.strip().rpartition("\n")[2].removeprefix("quorate: error: ")
+            raise errors.WorldError(f"quorate {command} failed: {last}", field="demo")
+        return done.stdout
+
+    def asked(self, command: str) -> Any:
+        return json.loads(self.quietly(f"{command} --json"))
