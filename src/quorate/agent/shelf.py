@@ -145,7 +145,7 @@ class TextShelf:
 
     def _checked_clause(self, signed: SignedText) -> TextFacts:
         last = self.newest.get(("clause", read_clause(signed.payload).name))
-        clause, signers = checked_clause(signed, self._tools.resolve, last and self.clause(last.digest))
+        clause, signers = checked_clause(signed, self._tools.resolve, self.clause(last.digest) if last else None)
         require_no_circle(clause, self.standing_clauses())
         return TextFacts("clause", clause.name, clause.version, clause.authorities, signers)
 

@@ -113,7 +113,7 @@ class StepJobs:
             case=case.id,
             attempt=case.attempt,
             step=step.name,
-            parents=tuple(bytes.fromhex(case.outputs[name].job) for name in dict.fromkeys(read) if name),
+            parents=tuple(JobId(bytes.fromhex(case.outputs[name].job)) for name in dict.fromkeys(read) if name),
             policy=run.permit.policy,
             rule=run.permit.rule,
         )
