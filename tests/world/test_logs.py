@@ -13,17 +13,20 @@ from tests.world.offices import ON_RAIN, Office, step
 from tests.world.world import World, play
 
 from quorate.agent import retention
+from quorate.agent.rerun import rerun_export
 from quorate.audit.ownership import anchored_head, checked_anchor, checked_opening
 from quorate.clauses import entries as told
 from quorate.client.audits import Audits
 from quorate.doors.verbs import logs
 from quorate.errors import (
+    BadExport,
     BadSignature,
     BrokenLog,
     Gone,
     InvalidField,
     LogForked,
     NotFinished,
+    RerunDiffers,
     UnknownBlob,
     UnknownCase,
 )
@@ -203,6 +206,8 @@ def test_a_step_is_repeated_with_its_clock_until_its_files_are_deleted() -> None
         assert (outputs <= set(done.deleted), done.shared) == (True, (sealed,))
         with pytest.raises(Gone, match=r"[0-9a-f]{64} was deleted on 20\d\d-.*consent was withdrawn"):
             await audit.rerun(case, "back")
+        with pytest.raises(Gone, match="was deleted on"):
+            await office.export(case, ["back"])
         await office.withdraw("flood")
         await audit.delete("consent was withdrawn", file=sealed)
         assert not _files(folder_of(office) / "files" / "private")
@@ -210,6 +215,21 @@ def test_a_step_is_repeated_with_its_clock_until_its_files_are_deleted() -> None
         assert (await audit.rerun(case, "mirror")).digest
 
     play(story, providers=4)
+
+
+def test_an_export_of_a_result_that_all_members_have_forged_differs_when_it_is_run_here() -> None:
+    exports: list[bytes] = []
+
+    async def story(world: World) -> None:
+        office = await Office(world).start()
+        await office.enact(step("a"))
+        exports.append(await office.export((await office.ended("ev")).case))
+
+    play(story, providers=4, members={"colluder": 4})
+    with pytest.raises(RerunDiffers, match="step a: standard output differs at byte"):
+        asyncio.run(rerun_export(exports[0]))
+    with pytest.raises(BadExport):
+        asyncio.run(rerun_export(exports[0][:-200]))
 
 
 def test_files_stay_as_long_as_their_clause_says(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sqlite3
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -18,7 +19,7 @@ from quorate.audit.orphans import OrphanSearch
 from quorate.audit.uses import date_of, kind_of, line_of
 from quorate.clauses.entries import Entry, FileName, entry_bytes
 from quorate.doors.verbs.audits import EntryFilter
-from quorate.errors import BrokenLog, Gone, InvalidField, LogForked, UnknownCase
+from quorate.errors import BrokenLog, Gone, InvalidField, LogForked, UnknownCase, WorldError
 from quorate.model.audit_views import CaseLineage, FoundEntries, FoundEntry, IndexView, LogReport
 
 SHOWN_MAX = 100
@@ -34,9 +35,13 @@ class Auditor:
     async def index(self) -> AsyncIterator[LogIndex]:
         """The index, with every entry that is saved. It grows only when somebody needs it."""
         async with self._using:
-            self._index = self._index or LogIndex(self._tools.folder / "index.db", self._log)
-            await self._catch_up(self._index)
-            yield self._index
+            try:
+                self._index = self._index or LogIndex(self._tools.folder / "index.db", self._log)
+                await self._catch_up(self._index)
+                yield self._index
+            except (sqlite3.Error, OSError) as fault:
+                self._index = None  # opening it again finds the damage, and begins anew
+                raise WorldError(str(fault), field="index", fix="free some space, or ask again") from None
 
     async def case_entries(self, beginning: str) -> list[tuple[int, Entry]]:
         """The entries of the case whose id begins like this, with their places. Raises UnknownCase."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from quorate.adapters.disk_folder import DiskFolder
+from quorate.agent.auditor import Auditor
 from quorate.agent.cases import Cases
 from quorate.agent.logbook import Logbook
 from quorate.agent.tools import AgentTools
@@ -22,7 +23,10 @@ ENTRIES_IN_A_TURN = 2_000
 
 
 class Exporter:
-    def __init__(self, tools: AgentTools, cases: Cases, logbook: Logbook, witnessing: Witnessing) -> None:
+    def __init__(
+        self, tools: AgentTools, cases: Cases, logbook: Logbook, witnessing: Witnessing, auditor: Auditor
+    ) -> None:
+        self._auditor = auditor
         self._tools, self._cases, self._logbook, self._witnessing = tools, cases, logbook, witnessing
         self._texts: dict[int, TextPublished | TextWithdrawn] = {}
         self._scanned = 0
@@ -51,6 +55,7 @@ class Exporter:
         try:
             return exported(records, case.id, backing, secret)
         except _Deleted as name:
+            await self._auditor.file(str(name))  # its error has the date of the deletion
             raise Gone(f"the file {name} is no longer kept", field="case", fix="use an earlier export") from None
 
     def _chain(self, case: Case) -> list[Case]:

@@ -21,7 +21,7 @@ from quorate.audit.ownership import anchored_head, checked_opening, log_id, open
 from quorate.clauses.entries import entry_of
 from quorate.crypto.digests import KEY_BYTES, digest
 from quorate.doors.verbs import logs
-from quorate.errors import DiskFull, LogForked, MissingKey, QuorateError, UnknownBlob, WorldError
+from quorate.errors import BrokenLog, DiskFull, LogForked, MissingKey, QuorateError, UnknownBlob, WorldError
 from quorate.mail.orders import signed_order
 from quorate.model.anchor import Anchor, Anchored, AnchorProof
 from quorate.model.audit_views import LogView
@@ -47,7 +47,11 @@ class Logbook:
     def __init__(self, tools: AgentTools) -> None:
         self._tools = tools
         self._folder = DiskFolder(tools.folder)
-        self.log = AuditLog(DiskFolder(tools.folder / "log"), self._signer())
+        try:
+            self.log = AuditLog(DiskFolder(tools.folder / "log"), self._signer())
+        except BrokenLog as fault:
+            fix = f"move {tools.folder / 'log'} away; the agent writes it again from its store, and asks the ledger"
+            raise BrokenLog(fault.message, field=fault.field, fix=fix) from None
         self._anchored_sizes = [int(name) for name in self._folder.names("anchors")]
         self._anchoring = asyncio.Lock()
 

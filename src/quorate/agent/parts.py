@@ -53,7 +53,7 @@ class Agent:
         self.desks: Desks = {
             AGENT_CREDENTIALS: CredentialDesk(tools),
             AGENT: AgentDesk(tools, self.shelf, self.cases, self.intake),
-            AGENT_EXPORT: Exporter(tools, self.cases, self.logbook, witnessing),
+            AGENT_EXPORT: Exporter(tools, self.cases, self.logbook, witnessing, self.auditor),
             AGENT_POLICY: judge,
             LOG: self.logbook,
             WITNESSES: witnessing,

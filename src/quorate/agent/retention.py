@@ -56,7 +56,7 @@ class Retention:
             files.fresh.clear()
             uses = [use for use in self._uses(index) if use.name in free]
             keep_ms = {clause.id: clause.keep_ms for clause in map(self._shelf.clause, self._clause_digests())}
-            due = {use.name: use for use in due_files(uses, index.ends_ms(), keep_ms, self._tools.clock.now_ms())}
+            due = {use.name: use for use in due_files(uses, self._ends_ms(index), keep_ms, self._tools.clock.now_ms())}
             for name, of_file in groupby(uses, key=lambda use: use.name):
                 if not since_deletion(of_file):
                     files.delete(name)
@@ -77,10 +77,10 @@ class Retention:
                 return await self._delete_file(index, order)
             if case.id in self._cases.live:
                 raise NotFinished("the case is still open", field="case", fix="wait until it has ended")
-            files, held, ends_ms = self._tools.files, self._held(), index.ends_ms()
+            files, held = self._tools.files, self._held()
             own = [name for name in index.digests({"case": case.id}) if files.is_private(name)]
             others = {name: {use.case for use in index.uses(name)} - {case.id, ""} for name in own}
-            shared = [name for name in own if name in held or others[name] or case.id not in ends_ms]
+            shared = [name for name in own if name in held or others[name]]
             deleted = [name for name in own if name not in shared]
             await self._delete(dict.fromkeys(deleted, case.start.labels), order.reason)
         return Deletions(tuple(deleted), tuple(shared))
@@ -120,6 +120,10 @@ class Retention:
         digests = {text.digest for text in self._shelf.standing("clause")} | {case.start.clause for case in live}
         of_clauses = (name for digest in digests for name in files_of(self._shelf, digest))
         return {*of_clauses, *(name for case in live for name in case.sealed.values())}
+
+    def _ends_ms(self, index: LogIndex) -> dict[str, int]:
+        """The index may not know yet that a case was rewound."""
+        return {case: at_ms for case, at_ms in index.ends_ms().items() if case not in self._cases.live}
 
     def _uses(self, index: LogIndex) -> Iterator[FileUse]:
         """A clause uses its files when it is published. So they also go if no case has ever run them."""

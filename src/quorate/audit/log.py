@@ -15,7 +15,7 @@ from quorate.audit.notes import NoteSigner, TreeHead, checked_head
 from quorate.audit.tiles import CHECKPOINT, ENTRIES, WIDTH, TilePlace
 from quorate.clauses.entries import ENTRY_BYTES_MAX
 from quorate.crypto.merkle import SHA256
-from quorate.errors import BrokenLog, InvalidField, LogForked, TooLarge, UnknownBlob, WorldError
+from quorate.errors import BrokenLog, InvalidField, LogForked, TooLarge, UnknownBlob
 from quorate.ledger.journal import Journal
 from quorate.model.units import Digest
 from quorate.ports import Folder
@@ -46,13 +46,13 @@ class AuditLog:
     def __init__(self, folder: Folder, signer: NoteSigner) -> None:
         self.folder, self.key, self.origin = folder, signer.key, signer.name
         self.signer = signer
-        self._unsure = False
+        self._last_signed = TreeHead(self.origin, 0, SHA256.empty)
         note = folder.read(CHECKPOINT)
         if note is None:
             # An empty log gets its checkpoint first. So entries without one are a loss, and never a crash.
             if folder.names("tile/entries") or folder.names("tile/entries/000.p"):
                 raise BrokenLog("is missing", field=CHECKPOINT, fix="put the log back from a copy")
-            note = signer.checkpoint(TreeHead(self.origin, 0, SHA256.empty))
+            note = signer.checkpoint(self._last_signed)
             folder.write({CHECKPOINT: note})
         self._tree = checked_tree(folder.read, checked_head(note, self.key))
         folder.write(wrong_tiles(folder.read, self._tree))
@@ -118,8 +118,6 @@ class AuditLog:
             raise BrokenLog("was changed or removed", field=min(wrong), fix="start the agent again")
 
     def _news(self, first: int, entries: Sequence[bytes]) -> list[bytes]:
-        if self._unsure:
-            raise WorldError("its checkpoint could not be written", field="log", fix="start the agent again")
         if not 0 <= first <= len(self):
             raise LogForked(f"it has {len(self):,} entries, and the next is number {first:,}", field="log")
         known = len(self) - first
@@ -131,14 +129,15 @@ class AuditLog:
         return list(entries[known:])
 
     def _write(self, old_size: int, open_bundle: list[bytes]) -> None:
+        # A checkpoint whose write has failed may still be on the disk. So the log has to continue that one too.
+        if (signed := self._last_signed).size > len(self) or self.head(signed.size) != signed:
+            raise LogForked(f"it has signed {signed.size:,} entries, and these do not continue them", field="log")
         files = {place.path: tiles.tile_of(self._tree, place) for place in tiles.hash_places(old_size, len(self))}
         for at, place in enumerate(tiles.places(ENTRIES, old_size, len(self))):
             files[place.path] = tiles.bundle_of(open_bundle[at * WIDTH : (at + 1) * WIDTH])
         self.folder.write(files)
-        # If this write fails, the disk may have either checkpoint. Other entries at these places could then fork.
-        self._unsure = True
+        self._last_signed = self.head()
         self.folder.write({CHECKPOINT: self.checkpoint()})
-        self._unsure = False
 
     def _remove_partials(self, old_size: int) -> None:
         """The disk keeps only the widest form of a tile. `tile` cuts the others from it."""

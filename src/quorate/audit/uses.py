@@ -71,7 +71,7 @@ def line_of(entry: Entry) -> str:
 def _step_line(entry: Entry) -> str:
     match entry:
         case kinds.StepJudged():
-            return f"{'allowed' if entry.allowed else 'denied'}: {entry.rule or 'no policy stands'}"
+            return f"{'allowed' if entry.allowed else 'denied'}: {entry.rule}".removesuffix(": -")
         case kinds.StepSubmitted():
             return f"{'sealed' if entry.private else 'public'} job {entry.job[:8]}"
         case kinds.StepVoted():

@@ -6,6 +6,26 @@ from typing import Annotated, Literal
 
 import msgspec
 
+EntryKind = Literal[
+    "any",
+    "log",
+    "published",
+    "withdrawn",
+    "event",
+    "started",
+    "decision",
+    "submitted",
+    "vote",
+    "late",
+    "objection",
+    "owed",
+    "approval",
+    "payment",
+    "ended",
+    "rewound",
+    "deletion",
+]
+
 
 class LogView(msgspec.Struct, frozen=True):
     """`key` verifies the checkpoints. The ledger has dated the first `anchored` entries, the last of them at

@@ -86,8 +86,10 @@ def test_a_log_whose_checkpoint_may_be_on_disk_takes_no_other_entries() -> None:
     with pytest.raises(WorldError):
         log.append(3, [b"one"])
     folder.changes_left = None
-    with pytest.raises(WorldError, match="start the agent again"):
+    with pytest.raises(LogForked, match="has signed 4"):
         log.append(3, [b"another"])
+    log.append(3, [b"one", b"more"])
+    assert len(AuditLog(folder, SIGNER)) == 5
 
 
 @pytest.mark.parametrize(

@@ -13,6 +13,7 @@ from quorate.cli import render
 from quorate.cli.clauses.asking import AgentName, with_agent
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.model.audit_views import EntryKind
 
 if TYPE_CHECKING:
     from quorate.client.audits import Audits
@@ -58,7 +59,7 @@ def search(
     domain: str = "",
     risk: str = "",
     model: str = "",
-    kind: str = "any",
+    kind: EntryKind = "any",
     case: str = "",
     step: str = "",
     job: str = "",
@@ -85,7 +86,7 @@ def search(
     model
         The program of a step, such as flood.py.
     kind
-        Such as started, decision, submitted, vote, payment, ended or deletion.
+        What the entry records.
     case
         The id of a case, or its first digits.
     step

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal, Protocol, TypeAlias
+from typing import Annotated, Protocol, TypeAlias
 
 import msgspec
 
@@ -12,6 +12,7 @@ from quorate.model.audit_views import (
     CaseLineage,
     DeletionOrder,
     Deletions,
+    EntryKind,
     FoundEntries,
     IndexView,
     LogReport,
@@ -19,25 +20,6 @@ from quorate.model.audit_views import (
     RerunView,
 )
 
-EntryKind: TypeAlias = Literal[
-    "any",
-    "log",
-    "published",
-    "withdrawn",
-    "event",
-    "started",
-    "decision",
-    "submitted",
-    "vote",
-    "late",
-    "objection",
-    "owed",
-    "approval",
-    "payment",
-    "ended",
-    "rewound",
-    "deletion",
-]
 _Label: TypeAlias = Annotated[str, msgspec.Meta(max_length=256)]
 _Beginning: TypeAlias = Annotated[str, msgspec.Meta(pattern="^([0-9a-f]{4,64})?$")]
 _Number: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=2**53 - 1)]
