@@ -17,7 +17,7 @@ from quorate.agent.tools import AgentTools
 from quorate.clauses.case import rank
 from quorate.clauses.case_state import Case, CaseEvent, StepGivenUp, StepHeld, StepRun
 from quorate.clauses.entries import Entry
-from quorate.errors import PolicyRefused, QuorateError, TooFast, WorldError
+from quorate.errors import BadCredential, PolicyRefused, QuorateError, RevokedCredential, TooFast, WorldError
 
 log = logging.getLogger("quorate.agent")
 
@@ -127,15 +127,13 @@ class StepWorkers:
             return await self._done(case, run, prepared)
         except (WorldError, TooFast) as fault:
             # While a job is being submitted, nobody knows whether it exists.
-            return (
-                None
-                if run.stage in _WITH_JOB
-                else StepHeld(run.step.name, fault.message if isinstance(fault, TooFast) else UNREACHED)
-            )
+            said = fault.message if isinstance(fault, TooFast) else UNREACHED
+            return None if run.stage in _WITH_JOB else StepHeld(run.step.name, said)
         except QuorateError as fault:
             if run.stage in ("judging", "starting", "asking"):
                 said = str(fault)[:500]
-                return StepGivenUp(run.step.name, "denied" if isinstance(fault, PolicyRefused) else "failed", said)
+                is_denial = isinstance(fault, PolicyRefused | BadCredential | RevokedCredential)
+                return StepGivenUp(run.step.name, "denied" if is_denial else "failed", said)
             log.warning("case %s, step %s: %s", case.id[:16], run.step.name, fault)
         except Exception:
             log.exception("case %s, step %s", case.id[:16], run.step.name)
