@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -14,7 +15,7 @@ from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.hardware import NO_EVIDENCE, EvidenceOptions, is_report, print_check
 from quorate.cli.help_pages import epilogue
 from quorate.doors import problems
-from quorate.model.units import Millis
+from quorate.model.units import Millis, digest_named
 
 if TYPE_CHECKING:
     from quorate.audit.check import CaseCheck
@@ -119,12 +120,15 @@ def _verify_case(file: Path, network_id: str, log_key: str, archive_key: str, ou
 
 
 def _print_case(report: CaseCheck) -> None:
-    render.console().print(report.line, style=f"bold {COLOURS[report.outcome]}", soft_wrap=True)
+    if sys.stdout.isatty():
+        render.console().print(report.line, style=f"bold {COLOURS[report.outcome]}", soft_wrap=True)
+    else:
+        render.say(report.line)  # loading the console takes longer than checking a receipt
     width = max(len(link.name) for link in report.links)
     for link in report.links if len(report.links) > 1 else ():
         render.say(f"{link.name:<{width}}  {link.standing:<20}  {link.sentence}")
     if report.trust:
-        render.title("What you still trust")
+        render.say("\nWhat you still trust")
         for sentence in report.trust:
             render.say_wrapped(sentence)
     if report.outcome == "unauthenticated":
@@ -135,7 +139,6 @@ def pinned_network(given: str) -> tuple[Digest | None, str]:
     """The network id that the receipt must have, and where that id comes from. It is read from a file; no node is
     asked."""
     from quorate.crypto.digests import value_digest
-    from quorate.doors.verbs import digest_named
     from quorate.node.config import home_folder, load_genesis
 
     if given:

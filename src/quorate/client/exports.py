@@ -7,8 +7,8 @@ import os
 from quorate.audit.check import CaseCheck
 from quorate.audit.verify import ExportPins, check_export
 from quorate.audit.zips import EXPORT_BYTES_MAX
-from quorate.doors.verbs.table import digest_named
 from quorate.errors import UnreadableFile
+from quorate.model.units import digest_named
 from quorate.node.config import home_folder
 from quorate.node.trust_folder import TrustFolder
 

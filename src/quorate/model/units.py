@@ -10,6 +10,8 @@ from typing import Annotated, NewType, TypeAlias
 
 import msgspec
 
+from quorate.errors import InvalidField
+
 Digest = NewType("Digest", bytes)
 NodeId = NewType("NodeId", bytes)
 JobId = NewType("JobId", bytes)
@@ -58,3 +60,11 @@ KeyBytes: TypeAlias = Annotated[bytes, msgspec.Meta(max_length=4096)]
 Measurement: TypeAlias = Annotated[bytes, msgspec.Meta(max_length=64)]
 """The digest of the code in an enclave."""
 Members: TypeAlias = Annotated[tuple[Node, ...], msgspec.Meta(max_length=COHORT_MAX)]
+
+
+def digest_named(text: str, field: str = "digest") -> Digest:
+    """32 bytes from 64 hexadecimal characters."""
+    if len(text) != 2 * DIGEST_BYTES or text.strip("0123456789abcdef"):
+        limit = f"{2 * DIGEST_BYTES} characters of 0-9a-f"
+        raise InvalidField(f"{text[:80]!r} is no digest", field=field, limit=limit, fix="give all of it")
+    return Digest(bytes.fromhex(text))

@@ -28,6 +28,7 @@ from quorate.verify.methods import method_of
 
 AGREEING_MIN = 3
 """The smallest quorum that a client chooses by itself."""
+_FROM = {"file": " as signed", "sealed": " of the office"}
 
 
 def receipt_in(story: Story, name: FileName | None, what: str) -> Receipt:
@@ -126,11 +127,11 @@ def check_input(story: Story, step: Step, entry: StepSubmitted, exam: Exam) -> N
     inputs = {each.name: _content(story, each, told[each.name]) for each in step.inputs}
     script = _program(story, step) if step.kind == "script" else b""
     salt = story.disclosed(entry.opening, f"the salt of the input of {step.name}") if step.private else b""
-    words = ", ".join(f"{each.name} from {each.source}" for each in step.inputs) or "no file"
+    words = ", ".join(each.name + _FROM.get(each.source, f" from {each.source}") for each in step.inputs) or "no file"
     shown = {name: content for name, content in inputs.items() if content is not None}
     if salt is None or len(shown) < len(inputs):
-        inside = f", and that the script was {step.program}" if script else ""
-        story.found(f"sealed: {words}{inside}", is_shown=False)
+        inside = f", and the script {step.program}" if script else ""
+        story.found(f"not disclosed: {words}{inside}", is_shown=False)
         return
     is_bare = job.core.program.profile in ("pure", "contract") and step.kind != "function"
     require(job.core.input_media == ("" if is_bare else RUN_INPUT), "the job reads its input in another form")

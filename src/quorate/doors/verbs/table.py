@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeAlias, TypeVar, 
 from quorate.access.caller import OWNER as OWNER
 from quorate.access.caller import Caller as Caller
 from quorate.access.caller import Scope as Scope
-from quorate.errors import InvalidField, PolicyRefused, QuorateError
-from quorate.model.units import DIGEST_BYTES, Digest
+from quorate.errors import PolicyRefused, QuorateError
+from quorate.model.units import digest_named as digest_named
 
 if TYPE_CHECKING:
     from quorate.node.access.gate import Gatekeeper
@@ -172,11 +172,3 @@ def _about(item: Any) -> str:
             text = first.hex() if isinstance(first, bytes) else first if isinstance(first, str) else _about(first)
             return (text if _LOGGED.fullmatch(text) else "") + (f" and {more} more" if more else "")
     return ""
-
-
-def digest_named(text: str, field: str = "digest") -> Digest:
-    """32 bytes from 64 hexadecimal characters."""
-    if len(text) != 2 * DIGEST_BYTES or not HEX.fullmatch(text):
-        limit = f"{2 * DIGEST_BYTES} characters of 0-9a-f"
-        raise InvalidField(f"{text[:80]!r} is no digest", field=field, limit=limit, fix="give all of it")
-    return Digest(bytes.fromhex(text))
