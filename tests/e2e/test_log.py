@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 import pytest
 from tests.support.commands import is_refused, quorate
+from tests.support.long_mode import full_run_only
 from tests.support.network import running
 from tests.support.repository import ROOT
 from wasmtime import wat2wasm
@@ -31,6 +32,8 @@ from quorate.model.grant import did_of
 from quorate.node.config import TcpDoor, door_url
 from quorate.node.site.configs import Switches
 from quorate.texts.signed import CLAUSE_TYPE, sign
+
+pytestmark = full_run_only
 
 DICE = bytes(
     wat2wasm("""(module
