@@ -5,14 +5,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter
+from typing import Any
 
 import pytest
 from tests.support.long_mode import sample
+from tests.world.customers import InnerDoor, customer
 from tests.world.offices import FILES, Office, step
 from tests.world.test_retention import COUNTER
 from tests.world.world import World, play
 
 from quorate.clauses import entries as told
+from quorate.doors import verbs
+from quorate.doors.verbs import Verb
 from quorate.errors import (
     BadEvent,
     BadText,
@@ -208,6 +212,33 @@ def test_two_agents_with_the_same_keys_and_many_kills_make_each_job_once() -> No
             )
 
     play(story, providers=4)
+
+
+class SlowDoor(InnerDoor):
+    """The first submission is still on its way when its sender dies. It arrives just before the second."""
+
+    on_its_way: tuple[Any, ...] = ()
+
+    async def ask(self, verb: Verb[Any, Any], question: Any, wait_ms: int = 0) -> Any:
+        if verb is verbs.submit and not self.on_its_way:
+            self.on_its_way = (verb, question)
+            raise NoNetwork("killed")
+        if verb is verbs.submit:
+            await super().ask(*self.on_its_way)
+        return await super().ask(verb, question, wait_ms)
+
+
+def test_a_submission_that_arrives_after_its_sender_has_died_is_still_the_job_of_its_key() -> None:
+    async def story(world: World) -> None:
+        office, door, draft = Office(world), SlowDoor(world.nodes[0]), world.draft(b"abc", private=True)
+        keys, dice = world.customers[0].proposer.keyring.folder, world.town.dice("clients")
+        first, second = (customer(world.nodes[0], office.owner, world.town.genesis, keys, dice, door) for _ in range(2))
+        with pytest.raises(NoNetwork):
+            await first.submit(draft, "key")
+        assert (await second.wait(await second.submit(draft, "key"))).decrypt() == b"cba"
+        assert len(world.jobs.states) == 1
+
+    play(story, providers=3)
 
 
 def test_a_case_outlasts_its_node() -> None:

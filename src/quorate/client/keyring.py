@@ -353,6 +353,18 @@ class Keyring:
         """Frees a key whose job never reached a node. It may be used again."""
         self._reference(key).unlink(missing_ok=True)
 
+    def doubt(self, key: str, job: JobId) -> None:
+        """Frees a key whose job the node does not have. The job stays noted, because it may still be on its way."""
+        make_private_folder(folder := self._reference(key).with_suffix(".doubted"))
+        self._reference(key).replace(folder / job.hex())
+        sync_folder(folder)
+
+    def doubted(self, key: str, fingerprint: Digest) -> list[JobId]:
+        """The jobs of this draft that `doubt` has noted."""
+        folder = self._reference(key).with_suffix(".doubted")
+        found = (decode(read_secret(path), Submitted) for path in sorted(folder.glob("*")))
+        return [one.job for one in found if one.fingerprint == fingerprint]
+
     def data_names(self) -> list[str]:
         return sorted(path.stem for path in (self._folder / "data").glob("*.key") if _DATA_NAME.fullmatch(path.stem))
 

@@ -90,8 +90,7 @@ class Submitter:
             draws = None
             if job is None:
                 (draft,) = await self.placer.placed([draft])
-                accepted = await self._send_batch([draft], key, wait_ms=DRAW_WAIT_MS if _is_drawn_for(draft) else 0)
-                job, draws = JobId(accepted.jobs[0]), accepted.draws
+                job, draws = await self._send_one(draft, key)
         if draws and draws.draws:
             await self._wrap(draws, {job})
         elif _is_drawn_for(draft):
@@ -99,6 +98,16 @@ class Submitter:
             if views and views[0].ended and not views[0].has_result:
                 raise error_named(views[0].error or "JobFailed", views[0].detail)
         return job
+
+    async def _send_one(self, draft: Draft, key: str) -> tuple[JobId, Draws | None]:
+        try:
+            accepted = await self._send_batch([draft], key, wait_ms=DRAW_WAIT_MS if _is_drawn_for(draft) else 0)
+        except IdempotencyConflict:
+            # The job of a process that was killed may have reached the node only now.
+            if (job := await self._known(draft, key)) is None:
+                raise
+            return job, None
+        return JobId(accepted.jobs[0]), accepted.draws
 
     async def submit_unwrapped(self, draft: Draft) -> JobId:
         """For a job that needs the keys of others too."""
@@ -161,15 +170,23 @@ class Submitter:
     async def _known(self, draft: Draft, key: str) -> JobId | None:
         """The job that was submitted under this key, if the node has it. The vault opens its secrets, so its
         submission can go on."""
-        job = self._keyring.submitted(key, draft.fingerprint)
-        if job is None:
-            return None
+        fingerprint = draft.fingerprint
+        if job := self._keyring.submitted(key, fingerprint):
+            if await self._is_at_node(job):
+                return job
+            self._keyring.doubt(key, job)
+        for job in self._keyring.doubted(key, fingerprint):
+            if await self._is_at_node(job):
+                self._keyring.remember(key, job, fingerprint)
+                return job
+        return None
+
+    async def _is_at_node(self, job: JobId) -> bool:
         try:
             await self._courier.ask(verbs.status, JobName(job.hex()))
         except UnknownJob:
-            self._keyring.forget(key)
-            return None
-        return job
+            return False
+        return True
 
     async def quote(self, draft: Draft, colluders_per_mille: int) -> Quote:
         if not 0 <= colluders_per_mille <= 1000:
