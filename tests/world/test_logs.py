@@ -33,7 +33,6 @@ from quorate.errors import (
 from quorate.ledger.state import with_account
 from quorate.model.codec import encode
 from quorate.model.units import HOUR_MS
-from quorate.node.roles.ledger.keeper import LedgerKeeper
 from quorate.receipt.exam import Exam
 
 PRIVATE = "private = true"
@@ -122,7 +121,7 @@ def test_a_ledger_that_has_lost_an_anchor_is_found() -> None:
     async def story(world: World) -> None:
         office = await Office(world).start()
         await office.agent_process.logbook.anchor_of(0)
-        keeper = next(role for role in world.computers["sequencer"].shell.roles if isinstance(role, LedgerKeeper))
+        keeper = world.computers["sequencer"].role
         whole, keeper.state = keeper.state, with_account(keeper.state, office.owner.node_id, anchors=())
         assert (await Audits(office).check()).findings == (
             "the ledger: has 0 entries anchored, but has proved 1 before",

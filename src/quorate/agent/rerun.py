@@ -133,8 +133,8 @@ async def rerun_export(data: bytes, step_name: str = "", attempt: int = 0) -> Re
     clause = read_clause(read_signed(await read(text.envelope), CLAUSE_TYPE).payload)
     step = await repeated_step(clause, entries, step_name, attempt, read)
     (ran,) = (await arun_here(step.draft)).elements
-    files = tuple(RunFile(*each) for each in sorted(ran.files.items()))
-    return step.compared(Output(ran.status, ran.exit_code, ran.written, files), "", "")
+    made = tuple(RunFile(*each) for each in sorted(ran.files.items()))
+    return step.compared(Output(ran.status, ran.exit_code, ran.written, made), "", "")
 
 
 class Reruns:
