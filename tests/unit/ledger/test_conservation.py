@@ -461,13 +461,13 @@ class Simulation:
         if not any(cases) or self.audit.balance[world.node.node_id] < 100_000:
             return
         case = self.random.choice([case for case in cases if case])
-        self.expect(world.node, order := self.accusing(case))
+        self.expect(world.node, order := self.accusing(case, world.node))
         jury = Deal(world, order.agreement, world.state.escrows[value_digest(order.agreement)].opened)
         self.expect(jury.node, self.judging(jury, case))
         self.ended.append(jury)
 
-    def accusing(self, case: Case) -> OpenEscrow:
-        order, accuser = accusation(self.world, case), self.world.node.node_id
+    def accusing(self, case: Case, who: Identity) -> OpenEscrow:
+        order, accuser = accusation(self.world, case, requester=who.node_id), who.node_id
         caps = (case.price_max_micro, case.attempt_max_micro, BOND)
         assert self.audit.open(value_digest(order.agreement), accuser, case.proof.replicas, 1, caps) == "ok"
         self.audit.pledge(case.dispute.agreement, accuser, BOND * len(case.dispute.members))
@@ -489,7 +489,6 @@ class Simulation:
     def lapse(self) -> None:
         """A provider promises to be always there, and then misses hours in which the ledger makes blocks."""
         absent, other = self.random.sample(self.world.providers, 2)
-        self.done.clear()  # the ledger remembers its answers only for a day
         self.withdraw(absent)
         self.stand(absent, uptime_per_mille=1000)
         for _ in range(hours := self.random.randint(2, 5)):
@@ -505,6 +504,8 @@ class Simulation:
     def wait(self, ms: int) -> None:
         """If the network has a fee, a block begins each new hour at once, so that the auditor knows when it pays."""
         world = self.world
+        if (world.now + ms) // DAY_MS > world.now // DAY_MS:
+            self.done.clear()  # the ledger remembers its answers only for a day
         world.wait(ms)
         if self.audit.fee_per_mille and world.now // HOUR_MS > world.state.swept_hour:
             self.rewards += len(self.audit.earned) if self.audit.pot else 0
@@ -566,10 +567,9 @@ class Simulation:
             self.agreed(deal, own)
             self.audit.end(deal.id)
         self.together("job", [(one.node, one.settle(own), "ok") for one, own in zip(deals, claims, strict=True)])
-        if self.audit.balance[world.node.node_id] > 100_000:
-            cases = [case_of(deal) for deal in deals[:3]]
-            juries = self.opened("jury", [self.accusing(case) for case in cases])
-            self.together("jury", [(world.node, self.judging(*pair), "ok") for pair in zip(juries, cases, strict=True)])
+        cases = [case_of(deal) for deal in deals[:3]]
+        juries = self.opened("jury", [self.accusing(case, owner) for case in cases])
+        self.together("jury", [(world.node, self.judging(*pair), "ok") for pair in zip(juries, cases, strict=True)])
 
     def opened(self, kind: str, orders: list[OpenEscrow]) -> list[Deal]:
         world = self.world
@@ -618,7 +618,8 @@ def test_money_is_conserved_over_ten_thousand_operations_with_crashes(seed: int)
     assert simulation.crashes >= 3
     assert simulation.refutations > OPERATIONS // 200
     least_percent = {"stake": 30, "transfer": 10, "job": 4, "jury": 2}
-    assert all(100 * simulation.kinds[kind] > share * OPERATIONS for kind, share in least_percent.items())
+    for kind, share in least_percent.items():
+        assert 100 * simulation.kinds[kind] > share * OPERATIONS, simulation.kinds
     assert 0.3 < bursts.operations / OPERATIONS < 0.45
     assert simulation.freed
     assert simulation.audit.burnt

@@ -106,7 +106,7 @@ class Asks:
         """Asks these providers without a job, as for a reservation."""
         others = (one for one in listings if one.offer.provider != self._node.node_id)
         bidders = tuple(Bidder(one.offer.provider, one.operator, one.neighbourhood, 0) for one in others)
-        answers = self._awaited[value_digest(ask)] = asyncio.get_running_loop().create_future()
+        answers = self._awaited[value_digest(ask)] = asyncio.Future[tuple[Bidder, ...]]()
         try:
             await in_turn(
                 self._node.put, lambda turn: self.machines.step(self._open(ask, turn), Invited(bidders), turn)
