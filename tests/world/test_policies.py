@@ -11,7 +11,7 @@ import pytest
 from tests.support.policy_texts import ANYTHING, STAYS, authority, policy_text, rule, signed_order, signed_policy
 from tests.world.customers import InnerDoor
 from tests.world.holding import job_of, now_ms
-from tests.world.offices import Office, step
+from tests.world.offices import FILES, Office, step
 from tests.world.tenants import person, raw, restart
 from tests.world.test_contract_calls import KEEPER
 from tests.world.world import World, play
@@ -31,6 +31,7 @@ from quorate.model.grant import did_of
 from quorate.model.submission import Await
 from quorate.node.trust_folder import TrustFolder
 from quorate.policy.rulebook import Rulebook
+from quorate.texts.signed import read_signed, sign
 
 NOT_P00 = rule("not operator-0", deny='offer.operator == "operator-0"')
 
@@ -248,5 +249,19 @@ def test_a_step_waits_for_providers_and_for_its_quota_and_the_order_is_in_the_lo
         await office.publish((order := signed_order(now_ms(world) + 600_000, "bc")).to_bytes())
         assert (await office.wait(case)).state == "done"
         assert office.entries(TextPublished)[-1].digest == order.digest == office.entries(StepJudged)[-1].policies[-1]
+
+    play(story, providers=4)
+
+
+def test_the_forks_of_a_clause_for_two_countries_live_side_by_side() -> None:
+    async def story(world: World) -> None:
+        office = await Office(world).start()
+        togo = read_signed(office.clause(step("flood")), None)
+        benin = togo.payload.replace(b'clause = "flood"', b'clause = "flood-bj"').replace(b'"TG"', b'"BJ"')
+        for text in (togo, sign(togo.payload_type, benin, office.owner)):
+            await office.publish(text.to_bytes(), FILES)
+        await publish(office, ANYTHING, rule("not yet in BJ", deny='job.region == "BJ"'))
+        ends = [await office.ended(region, region=region) for region in ("TG", "BJ")]
+        assert [(one.clause, one.state) for one in ends] == [("flood@1", "done"), ("flood-bj@1", "denied")]
 
     play(story, providers=4)

@@ -65,8 +65,7 @@ class Judge:
             credentials=tuple(map(self._tools.files.put, dossiers)),
             shadow=shadow_lines(book, asked.question, at_ms) if asked else (),
         )
-        is_short = draft is not None and found.left_out and found.providers < method_of(draft.proof).places
-        waits_for = found.line if found.is_full or is_short else ""
+        waits_for = found.lack(method_of(draft.proof).places) if draft else ""
         return Judged(entry, StepPermit(found.start.policy, found.start.rule), waits_for)
 
     def _demanded(self, case: Case, run: StepRun, at_ms: int) -> list[bytes]:

@@ -38,9 +38,18 @@ class Judgement(NamedTuple):
 
     @property
     def line(self) -> str:
-        gone = Counter(one.reason for one in self.offers if not one.allowed and self.start.allowed)
-        said = (f"{count} of {len(self.offers)} providers left out by {why}" for why, count in sorted(gone.items()))
-        return "; ".join((self.start.line, *said))
+        return "; ".join((self.start.line, *(self._removals() if self.start.allowed else ())))
+
+    def lack(self, places: int) -> str:
+        """What an allowed job with so many places has to wait for, if anything."""
+        if self.is_full:
+            return f"for room under {self.start.reason}"
+        is_short = self.start.allowed and self.left_out and self.providers < places
+        return "; ".join((f"it needs {places}", *self._removals())) if is_short else ""
+
+    def _removals(self) -> list[str]:
+        gone = Counter(one.reason for one in self.offers if not one.allowed)
+        return [f"{count} of {len(self.offers)} providers left out by {why}" for why, count in sorted(gone.items())]
 
     def require(self) -> None:
         """Raises PolicyRefused, or QuotaReached with a time to come back."""

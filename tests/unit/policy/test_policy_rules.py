@@ -122,6 +122,7 @@ def test_a_review_finds_conflicts_idle_rules_and_closed_places() -> None:
     assert report.conflicts[0].example["job.data_class"] == "restricted"
     assert (report.closed, report.idle) == (("start", "provider", "read"), ("never",))
     assert "no job starts" in warnings_of(report)[0]
+    assert not reviewed(policy(ANYTHING, rule("stays", deny=STAYS))).conflicts
     with pytest.raises(BadText, match=r'rule "late": fails on a sample'):
         reviewed(policy(rule("late", deny='job.purpose == "ads" && job.replicas > "3"')))
 
