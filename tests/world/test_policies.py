@@ -6,6 +6,7 @@ import asyncio
 import os
 import time
 from dataclasses import replace
+from functools import partial
 
 import pytest
 from tests.support.policy_texts import ANYTHING, STAYS, authority, policy_text, rule, signed_order, signed_policy
@@ -47,7 +48,8 @@ async def stand(world: World, *rules: str, version: int = 1, head: str = "") -> 
 async def members(world: World, draft: Draft) -> set[str]:
     """All who could have been drawn."""
     client = world.customers[0]
-    assert (await client.wait(job := await client.submit(draft))).ok
+    job = await client.submit(draft)
+    assert (await client.wait(job)).ok
     return {world._names[entry.provider] for entry in (await client.receipt(job)).roster.entries}
 
 
@@ -62,7 +64,7 @@ async def certified(world: World, regions: dict[str, str]) -> tuple[Cabinet, dic
         ministry.present(ids[name], ["region"])
         (shown,) = (one.encode() for one in ministry.folder.shown(did_of(provider.node.node_id)))
         await provider.node.ports.blobs.put_many([shown])
-        provider.node.put(lambda turn, one=provider, d=blob_digest(shown): one.promise.offer_credentials((d,), turn))
+        provider.node.put(partial(provider.promise.offer_credentials, (blob_digest(shown),)))
     await asyncio.sleep(15)
     return ministry, ids
 
@@ -124,7 +126,8 @@ def test_a_refused_job_never_starts_and_a_shadow_policy_only_records() -> None:
         client, ads = world.customers[0], labelled(world.draft(b"abc", "trust"), purpose="ads")
         rules = ANYTHING, rule("no ads", deny='job.purpose == "ads"')
         await stand(world, *rules, head="shadow = true")
-        assert (await client.wait(job := await client.submit(ads))).ok
+        job = await client.submit(ads)
+        assert (await client.wait(job)).ok
         assert any(
             'in shadow mode: refused by togo@1, rule "no ads"' in one.text for one in (await client.explain(job)).notes
         )

@@ -16,7 +16,7 @@ from quorate.policy.facts import BESIDE_JOB, SAMPLE, AskedAt, Fields, JobQuestio
 from quorate.policy.read import Policy, PolicyRule
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import Decision, decide
-from quorate.policy.starting import Judgement, judged
+from quorate.policy.starting import JobRuling, judged
 from quorate.texts.cel import Fault, tokens_of
 
 SAMPLES_MAX = 2_000
@@ -143,13 +143,13 @@ def _comparisons(tokens: list[str]) -> Iterator[tuple[list[str], list[Any]]]:
                 literals.append(ast.literal_eval(token))
 
 
-def under(policy: Policy, stood: Rulebook, question: JobQuestion, at_ms: int) -> Judgement:
+def under(policy: Policy, stood: Rulebook, question: JobQuestion, at_ms: int) -> JobRuling:
     """An old question, if `policy` had been enforced in place of those of its name. The other texts stay."""
     others = [one for one in stood.enforced if one.name != policy.name]
     return judged(stood, question, at_ms, sorted([*others, policy], key=lambda one: one.name))
 
 
-def differs(before: Judgement, after: Judgement) -> bool:
+def differs(before: JobRuling, after: JobRuling) -> bool:
     """Another rule with the same effect is no change."""
     if not (before.start.allowed and after.start.allowed):
         return (before.start.allowed, before.is_full) != (after.start.allowed, after.is_full)
