@@ -21,7 +21,7 @@ NO_LIMIT = (1 << 63) - 1
 NOT_CHOSEN = "it needs the provider, and the ledger draws those of this job; let it spare job.drawn_by_ledger"
 
 
-class Judgement(NamedTuple):
+class JobRuling(NamedTuple):
     """`is_full`: only the quota is in the way, so the job may come again. `offers` has a decision for each offer."""
 
     start: Decision
@@ -38,9 +38,18 @@ class Judgement(NamedTuple):
 
     @property
     def line(self) -> str:
-        gone = Counter(one.reason for one in self.offers if not one.allowed and self.start.allowed)
-        said = (f"{count} of {len(self.offers)} providers left out by {why}" for why, count in sorted(gone.items()))
-        return "; ".join((self.start.line, *said))
+        return "; ".join((self.start.line, *(self._removals() if self.start.allowed else ())))
+
+    def lack(self, places: int) -> str:
+        """What an allowed job with so many places has to wait for, if anything."""
+        if self.is_full:
+            return f"for room under {self.start.reason}"
+        is_short = self.start.allowed and self.left_out and self.providers < places
+        return "; ".join((f"it needs {places}", *self._removals())) if is_short else ""
+
+    def _removals(self) -> list[str]:
+        gone = Counter(one.reason for one in self.offers if not one.allowed)
+        return [f"{count} of {len(self.offers)} providers left out by {why}" for why, count in sorted(gone.items())]
 
     def require(self) -> None:
         """Raises PolicyRefused, or QuotaReached with a time to come back."""
@@ -50,10 +59,10 @@ class Judgement(NamedTuple):
         self.start.require("the job")
 
 
-def judged(book: Rulebook, question: JobQuestion, at_ms: int, policies: Sequence[Policy] | None = None) -> Judgement:
+def judged(book: Rulebook, question: JobQuestion, at_ms: int, policies: Sequence[Policy] | None = None) -> JobRuling:
     """By the policies that are enforced, or by `policies`."""
     policies = book.enforced if policies is None else policies
-    starts = [_start(book, policy, question, at_ms) for policy in policies] or [Judgement(NO_POLICY)]
+    starts = [_start(book, policy, question, at_ms) for policy in policies] or [JobRuling(NO_POLICY)]
     first = min(starts, key=lambda one: (one.start.allowed, one.is_full))
     if question.job["here"] or question.job["drawn_by_ledger"]:
         return first
@@ -65,15 +74,15 @@ def shadow_lines(book: Rulebook, question: JobQuestion, at_ms: int) -> tuple[str
     return tuple(judged(book, question, at_ms, [policy]).line for policy in book.shadows)
 
 
-def _start(book: Rulebook, policy: Policy, question: JobQuestion, at_ms: int) -> Judgement:
+def _start(book: Rulebook, policy: Policy, question: JobQuestion, at_ms: int) -> JobRuling:
     job = question.job
     limit, order = book.limit(policy, job["region"], at_ms) or (NO_LIMIT, "")
     start = decide([policy], Question("start", job, {"open": question.open, "limit": limit}))
     if not start.allowed:
-        return Judgement(start)
+        return JobRuling(start)
     if job["drawn_by_ledger"] and not (anybody := decide([policy], Question("offer", job, None))).allowed:
-        return Judgement(anybody._replace(fault=anybody.fault and NOT_CHOSEN))
+        return JobRuling(anybody._replace(fault=anybody.fault and NOT_CHOSEN))
     if question.open >= limit:
         rule = f"quota of {job['region'][:32] or 'no region'}: {limit:,} at once" + (f" under {order}" if order else "")
-        return Judgement(Decision(False, policy.id, rule), is_full=True)
-    return Judgement(start)
+        return JobRuling(Decision(False, policy.id, rule), is_full=True)
+    return JobRuling(start)
