@@ -18,7 +18,7 @@ from quorate.clauses.case_state import Case, Judged, StepPermit, StepRun
 from quorate.clauses.demands import demands_at, presentations_for
 from quorate.clauses.entries import StepJudged, TextPublished, entry_of
 from quorate.client.draft import Draft
-from quorate.client.policies import Asked
+from quorate.client.policies import ProvenQuestion
 from quorate.credentials.dossier import dossier_of
 from quorate.model.policy_views import PolicyChange, PolicyComparison
 from quorate.node.trust_folder import TrustFolder
@@ -27,7 +27,7 @@ from quorate.policy.read import Policy, read_policy
 from quorate.policy.review import differs, under
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import NO_POLICY
-from quorate.policy.starting import Judgement, judged, shadow_lines
+from quorate.policy.starting import JobRuling, judged, shadow_lines
 from quorate.texts.signed import read_signed
 from quorate.texts.strict import json_bytes
 from quorate.verify.methods import method_of
@@ -50,7 +50,7 @@ class Judge:
         for digest in (texts := book.in_force(at_ms)):
             await self._shelf.log_rules(book.texts[digest])
         asked = await self._asked(case, run, draft, book) if draft else None
-        found = judged(book, asked.question, at_ms) if asked else Judgement(NO_POLICY)
+        found = judged(book, asked.question, at_ms) if asked else JobRuling(NO_POLICY)
         dossiers = self._demanded(case, run, at_ms)
         dossiers += [dossier_of(one, asked.trust, at_ms) for one in asked.presentations] if asked else []
         entry = StepJudged(
@@ -65,8 +65,7 @@ class Judge:
             credentials=tuple(map(self._tools.files.put, dossiers)),
             shadow=shadow_lines(book, asked.question, at_ms) if asked else (),
         )
-        is_short = draft is not None and found.left_out and found.providers < method_of(draft.proof).places
-        waits_for = found.line if found.is_full or is_short else ""
+        waits_for = found.lack(method_of(draft.proof).places) if draft else ""
         return Judged(entry, StepPermit(found.start.policy, found.start.rule), waits_for)
 
     def _demanded(self, case: Case, run: StepRun, at_ms: int) -> list[bytes]:
@@ -79,10 +78,10 @@ class Judge:
             dossier_of(one, trust, at_ms) for one in presentations_for(clause, step, self._papers.held(), trust, at_ms)
         ]
 
-    async def _asked(self, case: Case, run: StepRun, draft: Draft, book: Rulebook) -> Asked:
+    async def _asked(self, case: Case, run: StepRun, draft: Draft, book: Rulebook) -> ProvenQuestion:
         job = job_facts(self._tools.client.placer.core(draft))
         job |= {"clause": case.start.labels.clause.partition("@")[0], "step": run.step.name}
-        return await self._policies.question(job, book.issuers) if book else Asked(JobQuestion(job, 0, ()))
+        return await self._policies.question(job, book.issuers) if book else ProvenQuestion(JobQuestion(job, 0, ()))
 
     async def compare(self, text: bytes) -> PolicyComparison:
         """Makes each decision of the log again: by the texts that stood then, and with this policy among them."""

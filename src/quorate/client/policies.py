@@ -35,7 +35,7 @@ FILE = "policies.jsonl"
 _read = lru_cache(maxsize=4)(Rulebook.from_bytes)
 
 
-class Asked(NamedTuple):
+class ProvenQuestion(NamedTuple):
     """`presentations` are those that hold by `trust`."""
 
     question: JobQuestion
@@ -96,7 +96,7 @@ class OwnPolicies:
             os.close(lock)
         return book
 
-    async def question(self, job: Fields, issuers: Collection[str]) -> Asked:
+    async def question(self, job: Fields, issuers: Collection[str]) -> ProvenQuestion:
         """What a policy would be asked about this job now. The credentials are checked here."""
         facts = await self._courier.ask(verbs.policy_facts, FactsWanted(job["region"]))
         trust = self.trust()
@@ -105,7 +105,9 @@ class OwnPolicies:
             offer_facts(offer_of(one.offer), one.operator, claims_of(own.values(), "node"))
             for one, own in zip(facts.offers, held, strict=True)
         )
-        return Asked(JobQuestion(job, facts.open, tuple(offers)), tuple(text for own in held for text in own), trust)
+        return ProvenQuestion(
+            JobQuestion(job, facts.open, tuple(offers)), tuple(text for own in held for text in own), trust
+        )
 
     async def for_draws(self, answer: Draws) -> Callable[[Job, Drawn], None]:
         """The check of the members in this answer."""
