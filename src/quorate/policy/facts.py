@@ -68,7 +68,7 @@ def job_facts(core: JobCore) -> Fields:
         "kind": core.program.kind,
         "program": core.program.digest.hex(),
         "proof": core.proof.method,
-        "private": core.privacy_level == "private",
+        "private": bool(core.result_key),
         "here": not method_of(core.proof).is_bought,
         "drawn_by_ledger": core.is_drawn_by_ledger,
         "replicas": core.proof.replicas,
