@@ -16,7 +16,7 @@ from quorate.policy.facts import BESIDE_JOB, SAMPLE, AskedAt, Fields, JobQuestio
 from quorate.policy.read import Policy, PolicyRule
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import Decision, decide
-from quorate.policy.starting import Judgement, judged
+from quorate.policy.starting import JobRuling, judged
 from quorate.texts.cel import Fault, tokens_of
 
 SAMPLES_MAX = 2_000
@@ -67,6 +67,9 @@ def reviewed(policy: Policy, file: str = "policy") -> PolicyReport:
             found = [(example, said[1]) for example, said in samples.tried(allow, deny) if said[0]]
             if (example := next((one for one, is_denied in found if is_denied), None)) is not None:
                 conflicts.append(Conflict(place, allow.name, deny.name, example, all(one for _, one in found)))
+    # A rule that allows everything is meant to have exceptions.
+    general = {rule.name for rule in policy.rules if not rule.reads}
+    conflicts = [one for one in conflicts if one.is_total or one.allow not in general]
     closed = tuple(place for place in BESIDE_JOB if not any(rule.allows for rule in policy.at[place].rules))
     return PolicyReport(tuple(conflicts), closed, idle, samples.is_complete)
 
@@ -140,13 +143,13 @@ def _comparisons(tokens: list[str]) -> Iterator[tuple[list[str], list[Any]]]:
                 literals.append(ast.literal_eval(token))
 
 
-def under(policy: Policy, stood: Rulebook, question: JobQuestion, at_ms: int) -> Judgement:
+def under(policy: Policy, stood: Rulebook, question: JobQuestion, at_ms: int) -> JobRuling:
     """An old question, if `policy` had been enforced in place of those of its name. The other texts stay."""
     others = [one for one in stood.enforced if one.name != policy.name]
     return judged(stood, question, at_ms, sorted([*others, policy], key=lambda one: one.name))
 
 
-def differs(before: Judgement, after: Judgement) -> bool:
+def differs(before: JobRuling, after: JobRuling) -> bool:
     """Another rule with the same effect is no change."""
     if not (before.start.allowed and after.start.allowed):
         return (before.start.allowed, before.is_full) != (after.start.allowed, after.is_full)
