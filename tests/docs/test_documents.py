@@ -79,7 +79,8 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dic
 
 def marked(path: Path) -> object:
     """Most guides start a network of their own."""
-    return pytest.param(path, marks=full_run_only if path.parent == ROOT / "docs" else ())
+    is_heavy = path.parent == ROOT / "docs" or path == ROOT / "docs/clauses/README.md"
+    return pytest.param(path, marks=full_run_only if is_heavy else ())
 
 
 @pytest.mark.parametrize("path", [marked(path) for path in DOCUMENTS if runnable(path)], ids=name_of)

@@ -17,11 +17,10 @@ from tests.support.network import Network, running, until
 from tests.support.repository import ROOT
 from tests.world.offices import FILES, step
 
-from quorate.clauses.cover import CoverTerms
 from quorate.clauses.events import signed_event
 from quorate.clauses.read import read_clause
 from quorate.cli.clauses.templates import TEMPLATES, template_files
-from quorate.client.keyring import keyring_of, pseudonym_keyring
+from quorate.client.keyring import pseudonym_keyring
 from quorate.node.home import DOOR
 from quorate.node.site.agents import stop_agents
 from quorate.policy.read import read_policy
@@ -60,7 +59,9 @@ def test_the_templates_are_clauses_and_the_flood_gives_the_numbers_of_its_story(
     shutil.copytree(ROOT / "examples/flood", tmp_path, dirs_exist_ok=True)
     (tmp_path / "rain.json").write_text('{"mm_24h": 143}')
     for name, key, wanted in (("flood", "depth_m", 0.9), ("loss", "total", 412_000)):
-        (tmp_path / f"{name}.json").write_bytes(out := subprocess.check_output([sys.executable, f"{name}.py"], cwd=tmp_path))
+        (tmp_path / f"{name}.json").write_bytes(
+            out := subprocess.check_output([sys.executable, f"{name}.py"], cwd=tmp_path)
+        )
         assert json.loads(out)[key] == wanted
 
 
@@ -92,10 +93,16 @@ def test_pages_and_graphql_show_owed_cases_first_and_only_verified_findings(netw
             Path(f"{name}.toml").write_text(text.replace("needed = 2", "needed = 1"))
             assert typed(f"clause sign {name}.toml --as office").returncode == 0
             assert "stands" in typed(f"clause publish {name}.toml").stdout
-        met, now_ms, cases = pseudonym_keyring(network.home, "met-office").identity(), client.clauses.texts()[0].published_ms, []
+        met, now_ms, cases = (
+            pseudonym_keyring(network.home, "met-office").identity(),
+            client.clauses.texts()[0].published_ms,
+            [],
+        )
         for source in ("rain/mono", "rain/oti"):
             event = json.dumps(EVENT | {"id": "<i>1", "source": source, "data": {"mm_24h": 143, "note": "<b>wet"}})
-            cases.append(client.clauses.send_event(signed_event(event.encode(), met, now_ms).to_bytes()).effects[0].case)
+            cases.append(
+                client.clauses.send_event(signed_event(event.encode(), met, now_ms).to_bytes()).effects[0].case
+            )
         owed, failed = cases
         until(lambda: [client.clauses.case(case).state for case in cases] == ["owed", "failed"], 120, 0.3)
 

@@ -90,7 +90,11 @@ def envelope(payload: bytes, sender: str = "met-office") -> bytes:
         ("at_most = 500_000", "private = true", "has no meaning with `pay`"),
         ("[names]", '[[step]]\nname = "more"\nrun = "loss.py"\n[names]', "follows the payment"),
         ("[names]", '[late]\nrun = "loss.py"\ninput = { a = "steps.flood" }\n[names]', "no source"),
-        ('pay = "cover" ', 'call = "cover.add"\narguments = [".steps.loss.total"]\n[[step]]\npay = "cover"', "is public"),
+        (
+            'pay = "cover" ',
+            'call = "cover.add"\narguments = [".steps.loss.total"]\n[[step]]\npay = "cover"',
+            "is public",
+        ),
         (f'"loss.py" = "{"0" * 64}"\n', "", "loss.py has no digest"),
         ("# Pays", "# \u202ePays", "invisible character"),
     ],
@@ -102,11 +106,11 @@ def test_a_bad_text_is_refused_by_its_key(old: str, new: str, said: str) -> None
 
 
 def test_every_kind_of_step_is_read() -> None:
-    more = '[[step]]\nname = "zip"\nrun = "squeeze"\ncredentials = [{ type = "model", from = ["ministry"] }]\n'
+    more = '[[step]]\nname = "zip"\nrun = "squeeze"\n[[step]]\nname = "again"\nrun = "loss.py"\ncredentials = [{ type = "model", from = ["ministry"] }]\n'
     more += '[[step]]\nname = "note"\ncall = "cover.add"\narguments = ["steps.flood.depth_cm"]\n[[step]]\nname = "pay"'
     clause = flood('[[step]]\nname = "pay"', more)
-    assert [step.kind for step in clause.steps] == ["script", "script", "function", "call", "pay"]
-    assert clause.step("zip").credentials[0].issuers == (NAMES["ministry"],)
+    assert [step.kind for step in clause.steps] == ["script", "script", "function", "script", "call", "pay"]
+    assert clause.step("again").credentials[0].issuers == (NAMES["ministry"],)
     assert (flood().cost_micro_max, clause.cost_micro_max) == (200_000, None)
     with pytest.raises(BadText, match=r"flood\.py: is not the file"):
         clause.require_files(dict.fromkeys([*FILES, "parcels.csv"], b"other"))
@@ -167,7 +171,9 @@ def test_an_event_is_known_by_its_content() -> None:
     assert read_event(rain()).content == event.content != dry.content
 
 
-@pytest.mark.parametrize("when", ["event.data.mm_24h != 0", "!(0 == event.data.mm_24h)", "event.data.mm_24h > 1 || true"])
+@pytest.mark.parametrize(
+    "when", ["event.data.mm_24h != 0", "!(0 == event.data.mm_24h)", "event.data.mm_24h > 1 || true"]
+)
 def test_no_wording_lets_a_bad_reading_pass(when: str) -> None:
     for data in ({}, {"mm_24h": "143"}):
         with pytest.raises(BadEvent):

@@ -14,7 +14,9 @@ def condition(text: str) -> Condition:
     return Condition(text, ["e"], "when")
 
 
-@pytest.mark.parametrize("facts", [{}, {"mm": "143"}, {"mm": None}, {"mm": True}, {"mm": float("nan")}, {"mm": 1 << 70}])
+@pytest.mark.parametrize(
+    "facts", [{}, {"mm": "143"}, {"mm": None}, {"mm": True}, {"mm": float("nan")}, {"mm": 1 << 70}]
+)
 def test_a_fault_is_neither_yes_nor_no(facts: dict[str, Any]) -> None:
     answer = condition("e.mm > 120").answer({"e": facts})
     assert isinstance(answer, Fault)
