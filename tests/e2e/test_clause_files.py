@@ -107,15 +107,18 @@ def test_pages_and_graphql_show_owed_cases_first_and_only_verified_findings(netw
         until(lambda: [client.clauses.case(case).state for case in cases] == ["owed", "failed"], 120, 0.3)
 
         listed = board.http.get("/clauses").text
-        assert "1 case owes a payment" in listed and listed.index(f'id="c{owed}') < listed.index(f'id="c{failed}')
+        assert "1 case owes a payment" in listed
+        assert listed.index(f'id="c{owed}') < listed.index(f'id="c{failed}')
         assert 'clause = "flood"' in board.read("/clauses?clause=flood@1", "signed")
         page = f"/clauses/cases/{owed}"
         assert "loss verified <b>wet 3 of 3 agree, sealed pay owed" in board.read(page, "steps")
         assert "a not verified no result" in board.read(f"/clauses/cases/{failed}", "steps")
-        assert "<i>" not in listed and "<b>wet" not in board.http.get(page).text
+        assert "<i>" not in listed
+        assert "<b>wet" not in board.http.get(page).text
         assert board.http.get(f"/clauses/cases/{failed}/export").content.startswith(b"PK")
         del board.http.headers["quorate-form"]  # the cookie alone also reaches servers on other ports
-        assert "wet" not in board.read(page) and board.http.get(f"{page}/export").status_code == 401
+        assert "wet" not in board.read(page)
+        assert board.http.get(f"{page}/export").status_code == 401
 
     query = """query($case: String!) { list_texts { texts { name } } list_cases { cases { state } }
         show_case(case: $case) { lines { verified } } search_log(case: $case, kind: "vote") { total }

@@ -86,7 +86,7 @@ def signed_event(payload: bytes, sender: Identity, now_ms: int, name: str = "eve
 
 
 def opened_event(envelope: bytes, resolve: Resolver = no_resolver) -> Event:
-    """The event in an envelope, with its proven signers. Raises BadEvent. `require_for` says whether a clause takes it."""
+    """The event in an envelope, with its proven signers. Raises BadEvent. `require_for` fits it to a clause."""
     try:
         text = read_signed(envelope, EVENT_TYPE, "event", BadEvent)
     except BadEvent:

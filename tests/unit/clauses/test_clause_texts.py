@@ -106,7 +106,8 @@ def test_a_bad_text_is_refused_by_its_key(old: str, new: str, said: str) -> None
 
 
 def test_every_kind_of_step_is_read() -> None:
-    more = '[[step]]\nname = "zip"\nrun = "squeeze"\n[[step]]\nname = "again"\nrun = "loss.py"\ncredentials = [{ type = "model", from = ["ministry"] }]\n'
+    more = '[[step]]\nname = "zip"\nrun = "squeeze"\n'
+    more += '[[step]]\nname = "again"\nrun = "loss.py"\ncredentials = [{ type = "model", from = ["ministry"] }]\n'
     more += '[[step]]\nname = "note"\ncall = "cover.add"\narguments = ["steps.flood.depth_cm"]\n[[step]]\nname = "pay"'
     clause = flood('[[step]]\nname = "pay"', more)
     assert [step.kind for step in clause.steps] == ["script", "script", "function", "script", "call", "pay"]
@@ -216,5 +217,6 @@ def test_a_schedule_makes_up_what_the_clause_says(missed: str, made_up: str | No
 def test_the_end_of_a_case_tells_no_private_output() -> None:
     notice = flood(ON_RAIN, 'after = "flood"\n', 'clause = "flood"', 'clause = "notice"')
     event = after_event(notice, flood(), "7c1e", "paid", NOW_MS, {"flood": {"depth_cm": 89}, "loss": {"total": 1}})
-    assert event and event.data["steps"] == {"flood": {"depth_cm": 89}}
+    assert event
+    assert event.data["steps"] == {"flood": {"depth_cm": 89}}
     assert after_event(notice, flood(), "7c1e", "failed", NOW_MS, {}) is None

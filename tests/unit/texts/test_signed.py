@@ -22,8 +22,20 @@ DIDS = [did_of(key.node_id) for key in KEYS]
 
 @pytest.mark.parametrize(
     "data",
-    [b'{"a":1,"\\u0061":2}', b"NaN", b"1e999", b"9" * 20, b"9" * 5000, b"[" * 5000, b"[" * 40 + b"]" * 40, b'"\\ud800"']
-    + [b'{"\\u0000":1}', b"\xff", b"{} {}", b" " * 70_000 + b"1"],
+    [
+        b'{"a":1,"\\u0061":2}',
+        b"NaN",
+        b"1e999",
+        b"9" * 20,
+        b"9" * 5000,
+        b"[" * 5000,
+        b"[" * 40 + b"]" * 40,
+        b'"\\ud800"',
+        b'{"\\u0000":1}',
+        b"\xff",
+        b"{} {}",
+        b" " * 70_000 + b"1",
+    ],
     ids=lambda data: ascii(data[:12]),
 )
 def test_doubtful_json_is_refused(data: bytes) -> None:

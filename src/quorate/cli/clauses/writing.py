@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 File = Annotated[Path, Parameter(help="The file of the clause.")]
 EVENTS_BYTES_MAX = 64 << 20
 SHOWN_MAX = 3
-NO_MODEL = "no language model writes clauses here: none comes with this program, and people sign what a clause says word for word"
+NO_MODEL = "no language model writes clauses here: no weights for one come with this program"
 
 
 def add_commands(app: App) -> None:
@@ -165,7 +165,7 @@ def _notes(file: Path, clause: Clause, digests: dict[str, str], unbound: list[st
     from quorate.client.text_files import kept_signatures
 
     notes = [
-        f"amount and receiver of step {step.name} are public on the ledger, also if a sealed step has computed the amount"
+        f"amount and receiver of step {step.name} are public on the ledger, also after a sealed step"
         for step in clause.steps
         if step.kind == "pay"
     ]
@@ -231,9 +231,8 @@ def sign(file: File, /, *, pin: bool = False, output: OutputOptions = PLAIN) -> 
         return 0
     others = [name for name in map(clause.name_of, dids) if name not in signers]
     then = f"publish {file}" if len(signers) >= needed else f"sign {file} --as {others[0]}"
-    render.say(
-        f"{clause.id} is signed by {len(signers)} of {len(dids)} authorities and needs {needed}; next: quorate clause {then}"
-    )
+    count = f"{len(signers)} of {len(dids)} authorities"
+    render.say(f"{clause.id} is signed by {count} and needs {needed}; next: quorate clause {then}")
     return 0
 
 
