@@ -3012,15 +3012,17 @@ type CallerView struct {
 }
 
 // One line of a case's story: its trigger, a decision of policy, a step or a payment. `what` is the finding, and `how`
-// says who stands behind it. A line that is not `final` will still change.
+// says who stands behind it. A line that is not `final` will still change. Only a step that is `verified` has a
+// finding.
 type CaseLine struct {
-	Kind    string `json:"kind"`
-	Name    string `json:"name"`
-	What    string `json:"what"`
-	How     string `json:"how"`
-	Attempt int64  `json:"attempt"`
-	Final   bool   `json:"final"`
-	Job     string `json:"job"`
+	Kind     string `json:"kind"`
+	Name     string `json:"name"`
+	What     string `json:"what"`
+	How      string `json:"how"`
+	Attempt  int64  `json:"attempt"`
+	Final    bool   `json:"final"`
+	Job      string `json:"job"`
+	Verified bool   `json:"verified"`
 }
 
 // The links of one case, causes first. `other_cases` counts the older cases that name the same file.

@@ -3357,7 +3357,8 @@ export interface CallerView {
 
 /**
  * One line of a case's story: its trigger, a decision of policy, a step or a payment. `what` is the finding, and `how`
- * says who stands behind it. A line that is not `final` will still change.
+ * says who stands behind it. A line that is not `final` will still change. Only a step that is `verified` has a
+ * finding.
  */
 export interface CaseLine {
   readonly kind: "late" | "objection" | "payment" | "policy" | "rewind" | "step" | "trigger";
@@ -3367,6 +3368,7 @@ export interface CaseLine {
   readonly attempt: number;
   readonly final: boolean;
   readonly job: string;
+  readonly verified: boolean;
 }
 
 /**
@@ -5060,6 +5062,10 @@ export interface Verbs {
    * The story of one case. It shows what sealed steps have found.
    */
   show_case: { takes: { case: string; changes?: number; wait_ms?: number }; gives: CaseView };
+  /**
+   * One zip with which an outsider checks the case offline. `disclose` and `archive` need the scope clauses:write.
+   */
+  export_case: { takes: { case: string; disclose?: string; archive?: boolean }; gives: Uint8Array };
   /**
    * The channels that have not ended. The owner also sees those that pay this node.
    */
