@@ -21,7 +21,7 @@ from tests.support.runtimes import needs_runtime, runtimes_visible
 from quorate import Cabinet, Job, Quorate
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.doors.problems import TABLE
-from quorate.errors import QuorateError, WrongResult
+from quorate.errors import WrongResult
 from quorate.model.grant import did_of
 
 pytest.importorskip("openvc")
@@ -55,11 +55,10 @@ def runs_on(client: Quorate, network: Network, replicas: int = 1) -> set[str]:
     """Who runs a job with restricted data. Empty if it is refused."""
     builder = Job.builder().wasm(guests.REVERSE).private_input(b"parcels").with_ownership_proof()
     builder = builder.proof("trust").away() if replicas == 1 else builder.replication(replicas)
-    try:
-        result = client.wait(client.submit(builder.labels(data_class="restricted").build()), 30)
-    except QuorateError as fault:
-        assert "stays in TG" in str(fault)
+    if (quote := client.quote(draft := builder.labels(data_class="restricted").build())).error:
+        assert "stays in TG" in str(quote)
         return set()
+    result = client.wait(client.submit(draft), 30)
     return {network.name_of(one.member) for one in result.outcome.delivered}
 
 
@@ -118,11 +117,11 @@ def test_a_wrong_answer_to_an_audit_suspends_the_credential(network: Network) ->
     assert answer(network, *audit)["found"] == "right"
     assert cabinet.check(made.id, [made.issuer])
 
-    way.write_text("wrong_byte")
     network.kill("provider-2")
     network.respawn("provider-2", (str(Path(rogue_provider.__file__)),))
     until(lambda: network.client().network().peers == 4, 30, 0.1)
     network.await_standing()
+    way.write_text("wrong_byte")  # only now, because it would fail its self-test
     done = command(network.home, "credential", *audit, "--json")
     assert done.returncode == TABLE[WrongResult].exit_code, done
     assert json.loads(done.stdout)["suspended"] == [made.id]

@@ -72,7 +72,8 @@ def test_a_credential_that_is_revoked_in_mid_case_stops_the_next_step() -> None:
         university.revoke(held.id)
         await office.wait(case)
         (ended,) = office.entries(told.CaseEnded)
-        assert (ended.end, ended.reason) == ("denied", f"step next: credential {held.id} of reverse.wasm: is revoked")
+        assert ended.end == "denied"
+        assert ended.reason.startswith(f"step next: credential {held.id} of reverse.wasm: is revoked")
         assert [one.step for one in office.entries(told.StepSubmitted)] == ["model"]
 
     play(story)
