@@ -34,6 +34,7 @@ from quorate.doors.parameters import read_parameters
 from quorate.doors.refusals import refusal
 from quorate.doors.verbs import VERBS, Caller, Verb, put_blob
 from quorate.doors.verbs.table import ACCESS, EVERY_NODE, Desks
+from quorate.doors.verbs.witnesses import hand_in_approval
 from quorate.errors import InvalidField, MissingExtra, NotSignedIn, QuorateError, TooFast, UserError
 from quorate.model.codec import Value
 from quorate.model.dataset import SEALED_CHUNK_BYTES
@@ -43,6 +44,8 @@ log = logging.getLogger("quorate.node")
 
 SMALL_BODY_MAX = MIB
 BODIES_BYTES_MAX = 256 * MIB
+APPROVALS_BYTES_MAX = 16 * MIB
+"""A receipt is the only large body that a stranger may send. It has room of its own, so it locks nobody else out."""
 UPLOADS_BYTES_MAX = 4_096 * MIB
 BLOBS_READ_AT_ONCE = 4
 TENANT_QUESTIONS_MAX = 512
@@ -60,6 +63,7 @@ class Door:
         self._desks = desks
         self._blob_bytes_max: int = desks[EVERY_NODE].genesis.caps.blob_bytes
         self._questions = bodies.SharedBytes(BODIES_BYTES_MAX, "body")
+        self._approvals = bodies.SharedBytes(APPROVALS_BYTES_MAX, "approvals")
         self._answers = bodies.SharedBytes(max(BODIES_BYTES_MAX, 2 * self._blob_bytes_max), "answers")
         self._uploads = bodies.SharedBytes(UPLOADS_BYTES_MAX, "uploads")
         self._reading = asyncio.Semaphore(BLOBS_READ_AT_ONCE)
@@ -147,7 +151,8 @@ class Door:
         body: Any = b""
         if not issubclass(verb.takes, Parameters):
             if (form := form_of(verb.takes, sends_json)).media:
-                body = await self._body(request, _body_max(verb, sends_json), caller, held)
+                room = self._approvals if verb is hand_in_approval else self._questions
+                body = await bodies.whole_body(request, _body_max(verb, sends_json), room, caller.party, held)
             ask = self._read(verb, caller, form.read, body)
         elif BODY in verb.takes.__struct_fields__:
             ask = verb.takes(**given, body=await self._bytes(verb, request, caller, held))
@@ -227,7 +232,7 @@ def _parameters(verb: Verb[Any, Any], request: Request) -> dict[str, Any]:
 
 def _body_max(verb: Verb[Any, Any], as_json: bool) -> int:
     """A value that asks for more than the usual room gets it. In JSON, its bytes take twice as much."""
-    if verb.scope is access.Scope.PUBLIC:
+    if verb.scope is access.Scope.PUBLIC and verb is not hand_in_approval:
         return bodies.FREE_BYTES
     if is_value(verb.takes) and verb.takes.size_max > Value.size_max:
         return int(verb.takes.size_max) * (2 if as_json else 1)

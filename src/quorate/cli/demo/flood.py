@@ -12,6 +12,7 @@ import subprocess
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from quorate import errors
@@ -93,8 +94,9 @@ def _credentials(prompt: Prompt) -> None:
         if region:
             claims = f"--claim region={region} --claim owner=owner-{number}"
             issue = f"credential issue node provider-{number} {claims} -o {number}.jwt --as ministry"
-            for command in (issue, f"credential present {number}.jwt --claim region"):
-                (prompt.show if number == 1 else prompt.quietly)(command)
+            typed = partial(prompt.show, without=("node ", "issuer ", "until ")) if number == 1 else prompt.quietly
+            typed(issue)
+            typed(f"credential present {number}.jwt --claim region")
     prompt.tell.line("and so on: provider-1 to provider-4 stand in TG, provider-5 in GH; provider-6 has no credential")
 
 
