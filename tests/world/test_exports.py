@@ -6,6 +6,7 @@ import asyncio
 import base64
 import dataclasses
 import json
+import os
 from collections.abc import Callable
 from importlib.util import find_spec
 from random import Random
@@ -31,10 +32,13 @@ from quorate.audit.log import AuditLog
 from quorate.audit.manifest import MANIFEST, Manifest, with_manifest
 from quorate.audit.notes import NoteSigner, log_point
 from quorate.audit.statement import STATEMENT_TYPE
+from quorate.audit.verify import ExportPins, check_export
 from quorate.audit.zips import unzipped, zipped
 from quorate.clauses import entries as log
 from quorate.clauses.events import signed_event
 from quorate.clauses.step_files import KeptOutput
+from quorate.client.keyring import Keyring
+from quorate.crypto.vault import Vault
 from quorate.errors import BadExport, Gone, InvalidField
 from quorate.model.anchor import AnchorProof
 from quorate.model.codec import decode, encode
@@ -432,3 +436,36 @@ def test_every_kind_of_trigger_and_end_is_exported() -> None:
         )
 
     play(story, providers=4)
+
+
+def test_credentials_are_checked_as_of_the_decision() -> None:
+    pytest.importorskip("openvc")
+
+    async def story(world: World) -> None:
+        office = await Office(world).start()
+        tools = office.agent_process.tools
+        Keyring(tools.folder.parents[1] / "university").begin(authority("university"), Vault.generate(os.urandom))
+        university = quorate.Cabinet(tools.folder.parents[1], "university", tools.clock.now_ms)
+        issuer = university.issuer(web="did:web:university.example").issuer
+        held = university.issue("model", PROGRAM.read_bytes(), {})
+        await office.enact(step("model", more=f'credentials = [{{ type = "model", from = ["{issuer}"] }}]'))
+        case = (await office.ended("ev-1")).case
+        await asyncio.sleep(60)
+        university.revoke(held.id)
+        data, pins = await office.export(case), ExportPins(world.town.network, office.agent_process.logbook.log.key)
+        own = tools.trust_folder.trust()
+        assert stated(check_export(data, pins)) == ["model: credentials"]  # its keys come from the office
+        known = check_export(data, pins._replace(trust=own))
+        assert (known.outcome, stated(known)) == ("valid", [])
+
+        def line(later_ms: int = 0, **changes: Any) -> str:
+            entries = office.entries()
+            at = entries.index(decision := office.entries(log.StepJudged)[0])
+            entries[at] = replace(decision, at_ms=decision.at_ms + later_ms, **changes)
+            records = CaseRecords(dict(enumerate(map(log.entry_bytes, entries))), tools.files.get, tools.network, own)
+            return check_case(records, case).line
+
+        assert line(credentials=()) == "INVALID: model: credentials: reverse.wasm: has no credential as a model"
+        assert line(120_000).startswith(f"INVALID: model: credentials: credential {held.id}: is revoked")
+
+    play(story)
