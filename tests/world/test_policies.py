@@ -6,12 +6,13 @@ import asyncio
 import os
 import time
 from dataclasses import replace
+from functools import partial
 
 import pytest
 from tests.support.policy_texts import ANYTHING, STAYS, authority, policy_text, rule, signed_order, signed_policy
 from tests.world.customers import InnerDoor
 from tests.world.holding import job_of, now_ms
-from tests.world.offices import Office, step
+from tests.world.offices import FILES, Office, step
 from tests.world.tenants import person, raw, restart
 from tests.world.test_contract_calls import KEEPER
 from tests.world.world import World, play
@@ -31,6 +32,7 @@ from quorate.model.grant import did_of
 from quorate.model.submission import Await
 from quorate.node.trust_folder import TrustFolder
 from quorate.policy.rulebook import Rulebook
+from quorate.texts.signed import read_signed, sign
 
 NOT_P00 = rule("not operator-0", deny='offer.operator == "operator-0"')
 
@@ -46,7 +48,8 @@ async def stand(world: World, *rules: str, version: int = 1, head: str = "") -> 
 async def members(world: World, draft: Draft) -> set[str]:
     """All who could have been drawn."""
     client = world.customers[0]
-    assert (await client.wait(job := await client.submit(draft))).ok
+    job = await client.submit(draft)
+    assert (await client.wait(job)).ok
     return {world._names[entry.provider] for entry in (await client.receipt(job)).roster.entries}
 
 
@@ -61,7 +64,7 @@ async def certified(world: World, regions: dict[str, str]) -> tuple[Cabinet, dic
         ministry.present(ids[name], ["region"])
         (shown,) = (one.encode() for one in ministry.folder.shown(did_of(provider.node.node_id)))
         await provider.node.ports.blobs.put_many([shown])
-        provider.node.put(lambda turn, one=provider, d=blob_digest(shown): one.promise.offer_credentials((d,), turn))
+        provider.node.put(partial(provider.promise.offer_credentials, (blob_digest(shown),)))
     await asyncio.sleep(15)
     return ministry, ids
 
@@ -123,7 +126,8 @@ def test_a_refused_job_never_starts_and_a_shadow_policy_only_records() -> None:
         client, ads = world.customers[0], labelled(world.draft(b"abc", "trust"), purpose="ads")
         rules = ANYTHING, rule("no ads", deny='job.purpose == "ads"')
         await stand(world, *rules, head="shadow = true")
-        assert (await client.wait(job := await client.submit(ads))).ok
+        job = await client.submit(ads)
+        assert (await client.wait(job)).ok
         assert any(
             'in shadow mode: refused by togo@1, rule "no ads"' in one.text for one in (await client.explain(job)).notes
         )
@@ -248,5 +252,19 @@ def test_a_step_waits_for_providers_and_for_its_quota_and_the_order_is_in_the_lo
         await office.publish((order := signed_order(now_ms(world) + 600_000, "bc")).to_bytes())
         assert (await office.wait(case)).state == "done"
         assert office.entries(TextPublished)[-1].digest == order.digest == office.entries(StepJudged)[-1].policies[-1]
+
+    play(story, providers=4)
+
+
+def test_the_forks_of_a_clause_for_two_countries_live_side_by_side() -> None:
+    async def story(world: World) -> None:
+        office = await Office(world).start()
+        togo = read_signed(office.clause(step("flood")), None)
+        benin = togo.payload.replace(b'clause = "flood"', b'clause = "flood-bj"').replace(b'"TG"', b'"BJ"')
+        for text in (togo, sign(togo.payload_type, benin, office.owner)):
+            await office.publish(text.to_bytes(), FILES)
+        await publish(office, ANYTHING, rule("not yet in BJ", deny='job.region == "BJ"'))
+        ends = [await office.ended(region, region=region) for region in ("TG", "BJ")]
+        assert [(one.clause, one.state) for one in ends] == [("flood@1", "done"), ("flood-bj@1", "denied")]
 
     play(story, providers=4)
