@@ -33,7 +33,7 @@ def _beside_the_inputs(monkeypatch) -> None:
 def model(name: str, old: str = "", new: str = "") -> dict[str, Any]:
     source, names = (MODELS / f"{name}.py").read_text(), {"__name__": name}
     assert old in source
-    exec(source.replace(old, new), names)  # noqa: S102
+    exec(source.replace(old, new), names)
     return names
 
 
