@@ -21,6 +21,7 @@ The parts, in the order in which a job passes them:
     receipt/      checks a receipt offline
     jobs/         the path itself, from admission to settlement
     access/       who may do what at a door, and how much
+    audit/        the log of an agent, and the check of a case
     adapters/     SQLite, files, Zenoh and other dependencies
     node/         the processes of a network
     doors/        the HTTP door

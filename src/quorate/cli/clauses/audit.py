@@ -54,56 +54,24 @@ def key(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
 )
 def search(
     *,
-    clause: str = "",
-    region: str = "",
-    domain: str = "",
-    risk: str = "",
-    model: str = "",
-    kind: EntryKind = "any",
-    case: str = "",
-    step: str = "",
-    job: str = "",
-    digest: str = "",
-    since: str = "",
-    until: str = "",
-    before: int = 0,
-    limit: int = 10,
+    clause: Annotated[str, Parameter(help="A name, or name@version.")] = "",
+    region: Annotated[str, Parameter(help="The region of the clause.")] = "",
+    domain: Annotated[str, Parameter(help="The domain of the clause.")] = "",
+    risk: Annotated[str, Parameter(help="The risk of the clause.")] = "",
+    model: Annotated[str, Parameter(help="The program of a step, such as flood.py.")] = "",
+    kind: Annotated[EntryKind, Parameter(help="What the entry records.")] = "any",
+    case: Annotated[str, Parameter(help="The id of a case, or its first digits.")] = "",
+    step: Annotated[str, Parameter(help="The name of a step.")] = "",
+    job: Annotated[str, Parameter(help="The id of a job, or its first digits.")] = "",
+    digest: Annotated[str, Parameter(help="The SHA-256 of a file that the entry names, or its first digits.")] = "",
+    since: Annotated[str, Parameter(help="A day in UTC, or a time such as 2027-01-31T06:00:00Z.")] = "",
+    until: Annotated[str, Parameter(help="The same. This moment is left out.")] = "",
+    before: Annotated[int, Parameter(help="Only entries below this place.")] = 0,
+    limit: Annotated[int, Parameter(help="The most to show.")] = 10,
     agent: AgentName = "",
     output: OutputOptions = PLAIN,
 ) -> int:
-    """Show the newest entries that fit all filters, and when the ledger has dated each.
-
-    Parameters
-    ----------
-    clause
-        A name, or name@version.
-    region
-        The region of the clause.
-    domain
-        The domain of the clause.
-    risk
-        The risk of the clause.
-    model
-        The program of a step, such as flood.py.
-    kind
-        What the entry records.
-    case
-        The id of a case, or its first digits.
-    step
-        The name of a step.
-    job
-        The id of a job, or its first digits.
-    digest
-        The SHA-256 of a file that the entry names, or its first digits.
-    since
-        A day in UTC, or a time such as 2027-01-31T06:00:00Z.
-    until
-        The same. This moment is left out.
-    before
-        Only entries below this place.
-    limit
-        The most to show.
-    """
+    """Show the newest entries that fit all filters, and when the ledger has dated each."""
     from quorate.audit.uses import date_of
 
     labels = {"clause": clause, "region": region, "domain": domain, "risk": risk, "model": model, "kind": kind}
