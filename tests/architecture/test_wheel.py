@@ -34,6 +34,10 @@ def test_the_example_of_the_demo_is_in(names: set[str]) -> None:
     assert {f"quorate/examples/sales/{name}" for name in ("sales.py", "sales.csv")} <= names
 
 
+def test_the_cover_is_in(names: set[str]) -> None:
+    assert "quorate/clauses/cover.mhb" in names
+
+
 def test_the_model_of_classify_is_in(names: set[str]) -> None:
     assert "quorate_functions/languages.onnx" in names
 

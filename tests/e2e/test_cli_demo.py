@@ -145,3 +145,20 @@ def test_a_missing_runtime_is_added_first_and_a_failed_download_is_one_line(fold
     assert "$ quorate runtime add python-small" in done.stdout
     assert (bool(done.returncode), done.stderr.count("\n"), "--from" in done.stderr) == (True, 1, True)
     assert is_clean(folder)
+
+
+@full_run_only
+def test_the_flood_demo_pays_once_and_leaves_a_case_that_verifies(folder: Path, tmp_path: Path) -> None:
+    command = [*DEMO, "flood", "--json"]
+    done = subprocess.run(command, capture_output=True, text=True, env=environment(folder), cwd=tmp_path)
+    assert (done.returncode, done.stderr) == (0, ""), done.stdout
+    told = json.loads(done.stdout)
+    story = next(typed["output"] for typed in told["commands"] if "--watch" in typed["command"])
+    assert 'policy  4 of 6 providers        2 left out: "restricted data stays in TG"' in story
+    assert "pay     2 of 3 witnesses agree  412,000 to farmers-fund, once" in story
+    assert sum(line.startswith("approved ") for lines in told["witnesses"].values() for line in lines) == 2
+    assert told["paid_micro"] == 412_000
+    assert is_clean(folder)
+    checked = subprocess.run([sys.executable, "-m", *told["verify"].split()], capture_output=True, cwd=tmp_path)
+    assert checked.returncode == 0
+    assert b"valid: rain -> flood -> loss -> payment; 4 receipts; nothing missing" in checked.stdout
