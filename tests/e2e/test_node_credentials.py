@@ -6,6 +6,7 @@ import json
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import chdir
 from pathlib import Path
 
 import pytest
@@ -64,9 +65,10 @@ def runs_on(client: Quorate, network: Network, replicas: int = 1) -> set[str]:
 
 def as_job(name: str, *arguments: str):
     needs_runtime("python-small")
-    files = [str(path) for path in MODELS.glob(f"{name}*.json")]
-    request = RunRequest(program=MODELS / f"{name}.py", files=files, arguments=arguments, runtime="python-small")
-    return builder_of(request)
+    files = [path.name for path in MODELS.glob(f"{name}*.json")]
+    request = RunRequest(program=f"{name}.py", files=files, arguments=arguments, runtime="python-small")
+    with chdir(MODELS):
+        return builder_of(request)
 
 
 def test_ten_thousand_agents_give_one_hash_on_several_nodes_and_natively(client: Quorate) -> None:
