@@ -7,11 +7,14 @@ import json
 import shutil
 import subprocess
 import threading
+import zipfile
 from collections.abc import Iterator
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import NamedTuple
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
 
 import pytest
 from tests.support.commands import is_refused, quorate
@@ -146,6 +149,26 @@ def test_the_commands_search_trace_and_check(office: Office) -> None:
     assert office.says("audit", "check").startswith("whole: 10 entries")
     assert office.says("audit", "reindex").endswith("the same as before\n")
     is_refused(quorate(office.home, "audit", "search", "--until", "soon"), "InvalidField", "until")
+
+
+def test_an_export_from_the_door_is_verified_on_a_machine_without_a_network(office: Office, tmp_path: Path) -> None:
+    reader = office.client.access.new_token("auditor", ["clauses:read"]).token
+    url, file = f"{door_url(office.home / 'node')}/v1/cases/{office.case[:8]}/export", tmp_path / "case.zip"
+    with urlopen(Request(url, headers={"Authorization": f"Bearer {reader}"})) as answer:
+        file.write_bytes(answer.read())
+    with pytest.raises(HTTPError, match="403"):
+        urlopen(Request(f"{url}?disclose=hidden", headers={"Authorization": f"Bearer {reader}"}))
+    made = json.loads(office.says("case", "export", office.case[:8], "-o", str(tmp_path / "same.zip"), "--json"))
+    assert (tmp_path / "same.zip").read_bytes() == file.read_bytes()
+
+    fresh, pins = tmp_path / "fresh", ("--network-id", made["network_id"], "--log-key", made["log_key"])
+    valid = quorate(fresh, "verify", str(file), *pins)
+    assert (valid.returncode, valid.stdout.split(";")[0]) == (0, "valid: rain -> roll -> hidden")
+    assert quorate(fresh, "verify", str(file), *pins[:2]).returncode == 11
+    assert quorate(fresh, "verify", str(file), "--network-id", "0" * 64, *pins[2:]).returncode == 12
+    with zipfile.ZipFile(file, "a") as opened:
+        opened.writestr("../x", b"")
+    is_refused(quorate(fresh, "verify", str(file), *pins), "BadExport", "../x")
 
 
 def test_a_step_with_clock_and_dice_is_repeated_also_from_an_export(office: Office, tmp_path: Path) -> None:
