@@ -96,7 +96,8 @@ def approve(event: bytes, to: bytes, amount: nat, trail: bytes) -> int:
     """Votes that `to` gets `amount` in all for this event. It replaces the caller's earlier vote on the event. The vote
     that makes enough pays what has not been paid yet. Returns how many votes are equal to this one."""
     seat = own_seat()
-    assert len(to) == ID_BYTES and len(trail) == DIGEST_BYTES, BAD_SIZE
+    assert len(to) == ID_BYTES, BAD_SIZE
+    assert len(trail) == DIGEST_BYTES, BAD_SIZE
     assert amount <= state.number(b"most", 0), OVER_THE_CAP
     before = paid_before(event, to)
     assert amount > before, PAID_ALREADY

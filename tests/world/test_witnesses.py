@@ -12,14 +12,16 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from quorate.audit.check import CaseRecords, check_case
 from tests.support.long_mode import sample
+from tests.world.customers import InnerDoor
 from tests.world.guests import Guests
 from tests.world.offices import Office, step
 from tests.world.weather import Weather
 from tests.world.witnesses import CAST, MOST, PAY, Insured, until
 from tests.world.world import World, play
 
+from quorate.agent import paying
+from quorate.audit.check import CaseRecords, check_case
 from quorate.audit.notes import TreeHead, check_growth, checked_head, cosigned_at_s
 from quorate.clauses import entries as told
 from quorate.clauses.approvals import APPROVE
@@ -40,12 +42,15 @@ from quorate.errors import (
     NoNetwork,
     NotAllowed,
     NotFinished,
+    PolicyRefused,
     QuorateError,
+    TooLarge,
 )
 from quorate.execute.engine import Execution, Task
 from quorate.language import binary
 from quorate.model.call import CallOutcome, ContractTransfer
 from quorate.model.codec import decode, encode
+from quorate.model.grant import did_of
 from quorate.model.units import DAY_MS
 
 SEALED = step("loss", "stdin", "private = true") + PAY
@@ -173,6 +178,32 @@ def test_two_objections_cancel_a_running_job_and_one_does_not() -> None:
     play(story, **CAST)
 
 
+def test_a_witness_judges_the_members_in_the_receipt_also_if_the_office_lists_no_offers() -> None:
+    async def story(world: World) -> None:
+        insured = await Insured(world).begin(10**6, SEALED, sealed=parcels(100))
+        ann, provider = insured.witnesses[0], did_of(world.computers["p00"].node_id)
+        ann.follow(insured.envelope, policy=WARY.replace('"job.private"', f"'offer.provider == \"{provider}\"'"))
+        await insured.office.report("ev-1")
+        await until(lambda: "step loss as it ran" in ann.said("refused"))
+        assert (ann.said("objected"), (await insured.cover()).version) == ("", 1)
+
+    play(story, **CAST)
+
+
+def test_only_a_receipt_may_be_a_large_body_of_a_stranger() -> None:
+    async def story(world: World) -> None:
+        door = InnerDoor(world.nodes[0], tcp=True)
+        for verb, size, error in (
+            (witnesses.hand_in_approval, 300_000, PolicyRefused),  # it is read, but this node has no agent
+            (witnesses.hand_in_approval, 1_100_000, TooLarge),
+            (witnesses.object_to_step, 40_000, TooLarge),
+        ):
+            with pytest.raises(error):
+                await door.ask(verb, bytes(size))
+
+    play(story, providers=1)
+
+
 def test_a_lying_office_gets_no_money() -> None:
     async def story(world: World) -> None:
         insured = await Insured(world).begin(10**6, SEALED, sealed=parcels(100))
@@ -295,7 +326,7 @@ def test_changed_bytes_and_false_errors_end_no_witness_and_are_not_cosigned() ->
     play(story, **CAST)
 
 
-def test_the_agent_hears_only_witnesses_and_believes_only_receipts() -> None:
+def test_the_agent_hears_only_witnesses_and_believes_only_receipts(monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(world: World) -> None:
         insured = await Insured(world).begin(10**6, SEALED, sealed=parcels(100))
         office, (ann, ben, _) = insured.office, insured.witnesses
@@ -342,7 +373,9 @@ def test_the_agent_hears_only_witnesses_and_believes_only_receipts() -> None:
         await until(lambda: ben.said("approved"))
         await asyncio.sleep(35)
         assert "the ledger has paid" in (await office.case(case)).reason
-        assert not office.entries(told.PaymentMade)
+        monkeypatch.setattr(paying, "PAYING_RECEIPT_MS", 0)
+        assert "no witness has handed in" in (await office.wait(case)).reason
+        assert (office.entries(told.PaymentMade), await insured.got()) == ([], 100_000)
 
     play(story, **CAST)
 

@@ -106,7 +106,7 @@ class Outsider:
         await self.life.end()
 
     def _note(self, deed: Deed) -> None:
-        print(self.life.name, deed)  # noqa: T201 (a test that fails shows it)
+        print(self.life.name, deed)
         self.deeds.append(deed)
 
     def said(self, kind: str) -> str:

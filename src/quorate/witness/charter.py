@@ -17,11 +17,13 @@ from quorate.clauses.testimony import RULE_CHARACTERS_MAX
 from quorate.clauses.triggers import start_ms
 from quorate.credentials.checking import Trust
 from quorate.errors import BadText
-from quorate.policy.facts import SAMPLE, JobQuestion
+from quorate.model.grant import did_of
+from quorate.policy.facts import SAMPLE, JobQuestion, job_facts, offer_facts
 from quorate.policy.read import Policy
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import decide_each
 from quorate.policy.starting import judged
+from quorate.receipt.exam import Exam
 from quorate.texts.strict import time_text
 
 
@@ -59,10 +61,22 @@ def objection_to(
     job |= {"step": step.name, "data_class": step.data_class, "purpose": step.purpose, "private": step.private}
     job |= {"here": False, "drawn_by_ledger": step.kind == "call"}
     question = JobQuestion(job, asked.open if asked else 0, asked.offers if asked else ())
+    return _refusing_rule(charter, question, theirs)
+
+
+def objection_to_run(charter: Charter, exam: Exam, asked: JobQuestion | None) -> str:
+    """The same for a job that has run. Its receipt shows the job and its members, whatever the office has asked. Only
+    the claims of their credentials come from the question, which the check of the case has proven."""
+    claims = {offer.get("provider"): offer.get("claims", {}) for offer in (asked.offers if asked else ())}
+    members = (offer_facts(exam.offers[one], exam.operators[one], claims.get(did_of(one), {})) for one in exam.asked)
+    return _refusing_rule(charter, JobQuestion(job_facts(exam.job.core), 0, tuple(members)), ())
+
+
+def _refusing_rule(charter: Charter, question: JobQuestion, theirs: Sequence[Policy]) -> str:
     own = judged(Rulebook(charter.policies), question, 0)
     refusals = [] if own.start.allowed else [own.start]
     if own.offers:
-        allowed = decide_each(theirs, "offer", job, question.offers)
+        allowed = decide_each(theirs, "offer", question.job, question.offers)
         refusals += [
             mine for mine, other in zip(own.offers, allowed, strict=True) if other.allowed and not mine.allowed
         ]

@@ -9,7 +9,7 @@ import msgspec
 
 from quorate.audit.check import CaseCheck, CaseRecords, check_case
 from quorate.audit.uses import kept_files
-from quorate.clauses.entries import PaymentAsked, StepJudged, file_name
+from quorate.clauses.entries import PaymentAsked, StepJudged, StepVoted, file_name
 from quorate.clauses.events import read_event
 from quorate.clauses.testimony import DisclosureWish, disclosure_context, signed_testimony
 from quorate.client.client import Client
@@ -17,11 +17,14 @@ from quorate.crypto.sealing import open_from
 from quorate.crypto.wrapping import SealKey
 from quorate.doors.verbs import witnesses
 from quorate.errors import TooLarge
+from quorate.model.codec import decode
+from quorate.model.outcome import Receipt
 from quorate.model.units import MIB
 from quorate.policy.facts import JobQuestion
 from quorate.policy.read import Policy, read_policy
+from quorate.receipt.exam import Exam
 from quorate.texts.signed import EVENT_TYPE, POLICY_TYPE, read_signed
-from quorate.witness.charter import Charter, objection_to, refusal_of_time
+from quorate.witness.charter import Charter, objection_to, objection_to_run, refusal_of_time
 from quorate.witness.docket import Docket, SeenCase
 from quorate.witness.history import History
 from quorate.witness.office import Office
@@ -64,8 +67,21 @@ class Examiner:
             return "the case does not owe this payment"
         if not report.is_owed_shown:
             return "the office does not disclose the outputs that the payment rests on"
+        if found_rule := await self._objection_to_runs(case, files):
+            return found_rule
         event = read_event(read_signed(files[case.start.event] or b"", EVENT_TYPE).payload)
         return refusal_of_time(self._charter.clauses[case.start.clause], event, self._since_ms, now_ms)
+
+    async def _objection_to_runs(self, case: SeenCase, files: dict[str, bytes | None]) -> str:
+        decisions: dict[str, StepJudged] = {}
+        for entry in case.entries.values() if self._charter.policies else ():
+            if isinstance(entry, StepJudged):
+                decisions[entry.step] = entry
+            elif isinstance(entry, StepVoted) and entry.verified:
+                exam = Exam(decode(files[entry.receipt or ""] or b"", Receipt))
+                if rule := objection_to_run(self._charter, exam, await self._question(decisions[entry.step])):
+                    return f"step {entry.step} as it ran: {rule}"
+        return ""
 
     async def _question(self, entry: StepJudged) -> JobQuestion | None:
         with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):

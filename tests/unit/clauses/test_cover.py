@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
+
 import pytest
 from msgspec.structs import replace
 from tests.support.repository import ROOT
@@ -10,12 +13,15 @@ from quorate.clauses.clause import Clause
 from quorate.clauses.cover import CoverTerms, first_state, steps_deciding
 from quorate.clauses.events import own_event
 from quorate.clauses.read import read_clause
-from quorate.errors import BadText, InvalidField
+from quorate.client.courier import Courier
+from quorate.errors import BadText, InvalidField, WorldError
 from quorate.language.compiler.program import compile_contract
+from quorate.model.access import DoorAddress
 from quorate.model.units import DAY_MS
 from quorate.policy.facts import SAMPLE, JobQuestion
 from quorate.policy.read import Policy, read_policy
 from quorate.witness.charter import Charter, objection_to, refusal_of_time
+from quorate.witness.office import Office
 
 ANN, BEN = b"a" * 16, b"b" * 16
 
@@ -80,3 +86,17 @@ def test_an_event_is_judged_by_the_clock_of_the_witness() -> None:
     assert (refusal(8), refusal(100)) == ("", "")
     assert "too old" in refusal(7)
     assert "future" in refusal(101)
+
+
+async def test_an_office_cannot_fill_the_memory_with_an_endless_answer() -> None:
+    async def endless(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(ConnectionError):
+            writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 99999999999\r\n\r\n")
+            while True:
+                writer.write(bytes(1 << 20))
+                await writer.drain()
+
+    async with await asyncio.start_server(endless, "127.0.0.1", 0) as server:
+        office = Office(Courier(DoorAddress(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")))
+        with pytest.raises(WorldError, match="67,108,864"):
+            await office.checkpoint()

@@ -39,6 +39,7 @@ version = 1
 name = "four providers vote on each step"
 allow = "job.replicas >= 4"
 """
+TRUST_LINES = ("What you still trust", "- ", "  ")
 PAUSE_S, STOP_S = 0.2, 5
 
 
@@ -75,7 +76,8 @@ def play(home: Path, tell: Telling, out: Path) -> FloodPlayed:
     stopped = control.down(home)
     tell.step(f"An auditor checks it. All {len(stopped)} processes are stopped")
     pins = f"--network-id {net.network.hex()} --log-key {key}"
-    prompt.show(f"verify case.zip {pins}", expect="valid: rain -> flood -> loss -> payment")
+    prompt.show(f"verify case.zip {pins}", expect="valid: rain -> flood -> loss -> payment", without=TRUST_LINES)
+    tell.line("it also lists what you still trust: the authorities, the feed, the witnesses, and the sealed input")
     write_whole(out, (prompt.folder / "case.zip").read_bytes(), secret=False, field="out")
     verify = f"quorate verify {shlex.quote(out.name if out.parent == Path.cwd() else str(out))} {pins}"
     return FloodPlayed(prompt.typed, said, paid_micro, str(out), net.network.hex(), key, verify)
