@@ -12,6 +12,7 @@ import subprocess
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from quorate import errors
@@ -38,6 +39,7 @@ version = 1
 name = "four providers vote on each step"
 allow = "job.replicas >= 4"
 """
+TRUST_LINES = ("What you still trust", "- ", "  ")
 PAUSE_S, STOP_S = 0.2, 5
 
 
@@ -74,7 +76,8 @@ def play(home: Path, tell: Telling, out: Path) -> FloodPlayed:
     stopped = control.down(home)
     tell.step(f"An auditor checks it. All {len(stopped)} processes are stopped")
     pins = f"--network-id {net.network.hex()} --log-key {key}"
-    prompt.show(f"verify case.zip {pins}", expect="valid: rain -> flood -> loss -> payment")
+    prompt.show(f"verify case.zip {pins}", expect="valid: rain -> flood -> loss -> payment", without=TRUST_LINES)
+    tell.line("it also lists what you still trust: the authorities, the feed, the witnesses, and the sealed input")
     write_whole(out, (prompt.folder / "case.zip").read_bytes(), secret=False, field="out")
     verify = f"quorate verify {shlex.quote(out.name if out.parent == Path.cwd() else str(out))} {pins}"
     return FloodPlayed(prompt.typed, said, paid_micro, str(out), net.network.hex(), key, verify)
@@ -93,8 +96,9 @@ def _credentials(prompt: Prompt) -> None:
         if region:
             claims = f"--claim region={region} --claim owner=owner-{number}"
             issue = f"credential issue node provider-{number} {claims} -o {number}.jwt --as ministry"
-            for command in (issue, f"credential present {number}.jwt --claim region"):
-                (prompt.show if number == 1 else prompt.quietly)(command)
+            typed = partial(prompt.show, without=("node ", "issuer ", "until ")) if number == 1 else prompt.quietly
+            typed(issue)
+            typed(f"credential present {number}.jwt --claim region")
     prompt.tell.line("and so on: provider-1 to provider-4 stand in TG, provider-5 in GH; provider-6 has no credential")
 
 
