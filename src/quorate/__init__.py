@@ -13,6 +13,7 @@ The parts, in the order in which a job passes them:
     privacy/      how an input is opened for a run and its result sealed
     enclave/      the SIMULATED enclave of a provider
     verify/       Claim -> Verdict
+    credentials/  what issuers say about nodes, people and programs
     policy/       signed rules for what may run where
     market/       Job -> Agreement
     cohort/       Agreement -> Assignment
@@ -21,6 +22,7 @@ The parts, in the order in which a job passes them:
     receipt/      checks a receipt offline
     jobs/         the path itself, from admission to settlement
     access/       who may do what at a door, and how much
+    audit/        the log of an agent, and the check of a case
     adapters/     SQLite, files, Zenoh and other dependencies
     node/         the processes of a network
     doors/        the HTTP door
