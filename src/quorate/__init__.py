@@ -46,7 +46,6 @@ if TYPE_CHECKING:
     from quorate.client.credentials.cabinet import Cabinet
     from quorate.client.draft import Draft, ResourceLimits
     from quorate.client.drafting.builder import NewJob as Job
-    from quorate.client.exports import verify_case
     from quorate.client.functions.decorator import job
     from quorate.client.functions.returns import FunctionFailed
     from quorate.client.hardware import verify_evidence
@@ -84,7 +83,6 @@ __all__ = [
     "save",
     "saved",
     "stopping",
-    "verify_case",
     "verify_evidence",
 ]
 
@@ -114,7 +112,6 @@ _PLACES = {
     "save": "quorate.guest",
     "saved": "quorate.guest",
     "stopping": "quorate.guest",
-    "verify_case": "quorate.client.exports",
     "verify_evidence": "quorate.client.hardware",
 }
 _CLASSES = {"Job": "NewJob"}

@@ -24,7 +24,6 @@ from tests.world.test_policies import stand
 from tests.world.witnesses import CAST, PAY, Insured
 from tests.world.world import World, play
 
-import quorate
 from quorate.agent.drafts import run_builder, step_draft
 from quorate.audit.check import CaseCheck, CaseRecords, check_case
 from quorate.audit.export import Backing, proven_entries
@@ -37,6 +36,8 @@ from quorate.audit.zips import unzipped, zipped
 from quorate.clauses import entries as log
 from quorate.clauses.events import signed_event
 from quorate.clauses.step_files import KeptOutput
+from quorate.client.credentials.cabinet import Cabinet
+from quorate.client.exports import verify_case
 from quorate.client.keyring import Keyring
 from quorate.crypto.vault import Vault
 from quorate.errors import BadExport, Gone, InvalidField
@@ -71,7 +72,7 @@ class Books:
 
     def verify(self, data: bytes, **pins: str) -> CaseCheck:
         known = {"network_id": self.office.world.town.network.hex(), "log_key": self.signer.key}
-        return quorate.verify_case(data, **(known | pins))
+        return verify_case(data, **(known | pins))
 
     def signed_again(self, changes: dict[str, bytes | None], signer: NoteSigner | None = None) -> bytes:
         files = unzipped(self.zips["plain"])
@@ -415,7 +416,7 @@ def test_every_kind_of_trigger_and_end_is_exported() -> None:
 
         async def line(case: str) -> str:
             data, key = await office.export((await office.wait(case)).case), office.agent_process.logbook.log.key
-            return quorate.verify_case(data, network_id=world.town.network.hex(), log_key=key).line
+            return verify_case(data, network_id=world.town.network.hex(), log_key=key).line
 
         office.names["keeper"] = await client.deploy(KEEPER)
         await office.enact(step("there") + step("back", "steps.there", 'go_on = "output.mm > 130"'))
@@ -445,7 +446,7 @@ def test_credentials_are_checked_as_of_the_decision() -> None:
         office = await Office(world).start()
         tools = office.agent_process.tools
         Keyring(tools.folder.parents[1] / "university").begin(authority("university"), Vault.generate(os.urandom))
-        university = quorate.Cabinet(tools.folder.parents[1], "university", tools.clock.now_ms)
+        university = Cabinet(tools.folder.parents[1], "university", tools.clock.now_ms)
         issuer = university.issuer(web="did:web:university.example").issuer
         held = university.issue("model", PROGRAM.read_bytes(), {})
         await office.enact(step("model", more=f'credentials = [{{ type = "model", from = ["{issuer}"] }}]'))

@@ -97,7 +97,7 @@ class Clauses:
                 return view
 
     async def export(self, case: str, disclose: Iterable[str] = (), *, archive: bool = False) -> bytes:
-        """The zip of the case, for `quorate.verify_case`. `disclose` names private steps, or `STEP.output`."""
+        """The zip of the case, for `exports.verify_case`. `disclose` names private steps, or `STEP.output`."""
         return await self.ask(exports.export_case, exports.ExportWish(case_named(case), ",".join(disclose), archive))
 
     async def rewind(self, case: str, step: str, reason: str) -> CaseView:

@@ -27,7 +27,7 @@ from quorate.ledger.panels import with_divided_panel
 from quorate.ledger.refuting import ruled
 from quorate.ledger.reputation import with_reputation
 from quorate.ledger.rewards import with_fee
-from quorate.ledger.settle import Cause, Judgement, examined, judged, payments, settlement_value
+from quorate.ledger.settle import Judgement, SettleCause, examined, judged, payments, settlement_value
 from quorate.ledger.slashing import noted_bonds, slash_stake
 from quorate.ledger.state import Escrow, OpenWindows, State, credited, with_escrow
 from quorate.ledger.status import Refusal, Status, refuse_if
@@ -112,7 +112,7 @@ def _had_started(state: State, escrow: Escrow, call: Incoming[Cancel]) -> Done:
     return Done(with_escrow(state, msgspec.structs.replace(escrow, pending=pending)))
 
 
-def wait(state: State, escrow: Escrow, ballots: Ballots, cause: Cause, block: BlockContext) -> Done:
+def wait(state: State, escrow: Escrow, ballots: Ballots, cause: SettleCause, block: BlockContext) -> Done:
     """Opens a window before an end that the evidence does not prove."""
     assert cause in ("cancel", "settle")
     until = block.time_ms + state.genesis.windows.cancel_ms
@@ -187,7 +187,7 @@ def closed(
     state: State,
     escrow: Escrow,
     ruling: Judgement,
-    cause: Cause,
+    cause: SettleCause,
     block: BlockContext,
     outputs: tuple[bytes, ...] = (),
 ) -> Done:

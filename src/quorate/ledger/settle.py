@@ -34,7 +34,7 @@ from quorate.model.verdict import Tally, Verdict
 from quorate.verify.methods import method_of
 from quorate.verify.verdicts import contradictory, tally, verdict_of, vote_of
 
-Cause = Literal["settle", "cancel", "expire", "force"]
+SettleCause = Literal["settle", "cancel", "expire", "force"]
 
 
 class Due(NamedTuple):
@@ -206,7 +206,7 @@ def settlement_value(
     terms: JudgedTerms,
     ruling: Judgement,
     transfers: tuple[Payment, ...],
-    cause: Cause,
+    cause: SettleCause,
     block: BlockContext,
     call: CallSettled | None = None,
 ) -> Settlement:

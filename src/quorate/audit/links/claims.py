@@ -19,7 +19,7 @@ from quorate.policy.rulebook import Rulebook
 UNCHECKED = "this program cannot check credentials: pip install quorate[credentials]"
 
 
-class Vouched(NamedTuple):
+class HeldCredentials(NamedTuple):
     """`is_checked` is false if the library for credentials is not installed."""
 
     credentials: tuple[Proved, ...] = ()
@@ -30,7 +30,7 @@ class Vouched(NamedTuple):
         return dict(claims_of((one for one in self.credentials if one.subject == provider), "node"))
 
 
-def check_credentials(story: Story, step: Step, entry: StepJudged, book: Rulebook) -> Vouched:
+def check_credentials(story: Story, step: Step, entry: StepJudged, book: Rulebook) -> HeldCredentials:
     """Each must hold, and come from an issuer that a policy or the clause names."""
     story.link = f"{step.name}: credentials"
     dossiers = [read_dossier(story.file(name, "a credential with its status list")) for name in entry.credentials]
@@ -41,14 +41,14 @@ def check_credentials(story: Story, step: Step, entry: StepJudged, book: Ruleboo
         )
     except MissingExtra:
         story.found(f"{len(dossiers)} credentials; {UNCHECKED}", is_shown=False)
-        return Vouched(is_checked=False)
+        return HeldCredentials(is_checked=False)
     if entry.allowed:
         require_demands(story.clause, step, found)
     if found:
         told = story.told_of(one.issuer for one in found)
         kinds = ", ".join(sorted({one.kind for one in found}))
         story.found(f"{len(found)} held at the time of the decision ({kinds}){told}", is_shown=not told)
-    return Vouched(found)
+    return HeldCredentials(found)
 
 
 def _trust(story: Story, dossier: Dossier, at_ms: int) -> Trust:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
-from quorate.audit.links.claims import Vouched, check_credentials
+from quorate.audit.links.claims import HeldCredentials, check_credentials
 from quorate.audit.links.start import published_text
 from quorate.audit.links.story import Story
 from quorate.clauses.clause import Step
@@ -30,7 +30,7 @@ class Permit(NamedTuple):
     open: int
     at_ms: int
     start: Decision
-    vouched: Vouched
+    vouched: HeldCredentials
 
 
 class Rulebooks:

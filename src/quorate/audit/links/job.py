@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.audit.files import unsalted
-from quorate.audit.links.story import StepResult, Story
+from quorate.audit.links.story import Story, VerifiedStep
 from quorate.clauses.clause import Input, Step
 from quorate.clauses.conditions import arguments_of, event_input, output_of, output_words
 from quorate.clauses.entries import FileName, StepInput, StepSubmitted, StepVoted, file_name
@@ -179,11 +179,11 @@ def check_output(story: Story, step: Step, vote: StepVoted, exam: Exam) -> None:
     content = story.disclosed(vote.output, what) if step.private and vote.output else story.file(vote.output, what)
     assert vote.output is not None
     if content is None:
-        story.results[step.name] = StepResult(vote.job, vote.output, None, None)
+        story.results[step.name] = VerifiedStep(vote.job, vote.output, None, None)
         story.found("sealed, and not disclosed", is_shown=False)
         return
     kept = KeptOutput.of(content, private=step.private)
     check_result(exam.receipt, kept.canonical, kept.out_key)
     stdout = kept.output.stdout
-    story.results[step.name] = result = StepResult(vote.job, vote.output, stdout, output_of(stdout))
+    story.results[step.name] = result = VerifiedStep(vote.job, vote.output, stdout, output_of(stdout))
     story.found(output_words(step, result.value) or f"{len(stdout):,} bytes")

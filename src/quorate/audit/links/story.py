@@ -45,7 +45,7 @@ class CaseLink(msgspec.Struct, frozen=True):
     sentence: str
 
 
-class StepResult(NamedTuple):
+class VerifiedStep(NamedTuple):
     """A verified step. `content` is None while its output is not disclosed. `value` is what conditions see."""
 
     job: str
@@ -70,7 +70,7 @@ class Story:
         self.files: dict[FileName, str] = {}
         self.resolved: set[str] = set()
         self.receipts: list[Receipt] = []
-        self.results: dict[str, StepResult] = {}
+        self.results: dict[str, VerifiedStep] = {}
 
     def earlier(self) -> Story:
         """For the case that has started this one. What it reads counts as read here."""
