@@ -17,7 +17,7 @@ from _machine import facts
 
 from quorate.adapters.disk_folder import DiskFolder
 from quorate.adapters.storage.sqlite import SqliteStore
-from quorate.agent.journal import Journal
+from quorate.agent.journal import AgentJournal
 from quorate.agent.logbook import BATCH_ENTRIES as BATCH
 from quorate.audit.index import LogIndex
 from quorate.audit.log import AuditLog
@@ -54,7 +54,7 @@ def appended(folder: Path, made: list[Entry]) -> dict[str, float]:
 
 async def through_journal(folder: Path, made: list[Entry]) -> dict[str, float]:
     log = AuditLog(DiskFolder(folder / "log"), SIGNER)
-    journal = Journal(store := SqliteStore(folder / "store.db"))
+    journal = AgentJournal(store := SqliteStore(folder / "store.db"))
     saving, began_s = asyncio.create_task(journal.keep_saving()), time.perf_counter()
     for first in range(0, ENTRIES, BATCH):
         await journal.record(made[first : first + BATCH])

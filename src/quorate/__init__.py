@@ -22,6 +22,7 @@ The parts, in the order in which a job passes them:
     receipt/      checks a receipt offline
     jobs/         the path itself, from admission to settlement
     access/       who may do what at a door, and how much
+    clauses/      signed rules, and the machine of a case
     audit/        the log of an agent, and the check of a case
     adapters/     SQLite, files, Zenoh and other dependencies
     node/         the processes of a network
@@ -29,6 +30,7 @@ The parts, in the order in which a job passes them:
     guest/        what a script imports inside a job
     client/       the Python client
     shares.py     the names of `import quorate.shares as qs`
+    agent/        the process that runs the cases of clauses
     dashboard/    the pages of `quorate dashboard`
     cli/          the command line
 

@@ -11,7 +11,7 @@ import msgspec
 
 from quorate.agent.tools import AgentTools
 from quorate.clauses import case as machine
-from quorate.clauses.case_state import Case, CaseEvent, CaseOpened, CaseTick
+from quorate.clauses.case_state import CaseEvent, CaseOpened, CaseState, CaseTick
 from quorate.clauses.entries import Entry, entry_of
 from quorate.errors import InvalidField, QueueFull, UnknownCase
 from quorate.ports import Row
@@ -19,7 +19,7 @@ from quorate.ports import Row
 CASES, LIVE, NEWEST = "case", "live case", "newest case"
 OPEN_MAX, WAITING_MAX = 1_000, 10_000
 COME_BACK_S = 30
-_DECODER = msgspec.msgpack.Decoder(Case)
+_DECODER = msgspec.msgpack.Decoder(CaseState)
 
 
 class Cases:
@@ -30,8 +30,8 @@ class Cases:
     def __init__(self, tools: AgentTools) -> None:
         self._tools = tools
         self.open_max, self.waiting_max = OPEN_MAX, WAITING_MAX
-        self.watchers: list[Callable[[Case, Sequence[Entry]], None]] = []
-        self.live: dict[str, Case] = {}
+        self.watchers: list[Callable[[CaseState, Sequence[Entry]], None]] = []
+        self.live: dict[str, CaseState] = {}
         self.open: set[str] = set()
         self.waiting: set[str] = set()
         self._early: list[tuple[int, str]] = []
@@ -40,13 +40,13 @@ class Cases:
         for key, _ in tools.store.scan(LIVE):
             self._place(self.named(key.decode()))
 
-    def get(self, case_id: str) -> Case | None:
+    def get(self, case_id: str) -> CaseState | None:
         if case_id in self.live:
             return self.live[case_id]
         row = self._tools.journal.load(CASES, case_id.encode())
         return None if row is None else _DECODER.decode(row)
 
-    def named(self, beginning: str) -> Case:
+    def named(self, beginning: str) -> CaseState:
         """Raises UnknownCase, or InvalidField if several ids begin so."""
         if case := self.get(beginning):
             return case
@@ -67,11 +67,11 @@ class Cases:
                 return case_id[:digits]
         return case_id
 
-    def newest(self) -> Iterator[Case]:
+    def newest(self) -> Iterator[CaseState]:
         """All saved cases, the newest first."""
         return (self.named(case_id.decode()) for _, case_id in self._tools.store.scan(NEWEST))
 
-    def entries(self, case: Case) -> list[Entry]:
+    def entries(self, case: CaseState) -> list[Entry]:
         return [entry_of(self._tools.journal.entry(place)) for place in case.entries]
 
     def require_room(self, more: int) -> None:
@@ -80,14 +80,14 @@ class Cases:
             fix = f"send it again in {COME_BACK_S} s"
             raise QueueFull(said, field="queue", limit=limit, fix=fix).after(COME_BACK_S)
 
-    def add(self, case: Case) -> None:
+    def add(self, case: CaseState) -> None:
         """Takes a new case. Await `journal.saved` before you tell anybody."""
         self._keep(case, [case.start])
         place = self.live[case.id].entries[0]
         self._tools.journal.add(rows=[Row(NEWEST, (2**63 - place).to_bytes(8), case.id.encode())])
         self._let_in()
 
-    def tell(self, case_id: str, event: CaseEvent) -> Case:
+    def tell(self, case_id: str, event: CaseEvent) -> CaseState:
         """Steps the machine. Await `journal.saved` before you tell anybody, or act on the new state."""
         self._step(self.named(case_id), event)
         self._let_in()
@@ -107,12 +107,12 @@ class Cases:
                 while case_id in self.live and self.live[case_id].changes <= changes:
                     await self._changed.setdefault(case_id, asyncio.Event()).wait()
 
-    def _step(self, case: Case, event: CaseEvent) -> None:
+    def _step(self, case: CaseState, event: CaseEvent) -> None:
         after, entries = machine.step(case, event, self._tools.now_ms())
         if after is not case:
             self._keep(after, entries)
 
-    def _keep(self, case: Case, entries: Sequence[Entry]) -> None:
+    def _keep(self, case: CaseState, entries: Sequence[Entry]) -> None:
         journal, key = self._tools.journal, case.id.encode()
         case = msgspec.structs.replace(case, entries=(*case.entries, *journal.add(entries)))
         journal.add(rows=[Row(CASES, key, msgspec.msgpack.encode(case))])
@@ -124,7 +124,7 @@ class Cases:
         for watcher in self.watchers:
             watcher(case, entries)
 
-    def _place(self, case: Case) -> None:
+    def _place(self, case: CaseState) -> None:
         if case.is_waiting and case.id not in self.waiting:
             heapq.heappush(self._early, (case.due_ms, case.id))
         is_open = not (case.is_waiting or case.ended_ms or case.is_owed)

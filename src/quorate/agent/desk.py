@@ -13,7 +13,7 @@ from quorate.agent.intake import Intake
 from quorate.agent.shelf import KeptText, TextShelf
 from quorate.agent.story import CaseStory, case_view, standing_of
 from quorate.agent.tools import AgentTools
-from quorate.clauses.case_state import Case, Rewind
+from quorate.clauses.case_state import CaseState, Rewind
 from quorate.clauses.clause import Trigger
 from quorate.doors.verbs.clauses import CaseFilter, CaseName, TextName
 from quorate.errors import IdempotencyConflict, InvalidField
@@ -69,7 +69,7 @@ class AgentDesk:
     async def cases(self, ask: CaseFilter) -> CaseList:
         await self._tools.journal.saved()
         owed = [case for case in self._cases.live.values() if case.is_owed]
-        found: dict[str, Case] = {}
+        found: dict[str, CaseState] = {}
         for number, case in enumerate(itertools.chain(owed, self._cases.newest()), 1):
             clause = case.start.labels.clause
             if ask.clause in ("", clause, clause.partition("@")[0]) and ask.state in ("any", standing_of(case)):
@@ -98,7 +98,7 @@ class AgentDesk:
         CaseFiles(self._tools, clause, case).file(case.start.event)
         return await self._told(self._cases.tell(case.id, Rewind(order.step, order.reason, text.sealed)))
 
-    async def _told(self, case: Case) -> CaseView:
+    async def _told(self, case: CaseState) -> CaseView:
         await self._tools.journal.saved()
         clause = self._shelf.clause(case.start.clause)
         lines = CaseStory(clause, case, CaseFiles(self._tools, clause, case)).lines(self._cases.entries(case))

@@ -13,7 +13,7 @@ from quorate.agent.witnessing import Witnessing
 from quorate.audit import archive
 from quorate.audit.check import CaseRecords
 from quorate.audit.export import Backing, disclosed_files, exported, private_files
-from quorate.clauses.case_state import Case
+from quorate.clauses.case_state import CaseState
 from quorate.clauses.entries import TextPublished, TextWithdrawn, entry_of
 from quorate.doors.verbs.exports import ExportWish
 from quorate.errors import Gone, MissingKey
@@ -58,12 +58,12 @@ class Exporter:
             await self._auditor.file(str(name))  # its error has the date of the deletion
             raise Gone(f"the file {name} is no longer kept", field="case", fix="use an earlier export") from None
 
-    def _chain(self, case: Case) -> list[Case]:
+    def _chain(self, case: CaseState) -> list[CaseState]:
         """The case, and those that have led to it."""
         earlier = self._chain(self._cases.named(case.start.event_id)) if case.start.trigger == "after" else []
         return [case, *earlier]
 
-    async def _texts_for(self, chain: list[Case]) -> list[int]:
+    async def _texts_for(self, chain: list[CaseState]) -> list[int]:
         """The entries of every policy and order, and of every version of these clauses."""
         while (left := self._tools.journal.size - self._scanned) > 0:
             entries = self._tools.journal.read(self._scanned, min(ENTRIES_IN_A_TURN, left))

@@ -7,7 +7,7 @@ from typing import Any
 
 from quorate.agent.tools import AgentTools
 from quorate.audit.files import unsalted
-from quorate.clauses.case_state import Case
+from quorate.clauses.case_state import CaseState
 from quorate.clauses.clause import Clause, Input
 from quorate.clauses.conditions import event_input, output_of
 from quorate.clauses.entries import FileName, StepInput, file_name
@@ -20,7 +20,7 @@ from quorate.texts.signed import EVENT_TYPE, read_signed
 class CaseFiles:
     """Everything raises Gone if a file was deleted."""
 
-    def __init__(self, tools: AgentTools, clause: Clause, case: Case) -> None:
+    def __init__(self, tools: AgentTools, clause: Clause, case: CaseState) -> None:
         self._files, self._clause, self._case = tools.files, clause, case
 
     def file(self, name: FileName) -> bytes:

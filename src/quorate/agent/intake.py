@@ -14,7 +14,7 @@ from quorate.agent.shelf import TextShelf
 from quorate.agent.tools import AgentTools
 from quorate.clauses import triggers
 from quorate.clauses.case import begin, case_id_of
-from quorate.clauses.case_state import Case
+from quorate.clauses.case_state import CaseState
 from quorate.clauses.clause import Clause
 from quorate.clauses.conditions import answer_words, is_met, reading_words
 from quorate.clauses.entries import CaseEnded, Entry, EventReceived, FileName, file_name
@@ -130,7 +130,7 @@ class Intake:
         """Starts the runs of schedules, and the cases that a fault of the disk has kept from following another."""
         for key, row in list(self._tools.store.scan(UNFOLLOWED)):
             self._tools.journal.add(rows=[Row(UNFOLLOWED, key, None)])
-            self._start_after(msgspec.msgpack.decode(row, type=Case))
+            self._start_after(msgspec.msgpack.decode(row, type=CaseState))
         now_ms = self._tools.now_ms()
         for text in self._shelf.standing("clause"):
             clause = self._shelf.clause(text.digest)
@@ -139,11 +139,11 @@ class Intake:
                     self._begin_own(clause, event)
                 self._next_run_ms[clause.digest] = triggers.next_run_ms(clause, now_ms) or 2**63
 
-    def _follow(self, case: Case, entries: Sequence[Entry]) -> None:
+    def _follow(self, case: CaseState, entries: Sequence[Entry]) -> None:
         if any(isinstance(entry, CaseEnded) for entry in entries):
             self._start_after(case)
 
-    def _start_after(self, case: Case) -> None:
+    def _start_after(self, case: CaseState) -> None:
         before = self._shelf.clause(case.start.clause)
         for clause in self._shelf.standing_clauses():
             if (clause.on.kind, clause.on.source) != ("after", before.name):

@@ -16,7 +16,7 @@ ENTRIES, SIZE = "entry", "entries"
 FULL_DISK_AGAIN_S = 2.0
 
 
-class Journal:
+class AgentJournal:
     """The place of an entry here is its index in the log. `size` counts the entries that are on the disk."""
 
     def __init__(self, store: Store) -> None:

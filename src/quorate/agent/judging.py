@@ -14,7 +14,7 @@ import msgspec
 
 from quorate.agent.shelf import TextShelf
 from quorate.agent.tools import AgentTools
-from quorate.clauses.case_state import Case, Judged, StepPermit, StepRun
+from quorate.clauses.case_state import CaseState, Judged, StepPermit, StepRun
 from quorate.clauses.demands import demands_at, presentations_for
 from quorate.clauses.entries import StepJudged, TextPublished, entry_of
 from quorate.client.draft import Draft
@@ -43,7 +43,7 @@ class Judge:
         self._shelf = shelf
         self._papers = TrustFolder(tools.folder.parents[1])
 
-    async def judge(self, case: Case, run: StepRun, draft: Draft | None) -> Judged:
+    async def judge(self, case: CaseState, run: StepRun, draft: Draft | None) -> Judged:
         """A payment has no draft. It is no job of the agent: the witnesses judge it by their own policies."""
         heading = case.heading(run.step.name, self._tools.now_ms())
         at_ms, book = heading["at_ms"], self._policies.book() if draft else Rulebook()
@@ -68,7 +68,7 @@ class Judge:
         waits_for = found.lack(method_of(draft.proof).places) if draft else ""
         return Judged(entry, StepPermit(found.start.policy, found.start.rule), waits_for)
 
-    def _demanded(self, case: Case, run: StepRun, at_ms: int) -> list[bytes]:
+    def _demanded(self, case: CaseState, run: StepRun, at_ms: int) -> list[bytes]:
         """The dossiers of what the clause demands of its programs. Raises BadCredential or RevokedCredential."""
         clause = self._shelf.clause(case.start.clause)
         if not any(demands_at(clause, step := clause.step(run.step.name))):
@@ -78,7 +78,7 @@ class Judge:
             dossier_of(one, trust, at_ms) for one in presentations_for(clause, step, self._papers.held(), trust, at_ms)
         ]
 
-    async def _asked(self, case: Case, run: StepRun, draft: Draft, book: Rulebook) -> ProvenQuestion:
+    async def _asked(self, case: CaseState, run: StepRun, draft: Draft, book: Rulebook) -> ProvenQuestion:
         job = job_facts(self._tools.client.placer.core(draft))
         job |= {"clause": case.start.labels.clause.partition("@")[0], "step": run.step.name}
         return await self._policies.question(job, book.issuers) if book else ProvenQuestion(JobQuestion(job, 0, ()))

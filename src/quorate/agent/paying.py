@@ -10,7 +10,7 @@ from quorate.agent.findings import CaseFiles
 from quorate.agent.shelf import TextShelf
 from quorate.agent.tools import AgentTools
 from quorate.clauses.approvals import approval_in
-from quorate.clauses.case_state import Case, StepGivenUp, StepHeld, StepRun, WitnessesCounted
+from quorate.clauses.case_state import CaseState, StepGivenUp, StepHeld, StepRun, WitnessesCounted
 from quorate.clauses.clause import Step
 from quorate.clauses.conditions import Outputs, amount_of
 from quorate.clauses.cover import Cover, CoverTerms, event_key, payout_of
@@ -30,7 +30,7 @@ OTHER_RECEIPTS_MS, PAYING_RECEIPT_MS = 600_000, DAY_MS
 
 
 def payment_asked(
-    case: Case, step: Step, event: Event, outputs: Outputs, entries: Sequence[bytes], now_ms: int
+    case: CaseState, step: Step, event: Event, outputs: Outputs, entries: Sequence[bytes], now_ms: int
 ) -> PaymentAsked | StepGivenUp:
     """What happens to a run in the stage `asking`. `entries` are all that the case has until now."""
     amount = amount_of(step, event, outputs)
@@ -50,7 +50,7 @@ def payment_asked(
     )
 
 
-def news_of_cover(case: Case, run: StepRun, cover: Cover) -> StepHeld | StepGivenUp:
+def news_of_cover(case: CaseState, run: StepRun, cover: Cover) -> StepHeld | StepGivenUp:
     """What the ledger's state means for a run in the stage `owed`."""
     assert run.asked is not None
     payout, name = payout_of(run.asked), run.step.name
@@ -75,7 +75,7 @@ class Payer:
         self._terms: dict[str, CoverTerms] = {}
         self._paid_since_ms: dict[bytes, int] = {}
 
-    async def ask(self, case: Case, run: StepRun) -> PaymentAsked | StepGivenUp:
+    async def ask(self, case: CaseState, run: StepRun) -> PaymentAsked | StepGivenUp:
         clause = self._shelf.clause(case.start.clause)
         step = clause.step(run.step.name)
         cover = await read_cover(self._tools.client, step.contract)
@@ -90,7 +90,7 @@ class Payer:
             self._terms[contract] = (await read_cover(self._tools.client, contract)).terms
         return self._terms[contract]
 
-    async def take(self, case: Case, run: StepRun, witness: str, receipt: Receipt) -> None:
+    async def take(self, case: CaseState, run: StepRun, witness: str, receipt: Receipt) -> None:
         """Records an approval that its receipt proves. Call `terms` first. Raises BadCommitment."""
         tools, asked = self._tools, run.asked
         assert asked is not None
@@ -106,7 +106,7 @@ class Payer:
             self._cases.tell(case.id, made_now)
         await tools.journal.saved()
 
-    async def collect(self, case: Case, run: StepRun) -> StepHeld | StepGivenUp | PaymentMade | None:
+    async def collect(self, case: CaseState, run: StepRun) -> StepHeld | StepGivenUp | PaymentMade | None:
         """A witness that keeps its receipt to itself must not keep a paid case open for ever."""
         asked, now_ms = run.asked, self._tools.clock.monotonic_ms()
         assert asked is not None

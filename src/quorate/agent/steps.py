@@ -9,7 +9,7 @@ from quorate.agent.drafts import run_builder, step_draft
 from quorate.agent.findings import CaseFiles
 from quorate.agent.shelf import TextShelf
 from quorate.agent.tools import AgentTools
-from quorate.clauses.case_state import Case, StepHeld, StepRun, Voted
+from quorate.clauses.case_state import CaseState, StepHeld, StepRun, Voted
 from quorate.clauses.clause import Step
 from quorate.clauses.conditions import arguments_of, goes_on, output_of
 from quorate.clauses.entries import StepInput, StepSubmitted, StepVoted, file_name
@@ -49,7 +49,7 @@ class StepJobs:
     def __init__(self, tools: AgentTools, shelf: TextShelf) -> None:
         self._tools, self._shelf, self._client = tools, shelf, tools.client
 
-    async def prepared(self, case: Case, run: StepRun) -> PreparedStep:
+    async def prepared(self, case: CaseState, run: StepRun) -> PreparedStep:
         """The job before policy has had its say. Raises a UserError if the step cannot be made."""
         clause = self._shelf.clause(case.start.clause)
         step, files = clause.step(run.step.name), CaseFiles(self._tools, clause, case)
@@ -65,7 +65,7 @@ class StepJobs:
             builder = run_builder(step, program, {told.name: content for told, content in inputs})
         return PreparedStep(step_draft(builder, clause, step), tuple(told for told, _ in inputs))
 
-    async def submit(self, case: Case, run: StepRun, prepared: PreparedStep) -> StepSubmitted | StepHeld:
+    async def submit(self, case: CaseState, run: StepRun, prepared: PreparedStep) -> StepSubmitted | StepHeld:
         """The client key finds the job if it exists already. A step is held only if it does not."""
         clause, key = self._shelf.clause(case.start.clause), case.client_key(run)
         step = clause.step(run.step.name)
@@ -90,7 +90,7 @@ class StepJobs:
             **heading, job=job, program=program, private=step.private, inputs=prepared.inputs, opening=opening
         )
 
-    async def exists(self, case: Case, run: StepRun, prepared: PreparedStep) -> bool:
+    async def exists(self, case: CaseState, run: StepRun, prepared: PreparedStep) -> bool:
         return await self._client.knows(case.client_key(run), prepared.draft)
 
     async def _submitted(self, draft: Draft, key: str) -> str:
@@ -102,7 +102,7 @@ class StepJobs:
                 raise
             return job.hex()
 
-    def _cause(self, case: Case, run: StepRun, step: Step) -> Cause:
+    def _cause(self, case: CaseState, run: StepRun, step: Step) -> Cause:
         text = self._shelf.by_digest[case.start.clause]
         read = [*(each.step for each in step.inputs), *(name for each in step.values for name in steps_read_by(each))]
         return Cause(
@@ -118,7 +118,7 @@ class StepJobs:
             rule=run.permit.rule,
         )
 
-    async def vote(self, case: Case, run: StepRun) -> Voted:
+    async def vote(self, case: CaseState, run: StepRun) -> Voted:
         """Waits for the job. Only a result that its receipt proves is verified."""
         clause = self._shelf.clause(case.start.clause)
         step, receipt, kept, fault = clause.step(run.step.name), None, None, None
@@ -165,7 +165,12 @@ class StepJobs:
             return None
 
     def _entry(
-        self, case: Case, run: StepRun, receipt: Receipt | None, kept: KeptOutput | None, fault: QuorateError | None
+        self,
+        case: CaseState,
+        run: StepRun,
+        receipt: Receipt | None,
+        kept: KeptOutput | None,
+        fault: QuorateError | None,
     ) -> StepVoted:
         files, last = self._tools.files, receipt.verdict.rounds[-1] if receipt and receipt.verdict.rounds else None
         others = ", ".join(member.hex()[:8] for member in last.dissented) if last else ""

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from quorate.agent.findings import CaseFiles
 from quorate.clauses import entries as told
-from quorate.clauses.case_state import Case, StepRun
+from quorate.clauses.case_state import CaseState, StepRun
 from quorate.clauses.clause import Clause
 from quorate.clauses.conditions import output_of, output_words, reading_words
 from quorate.clauses.step_files import KeptOutput
@@ -18,13 +18,13 @@ from quorate.texts.strict import time_text
 DOING = {"judging": "waits for its turn", "starting": "starts", "running": "runs", "cancelling": "is being cancelled"}
 
 
-def standing_of(case: Case) -> CaseStanding:
+def standing_of(case: CaseState) -> CaseStanding:
     if case.ended_ms and case.end:
         return case.end
     return "waiting" if case.is_waiting else "owed" if case.is_owed else "open"
 
 
-def case_view(case: Case, short: str) -> CaseView:
+def case_view(case: CaseState, short: str) -> CaseView:
     start, waits_for = case.start, next((run.waits_for for run in case.runs if run.waits_for), "")
     is_early = case.is_waiting and case.due_ms > case.last_ms
     return CaseView(
@@ -49,7 +49,7 @@ def case_view(case: Case, short: str) -> CaseView:
 class CaseStory:
     """Lines that are final never change, and come before the others."""
 
-    def __init__(self, clause: Clause, case: Case, files: CaseFiles) -> None:
+    def __init__(self, clause: Clause, case: CaseState, files: CaseFiles) -> None:
         self._clause, self._case, self._files = clause, case, files
         self._decision: object = None
         self._approvals = 0

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from quorate.adapters.disk_folder import DiskFolder
-from quorate.agent.journal import Journal
+from quorate.agent.journal import AgentJournal
 from quorate.audit.files import LogFiles
 from quorate.clauses.entries import entry_of
 from quorate.client.client import Client
@@ -28,7 +28,7 @@ class AgentTools:
         self.clock = clock
         self.owner: Identity = client.proposer.notary.identity
         self.network = client.parties.network
-        self.journal = Journal(store)
+        self.journal = AgentJournal(store)
         self.draw = client.proposer.draw
         self.resolve: Resolver = self._keys_of
         self.trust_folder = TrustFolder(folder.parents[1])

@@ -12,7 +12,7 @@ from quorate.agent.paying import Payer
 from quorate.agent.shelf import TextShelf
 from quorate.agent.tools import AgentTools
 from quorate.audit.notes import checked_head, cosigned_at_s
-from quorate.clauses.case_state import Case, Objected, StepRun
+from quorate.clauses.case_state import CaseState, Objected, StepRun
 from quorate.clauses.clause import Clause
 from quorate.clauses.cover import CoverTerms, steps_deciding
 from quorate.clauses.entries import StepObjected
@@ -94,7 +94,7 @@ class Witnessing:
         await self._payer.take(case, run, witness, decode(said.receipt, Receipt))
         return Heard(is_new=True)
 
-    async def _heard(self, envelope: bytes, kind: type[_Said]) -> tuple[str, _Said, CoverTerms, Case]:
+    async def _heard(self, envelope: bytes, kind: type[_Said]) -> tuple[str, _Said, CoverTerms, CaseState]:
         """The case is as it stands after the last await. Raises NotAllowed unless the signer is its witness."""
         witness, said = opened_testimony(envelope, kind, self._logbook.log.key)
         clause = self._shelf.clause(self._cases.named(said.case).start.clause)
@@ -117,7 +117,7 @@ class Witnessing:
             return None
 
 
-def _owed(case: Case, said: AboutStep) -> StepRun | None:
+def _owed(case: CaseState, said: AboutStep) -> StepRun | None:
     run = case.run_of(said.step)
     return run if run and run.stage == "owed" and case.attempt == said.attempt else None
 

@@ -15,7 +15,7 @@ from quorate.agent.paying import Payer
 from quorate.agent.steps import PreparedStep, StepJobs
 from quorate.agent.tools import AgentTools
 from quorate.clauses.case import rank
-from quorate.clauses.case_state import Case, CaseEvent, StepGivenUp, StepHeld, StepRun
+from quorate.clauses.case_state import CaseEvent, CaseState, StepGivenUp, StepHeld, StepRun
 from quorate.clauses.entries import Entry
 from quorate.errors import BadCredential, PolicyRefused, QuorateError, RevokedCredential, TooFast, WorldError
 
@@ -76,7 +76,7 @@ class StepWorkers:
         for case in sorted(self._cases.live.values(), key=rank):
             self._adjust(case, ())
 
-    def _adjust(self, case: Case, entries: Sequence[Entry]) -> None:
+    def _adjust(self, case: CaseState, entries: Sequence[Entry]) -> None:
         tasks = self._tasks.pop(case.id, {})
         wanted = [(case.attempt, run.step.name, run.stage == "cancelling") for run in case.runs]
         for key in tasks.keys() - set(wanted):
@@ -114,14 +114,14 @@ class StepWorkers:
             return [self._callers[run.step.contract], self.places]
         return [] if run.step.pays else [self.places]
 
-    async def _queue(self, lines: Sequence[JobPlaces], place: str, case: Case, run: StepRun) -> None:
+    async def _queue(self, lines: Sequence[JobPlaces], place: str, case: CaseState, run: StepRun) -> None:
         for line in lines:
             if run.stage in _WITH_JOB:
                 line.hold(place)
             else:
                 await line.take(place, rank(case))
 
-    async def _tried(self, case: Case, run: StepRun, prepared: dict[int, PreparedStep]) -> CaseEvent | None:
+    async def _tried(self, case: CaseState, run: StepRun, prepared: dict[int, PreparedStep]) -> CaseEvent | None:
         """None means: try again. No fault of one case ends the agent."""
         try:
             return await self._done(case, run, prepared)
@@ -139,7 +139,7 @@ class StepWorkers:
             log.exception("case %s, step %s", case.id[:16], run.step.name)
         return None
 
-    async def _done(self, case: Case, run: StepRun, prepared: dict[int, PreparedStep]) -> CaseEvent | None:
+    async def _done(self, case: CaseState, run: StepRun, prepared: dict[int, PreparedStep]) -> CaseEvent | None:
         match run.stage:
             case "judging" if run.step.pays:
                 return await self._judge.judge(case, run, None)
@@ -153,7 +153,7 @@ class StepWorkers:
                 await self._tools.client.cancel(run.job)
         return await self._jobs.vote(case, run)
 
-    async def _started(self, case: Case, run: StepRun, prepared: dict[int, PreparedStep]) -> CaseEvent:
+    async def _started(self, case: CaseState, run: StepRun, prepared: dict[int, PreparedStep]) -> CaseEvent:
         """`prepared` has the job only if it was judged just now."""
         if run.stage == "judging":
             prepared[run.tries] = made = await self._jobs.prepared(case, run)

@@ -16,10 +16,10 @@ import msgspec
 from msgspec.structs import replace
 
 from quorate.clauses.case_state import (
-    Case,
     CaseEnd,
     CaseEvent,
     CaseOpened,
+    CaseState,
     CaseTick,
     Judged,
     Objected,
@@ -60,14 +60,14 @@ ATTEMPTS_MAX = 100
 AGEING_MS = 60_000
 """A waiting case gains one priority in this time."""
 
-CaseChange: TypeAlias = tuple[Case, tuple[Entry, ...]]
+CaseChange: TypeAlias = tuple[CaseState, tuple[Entry, ...]]
 
 
 def case_id_of(clause_digest: str, source: str, event_id: str) -> str:
     return file_name(msgspec.json.encode(["quorate case", clause_digest, source, event_id]))
 
 
-def begin(clause: Clause, event: Event, envelope: FileName, sealed: dict[str, FileName], now_ms: int) -> Case:
+def begin(clause: Clause, event: Event, envelope: FileName, sealed: dict[str, FileName], now_ms: int) -> CaseState:
     """The case waits for its turn. Its first entry is its `start`."""
 
     def planned(each: Step) -> PlannedStep:
@@ -86,19 +86,19 @@ def begin(clause: Clause, event: Event, envelope: FileName, sealed: dict[str, Fi
         event=envelope,
     )
     steps, late = tuple(map(planned, clause.steps)), clause.late and planned(clause.late)
-    return Case(start, steps, late, clause.priority, now_ms, start_ms(clause, event, now_ms), sealed)
+    return CaseState(start, steps, late, clause.priority, now_ms, start_ms(clause, event, now_ms), sealed)
 
 
-def rank(case: Case) -> int:
+def rank(case: CaseState) -> int:
     """The lowest goes first. All cases age alike, so their order never changes."""
     return case.due_ms - case.priority * AGEING_MS
 
 
-def deadline(case: Case) -> int | None:
+def deadline(case: CaseState) -> int | None:
     return min((due for run in case.runs if (due := _due_ms(run)) is not None), default=None)
 
 
-def step(case: Case, event: CaseEvent, now_ms: int) -> CaseChange:
+def step(case: CaseState, event: CaseEvent, now_ms: int) -> CaseChange:
     """Raises NotFinished or InvalidField for a rewind that cannot be."""
     timed = replace(case, last_ms=max(case.last_ms, now_ms))
     after, entries = _handled(timed, event)
@@ -114,7 +114,7 @@ def step(case: Case, event: CaseEvent, now_ms: int) -> CaseChange:
     return replace(after, changes=case.changes + 1), stamped
 
 
-def _handled(case: Case, event: CaseEvent) -> CaseChange:
+def _handled(case: CaseState, event: CaseEvent) -> CaseChange:
     match event:
         case CaseOpened():
             return (_opened(case) if case.is_waiting else case), ()
@@ -137,21 +137,21 @@ def _handled(case: Case, event: CaseEvent) -> CaseChange:
 # Steps
 
 
-def _opened(case: Case) -> Case:
+def _opened(case: CaseState) -> CaseState:
     first = next((each for each in case.steps if each.name == case.last_step), case.steps[0])
     return _begun(replace(case, is_waiting=False), first)
 
 
-def _begun(case: Case, planned: PlannedStep) -> Case:
+def _begun(case: CaseState, planned: PlannedStep) -> CaseState:
     run = StepRun(planned, "judging", case.last_ms)
     return replace(case, runs=(*case.runs, run), last_step=case.last_step if planned == case.late else planned.name)
 
 
-def _with(case: Case, run: StepRun, **changes: Any) -> Case:
+def _with(case: CaseState, run: StepRun, **changes: Any) -> CaseState:
     return replace(case, runs=tuple(replace(each, **changes) if each.step == run.step else each for each in case.runs))
 
 
-def _left(case: Case, run: StepRun, end: CaseEnd | None = None, reason: str = "") -> Case:
+def _left(case: CaseState, run: StepRun, end: CaseEnd | None = None, reason: str = "") -> CaseState:
     """The run is over. Without an `end` the next step follows. The late step never decides how the case ends."""
     case = replace(case, runs=tuple(each for each in case.runs if each.step != run.step))
     if run.step == case.late or case.end:
@@ -162,11 +162,11 @@ def _left(case: Case, run: StepRun, end: CaseEnd | None = None, reason: str = ""
     return replace(case, end=end or ("paid" if case.paid_micro and _pays(case) else "done"), reason=reason)
 
 
-def _pays(case: Case) -> bool:
+def _pays(case: CaseState) -> bool:
     return any(each.pays for each in case.steps)
 
 
-def _judged(case: Case, run: StepRun, event: Judged) -> CaseChange:
+def _judged(case: CaseState, run: StepRun, event: Judged) -> CaseChange:
     entry = event.entry
     # A step that waits is judged again and again. Only a decision that says something new is recorded.
     is_new = run.decision is None or _gist(run.decision) != _gist(entry)
@@ -183,24 +183,24 @@ def _gist(entry: StepJudged) -> StepJudged:
     return replace(entry, at_ms=0, question="")
 
 
-def _held(case: Case, run: StepRun, event: StepHeld) -> CaseChange:
+def _held(case: CaseState, run: StepRun, event: StepHeld) -> CaseChange:
     if case.end == "stopped":
         return _left(case, run), ()
     return _with(case, run, stage="judging" if run.stage == "starting" else run.stage, waits_for=event.waits_for), ()
 
 
-def _given_up(case: Case, run: StepRun, event: StepGivenUp) -> CaseChange:
+def _given_up(case: CaseState, run: StepRun, event: StepGivenUp) -> CaseChange:
     is_last = run.step == case.steps[-1]
     end = event.end if is_last or event.end in ("denied", "failed") else None
     return _left(case, run, end, f"step {run.step.name}: {event.reason}"), ()
 
 
-def _submitted(case: Case, run: StepRun, entry: StepSubmitted) -> CaseChange:
+def _submitted(case: CaseState, run: StepRun, entry: StepSubmitted) -> CaseChange:
     stage = "cancelling" if case.end == "stopped" else "running"
     return _with(case, run, stage=stage, job=entry.job, waits_for=""), (entry,)
 
 
-def _voted(case: Case, run: StepRun, event: Voted) -> CaseChange:
+def _voted(case: CaseState, run: StepRun, event: Voted) -> CaseChange:
     entry, name = event.entry, run.step.name
     if entry.job != run.job:
         return case, ()
@@ -218,17 +218,17 @@ def _voted(case: Case, run: StepRun, event: Voted) -> CaseChange:
 # Money
 
 
-def _asked(case: Case, run: StepRun, entry: PaymentAsked) -> CaseChange:
+def _asked(case: CaseState, run: StepRun, entry: PaymentAsked) -> CaseChange:
     return _with(case, run, stage="owed", asked=entry, waits_for=""), (entry,)
 
 
-def _approved(case: Case, run: StepRun, entry: PaymentApproved) -> CaseChange:
+def _approved(case: CaseState, run: StepRun, entry: PaymentApproved) -> CaseChange:
     if entry.witness in run.approvers:
         return case, ()
     return _with(case, run, approvers=(*run.approvers, entry.witness)), (entry,)
 
 
-def _paid(case: Case, run: StepRun, entry: PaymentMade) -> CaseChange:
+def _paid(case: CaseState, run: StepRun, entry: PaymentMade) -> CaseChange:
     case = replace(case, paid_micro=case.paid_micro + entry.amount_micro)
     return _left(case, run, "paid" if run.step == case.steps[-1] else None), (entry,)
 
@@ -243,7 +243,7 @@ def _due_ms(run: StepRun) -> int | None:
     return run.began_ms + (run.step.within_ms or PATIENCE_MS) if gives_up else None
 
 
-def _ticked(case: Case) -> CaseChange:
+def _ticked(case: CaseState) -> CaseChange:
     """A late job runs on, and a late payment stays owed. Only a step that still cannot start is given up."""
     entries: list[Entry] = []
     for run in case.runs:
@@ -260,7 +260,7 @@ def _ticked(case: Case) -> CaseChange:
     return case, tuple(entries)
 
 
-def _objected(case: Case, event: Objected) -> CaseChange:
+def _objected(case: CaseState, event: Objected) -> CaseChange:
     entry = event.entry
     if case.ended_ms or case.is_waiting or entry.attempt != case.attempt or entry.witness in case.objectors:
         return case, ()
@@ -274,7 +274,7 @@ def _objected(case: Case, event: Objected) -> CaseChange:
     return replace(case, runs=runs, end="stopped", reason=reason), (entry,)
 
 
-def _rewound(case: Case, event: Rewind) -> CaseChange:
+def _rewound(case: CaseState, event: Rewind) -> CaseChange:
     if not case.ended_ms and (case.is_waiting or any(run.stage != "owed" for run in case.runs)):
         raise NotFinished("the case is still open", field="case", fix="wait until it has ended or is owed")
     if case.attempt >= ATTEMPTS_MAX:
@@ -285,13 +285,13 @@ def _rewound(case: Case, event: Rewind) -> CaseChange:
         said = f"the case has not reached a step {event.step[:40]!a}"
         raise InvalidField(said, field="step", limit=", ".join(reached), fix="name one of them")
     kept = {name: case.outputs[name] for name in reached[: reached.index(event.step)] if name in case.outputs}
-    fresh = Case(case.start, case.steps, case.late, case.priority, case.last_ms, case.due_ms, event.sealed)
+    fresh = CaseState(case.start, case.steps, case.late, case.priority, case.last_ms, case.due_ms, event.sealed)
     fresh = replace(fresh, attempt=case.attempt + 1, outputs=kept)
     fresh = replace(fresh, last_step=event.step, paid_micro=case.paid_micro, entries=case.entries)
     return fresh, (CaseRewound(**fresh.heading(event.step, case.last_ms), reason=event.reason),)
 
 
-_TABLE: dict[type, tuple[tuple[StepStage, ...], Callable[[Case, StepRun, Any], CaseChange]]] = {
+_TABLE: dict[type, tuple[tuple[StepStage, ...], Callable[[CaseState, StepRun, Any], CaseChange]]] = {
     Judged: (("judging",), _judged),
     StepHeld: (("judging", "starting", "asking", "owed"), _held),
     StepGivenUp: (("judging", "starting", "asking", "owed"), _given_up),

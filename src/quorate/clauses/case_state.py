@@ -69,7 +69,7 @@ class StepOutput(_Frozen, frozen=True):
     private: bool
 
 
-class Case(_Frozen, frozen=True):
+class CaseState(_Frozen, frozen=True):
     """One event under one clause. `runs` has the step in progress, and beside it the `late` step after a breach. `end`
     may be known while a job is still running: the case is over only when `ended_ms` is set. `last_ms` is the latest
     time that it has seen. It waits at least until `due_ms`. `sealed` has the private files of this attempt.

@@ -85,7 +85,7 @@ def tallied(terms: JudgedTerms, ballot: Ballot) -> Tally:
     )
 
 
-class Judged(NamedTuple):
+class Examined(NamedTuple):
     """Evidence, and what follows from it."""
 
     ballots: Ballots
@@ -185,7 +185,7 @@ def payments(terms: JudgedTerms, dues: Sequence[Due], spend_micro: int, bond_mic
     return tuple(paid)
 
 
-def examined(terms: JudgedTerms, evidence: Sequence[Signed], openings: Sequence[Opening], verify: Verify) -> Judged:
+def examined(terms: JudgedTerms, evidence: Sequence[Signed], openings: Sequence[Opening], verify: Verify) -> Examined:
     """The ballots of a Settle, and their judgement. Raises Refusal.
 
     Whoever posts it must show every round, and for each opening the commitment that its member signed. An opening has
@@ -199,7 +199,7 @@ def examined(terms: JudgedTerms, evidence: Sequence[Signed], openings: Sequence[
     refuse_if(numbers != [*range(1, len(numbers) + 1)], Status.ROUND_MISSING)
     ruling = judged(terms, ballots)
     refuse_if(ruling.verdict.accepted and not ruling.paid, Status.NOT_DELIVERED)
-    return Judged(ballots, ruling)
+    return Examined(ballots, ruling)
 
 
 def settlement_value(

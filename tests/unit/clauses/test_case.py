@@ -12,7 +12,7 @@ from tests.support.long_mode import sample
 from quorate.clauses import case as machine
 from quorate.clauses import case_state as state
 from quorate.clauses import entries as told
-from quorate.clauses.case_state import Case, CaseEvent, PlannedStep
+from quorate.clauses.case_state import CaseEvent, CaseState, PlannedStep
 from quorate.errors import InvalidField, NotFinished
 
 FILE = "0" * 64
@@ -28,10 +28,10 @@ START = told.CaseStarted(
     event_id="e",
     event=FILE,
 )
-FRESH = Case(START, STEPS, PlannedStep("late", "x"), 5, 1)
+FRESH = CaseState(START, STEPS, PlannedStep("late", "x"), 5, 1)
 
 
-def events_for(case: Case, step: str) -> dict[str, CaseEvent]:
+def events_for(case: CaseState, step: str) -> dict[str, CaseEvent]:
     head = case.heading(step, 0)
     job = f"{case.attempt} {step}"
     facts = {"rule": "r", "policies": (), "question": FILE, "providers": 4, "left_out": {}, "credentials": ()}
@@ -56,13 +56,13 @@ def events_for(case: Case, step: str) -> dict[str, CaseEvent]:
     }
 
 
-def after(case: Case, step: str, *words: str, now_ms: int = 0) -> Case:
+def after(case: CaseState, step: str, *words: str, now_ms: int = 0) -> CaseState:
     for word in words:
         case, _ = machine.step(case, events_for(case, step)[word], now_ms)
     return case
 
 
-def owed() -> Case:
+def owed() -> CaseState:
     case = after(FRESH, "flood", "open", "allow", "submit", "verify")
     return after(after(case, "loss", "allow", "submit", "verify"), "pay", "allow", "ask")
 
@@ -77,7 +77,7 @@ def story(dice: Random) -> list[told.Entry]:
         with contextlib.suppress(NotFinished, InvalidField):
             case, new = machine.step(case, event, case.last_ms + dice.randint(-20, 20))
             entries += new
-    assert msgspec.msgpack.decode(msgspec.msgpack.encode(case), type=Case) == case
+    assert msgspec.msgpack.decode(msgspec.msgpack.encode(case), type=CaseState) == case
     return entries
 
 

@@ -14,8 +14,8 @@ from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.model.case_views import TextKind, TextView
 
-Name = Annotated[str, Parameter(help="The name of the text, or name@version.")]
-Kind = Annotated[TextKind, Parameter(help="What kind of text it is.")]
+TextWord = Annotated[str, Parameter(help="The name of the text, or name@version.")]
+KindWord = Annotated[TextKind, Parameter(help="What kind of text it is.")]
 
 
 def add_commands(app: App) -> None:
@@ -61,7 +61,7 @@ def listing(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     return 0
 
 
-def show(name: Name, /, *, kind: Kind = "clause", agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+def show(name: TextWord, /, *, kind: KindWord = "clause", agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """Show a published text as it was signed."""
     view = with_agent(agent, lambda clauses: clauses.text(name, kind))
     say_text(view, output)
@@ -71,7 +71,7 @@ def show(name: Name, /, *, kind: Kind = "clause", agent: AgentName = "", output:
     return 0
 
 
-def withdraw(name: Name, /, *, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+def withdraw(name: TextWord, /, *, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """End a clause. Its open cases go on. Only a higher version can bring it back."""
     return say_text(with_agent(agent, lambda clauses: clauses.withdraw(name)), output)
 
