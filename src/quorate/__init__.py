@@ -43,7 +43,6 @@ if TYPE_CHECKING:
 
     from quorate.client.blocking import Quorate, connect
     from quorate.client.client import Client, aconnect
-    from quorate.client.credentials.cabinet import Cabinet
     from quorate.client.draft import Draft, ResourceLimits
     from quorate.client.drafting.builder import NewJob as Job
     from quorate.client.exports import verify_case
@@ -59,7 +58,6 @@ if TYPE_CHECKING:
     from quorate.model.views import JobView, Quote
 
 __all__ = [
-    "Cabinet",
     "Client",
     "Demands",
     "Draft",
@@ -89,7 +87,6 @@ __all__ = [
 ]
 
 _PLACES = {
-    "Cabinet": "quorate.client.credentials.cabinet",
     "Client": "quorate.client.client",
     "Draft": "quorate.client.draft",
     "FunctionFailed": "quorate.client.functions.returns",

@@ -19,7 +19,8 @@ from tests.support.network import Network, running, until
 from tests.support.repository import ROOT
 from tests.support.runtimes import needs_runtime, runtimes_visible
 
-from quorate import Cabinet, Job, Quorate
+from quorate import Job, Quorate
+from quorate.client.credentials.cabinet import Cabinet
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.doors.problems import TABLE
 from quorate.errors import WrongResult

@@ -9,10 +9,10 @@ import pytest
 from tests.world.offices import FILES, Office, step
 from tests.world.world import World, play
 
-from quorate import Cabinet
 from quorate.audit.personal import Consents, access_export, copies_of
 from quorate.clauses import entries as told
 from quorate.clauses.events import signed_event
+from quorate.client.credentials.cabinet import Cabinet
 from quorate.credentials.dossier import proved_by
 from quorate.doors.verbs import credentials as verbs
 from quorate.errors import BadCredential, BadEvent, BadText, PolicyRefused, RevokedCredential

@@ -25,6 +25,7 @@ from tests.world.witnesses import CAST, PAY, Insured
 from tests.world.world import World, play
 
 import quorate
+from quorate.client.credentials.cabinet import Cabinet
 from quorate.agent.drafts import run_builder, step_draft
 from quorate.audit.check import CaseCheck, CaseRecords, check_case
 from quorate.audit.export import Backing, proven_entries
@@ -445,7 +446,7 @@ def test_credentials_are_checked_as_of_the_decision() -> None:
         office = await Office(world).start()
         tools = office.agent_process.tools
         Keyring(tools.folder.parents[1] / "university").begin(authority("university"), Vault.generate(os.urandom))
-        university = quorate.Cabinet(tools.folder.parents[1], "university", tools.clock.now_ms)
+        university = Cabinet(tools.folder.parents[1], "university", tools.clock.now_ms)
         issuer = university.issuer(web="did:web:university.example").issuer
         held = university.issue("model", PROGRAM.read_bytes(), {})
         await office.enact(step("model", more=f'credentials = [{{ type = "model", from = ["{issuer}"] }}]'))

@@ -13,9 +13,9 @@ from random import Random
 
 import pytest
 
-from quorate import Cabinet
 from quorate.adapters.keys import write_secret
 from quorate.audit.personal import said_deleted_ms, word_of_deletion
+from quorate.client.credentials.cabinet import Cabinet
 from quorate.credentials import dids, issuing
 from quorate.credentials.checking import claims_of, holding
 from quorate.credentials.dossier import dossier_of, proved_by
