@@ -25,7 +25,6 @@ from tests.world.witnesses import CAST, PAY, Insured
 from tests.world.world import World, play
 
 import quorate
-from quorate.client.credentials.cabinet import Cabinet
 from quorate.agent.drafts import run_builder, step_draft
 from quorate.audit.check import CaseCheck, CaseRecords, check_case
 from quorate.audit.export import Backing, proven_entries
@@ -38,6 +37,7 @@ from quorate.audit.zips import unzipped, zipped
 from quorate.clauses import entries as log
 from quorate.clauses.events import signed_event
 from quorate.clauses.step_files import KeptOutput
+from quorate.client.credentials.cabinet import Cabinet
 from quorate.client.keyring import Keyring
 from quorate.crypto.vault import Vault
 from quorate.errors import BadExport, Gone, InvalidField

@@ -15,7 +15,7 @@ import msgspec
 
 from quorate.audit.files import unsalted
 from quorate.clauses.entries import Entry, FileDeleted, FileName, StepJudged, StepSubmitted, file_name
-from quorate.credentials.checking import Proved, Trust, holding
+from quorate.credentials.checking import ProvedClaims, TrustFiles, holding
 from quorate.credentials.openvc import require_library
 from quorate.credentials.tokens import subject_of_file
 from quorate.crypto.signing import Identity
@@ -32,14 +32,14 @@ class Consents(NamedTuple):
 
     person: str
     held: Sequence[str]
-    trust: Trust
+    trust: TrustFiles
 
-    def standing(self, data: bytes, at_ms: int) -> list[Proved]:
+    def standing(self, data: bytes, at_ms: int) -> list[ProvedClaims]:
         require_library()  # without it, every consent would look withdrawn
         found = holding(self.held, subject_of_file(file_name(data)), self.trust, [self.person], at_ms)
         return [one for one in found.values() if one.kind == "consent"]
 
-    def require(self, data: bytes, purpose: str, at_ms: int) -> Proved:
+    def require(self, data: bytes, purpose: str, at_ms: int) -> ProvedClaims:
         """The consent that allows this use. `purpose` is the label of the job, which policies read as `job.purpose`."""
         for consent in self.standing(data, at_ms):
             if purpose and purpose in map(str.strip, consent.claims.get("purposes", "").split(",")):

@@ -24,7 +24,7 @@ from quorate.audit.statement import STATEMENT_TYPE, statements_of
 from quorate.audit.zips import unzipped
 from quorate.clauses.entries import LogOpened, entry_of
 from quorate.clauses.testimony import Cosigning, opened_testimony
-from quorate.credentials.checking import Trust
+from quorate.credentials.checking import TrustFiles
 from quorate.credentials.dids import documents_of
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadExport, MissingExtra, OtherVersion, QuorateError
@@ -43,7 +43,7 @@ class ExportPins(NamedTuple):
     network: bytes | None = None
     log_key: str = ""
     archive_key: str = ""
-    trust: Trust = Trust()
+    trust: TrustFiles = TrustFiles()
 
 
 def check_export(data: bytes, pins: ExportPins) -> CaseCheck:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 
 from quorate.clauses.clause import Clause, Demand, Step
-from quorate.credentials.checking import Proved, Trust, demanded
+from quorate.credentials.checking import ProvedClaims, TrustFiles, demanded
 from quorate.credentials.tokens import presented, subject_of_file
 from quorate.errors import BadCredential, RevokedCredential
 
@@ -20,7 +20,9 @@ def demands_at(clause: Clause, step: Step) -> Iterator[tuple[str, Demand]]:
     return ((one.program, demand) for one in relied_on for demand in one.credentials)
 
 
-def presentations_for(clause: Clause, step: Step, held: Sequence[str], trust: Trust, at_ms: int) -> tuple[str, ...]:
+def presentations_for(
+    clause: Clause, step: Step, held: Sequence[str], trust: TrustFiles, at_ms: int
+) -> tuple[str, ...]:
     """They show no claim, because the log is public. Raises BadCredential, RevokedCredential or MissingExtra."""
     found = []
     for program, demand in demands_at(clause, step):
@@ -33,7 +35,7 @@ def presentations_for(clause: Clause, step: Step, held: Sequence[str], trust: Tr
     return tuple(dict.fromkeys(found))
 
 
-def require_demands(clause: Clause, step: Step, credentials: Collection[Proved]) -> None:
+def require_demands(clause: Clause, step: Step, credentials: Collection[ProvedClaims]) -> None:
     for program, demand in demands_at(clause, step):
         about = demand.type, subject_of_file(clause.files[program])
         if not any((one.kind, one.subject) == about and one.issuer in demand.issuers for one in credentials):

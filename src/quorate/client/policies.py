@@ -18,7 +18,7 @@ from typing import NamedTuple
 from quorate.adapters.files import replace_file, world_error
 from quorate.client.courier import Courier
 from quorate.client.draws import Drawn, offer_of
-from quorate.credentials.checking import IssuersClaims, Proved, Trust, claims_of, holding
+from quorate.credentials.checking import IssuersClaims, ProvedClaims, TrustFiles, claims_of, holding
 from quorate.doors.verbs import policies as verbs
 from quorate.model.grant import did_of
 from quorate.model.job import Job
@@ -40,7 +40,7 @@ class ProvenQuestion(NamedTuple):
 
     question: JobQuestion
     presentations: tuple[str, ...] = ()
-    trust: Trust = Trust()
+    trust: TrustFiles = TrustFiles()
 
 
 def rulebook_in(home: Path) -> Rulebook:
@@ -121,10 +121,10 @@ class OwnPolicies:
         own = next((one for one in shown if offer_of(one.offer).provider == offer.provider), None)
         return claims_of(self._held(own, self.trust(), issuers).values(), "node") if own else {}
 
-    def _held(self, shown: ShownOffer, trust: Trust, issuers: Collection[str]) -> dict[str, Proved]:
+    def _held(self, shown: ShownOffer, trust: TrustFiles, issuers: Collection[str]) -> dict[str, ProvedClaims]:
         return holding(shown.presentations, did_of(offer_of(shown.offer).provider), trust, issuers, _now_ms())
 
-    def trust(self) -> Trust:
+    def trust(self) -> TrustFiles:
         return self._folder(self._home()).trust()
 
 

@@ -2,7 +2,7 @@
 
 Whoever asks names the issuers that count: a signed policy, a signed clause, or a person at the prompt. A credential
 whose status list is missing proves nothing. All known lists count, also those with a later date, so that neither an
-old list nor a clock that was set back undoes a revocation. `Trust.as_of` gives what was known at an earlier time.
+old list nor a clock that was set back undoes a revocation. `TrustFiles.as_of` gives what was known at an earlier time.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ Claims: TypeAlias = Mapping[str, str]
 IssuersClaims: TypeAlias = Mapping[str, dict[str, str]]
 
 
-class Proved(msgspec.Struct, frozen=True):
+class ProvedClaims(msgspec.Struct, frozen=True):
     """A credential that holds. `claims` has those that its holder has disclosed, and that are text."""
 
     id: str
@@ -44,7 +44,7 @@ class Proved(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, eq=False)
-class Trust:
+class TrustFiles:
     """The DID documents and status lists of one machine or one export."""
 
     documents: Documents = field(default_factory=dict)
@@ -54,13 +54,13 @@ class Trust:
         """For the signatures of texts and events."""
         return lambda did: keys_of(did, self.documents, at_ms)
 
-    def as_of(self, at_ms: int) -> Trust:
+    def as_of(self, at_ms: int) -> TrustFiles:
         """Without the lists that came later. The first list of each name stays: before it, nothing else is known."""
         first: dict[tuple[str, str], ListText] = {}
         for one in sorted(self.lists, key=lambda one: one.fields.issued_ms):
             first.setdefault((one.fields.iss, one.fields.sub), one)
         kept = (one for one in self.lists if one.fields.issued_ms <= at_ms or one in first.values())
-        return Trust(self.documents, tuple(kept))
+        return TrustFiles(self.documents, tuple(kept))
 
     def lists_for(self, fields: CredentialFields, at_ms: int) -> list[tuple[ListText, bytes]]:
         """The genuine lists that have this credential, the oldest first."""
@@ -92,7 +92,7 @@ def _claims(presentation: str, jwk: PublicJwk) -> tuple[tuple[str, str], ...]:
     return tuple(sorted((name, value) for name, value in fields if name not in RESERVED and isinstance(value, str)))
 
 
-def signed_content(presentation: str, documents: Documents, at_ms: int) -> Proved:
+def signed_content(presentation: str, documents: Documents, at_ms: int) -> ProvedClaims:
     """Checks the issuer's signature only: not the end of the credential, and not its status."""
     name, key_id, fields = read_credential(presentation)
     key = signing_key(fields.iss, key_id, documents)
@@ -101,10 +101,12 @@ def signed_content(presentation: str, documents: Documents, at_ms: int) -> Prove
     kind = fields.vct.removeprefix(TYPE_PREFIX)
     if kind not in KINDS or kind == fields.vct:
         raise BadCredential(f"is of the type {fields.vct}", field="credential", limit=f"{TYPE_PREFIX}{'|'.join(KINDS)}")
-    return Proved(name, fields.iss, fields.sub, kind, claims, 1000 * max(fields.iat, fields.nbf), 1000 * fields.exp)
+    return ProvedClaims(
+        name, fields.iss, fields.sub, kind, claims, 1000 * max(fields.iat, fields.nbf), 1000 * fields.exp
+    )
 
 
-def status_of(fields: CredentialFields, trust: Trust, at_ms: int) -> CredentialStatus:
+def status_of(fields: CredentialFields, trust: TrustFiles, at_ms: int) -> CredentialStatus:
     """A revocation in any list is final. A suspension holds until a newer list lifts it."""
     lists, fix = trust.lists_for(fields, at_ms), "quorate credential add FILE, with the issuer's newest status list"
     if not lists:
@@ -118,7 +120,7 @@ def status_of(fields: CredentialFields, trust: Trust, at_ms: int) -> CredentialS
     return "suspended" if max(found)[1] else "valid"
 
 
-def proved(presentation: str, trust: Trust, issuers: Collection[str], at_ms: int) -> Proved:
+def proved(presentation: str, trust: TrustFiles, issuers: Collection[str], at_ms: int) -> ProvedClaims:
     """Raises BadCredential, RevokedCredential or MissingExtra unless the credential holds at that time."""
     name, _, fields = read_credential(presentation)
     about = f"credential {name}"
@@ -136,8 +138,8 @@ def proved(presentation: str, trust: Trust, issuers: Collection[str], at_ms: int
 
 
 def holding(
-    presentations: Iterable[str], subject: str, trust: Trust, issuers: Collection[str], at_ms: int
-) -> dict[str, Proved]:
+    presentations: Iterable[str], subject: str, trust: TrustFiles, issuers: Collection[str], at_ms: int
+) -> dict[str, ProvedClaims]:
     """Those of the presentations that hold and are about `subject`. It never raises: what fails proves nothing."""
     found = {}
     for presentation in presentations if issuers else ():
@@ -147,7 +149,7 @@ def holding(
     return found
 
 
-def claims_of(credentials: Iterable[Proved], kind: str) -> dict[str, dict[str, str]]:
+def claims_of(credentials: Iterable[ProvedClaims], kind: str) -> dict[str, dict[str, str]]:
     """What each issuer says in credentials of this kind. A claim on which it contradicts itself is left out."""
     values: dict[tuple[str, str], set[str]] = {}
     for one in credentials:
@@ -161,7 +163,7 @@ def claims_of(credentials: Iterable[Proved], kind: str) -> dict[str, dict[str, s
 
 
 def demanded(
-    presentations: Sequence[str], about: tuple[str, str], trust: Trust, issuers: Collection[str], at_ms: int
+    presentations: Sequence[str], about: tuple[str, str], trust: TrustFiles, issuers: Collection[str], at_ms: int
 ) -> str:
     """The first presentation that holds. `about` is its kind and its subject. Raises with the reason if none holds."""
     kind, subject = about

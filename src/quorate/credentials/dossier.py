@@ -10,7 +10,7 @@ from collections.abc import Collection
 
 import msgspec
 
-from quorate.credentials.checking import Proved, Trust, proved
+from quorate.credentials.checking import ProvedClaims, TrustFiles, proved
 from quorate.credentials.dids import document_bytes, documents_of
 from quorate.credentials.tokens import read_credential, read_list
 from quorate.errors import BadCredential
@@ -26,7 +26,7 @@ class Dossier(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     document: str
 
 
-def dossier_of(presentation: str, trust: Trust, at_ms: int) -> bytes:
+def dossier_of(presentation: str, trust: TrustFiles, at_ms: int) -> bytes:
     """For a presentation that holds."""
     fields = read_credential(presentation).fields
     document = document_bytes(trust.documents[fields.iss]).decode() if fields.iss in trust.documents else ""
@@ -42,8 +42,8 @@ def read_dossier(data: bytes) -> Dossier:
         raise BadCredential(f"cannot be read: {str(fault)[:120]}", field="dossier") from None
 
 
-def proved_by(data: bytes, issuers: Collection[str], at_ms: int) -> Proved:
+def proved_by(data: bytes, issuers: Collection[str], at_ms: int) -> ProvedClaims:
     """What the dossier proves at that time."""
     dossier = read_dossier(data)
     documents = documents_of([dossier.document.encode()] if dossier.document else [])
-    return proved(dossier.presentation, Trust(documents, (read_list(dossier.status_list),)), issuers, at_ms)
+    return proved(dossier.presentation, TrustFiles(documents, (read_list(dossier.status_list),)), issuers, at_ms)

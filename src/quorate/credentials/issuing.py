@@ -20,7 +20,7 @@ CLAIMS_MAX = 16
 _CLAIM = re.compile(r"[a-z][a-z0-9_]{0,31}")
 
 
-class Statement(NamedTuple):
+class IssuerWord(NamedTuple):
     """What an issuer says."""
 
     kind: str
@@ -34,7 +34,7 @@ def list_name(issuer: str) -> str:
     return f"{issuer}/status/1"
 
 
-def require_sound(said: Statement) -> None:
+def require_sound(said: IssuerWord) -> None:
     if said.kind not in KINDS:
         raise InvalidField(repr(said.kind[:32]), field="kind", limit=", ".join(KINDS))
     prefix = DID if said.kind in ("node", "person") else FILE_PREFIX
@@ -50,7 +50,7 @@ def require_sound(said: Statement) -> None:
             raise InvalidField("cannot be a value", field=name, limit="one line of text")
 
 
-def credential(said: Statement, issuer: str, key: IssuerKey, place: int) -> str:
+def credential(said: IssuerWord, issuer: str, key: IssuerKey, place: int) -> str:
     require_sound(said)
     fields = {
         **said.claims,

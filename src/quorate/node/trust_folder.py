@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from quorate.adapters.files import make_private_folder, replace_file, world_error
-from quorate.credentials.checking import Trust, proved, signed_content, statuses_of
+from quorate.credentials.checking import TrustFiles, proved, signed_content, statuses_of
 from quorate.credentials.dids import DidDocument, document_bytes, read_document, require_no_step_back
 from quorate.credentials.tokens import LIST_BYTES_MAX, TYPE_PREFIX, ListText, presented, read_credential, read_list
 from quorate.errors import BadCredential, InvalidField
@@ -50,7 +50,7 @@ class TrustFolder:
     def __init__(self, home: Path) -> None:
         self.path = home / "credentials"
         self._seen: tuple[tuple[str, int, int], ...] = ()
-        self._trust = Trust()
+        self._trust = TrustFiles()
 
     def _entries(self, *endings: str) -> tuple[tuple[str, int, int], ...]:
         found = []
@@ -75,11 +75,11 @@ class TrustFolder:
                 raise BadCredential(f"{self.path / name} is damaged", field="credentials", fix=fix) from None
         return found
 
-    def trust(self) -> Trust:
+    def trust(self) -> TrustFiles:
         """The same object, as long as no document and no list has changed."""
         if (seen := self._entries(".did.json", ".list")) != self._seen:
             documents = {one.id: one for one in self._read(".did.json", read_document)}
-            self._trust = Trust(documents, tuple(self._read(".list", _list)))
+            self._trust = TrustFiles(documents, tuple(self._read(".list", _list)))
             self._seen = seen
         return self._trust
 

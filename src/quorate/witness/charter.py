@@ -15,7 +15,7 @@ from quorate.clauses.entries import Entry, PaymentAsked
 from quorate.clauses.events import AHEAD_MS_MAX, Event
 from quorate.clauses.testimony import RULE_CHARACTERS_MAX
 from quorate.clauses.triggers import start_ms
-from quorate.credentials.checking import Trust
+from quorate.credentials.checking import TrustFiles
 from quorate.errors import BadText
 from quorate.model.grant import did_of
 from quorate.policy.facts import SAMPLE, JobQuestion, job_facts, offer_facts
@@ -35,7 +35,7 @@ class Charter:
     clauses: Mapping[str, Clause]
     policies: tuple[Policy, ...] = ()
     corrections: bool = True
-    trust: Callable[[], Trust] = Trust
+    trust: Callable[[], TrustFiles] = TrustFiles
 
     def __post_init__(self) -> None:
         for clause in self.clauses.values():

@@ -208,7 +208,7 @@ def test_a_rotated_key_keeps_its_past_and_a_revoked_key_loses_it(two: Machines) 
     two.hand_over()
     assert [two.reader.check(one.text, [WEB]).issuer for one in (old, new)] == [WEB, WEB]
     old_key = IssuerKey((two.issuer.folder.path.parent / "client/issuer/key-1.key").read_bytes(), f"{WEB}#key-1")
-    late = issuing.credential(issuing.Statement("node", NODE, CLAIMS, before_ms, 2 * before_ms), WEB, old_key, 9)
+    late = issuing.credential(issuing.IssuerWord("node", NODE, CLAIMS, before_ms, 2 * before_ms), WEB, old_key, 9)
     with pytest.raises(BadCredential, match="had ended"):
         two.reader.check(late, [WEB])
 

@@ -8,7 +8,7 @@ from quorate.audit.links.story import Story
 from quorate.clauses.clause import Step
 from quorate.clauses.demands import demands_at, require_demands
 from quorate.clauses.entries import StepJudged
-from quorate.credentials.checking import Proved, Trust, claims_of, proved
+from quorate.credentials.checking import ProvedClaims, TrustFiles, claims_of, proved
 from quorate.credentials.dids import documents_of
 from quorate.credentials.dossier import Dossier, read_dossier
 from quorate.credentials.tokens import read_list
@@ -22,7 +22,7 @@ UNCHECKED = "this program cannot check credentials: pip install quorate[credenti
 class Vouched(NamedTuple):
     """`is_checked` is false if the library for credentials is not installed."""
 
-    credentials: tuple[Proved, ...] = ()
+    credentials: tuple[ProvedClaims, ...] = ()
     is_checked: bool = True
 
     def of(self, provider: object) -> dict[str, Fields]:
@@ -51,9 +51,9 @@ def check_credentials(story: Story, step: Step, entry: StepJudged, book: Ruleboo
     return Vouched(found)
 
 
-def _trust(story: Story, dossier: Dossier, at_ms: int) -> Trust:
+def _trust(story: Story, dossier: Dossier, at_ms: int) -> TrustFiles:
     """The reader's own lists count too, since the office may show one from before a revocation."""
     own = story.records.trust
     documents = documents_of([dossier.document.encode()] if dossier.document else [])
     lists = [one for one in own.lists if one.fields.issued_ms <= at_ms]
-    return Trust({**documents, **own.documents}, (read_list(dossier.status_list), *lists))
+    return TrustFiles({**documents, **own.documents}, (read_list(dossier.status_list), *lists))

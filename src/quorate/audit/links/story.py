@@ -12,7 +12,7 @@ from quorate.clauses.clause import Clause
 from quorate.clauses.entries import Entry, FileName, LogOpened, file_name
 from quorate.clauses.events import Event
 from quorate.clauses.read import steps_read_by
-from quorate.credentials.checking import Trust
+from quorate.credentials.checking import TrustFiles
 from quorate.credentials.dids import WEB, Documents
 from quorate.model.identity import KeyBundle
 from quorate.model.outcome import Receipt
@@ -33,7 +33,7 @@ class CaseRecords(NamedTuple):
     entries: Mapping[int, bytes]
     file: Callable[[str], bytes | None]
     network: Digest
-    trust: Trust = Trust()
+    trust: TrustFiles = TrustFiles()
     told: Documents = MappingProxyType({})
 
 
@@ -111,7 +111,7 @@ class Story:
         return self.hidden(steps_read_by(expression))
 
     def resolver(self, at_ms: int) -> Resolver:
-        keys_of = Trust({**self.records.told, **self.records.trust.documents}).resolver(at_ms)
+        keys_of = TrustFiles({**self.records.told, **self.records.trust.documents}).resolver(at_ms)
 
         def resolve(did: str) -> Sequence[bytes | KeyBundle]:
             self.resolved.add(did)

@@ -11,8 +11,8 @@ from pathlib import Path
 from quorate.client.credentials.issuer import CredentialIssuer
 from quorate.client.keyring import USER, keyring_of
 from quorate.credentials import openvc
-from quorate.credentials.checking import Trust, proved, signed_content
-from quorate.credentials.issuing import Statement, require_sound
+from quorate.credentials.checking import TrustFiles, proved, signed_content
+from quorate.credentials.issuing import IssuerWord, require_sound
 from quorate.credentials.tokens import TYPE_PREFIX, read_credential, subject_of_file
 from quorate.errors import BadCredential, InvalidField, RevokedCredential
 from quorate.model.credential_views import (
@@ -57,7 +57,7 @@ class Cabinet:
             raise InvalidField(str(days), field="days", limit=f"1 to {CREDENTIAL_DAYS_MAX:,}")
         now_ms = self._now_ms()
         named = subject if isinstance(subject, str) else subject_of_file(hashlib.sha256(subject).hexdigest())
-        require_sound(said := Statement(kind, named, claims, now_ms, now_ms + days * DAY_MS))
+        require_sound(said := IssuerWord(kind, named, claims, now_ms, now_ms + days * DAY_MS))
         self.folder.hold(text := self._issuer.issue(said), now_ms)
         return self._view(text, self.folder.trust(), now_ms)
 
@@ -113,7 +113,7 @@ class Cabinet:
         trust, now_ms = self.folder.trust(), self._now_ms()
         return sorted((self._view(text, trust, now_ms) for text in texts), key=lambda view: view.issued_ms)
 
-    def _view(self, text: str, trust: Trust, at_ms: int) -> CredentialView:
+    def _view(self, text: str, trust: TrustFiles, at_ms: int) -> CredentialView:
         (name, _, fields), claims, fault = read_credential(text), dict[str, str](), ""
         try:
             claims = proved(text, trust, [fields.iss], at_ms).claims

@@ -133,7 +133,7 @@ class CredentialIssuer:
     def issued(self) -> list[str]:
         return [read_secret(path).decode() for path in sorted((self._path / "issued").glob("[0-9]*"))]
 
-    def issue(self, said: issuing.Statement) -> str:
+    def issue(self, said: issuing.IssuerWord) -> str:
         with self._locked():
             name = self._papers(self._name(), said.issued_ms).issuer
             place = max((int(path.name) + 1 for path in (self._path / "issued").glob("[0-9]*")), default=0)

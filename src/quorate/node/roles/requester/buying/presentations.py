@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import NamedTuple
 
-from quorate.credentials.checking import IssuersClaims, Trust, claims_of, holding
+from quorate.credentials.checking import IssuersClaims, TrustFiles, claims_of, holding
 from quorate.credentials.tokens import CREDENTIAL_BYTES_MAX
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadCredential, QuorateError
@@ -91,12 +91,12 @@ class Presentations:
 
     def proven(self, issuers: Collection[str], now_ms: int) -> Callable[[Offer], IssuersClaims]:
         """For one round of matching: the claims that each of these issuers vouches for. It looks at the disk once."""
-        trust, named = Trust(), frozenset(issuers)
+        trust, named = TrustFiles(), frozenset(issuers)
         with suppress(BadCredential):
             trust = self.folder.trust() if self.folder and named else trust
         return lambda offer: self._claims(offer, trust, named, now_ms) if offer.credentials and named else {}
 
-    def _claims(self, offer: Offer, trust: Trust, issuers: frozenset[str], now_ms: int) -> IssuersClaims:
+    def _claims(self, offer: Offer, trust: TrustFiles, issuers: frozenset[str], now_ms: int) -> IssuersClaims:
         about, known = (offer.credentials, trust, issuers), self._judged.get(offer.provider)
         if known and known.about == about and known.from_ms <= now_ms < known.until_ms:
             return known.claims
