@@ -22,6 +22,7 @@ The parts, in the order in which a job passes them:
     receipt/      checks a receipt offline
     jobs/         the path itself, from admission to settlement
     access/       who may do what at a door, and how much
+    clauses/      signed rules, and the machine of a case
     audit/        the log of an agent, and the check of a case
     adapters/     SQLite, files, Zenoh and other dependencies
     node/         the processes of a network
@@ -29,6 +30,7 @@ The parts, in the order in which a job passes them:
     guest/        what a script imports inside a job
     client/       the Python client
     shares.py     the names of `import quorate.shares as qs`
+    agent/        the process that runs the cases of clauses
     dashboard/    the pages of `quorate dashboard`
     cli/          the command line
 
@@ -43,7 +45,6 @@ if TYPE_CHECKING:
 
     from quorate.client.blocking import Quorate, connect
     from quorate.client.client import Client, aconnect
-    from quorate.client.credentials.cabinet import Cabinet
     from quorate.client.draft import Draft, ResourceLimits
     from quorate.client.drafting.builder import NewJob as Job
     from quorate.client.exports import verify_case
@@ -59,7 +60,6 @@ if TYPE_CHECKING:
     from quorate.model.views import JobView, Quote
 
 __all__ = [
-    "Cabinet",
     "Client",
     "Demands",
     "Draft",
@@ -89,7 +89,6 @@ __all__ = [
 ]
 
 _PLACES = {
-    "Cabinet": "quorate.client.credentials.cabinet",
     "Client": "quorate.client.client",
     "Draft": "quorate.client.draft",
     "FunctionFailed": "quorate.client.functions.returns",

@@ -37,6 +37,7 @@ from quorate.audit.zips import unzipped, zipped
 from quorate.clauses import entries as log
 from quorate.clauses.events import signed_event
 from quorate.clauses.step_files import KeptOutput
+from quorate.client.credentials.cabinet import Cabinet
 from quorate.client.keyring import Keyring
 from quorate.crypto.vault import Vault
 from quorate.errors import BadExport, Gone, InvalidField
@@ -445,7 +446,7 @@ def test_credentials_are_checked_as_of_the_decision() -> None:
         office = await Office(world).start()
         tools = office.agent_process.tools
         Keyring(tools.folder.parents[1] / "university").begin(authority("university"), Vault.generate(os.urandom))
-        university = quorate.Cabinet(tools.folder.parents[1], "university", tools.clock.now_ms)
+        university = Cabinet(tools.folder.parents[1], "university", tools.clock.now_ms)
         issuer = university.issuer(web="did:web:university.example").issuer
         held = university.issue("model", PROGRAM.read_bytes(), {})
         await office.enact(step("model", more=f'credentials = [{{ type = "model", from = ["{issuer}"] }}]'))
