@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 CaseId = Annotated[str, Parameter(help="The id of the case, or its first digits.")]
 
+OWED_QUIET_S = 15
 app = App(
     name="case",
     help="A case is one event under one clause.",
@@ -178,7 +179,9 @@ def export(
 
 
 async def _watched(clauses: Clauses, case: str, output: OutputOptions) -> CaseView:
-    printed, reason = 0, ""
+    import asyncio
+
+    printed, reason, hint = 0, "", None
     async for view in clauses.watch(case):
         if output.json:
             render.say_json_line(view)
@@ -187,6 +190,11 @@ async def _watched(clauses: Clauses, case: str, output: OutputOptions) -> CaseVi
         _say_lines(final[printed:])
         if view.reason not in ("", reason) and not view.ended and view.state != "owed":
             render.note(f"waits: {view.reason}")
+        if hint:
+            hint.cancel()
+        if view.state == "owed":  # witnesses that follow the log answer sooner than this
+            said = f"waits: {view.reason}; a witness must follow the log: quorate witness follow --help"
+            hint = asyncio.get_running_loop().call_later(OWED_QUIET_S, render.note, said)
         printed, reason = len(final), view.reason
     if not output.json:
         _say_end(view)
