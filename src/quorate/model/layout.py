@@ -4,7 +4,6 @@ which types a field may have. Writing (`model/encoding.py`) and reading (`model/
 
 from __future__ import annotations
 
-from functools import cache
 from struct import Struct
 from typing import Any, NamedTuple
 
@@ -79,11 +78,26 @@ class Entry(NamedTuple):
     field: inspect.Field | None
 
 
-@cache
+_DESCRIBED: dict[type, inspect.StructType] = {}
+
+
 def described(kind: type[msgspec.Struct]) -> inspect.StructType:
-    info = inspect.type_info(kind)
-    assert isinstance(info, inspect.StructType)
-    return info
+    if kind not in _DESCRIBED:
+        _remember(inspect.type_info(kind))
+    return _DESCRIBED[kind]
+
+
+def _remember(info: inspect.Type) -> None:
+    """Describing a type describes all its parts. That is slow, so they are kept too."""
+    parts: tuple[inspect.Type, ...] = ()
+    if isinstance(info, inspect.StructType) and info.cls not in _DESCRIBED:
+        _DESCRIBED[info.cls], parts = info, tuple(field.type for field in info.fields)
+    elif isinstance(info, inspect.UnionType):
+        parts = info.types
+    elif isinstance(info, inspect.VarTupleType):
+        parts = (info.item_type,)
+    for part in parts:
+        _remember(part)
 
 
 def entries_of(info: inspect.StructType, extra: dict[str, int]) -> list[Entry]:
