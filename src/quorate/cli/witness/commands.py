@@ -93,44 +93,25 @@ def _charter(options: FollowOptions) -> Charter:
 
 
 async def _follow(client: Client, url: str, charter: Charter, options: FollowOptions, output: OutputOptions) -> int:
-    import contextlib
     import dataclasses
 
-    from quorate.adapters.clock import SystemClock
-    from quorate.adapters.disk_folder import DiskFolder
-    from quorate.adapters.files import make_private_folder
-    from quorate.adapters.storage.sqlite import SqliteStore
-    from quorate.audit.ownership import log_id
     from quorate.client.courier import Courier
     from quorate.client.drafting.sources import content_of
     from quorate.model.access import DoorAddress
     from quorate.texts.strict import time_ms
-    from quorate.witness.following import Witness, WitnessTools
-    from quorate.witness.office import Office
+    from quorate.witness.process import run_witness, witness_folder
 
     pem = content_of(options.authority, "authority", AUTHORITY_BYTES_MAX) if options.authority else b""
     courier = Courier(DoorAddress(url, authority=pem.decode(errors="replace")))
     since_ms = time_ms(options.since, "since", errors.InvalidField) if options.since else None
     await _require_seats(client, charter)
     charter = dataclasses.replace(charter, trust=client.policies.trust)
-    folder = client.proposer.keyring.folder / "witness" / log_id(charter.log_key).hex()[:16]
-    make_private_folder(folder)
     if not output.json:
-        render.note(f"your checkpoint and any evidence are kept in {folder}")
-    store = SqliteStore(folder / "store.db")  # its lock keeps a second process out of this folder
-    async with courier, contextlib.AsyncExitStack() as held:
-        held.push_async_callback(store.close)
-        tools = WitnessTools(
-            client,
-            Office(courier),
-            store,
-            DiskFolder(folder),
-            SystemClock(),
-            lambda deed: _say(deed, output),
-            lambda: _peers(options.compare),
-            since_ms,
+        render.note(f"your checkpoint and any evidence are kept in {witness_folder(client, charter.log_key)}")
+    async with courier:
+        await run_witness(
+            client, courier, charter, lambda deed: _say(deed, output), lambda: _peers(options.compare), since_ms
         )
-        await Witness(charter, tools).run()
     return 0
 
 
