@@ -13,6 +13,7 @@ The parts, in the order in which a job passes them:
     privacy/      how an input is opened for a run and its result sealed
     enclave/      the SIMULATED enclave of a provider
     verify/       Claim -> Verdict
+    texts/        what people sign: strict TOML and JSON, CEL, envelopes
     credentials/  what issuers say about nodes, people and programs
     policy/       signed rules for what may run where
     market/       Job -> Agreement

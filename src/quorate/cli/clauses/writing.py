@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from quorate.clauses.clause import Clause
     from quorate.clauses.trying import TriedEvent
 
-File = Annotated[Path, Parameter(help="The file of the clause.")]
+ClauseFile = Annotated[Path, Parameter(help="The file of the clause.")]
 EVENTS_BYTES_MAX = 64 << 20
 SHOWN_MAX = 3
 NO_MODEL = "no language model writes clauses here: no weights for one come with this program"
@@ -94,7 +94,11 @@ def new(
 
 
 def check(
-    file: File, /, *, events: Annotated[Path | None, Parameter(name="--try")] = None, output: OutputOptions = PLAIN
+    file: ClauseFile,
+    /,
+    *,
+    events: Annotated[Path | None, Parameter(name="--try")] = None,
+    output: OutputOptions = PLAIN,
 ) -> int:
     """Read a clause and its programs, and say what a case costs at most. It sends nothing.
 
@@ -188,7 +192,7 @@ def _changed(clause: Clause, digests: dict[str, str]) -> str:
     return next((path for path, digest in digests.items() if clause.files.get(path, digest) != digest), "")
 
 
-def sign(file: File, /, *, pin: bool = False, output: OutputOptions = PLAIN) -> int:
+def sign(file: ClauseFile, /, *, pin: bool = False, output: OutputOptions = PLAIN) -> int:
     """Sign a clause as one of its authorities. The signatures lie beside it, and are void if it changes.
 
     First it writes the digests of the programs into the clause, and the DIDs of those of your keys that it names.
