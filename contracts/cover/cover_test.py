@@ -1,6 +1,6 @@
 """Tests of the cover: `quorate contract test contracts/cover/cover.py`."""
 
-from quorate.clauses.cover import Cover, CoverTerms, Payout, first_state
+from quorate.clauses.cover import CoverState, CoverTerms, Payout, first_state
 from quorate.execute.contracts.replica import Replica, account
 
 NO_WITNESS, BAD_SIZE, PAID_ALREADY, TOO_LITTLE_MONEY, OVER_THE_CAP, OTHER_RECEIVER, TOO_MANY_VOTES = range(1, 8)
@@ -27,8 +27,8 @@ def got(replica: Replica) -> int:
     return replica.balances.get(FARMERS, 0)
 
 
-def seen(replica: Replica) -> Cover:
-    return Cover(TERMS, replica.balances[replica.self_id], 0, dict(replica.state.entries))
+def seen(replica: Replica) -> CoverState:
+    return CoverState(TERMS, replica.balances[replica.self_id], 0, dict(replica.state.entries))
 
 
 def test_two_of_three_pay_once(replica: Replica) -> None:

@@ -16,7 +16,7 @@ from tests.world.world import World
 
 from quorate.audit.log import AuditLog
 from quorate.audit.notes import NoteSigner
-from quorate.clauses.cover import Cover, CoverTerms
+from quorate.clauses.cover import CoverState, CoverTerms
 from quorate.clauses.read import read_clause
 from quorate.client.courier import Courier
 from quorate.client.covers import deploy_cover, fund_cover, read_cover
@@ -27,7 +27,7 @@ from quorate.policy.read import read_policy
 from quorate.texts.signed import read_signed
 from quorate.witness.charter import Charter
 from quorate.witness.following import Deed, Witness, WitnessTools
-from quorate.witness.office import Office as OfficeLine
+from quorate.witness.office import OfficeLine
 
 PAY = '[[step]]\nname = "pay"\npay = "cover"\nto = "farmers"\namount = "steps.loss.mm * 1000"\n'
 STEPS = step("mirror") + step("loss", "steps.mirror", "private = true") + PAY
@@ -143,7 +143,7 @@ class Insured:
     async def fund(self, money: int) -> None:
         await fund_cover(self.world.customers[0], self.contract, money)
 
-    async def cover(self) -> Cover:
+    async def cover(self) -> CoverState:
         return await read_cover(self.world.customers[0], self.contract)
 
     async def got(self) -> int:

@@ -13,7 +13,7 @@ from quorate.clauses.approvals import approval_in
 from quorate.clauses.case_state import CaseState, StepGivenUp, StepHeld, StepRun, WitnessesCounted
 from quorate.clauses.clause import Step
 from quorate.clauses.conditions import Outputs, amount_of
-from quorate.clauses.cover import Cover, CoverTerms, event_key, payout_of
+from quorate.clauses.cover import CoverState, CoverTerms, event_key, payout_of
 from quorate.clauses.entries import PaymentApproved, PaymentAsked, PaymentMade, entry_bytes, entry_of, trail_of
 from quorate.clauses.events import Event
 from quorate.client.covers import read_cover
@@ -50,7 +50,7 @@ def payment_asked(
     )
 
 
-def news_of_cover(case: CaseState, run: StepRun, cover: Cover) -> StepHeld | StepGivenUp:
+def news_of_cover(case: CaseState, run: StepRun, cover: CoverState) -> StepHeld | StepGivenUp:
     """What the ledger's state means for a run in the stage `owed`."""
     assert run.asked is not None
     payout, name = payout_of(run.asked), run.step.name

@@ -53,7 +53,7 @@ class Payout(NamedTuple):
         return self.to + _cell(self.amount_micro) + self.trail
 
 
-class Cover(NamedTuple):
+class CoverState(NamedTuple):
     """A cover as the ledger has it now."""
 
     terms: CoverTerms

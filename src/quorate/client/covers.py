@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 from quorate.adapters.files import make_private_folder, replace_file
-from quorate.clauses.cover import Cover, CoverTerms, first_state, program_of, terms_of
+from quorate.clauses.cover import CoverState, CoverTerms, first_state, program_of, terms_of
 from quorate.client.client import Client
 from quorate.client.drafting.builder import Builder
 from quorate.client.keyring import USER, pseudonym_keyring
@@ -50,7 +50,7 @@ async def fund_cover(client: Client, contract: str, amount_micro: int) -> None:
         return
 
 
-async def read_cover(client: Client, contract: str) -> Cover:
+async def read_cover(client: Client, contract: str) -> CoverState:
     """Raises UnknownContract, StateUnresolved, or BadContract for a contract that is no cover."""
     head, state = await _head_and_state(client, contract)
     terms = terms_of(head.deployment.contract.program, state)
@@ -58,7 +58,7 @@ async def read_cover(client: Client, contract: str) -> Cover:
     if proof.replicas < 2:
         said = "one provider alone runs this cover, and could empty it"
         raise BadContract(said, field="pay", fix="make one with quorate cover new")
-    return Cover(terms, head.balance_micro, head.version, state)
+    return CoverState(terms, head.balance_micro, head.version, state)
 
 
 async def _head_and_state(client: Client, contract: str) -> tuple[Head, dict[bytes, bytes]]:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from quorate.clauses.clause import Clause, Step
-from quorate.clauses.cover import Cover, payout_of
+from quorate.clauses.cover import CoverState, payout_of
 from quorate.clauses.entries import Entry, PaymentAsked
 from quorate.clauses.events import AHEAD_MS_MAX, Event
 from quorate.clauses.testimony import RULE_CHARACTERS_MAX
@@ -94,7 +94,7 @@ def refusal_of_time(clause: Clause, event: Event, since_ms: int, now_ms: int) ->
     return ""
 
 
-def refusal_of_money(charter: Charter, cover: Cover, asked: PaymentAsked, entries: Sequence[Entry]) -> str:
+def refusal_of_money(charter: Charter, cover: CoverState, asked: PaymentAsked, entries: Sequence[Entry]) -> str:
     """An event that has been paid gets more only as a correction: by a later attempt of the very case that paid it."""
     payout = payout_of(asked)
     if refusal := cover.refusal(payout):

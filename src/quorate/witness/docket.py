@@ -43,7 +43,7 @@ class SeenCase(NamedTuple):
         return any(isinstance(one, StepObjected | PaymentApproved) and one.witness == witness for one in self.present)
 
 
-class Docket:
+class CaseIndex:
     """It keeps only indexes. `texts` are those of entry 0 and of all texts. `envelopes` has the file of each text.
     `owing` has the index of the entry in which a case asks for money."""
 

@@ -25,9 +25,9 @@ from quorate.policy.read import Policy, read_policy
 from quorate.receipt.exam import Exam
 from quorate.texts.signed import EVENT_TYPE, POLICY_TYPE, read_signed
 from quorate.witness.charter import Charter, objection_to, objection_to_run, refusal_of_time
-from quorate.witness.docket import Docket, SeenCase
+from quorate.witness.docket import CaseIndex, SeenCase
 from quorate.witness.history import History
-from quorate.witness.office import Office
+from quorate.witness.office import OfficeLine
 
 FILES_BYTES_MAX = 512 * MIB
 """Of one case."""
@@ -39,7 +39,7 @@ class _NotFetched(Exception):
 
 class Examiner:
     def __init__(
-        self, charter: Charter, client: Client, office: Office, history: History, docket: Docket, since_ms: int
+        self, charter: Charter, client: Client, office: OfficeLine, history: History, docket: CaseIndex, since_ms: int
     ) -> None:
         self._charter, self._client, self._office = charter, client, office
         self._history, self._docket, self._since_ms = history, docket, since_ms

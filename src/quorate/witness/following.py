@@ -29,10 +29,10 @@ from quorate.model.witness_views import Heard
 from quorate.ports import Clock, Folder, Store
 from quorate.witness.approving import Approver
 from quorate.witness.charter import Charter, refusal_of_money
-from quorate.witness.docket import Docket, SeenCase
+from quorate.witness.docket import CaseIndex, SeenCase
 from quorate.witness.examining import Examiner
 from quorate.witness.history import History
-from quorate.witness.office import Office
+from quorate.witness.office import OfficeLine
 
 LOOK_S = 0.5
 AGAIN_MS, AGAIN_MS_MAX = 500, 30_000
@@ -59,7 +59,7 @@ class WitnessTools:
     have handed over, by the name of each. A `since_ms` replaces the time of the first start."""
 
     client: Client
-    office: Office
+    office: OfficeLine
     store: Store
     folder: Folder
     clock: Clock
@@ -91,7 +91,7 @@ class Witness:
         seed = self._kept(KEY_FILE, tools.client.proposer.draw(KEY_BYTES))
         self.signer = NoteSigner(f"quorate/witness/{self._identity.node_id.hex()[:16]}", seed, witness=True)
         began_ms = int(self._kept(SINCE_FILE, b"%d" % tools.clock.now_ms()))
-        self.history, self._docket = History(tools.store, charter.log_key), Docket(charter.clauses)
+        self.history, self._docket = History(tools.store, charter.log_key), CaseIndex(charter.clauses)
         since_ms = began_ms if tools.since_ms is None else tools.since_ms
         self._examiner = Examiner(charter, tools.client, tools.office, self.history, self._docket, since_ms)
         self._approver = Approver(tools.client, tools.store)

@@ -19,7 +19,7 @@ Q = TypeVar("Q")
 A = TypeVar("A")
 
 
-class Office:
+class OfficeLine:
     def __init__(self, courier: Courier) -> None:
         self._courier = courier
         courier.answer_bytes_max = ANSWER_BYTES_MAX

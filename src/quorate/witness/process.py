@@ -14,7 +14,7 @@ from quorate.client.client import Client
 from quorate.client.courier import Courier
 from quorate.witness.charter import Charter
 from quorate.witness.following import Deed, Witness, WitnessTools
-from quorate.witness.office import Office
+from quorate.witness.office import OfficeLine
 
 
 def witness_folder(client: Client, log_key: str) -> Path:
@@ -33,7 +33,9 @@ async def run_witness(
     make_private_folder(folder := witness_folder(client, charter.log_key))
     store = SqliteStore(folder / "store.db")  # its lock keeps a second process out of this folder
     try:
-        tools = WitnessTools(client, Office(office), store, DiskFolder(folder), SystemClock(), tell, peers, since_ms)
+        tools = WitnessTools(
+            client, OfficeLine(office), store, DiskFolder(folder), SystemClock(), tell, peers, since_ms
+        )
         await Witness(charter, tools).run()
     finally:
         await store.close()

@@ -21,7 +21,7 @@ from quorate.model.units import DAY_MS
 from quorate.policy.facts import SAMPLE, JobQuestion
 from quorate.policy.read import Policy, read_policy
 from quorate.witness.charter import Charter, objection_to, refusal_of_time
-from quorate.witness.office import Office
+from quorate.witness.office import OfficeLine
 
 ANN, BEN = b"a" * 16, b"b" * 16
 
@@ -97,6 +97,6 @@ async def test_an_office_cannot_fill_the_memory_with_an_endless_answer() -> None
                 await writer.drain()
 
     async with await asyncio.start_server(endless, "127.0.0.1", 0) as server:
-        office = Office(Courier(DoorAddress(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")))
+        office = OfficeLine(Courier(DoorAddress(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")))
         with pytest.raises(WorldError, match="67,108,864"):
             await office.checkpoint()

@@ -19,7 +19,7 @@ NEW = (
     "    --witness auditor --witness insurer --witness farmers-union"
 )
 KNOWN = (errors.InvalidField, errors.UnknownContract, errors.BadContract)
-Name = Annotated[str, Parameter(help="The name that a clause gives as `pay`, or the cover's id.")]
+CoverName = Annotated[str, Parameter(help="The name that a clause gives as `pay`, or the cover's id.")]
 
 app = App(
     name="cover",
@@ -91,7 +91,7 @@ def new(
 @app.command(
     name="fund", help_epilogue=epilogue("quorate cover fund cover 500000", *KNOWN, errors.UnaffordableJob, *WORLD)
 )
-def top_up(name: Name, amount: int, /, *, output: OutputOptions = PLAIN) -> int:
+def top_up(name: CoverName, amount: int, /, *, output: OutputOptions = PLAIN) -> int:
     """Pay more money into a cover. Cases that wait for money then go on.
 
     Parameters
@@ -113,7 +113,7 @@ def top_up(name: Name, amount: int, /, *, output: OutputOptions = PLAIN) -> int:
 
 
 @app.command(help_epilogue=epilogue("quorate cover show cover", *KNOWN, *WORLD))
-def show(name: Name, /, *, output: OutputOptions = PLAIN) -> int:
+def show(name: CoverName, /, *, output: OutputOptions = PLAIN) -> int:
     """Show the terms of a cover, its money, and what it has paid."""
     from quorate.client.covers import cover_called
     from quorate.node.config import home_folder
