@@ -108,8 +108,8 @@ class Pins(NamedTuple):
     checkpoint: Checkpoint | None = None
 
 
-Step = Callable[[Exam, Pins], str]
-STEPS: tuple[tuple[str, Step], ...] = (
+ReceiptStep = Callable[[Exam, Pins], str]
+STEPS: tuple[tuple[str, ReceiptStep], ...] = (
     ("form", lambda exam, pins: check_form(exam)),
     ("network", lambda exam, pins: check_network(exam, pins.network)),
     ("keys", lambda exam, pins: check_keys(exam)),
@@ -148,7 +148,7 @@ def check(
     return _consistent(exam, pins, tuple(steps), now_ms)
 
 
-def _held(step: Step, exam: Exam, pins: Pins) -> tuple[bool, str]:
+def _held(step: ReceiptStep, exam: Exam, pins: Pins) -> tuple[bool, str]:
     try:
         return True, step(exam, pins)
     except Refusal as refusal:
