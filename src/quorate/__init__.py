@@ -13,6 +13,7 @@ The parts, in the order in which a job passes them:
     privacy/      how an input is opened for a run and its result sealed
     enclave/      the SIMULATED enclave of a provider
     verify/       Claim -> Verdict
+    texts/        what people sign: strict TOML and JSON, CEL, envelopes
     credentials/  what issuers say about nodes, people and programs
     policy/       signed rules for what may run where
     market/       Job -> Agreement
@@ -31,6 +32,7 @@ The parts, in the order in which a job passes them:
     client/       the Python client
     shares.py     the names of `import quorate.shares as qs`
     agent/        the process that runs the cases of clauses
+    witness/      the process of an outsider that approves their payments
     dashboard/    the pages of `quorate dashboard`
     cli/          the command line
 
