@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from quorate.witness.following import Deed
 
 EXAMPLE = (
-    "quorate witness follow https://office.example:8443 --as auditor \\\n"
-    "    --log-key $KEY --clause flood.toml --policy mine.toml"
+    "quorate witness follow https://office.example:8443 --log-key $KEY \\\n"
+    "    --clause flood.toml --policy mine.toml --as auditor"
 )
 PAGE = epilogue(
     EXAMPLE,
