@@ -55,6 +55,7 @@ def test_a_verified_result_starts_the_next_step_and_a_repeat_starts_nothing() ->
         assert kinds == ["CaseStarted", *["StepJudged", "StepSubmitted", "StepVoted"] * 3, "CaseEnded"]
         core = Exam(await world.customers[0].receipt(case.lines[2].job)).job.core
         assert (core.cause.case, core.cause.parents) == (case.case, (bytes.fromhex(case.lines[1].job),))
+        assert core.cause.clause == "flood@1"
         files, votes = office.agent_process.tools.files, office.entries(told.StepVoted)
         assert [files.public(vote.output) is not None for vote in votes] == [True, False, False]
 
