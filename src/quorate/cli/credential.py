@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 EXAMPLE = "quorate credential issue node provider-1 --claim region=TG --claim owner=Lome"
 FILE_BYTES_MAX = 1 << 30
 REFUSED = (errors.BadCredential, errors.RevokedCredential, errors.InvalidField, errors.MissingExtra)
-Out = Annotated[Path | None, Parameter(name=("--out", "-o"))]
+OutFile = Annotated[Path | None, Parameter(name=("--out", "-o"))]
 
 app = App(
     name="credential",
@@ -130,7 +130,7 @@ def issue(
     *,
     claim: Sequence[str] = (),
     days: int = CREDENTIAL_DAYS,
-    out: Out = None,
+    out: OutFile = None,
     output: OutputOptions = PLAIN,
 ) -> int:
     """Sign claims about a node, a person or a file. This machine keeps a copy.
@@ -206,7 +206,9 @@ def show(
 
 
 @app.command(help_epilogue=epilogue("quorate credential present ID --claim region", *REFUSED))
-def present(credential: str, /, *, claim: Sequence[str] = (), out: Out = None, output: OutputOptions = PLAIN) -> int:
+def present(
+    credential: str, /, *, claim: Sequence[str] = (), out: OutFile = None, output: OutputOptions = PLAIN
+) -> int:
     """Show some claims of a credential, and hide the others. A provider of this machine does so in its offers.
 
     Parameters
@@ -237,7 +239,7 @@ def _changed(papers: IssuerPapers, said: str, out: Path | None, output: OutputOp
 
 
 @app.command(help_epilogue=epilogue("quorate credential revoke ID -o status.jwt", *REFUSED))
-def revoke(credential: str, /, *, suspend: bool = False, out: Out = None, output: OutputOptions = PLAIN) -> int:
+def revoke(credential: str, /, *, suspend: bool = False, out: OutFile = None, output: OutputOptions = PLAIN) -> int:
     """End a credential that you have issued, for ever.
 
     Parameters
@@ -255,7 +257,7 @@ def revoke(credential: str, /, *, suspend: bool = False, out: Out = None, output
 
 
 @app.command(help_epilogue=epilogue("quorate credential resume ID", *REFUSED))
-def resume(credential: str, /, *, out: Out = None, output: OutputOptions = PLAIN) -> int:
+def resume(credential: str, /, *, out: OutFile = None, output: OutputOptions = PLAIN) -> int:
     """Lift a suspension.
 
     Parameters

@@ -40,7 +40,7 @@ from quorate.model.layout import (
     TEXT,
     TRUE,
     UNSIGNED,
-    Entry,
+    MapEntry,
     described,
     entries_of,
     exact_size,
@@ -172,7 +172,7 @@ def map_encoder(kind: type[msgspec.Struct], extra: dict[str, int]) -> Write:
 _part_encoder = cache(lambda kind: map_encoder(kind, {}))
 
 
-def _entry_by_entry(entries: list[Entry]) -> Write:
+def _entry_by_entry(entries: list[MapEntry]) -> Write:
     start = head(MAP, len(entries))
     plan = [(key, field.name, _write_for(field.type)) if field else (key, "", None) for key, field in entries]
 
@@ -222,7 +222,7 @@ class _Source:
         merged = ["".join(group) if literal else ", ".join(group) for literal, group in pieces]
         return "\n".join(["def write(value):", *self._lines, *sizes, f"    return join(({', '.join(merged)},))"])
 
-    def add_map(self, entries: list[Entry], value: str) -> None:
+    def add_map(self, entries: list[MapEntry], value: str) -> None:
         self._pieces.append(repr(head(MAP, len(entries))))
         for key, field in entries:
             self._pieces.append(repr(key))

@@ -71,7 +71,7 @@ def words_of(info: inspect.Type) -> list[str]:
     return words
 
 
-class Entry(NamedTuple):
+class MapEntry(NamedTuple):
     """One entry of a map: the bytes of its key, with the whole entry if that is constant, and else its field."""
 
     constant: bytes
@@ -100,11 +100,11 @@ def _remember(info: inspect.Type) -> None:
         _remember(part)
 
 
-def entries_of(info: inspect.StructType, extra: dict[str, int]) -> list[Entry]:
+def entries_of(info: inspect.StructType, extra: dict[str, int]) -> list[MapEntry]:
     """The entries of a struct in their order: its fields, its `type` tag if it has one, and `extra`. The order is that
     of encoded keys, bytewise; for text keys that is length first."""
-    found = {key: Entry(write_text(key) + head(UNSIGNED, number), None) for key, number in extra.items()}
+    found = {key: MapEntry(write_text(key) + head(UNSIGNED, number), None) for key, number in extra.items()}
     if info.tag is not None:
-        found[str(info.tag_field)] = Entry(write_text(str(info.tag_field)) + write_text(str(info.tag)), None)
-    found |= {field.name: Entry(write_text(field.name), field) for field in info.fields}
+        found[str(info.tag_field)] = MapEntry(write_text(str(info.tag_field)) + write_text(str(info.tag)), None)
+    found |= {field.name: MapEntry(write_text(field.name), field) for field in info.fields}
     return [found[key] for key in sorted(found, key=lambda key: (len(key.encode()), key.encode()))]
