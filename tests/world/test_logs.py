@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 from tests.world.offices import ON_RAIN, Office, step
+from tests.world.test_retention import later, live
 from tests.world.world import World, play
 
 from quorate.agent import retention
@@ -32,7 +33,7 @@ from quorate.errors import (
 )
 from quorate.ledger.state import with_account
 from quorate.model.codec import encode
-from quorate.model.units import HOUR_MS
+from quorate.model.units import DAY_MS, HOUR_MS
 from quorate.receipt.exam import Exam
 
 PRIVATE = "private = true"
@@ -230,6 +231,25 @@ def test_a_step_is_repeated_with_its_clock_until_its_files_are_deleted() -> None
         assert (await audit.rerun(case, "mirror")).digest
 
     play(story, providers=4)
+
+
+def test_a_step_is_repeated_after_a_year_in_which_the_nodes_have_forgotten_its_job() -> None:
+    async def story(world: World) -> None:
+        office, audit, case = await office_with_case(world, f'{ON_RAIN}\nkeep = "2y"')
+        votes = office.entries(told.StepVoted)
+        await asyncio.sleep(10)
+        await office.kill()
+        await later(366)
+        await office.start()
+        await asyncio.sleep(1)
+        assert not await world.customers[0].list()
+        for vote in (votes[0], votes[-1]):
+            view = await audit.rerun(case, vote.step)
+            assert (view.first_job, bool(view.digest)) == (vote.job, True)
+            assert office.clock.now_ms() - vote.at_ms > 365 * DAY_MS
+        assert (await audit.check()).findings == ()
+
+    live(story, providers=4)
 
 
 def test_an_export_of_a_result_that_all_members_have_forged_differs_when_it_is_run_here() -> None:

@@ -11,10 +11,11 @@ from functools import partial
 import pytest
 from tests.support.policy_texts import ANYTHING, STAYS, authority, policy_text, rule, signed_order, signed_policy
 from tests.world.customers import InnerDoor
-from tests.world.holding import job_of, now_ms
+from tests.world.holding import job_of, now_ms, operator
 from tests.world.offices import FILES, Office, step
 from tests.world.tenants import person, raw, restart
 from tests.world.test_contract_calls import KEEPER
+from tests.world.test_placing import owner, reverse
 from tests.world.world import World, play
 
 from quorate import Job
@@ -53,10 +54,14 @@ async def members(world: World, draft: Draft) -> set[str]:
     return {world._names[entry.provider] for entry in (await client.receipt(job)).roster.entries}
 
 
-async def certified(world: World, regions: dict[str, str]) -> tuple[Cabinet, dict[str, str]]:
-    Keyring(world._folder / "ministry").begin(authority("ministry"), Vault.generate(os.urandom))
+def cabinet(world: World, name: str) -> Cabinet:
+    Keyring(world._folder / name).begin(authority(name), Vault.generate(os.urandom))
     issued_ms = min(now_ms(world), time.time_ns() // 1_000_000)  # the library refuses a date after its own today
-    ministry, ids = Cabinet(world._folder, "ministry", lambda: issued_ms), {}
+    return Cabinet(world._folder, name, lambda: issued_ms)
+
+
+async def certified(world: World, regions: dict[str, str]) -> tuple[Cabinet, dict[str, str]]:
+    ministry, ids = cabinet(world, "ministry"), {}
     world.nodes[0].role.presentations.folder = TrustFolder(world._folder)
     for name, region in regions.items():
         provider = world.computers[name].role
@@ -106,6 +111,36 @@ def test_every_way_to_buy_keeps_to_the_policy() -> None:
         assert (await client.run(call)).ok
 
     play(story, providers=4)
+
+
+@pytest.mark.parametrize("way", ["friend", "reserved"])
+def test_a_friend_or_a_reservation_gets_no_job_that_the_policy_keeps_from_it(way: str) -> None:
+    async def story(world: World) -> None:
+        client, not_there = world.customers[0], rule("not there", deny='job.purpose == "ads"', at="offer")
+        if way == "friend":
+            await operator(world, "p00").add_friend("node0", free=True)
+        else:
+            await client.reservations.add(now_ms(world) + 1_800_000, now_ms(world), 1)
+        await stand(world, ANYTHING, not_there)
+        assert (await client.run(job_of(b"abc", way))).paid_micro == 0
+        with pytest.raises(QuorateError, match="not there"):
+            await client.run(labelled(job_of(b"abc", way), purpose="ads"))
+        assert [one.state for one in await client.list()].count("completed") == 1
+
+    play(story, providers=1)
+
+
+def test_a_policy_can_keep_a_job_from_the_own_machine() -> None:
+    async def story(world: World) -> None:
+        client = owner(world)
+        await stand(world, ANYTHING, rule("no ads here", deny='job.here && job.purpose == "ads"'))
+        assert (await client.run(reverse(b"abc").build())).paid_micro == 0
+        with pytest.raises(PolicyRefused, match='rule "no ads here"'):
+            await client.run(labelled(reverse(b"abc").build(), purpose="ads"))
+        assert (await client.run(labelled(reverse(b"abc").away().build(), purpose="ads"))).paid_micro
+        assert len(await client.list()) == 2
+
+    play(story, providers=2, both=1)
 
 
 def test_the_client_gives_no_key_to_a_member_that_its_node_should_have_left_out() -> None:
@@ -199,6 +234,35 @@ def test_the_doors_ask_who_may_read_which_result() -> None:
                     await door.ask(verb, ask)
             assert (await door.ask(verbs.status, verbs.JobName(job))).ended
         assert (await raw(ben.door, verbs.result, verbs.JobName(job))).status == 404
+
+    play(story, providers=1)
+
+
+def test_a_person_reads_a_result_only_while_a_trusted_issuer_vouches_for_that_person() -> None:
+    pytest.importorskip("openvc")
+
+    async def story(world: World) -> None:
+        ann, ben = await person(world, "ann", "clinic"), await person(world, "ben", "clinic")
+        anns, bens = (did_of(one.key.identity.node_id) for one in (ann, ben))
+        ministry, forger, doctor = cabinet(world, "ministry"), cabinet(world, "forger"), {"role": "doctor"}
+        world.nodes[0].role.node.policies.of_person = TrustFolder(world._folder).of_person
+        job = verbs.JobName((await ann.client.run(world.draft(b"abc", "trust"))).job)
+        doctors = rule("doctors", deny='!has(reader.proven.role) || reader.proven.role != "doctor"')
+        await stand(world, ANYTHING, doctors, head=f'issuers = ["{ministry.issuer().issuer}"]')
+
+        async def who_reads() -> list[bool]:
+            return [(await raw(one.door, verbs.result, job)).status == 200 for one in (ann, ben)]
+
+        forger.issue("person", bens, doctor)
+        ministry.issue("node", bens, doctor)
+        licence = ministry.issue("person", anns, doctor)
+        assert await who_reads() == [True, False]
+        (damaged := ministry.folder.path / "other.list").write_bytes(b"it may have a revocation")
+        assert await who_reads() == [False, False]
+        damaged.unlink()
+        ministry.revoke(licence.id)
+        with pytest.raises(NotAllowed, match='togo@1, rule "doctors"'):
+            await ann.door.ask(verbs.result, job)
 
     play(story, providers=1)
 

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from tests.support.long_mode import sample
+from tests.world.clock import START_MS
 from tests.world.customers import InnerDoor
 from tests.world.guests import Guests
 from tests.world.offices import Office, step
@@ -51,7 +52,8 @@ from quorate.language import binary
 from quorate.model.call import CallOutcome, ContractTransfer
 from quorate.model.codec import decode, encode
 from quorate.model.grant import did_of
-from quorate.model.units import DAY_MS
+from quorate.model.units import DAY_MS, HOUR_MS
+from quorate.texts.strict import time_text
 
 SEALED = step("loss", "stdin", "private = true") + PAY
 WARY = 'policy = "wary"\nversion = 1\n[[rule]]\nname = "any"\nallow = "true"\n'
@@ -131,6 +133,30 @@ def test_with_losses_and_kills_each_event_is_paid_exactly_once(seed: int) -> Non
         assert not any(one.running.done() for one in insured.witnesses)
 
     play(story, seed=seed, weather=Weather(drop_per_mille=10, duplicate_per_mille=10), **CAST)
+
+
+@pytest.mark.parametrize("trigger", ["schedule", "forecast"])
+def test_a_schedule_or_a_forecast_pays_once_and_not_before_its_time(trigger: str) -> None:
+    forecast = 'forecast = "rain/mono"\nfrom = ["met"]\nat = "peak"\nlead = "1h"\nwhen = "event.data.mm > 120"'
+    on = forecast if trigger == "forecast" else 'every = "1 * * * *"\nmissed = "last"'
+
+    async def story(world: World) -> None:
+        insured = await Insured(world).begin(10**6, SEALED, on, sealed=parcels(100))
+        office, (ann, ben, _) = insured.office, insured.witnesses
+        for witness in (ann, ben):
+            witness.follow(insured.envelope)
+        if trigger == "forecast":
+            await office.report("ev-1", {"mm": 143, "peak": time_text(START_MS + 60_000 + HOUR_MS)})
+        await asyncio.sleep((START_MS + 59_000 - office.clock.now_ms()) / 1000)
+        assert not office.entries(told.StepJudged)
+        await until(lambda: office.entries(told.PaymentMade))
+        await office.kill()
+        await office.start()
+        await asyncio.sleep(3)
+        (case,) = (await office.cases()).cases
+        assert (case.state, await insured.got(), audited(office, case.case).outcome) == ("paid", 100_000, "valid")
+
+    play(story, **CAST)
 
 
 def test_a_rewind_pays_the_difference_and_never_the_whole_again() -> None:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from quorate.access.caller import OWNER, Caller
+from quorate.credentials.checking import IssuersClaims
 from quorate.policy.facts import AskedAt, Question
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import Decision, decide
@@ -20,6 +21,7 @@ class NodePolicies:
     def __init__(self, store: Store) -> None:
         self.book = Rulebook.from_bytes(store.load(*ROW) or b"")
         self.resolver: Callable[[int], Resolver] = lambda at_ms: no_resolver
+        self.of_person: Callable[[str, Collection[str], int], IssuersClaims] = lambda person, issuers, at_ms: {}
         self.write: Callable[[Caller, str, str, str], None] = lambda caller, verb, about, outcome: None
 
     def asked(self, question: Question, job: bytes, caller: Caller = OWNER) -> Decision:

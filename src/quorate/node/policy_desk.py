@@ -18,7 +18,7 @@ from quorate.node.policies import ROW
 from quorate.node.roles.requester.desk import JobDesk
 from quorate.node.shell import Shell
 from quorate.node.turn import in_turn
-from quorate.policy.facts import Question, job_facts
+from quorate.policy.facts import Fields, Question, job_facts
 from quorate.policy.rulebook import Rulebook, view_of
 from quorate.texts.signed import read_signed
 
@@ -53,14 +53,20 @@ class PolicyDesk:
 
     async def reading(self, scope: Scope, caller: Caller, run: Callable[[Any], Awaitable[Any]], ask: Any) -> Any:
         """Runs a verb, if the policy lets the caller read the results that it names."""
-        if self._jobs is not None:
-            for job in _results_named(self._jobs, scope, ask):
-                account = did_of(caller.account) if caller.account else ""
-                reader = {"name": caller.name, "tenant": caller.tenant, "account": account, "via": caller.via}
+        if self._jobs is not None and (named := _results_named(self._jobs, scope, ask)):
+            reader = self._reader(caller)
+            for job in named:
                 question = Question("read", job_facts(self._jobs.state(job).value.core), reader)
                 if not (decision := self._node.policies.asked(question, job, caller)).allowed:
                     raise NotAllowed(f"reading this result is {decision.line}", field="policy", fix="ask the operator")
         return await run(ask)
+
+    def _reader(self, caller: Caller) -> Fields:
+        """Only a key that has signed in is a person. A token proves nothing, whoever has made it."""
+        account, now_ms = did_of(caller.account) if caller.account else "", self._node.ports.clock.now_ms()
+        is_read = any("proven" in one.at["read"].fields for one in (*self.book.enforced, *self.book.shadows))
+        claims = self._node.policies.of_person(account, self.book.issuers, now_ms) if account and is_read else {}
+        return {"name": caller.name, "tenant": caller.tenant, "account": account, "via": caller.via, "claims": claims}
 
 
 def _results_named(jobs: JobDesk, scope: Scope, ask: Any) -> list[JobId]:

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from quorate.adapters.files import make_private_folder, replace_file, world_error
-from quorate.credentials.checking import TrustFiles, proved, signed_content, statuses_of
+from quorate.credentials.checking import IssuersClaims, TrustFiles, claims_of, holding, proved, signed_content, statuses_of
 from quorate.credentials.dids import DidDocument, document_bytes, read_document, require_no_step_back
 from quorate.credentials.tokens import LIST_BYTES_MAX, TYPE_PREFIX, ListText, presented, read_credential, read_list
 from quorate.errors import BadCredential, InvalidField
@@ -88,6 +88,12 @@ class TrustFolder:
 
     def shown(self, subject: str = "") -> list[str]:
         return [one for one in self._read(".shown", _credential) if subject in ("", read_credential(one).fields.sub)]
+
+    def of_person(self, person: str, issuers: Collection[str], now_ms: int) -> IssuersClaims:
+        """What these issuers vouch for. While a file is damaged, nothing is proven."""
+        with suppress(BadCredential):
+            return claims_of(holding(self.held(person), person, self.trust(), issuers, now_ms).values(), "person")
+        return {}
 
     # Changes
 

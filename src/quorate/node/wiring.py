@@ -86,6 +86,7 @@ def build(config: NodeConfig) -> Shell:
     node = Shell(genesis, value_digest(genesis), identity, _ports(config, genesis, identity), config.keep_days)
     trusted = TrustFolder(Path(config.home))
     node.policies.resolver = lambda at_ms: trusted.trust().resolver(at_ms)
+    node.policies.of_person = trusted.of_person
     for role in config.roles:
         node.take(ROLES[role](config, node))
     return node

@@ -1,7 +1,7 @@
 """What the rules of a policy may read at each of the four places where it is asked.
 
 Every field is always there, so a rule can only miss a field that is mistyped. The claims of credentials are the
-exception: `offer.proven` always has `region`, and any other claim only if it was shown.
+exception: `offer.proven` and `reader.proven` always have `region`, and any other claim only if it was shown.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ SAMPLE: dict[str, Fields] = {
         "proven": {"region": ""},
     },
     "buyer": {"node": "", "operator": ""},
-    "reader": {"name": "", "tenant": "", "account": "", "via": "session"},
+    "reader": {"name": "", "tenant": "", "account": "", "via": "session", "proven": {"region": ""}},
 }
 """Every field, with a value of its type."""
 

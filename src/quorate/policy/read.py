@@ -134,9 +134,11 @@ def read_policy(data: bytes, file: str = "policy") -> Policy:
     names = [rule.name for rule in rules]
     if twice := next((name for name in names if names.count(name) > 1), None):
         raise BadText(f'two rules are called "{twice}"', field=f"{file}: rule", fix="give each its own name")
-    if not keys.issuers and (needy := next((rule for rule in rules if ("offer", "proven") in rule.reads), None)):
+    needy = [(rule.name, whose) for rule in rules for whose in ("offer", "reader") if (whose, "proven") in rule.reads]
+    if needy and not keys.issuers:
+        name, whose = needy[0]
         fix = 'name those whose credentials count: issuers = ["did:web:..."]'
-        raise BadText(f'is missing, and rule "{needy.name}" reads offer.proven', field=f"{file}: issuers", fix=fix)
+        raise BadText(f'is missing, and rule "{name}" reads {whose}.proven', field=f"{file}: issuers", fix=fix)
     return Policy(
         name=keys.policy,
         version=keys.version,

@@ -185,8 +185,11 @@ def _typed(path: str, text: str) -> Any:
 
 def supposed(policy: Policy, given: dict[str, Fields]) -> JobQuestion:
     """With one offer, whose claims the policy's issuers vouch for."""
-    offer = given["offer"] | {"claims": dict.fromkeys(policy.issuers, given["offer"]["proven"])}
-    return JobQuestion(given["job"], given["quota"]["open"], (offer,))
+    return JobQuestion(given["job"], given["quota"]["open"], (_vouched(policy, given["offer"]),))
+
+
+def _vouched(policy: Policy, fields: Fields) -> Fields:
+    return fields | {"claims": dict.fromkeys(policy.issuers, fields.get("proven", {}))}
 
 
 def tried(
@@ -195,5 +198,5 @@ def tried(
     """What this policy alone decides at each place. `book` has the emergency orders."""
     found = judged(book, question, at_ms, [policy])
     others: tuple[AskedAt, ...] = ("provider", "read")
-    later = {at: (decide([policy], Question(at, question.job, given[BESIDE_JOB[at]])),) for at in others}
+    later = {at: (decide([policy], Question(at, question.job, _vouched(policy, given[BESIDE_JOB[at]]))),) for at in others}
     return {"start": (found.start,), "offer": found.offers, **later}

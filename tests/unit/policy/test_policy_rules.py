@@ -133,6 +133,13 @@ def test_a_dry_run_shows_each_place() -> None:
         given = facts_given(["job.data_class=restricted", f"offer.proven.region={region}", "reader.tenant=press"])
         found = tried(togo, Rulebook(), supposed(togo, given), given, 0)
         assert [one.rule for (one,) in found.values()] == ["anything", rules, "anything", "no press"]
+    doctors = policy(rule("doctors", allow='has(reader.proven.role) && reader.proven.role == "doctor"'))
+    for words in ([], ["reader.proven.role=doctor"]):
+        given = facts_given(words)
+        assert tried(doctors, Rulebook(), supposed(doctors, given), given, 0)["read"][0].allowed == bool(words)
+    assert not reviewed(doctors).idle
+    with pytest.raises(BadText, match=r"issuers: is missing.*reads reader\.proven"):
+        read_policy(policy_text(rule("locals", allow='reader.proven.region == "TG"')))
     for word in ("job.colour=red", "job", "job.private=yes", "offer.proven=TG", "quota.limit=3"):
         with pytest.raises(InvalidField):
             facts_given([word])
