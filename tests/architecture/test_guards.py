@@ -9,9 +9,9 @@ from quorate.doors.verbs.table import Scope
 DESK_CHECKS_THE_CALLER = {
     "listing", "changes", "counts", "check_chunk", "put_chunk", "get_block", "release_data", "remove_grant",
     "add_tenant", "set_tenant", "remove_tenant", "invite_person", "remove_person", "new_token", "revoke_token",
-    "access_log", "resume_tenant", "granted_data", "close_channel",
+    "access_log", "resume_tenant", "granted_data", "close_channel", "policy_facts",
 }  # fmt: skip
-ABOUT_ANY_ACCOUNT = {"grantee"}
+ABOUT_ANY_ACCOUNT = {"grantee", "last_anchor"}
 ABOUT_THE_NODE = {"open_ticket_sale", "set_ticket_terms", "market"}
 
 

@@ -48,7 +48,7 @@ class CaseFiles:
         if given.step:
             output = self._case.outputs[given.step]
             name, is_salted, content = output.file, output.private, self.kept(given.step).output.stdout
-        elif given.source == "sealed":
+        elif given.is_sealed:
             name, is_salted = self._case.sealed[given.name], True
             content = unsalted(self.file(name))
         elif given.source == "file":

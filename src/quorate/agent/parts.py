@@ -27,11 +27,18 @@ from quorate.agent.steps import StepJobs
 from quorate.agent.tools import AgentTools
 from quorate.agent.witnessing import Witnessing
 from quorate.agent.working import StepWorkers
-from quorate.doors.verbs.credentials import AGENT_CREDENTIALS
-from quorate.doors.verbs.exports import AGENT_EXPORT
-from quorate.doors.verbs.policies import AGENT_POLICY
-from quorate.doors.verbs.table import AGENT, AUDIT, LOG, RERUN, RETENTION, Desks
-from quorate.doors.verbs.witnesses import WITNESSES
+from quorate.doors.verbs.table import (
+    AGENT,
+    AGENT_CREDENTIALS,
+    AGENT_EXPORT,
+    AGENT_POLICY,
+    AUDIT,
+    LOG,
+    RERUN,
+    RETENTION,
+    WITNESSES,
+    Desks,
+)
 from quorate.errors import WorldError
 
 log = logging.getLogger("quorate.agent")

@@ -15,6 +15,8 @@ from quorate.texts.cel import Condition, Expression, WholeNumber
 
 LATE = "late"
 """The name of the step in the table [late]."""
+SEALED_SOURCE = "sealed"
+"""The source of a private file of the owner. It is no privacy tier."""
 
 
 class Trigger(msgspec.Struct, frozen=True, kw_only=True):
@@ -44,6 +46,10 @@ class Input(msgspec.Struct, frozen=True):
     def step(self) -> str:
         """The step whose output this is, if any."""
         return self.source.removeprefix("steps.") if self.source.startswith("steps.") else ""
+
+    @property
+    def is_sealed(self) -> bool:
+        return self.source == SEALED_SOURCE
 
 
 class Demand(msgspec.Struct, frozen=True):
@@ -120,7 +126,7 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def sealed_paths(self) -> tuple[str, ...]:
         """The owner's private files. The text has no digest of them, because a digest confirms a guess."""
-        return tuple(sorted(self._paths("sealed")))
+        return tuple(sorted(self._paths(SEALED_SOURCE)))
 
     @property
     def cost_micro_max(self) -> int | None:

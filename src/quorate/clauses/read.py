@@ -322,7 +322,7 @@ def _require_sources(step: Step, before: Sequence[Step], field: str) -> None:
             raise BadText(f"{each.name[:128]!r} cannot name an input", field=f"{field}.input", limit="a path downwards")
         if each.source not in known:
             raise BadText(f"{each.source[:60]!r} is no source", field=f"{field}.input", limit=", ".join(known))
-        if not step.private and (each.source == "sealed" or (each.step and earlier[each.step].private)):
+        if not step.private and (each.is_sealed or (each.step and earlier[each.step].private)):
             said = f"{each.name} is private, and this step would publish it"
             raise BadText(said, field=f"{field}.input", fix="add private = true")
     for expression in filter(None, (step.go_on, step.amount, *step.values)):

@@ -136,10 +136,10 @@ app.command("quorate.cli.clauses.case:app", name="case", help="Follow what an ev
 app.command("quorate.cli.clauses.audit:app", name="audit", help="Search and check the log of all cases.")
 app.command("quorate.cli.clauses.agent:app", name="agent", help="Start and stop the process that runs cases.")
 app.command(
-    "quorate.cli.witness.cover:app", name="cover", help="Put money aside that witnesses pay out, once an event."
+    "quorate.cli.clauses.cover:app", name="cover", help="Put money aside that witnesses pay out, once an event."
 )
 app.command(
-    "quorate.cli.witness.commands:app", name="witness", help="Follow the log of an office; approve its payments."
+    "quorate.cli.clauses.witness:app", name="witness", help="Follow the log of an office; approve its payments."
 )
 app.command("quorate.cli.runtime:app", name="runtime", help="Install Python for the providers of this machine.")
 app.command("quorate.cli.market.function:app", name="function", help="Sell functions of installed Python packages.")
@@ -151,11 +151,13 @@ app.command(
 app.command("quorate.cli.model:app", name="model", help="Test what a provider could learn from a split model.")
 app.command("quorate.cli.keys:app", name="key", help="Show your keys, make a pseudonym, or begin a new vault.")
 app.command(
-    "quorate.cli.credential:app",
+    "quorate.cli.clauses.credential:app",
     name="credential",
     help="Say who a node, a person, a program or a model is; check and revoke it.",
 )
-app.command("quorate.cli.policy:app", name="policy", help="Say by signed rules what may run where, and who reads it.")
+app.command(
+    "quorate.cli.clauses.policy:app", name="policy", help="Say by signed rules what may run where, and who reads it."
+)
 app.command("quorate.cli.tickets:app", name="ticket", help="Buy tickets that pay for jobs without your name.")
 app.command(
     "quorate.cli.grants:app", name="grant", help="Let another person open a result, or use a job, a blob or a function."

@@ -24,7 +24,7 @@ from quorate.model.workspace import RUN_INPUT
 from quorate.receipt.exam import Exam, StepFailed, require
 from quorate.receipt.verify import check, check_result
 from quorate.texts.cel import Fault
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_named, method_of
 
 AGREEING_MIN = 3
 """The smallest quorum that a client chooses by itself."""
@@ -54,8 +54,8 @@ def check_receipt(story: Story, step: Step, vote: StepVoted) -> Exam:
     require(core.labels == labels, "the job has other labels than the clause")
     privacy = ("private" if step.private else "public", ())
     require((core.privacy_level, core.privacy) == privacy, f"the clause wants a {privacy[0]} job")
-    proof = exam.agreement.proof
-    is_quorum = proof.method == step.proof and method_of(proof).least >= AGREEING_MIN
+    method = method_of(exam.agreement.proof)
+    is_quorum = type(method) is method_named(step.proof) and method.least >= AGREEING_MIN
     require(step.kind == "call" or is_quorum, f"the clause wants a {step.proof} in which {AGREEING_MIN} or more agree")
     for name, due in (("fuel", step.fuel), ("memory_bytes", step.memory_bytes)):
         require(due in (None, getattr(core.limits, name)), f"the job has another limit of {name} than the clause")
@@ -144,7 +144,7 @@ def check_input(story: Story, step: Step, entry: StepSubmitted, exam: Exam) -> N
 def _content(story: Story, given: Input, told: StepInput) -> bytes | None:
     """None if it is private and not disclosed."""
     content: bytes | None
-    if given.source == "sealed":
+    if given.is_sealed:
         require(told.salted, f"{given.name} has no salt")
         kept = story.disclosed(told.digest, f"{given.name}, with its salt")
         return kept and unsalted(kept)

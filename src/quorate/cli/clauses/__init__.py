@@ -1,1 +1,1 @@
-"""The commands for clauses, events, cases and agents."""
+"""The commands for clauses and all that belongs to them: events, cases, agents, policies, credentials, witnesses."""

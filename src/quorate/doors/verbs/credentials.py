@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from quorate.doors.verbs.table import AGENT, Caller, Scope, verb
+from quorate.doors.verbs.table import AGENT_CREDENTIALS, Caller, Scope, verb
 from quorate.model.credential_views import (
     CredentialCheck,
     CredentialFile,
@@ -15,8 +15,6 @@ from quorate.model.credential_views import (
     PresentationOrder,
     StatusOrder,
 )
-
-AGENT_CREDENTIALS = f"{AGENT} credentials"
 
 
 class CredentialAnswers(Protocol):

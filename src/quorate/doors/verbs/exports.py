@@ -8,9 +8,7 @@ import msgspec
 
 from quorate.doors.forms import Parameters
 from quorate.doors.verbs.clauses import CaseWord
-from quorate.doors.verbs.table import AGENT, Caller, Scope, verb
-
-AGENT_EXPORT = f"{AGENT} export"
+from quorate.doors.verbs.table import AGENT_EXPORT, Caller, Scope, verb
 
 
 class ExportWish(Parameters, frozen=True):

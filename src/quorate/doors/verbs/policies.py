@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
-from quorate.doors.verbs.table import AGENT, POLICY, Caller, Scope, verb
+from quorate.doors.verbs.table import AGENT_POLICY, POLICY, Caller, Scope, verb
 from quorate.model.policy_views import FactsWanted, PolicyComparison, PolicyFacts, PolicyList, PolicyView
 
 if TYPE_CHECKING:
     from quorate.node.policy_desk import PolicyDesk
     from quorate.node.roles.requester.desk import JobDesk
-
-AGENT_POLICY = f"{AGENT} policy"
 
 
 class PolicyHistory(Protocol):

@@ -38,6 +38,9 @@ AGENT, RELAY = "agent", "relay"
 LOG, ANCHORS = "agent log", "anchors"
 """The log is a part of the agent. Every node has the desk for anchors."""
 AUDIT, RETENTION, RERUN = "agent audit", "agent retention", "agent rerun"
+AGENT_EXPORT, AGENT_POLICY, AGENT_CREDENTIALS = "agent export", "agent policy", "agent credentials"
+WITNESSES = "agent witnesses"
+"""The other parts of an agent. `agent/parts.py` gives each its desk."""
 HEX = re.compile(r"[0-9a-f]+")
 JOBS_PER_POINT = 4
 """A question that names many jobs costs more, because the node reads each of them."""

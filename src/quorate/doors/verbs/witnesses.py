@@ -5,10 +5,8 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from quorate.doors.verbs.table import AGENT, Caller, Scope, verb
+from quorate.doors.verbs.table import WITNESSES, Caller, Scope, verb
 from quorate.model.witness_views import CosignedNotes, Heard
-
-WITNESSES = f"{AGENT} witnesses"
 
 
 class WitnessDesk(Protocol):

@@ -1,1 +1,0 @@
-"""The commands for witnesses, and for the covers that they pay from."""
