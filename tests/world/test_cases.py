@@ -15,6 +15,7 @@ from tests.world.test_retention import COUNTER
 from tests.world.world import World, play
 
 from quorate.clauses import entries as told
+from quorate.client.audits import Audits
 from quorate.doors import verbs
 from quorate.doors.verbs import Verb
 from quorate.errors import (
@@ -357,6 +358,7 @@ def test_a_forecast_waits_for_its_time_and_its_end_starts_another_clause_once() 
         await office.wait((await office.rewind(high.case, "b", "once more")).case)
         (notice,) = (await office.cases("notice")).cases
         assert (notice.event_id, (await office.wait(notice.case)).state) == (high.case, "done")
+        assert (await Audits(office).rerun(notice.case)).digest, "the step reads an event that nobody has signed"
 
     play(story, providers=4)
 

@@ -143,12 +143,12 @@ def test_a_schedule_or_a_forecast_pays_once_and_not_before_its_time(trigger: str
     async def story(world: World) -> None:
         insured = await Insured(world).begin(10**6, SEALED, on, sealed=parcels(100))
         office, (ann, ben, _) = insured.office, insured.witnesses
-        for witness in (ann, ben):
-            witness.follow(insured.envelope)
         if trigger == "forecast":
             await office.report("ev-1", {"mm": 143, "peak": time_text(START_MS + 60_000 + HOUR_MS)})
         await asyncio.sleep((START_MS + 59_000 - office.clock.now_ms()) / 1000)
         assert not office.entries(told.StepJudged)
+        for witness in (ann, ben):
+            witness.follow(insured.envelope)
         await until(lambda: office.entries(told.PaymentMade))
         await office.kill()
         await office.start()

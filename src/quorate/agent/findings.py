@@ -11,10 +11,9 @@ from quorate.clauses.case_state import CaseState
 from quorate.clauses.clause import Clause, Input
 from quorate.clauses.conditions import event_input, output_of
 from quorate.clauses.entries import FileName, StepInput, file_name
-from quorate.clauses.events import Event, read_event
+from quorate.clauses.events import Event, kept_event
 from quorate.clauses.step_files import KeptOutput
 from quorate.errors import Gone
-from quorate.texts.signed import EVENT_TYPE, read_signed
 
 
 class CaseFiles:
@@ -31,8 +30,7 @@ class CaseFiles:
     @cached_property
     def event(self) -> Event:
         """Its signatures were checked when it came."""
-        content = self.file(self._case.start.event)
-        return read_event(read_signed(content, EVENT_TYPE).payload if self._clause.on.senders else content)
+        return kept_event(self._clause, self.file(self._case.start.event))
 
     @cached_property
     def seen(self) -> dict[str, Any]:

@@ -35,7 +35,7 @@ from quorate.clauses.entries import (
     entry_of,
     file_name,
 )
-from quorate.clauses.events import read_event
+from quorate.clauses.events import kept_event
 from quorate.clauses.read import read_clause
 from quorate.clauses.step_files import KeptOutput
 from quorate.client.draft import Draft
@@ -49,7 +49,7 @@ from quorate.model.output import Output
 from quorate.model.workspace import RunFile
 from quorate.receipt.exam import Exam
 from quorate.receipt.verify import check_result
-from quorate.texts.signed import CLAUSE_TYPE, EVENT_TYPE, read_signed
+from quorate.texts.signed import CLAUSE_TYPE, read_signed
 
 WAIT_S = 30.0
 _SAME = (
@@ -103,7 +103,7 @@ async def repeated_step(
         raise BrokenLog("is verified, but names no receipt or no output", field=f"step {vote.step}")
     step = clause.step(vote.step)
     program = await read(submitted.program) if step.program in clause.files else b""
-    inputs = {each.name: await _content(each, start, read) for each in submitted.inputs}
+    inputs = {each.name: await _content(clause, each, start, read) for each in submitted.inputs}
     kept = KeptOutput.of(await read(vote.output), private=submitted.private)
     exam = Exam(decode(await read(vote.receipt), Receipt))
     check_result(exam.receipt, kept.canonical, kept.out_key)
@@ -170,9 +170,9 @@ def _verified_vote(clause: Clause, entries: Sequence[Entry], name: str, attempt:
     return fitting[-1]
 
 
-async def _content(given: StepInput, start: CaseStarted, read: ReadKept) -> bytes:
+async def _content(clause: Clause, given: StepInput, start: CaseStarted, read: ReadKept) -> bytes:
     if given.source.startswith("event"):
-        content = event_input(given.source, read_event(read_signed(await read(start.event), EVENT_TYPE).payload))
+        content = event_input(given.source, kept_event(clause, await read(start.event)))
         if file_name(content) != given.digest:
             raise RerunDiffers("the event gives other bytes now", field=f"input {given.name}")
         return content

@@ -103,6 +103,11 @@ def opened_event(envelope: bytes, resolve: Resolver = no_resolver) -> Event:
     return msgspec.structs.replace(event, signers=signers)
 
 
+def kept_event(clause: Clause, content: bytes) -> Event:
+    """The event of a case from its file, unchecked. Only a sender's event has an envelope; the agent's own have none."""
+    return read_event(read_signed(content, EVENT_TYPE).payload if clause.on.senders else content)
+
+
 def listens_to(clause: Clause, event: Event) -> bool:
     """Forks of a clause share the source, so the region says which of them an event is for."""
     return bool(clause.on.senders) and (clause.on.source, clause.region) == (event.source, event.region)

@@ -18,7 +18,15 @@ from pathlib import Path
 from typing import TypeVar
 
 from quorate.adapters.files import make_private_folder, replace_file, world_error
-from quorate.credentials.checking import IssuersClaims, TrustFiles, claims_of, holding, proved, signed_content, statuses_of
+from quorate.credentials.checking import (
+    IssuersClaims,
+    TrustFiles,
+    claims_of,
+    holding,
+    proved,
+    signed_content,
+    statuses_of,
+)
 from quorate.credentials.dids import DidDocument, document_bytes, read_document, require_no_step_back
 from quorate.credentials.tokens import LIST_BYTES_MAX, TYPE_PREFIX, ListText, presented, read_credential, read_list
 from quorate.errors import BadCredential, InvalidField

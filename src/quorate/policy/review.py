@@ -198,5 +198,7 @@ def tried(
     """What this policy alone decides at each place. `book` has the emergency orders."""
     found = judged(book, question, at_ms, [policy])
     others: tuple[AskedAt, ...] = ("provider", "read")
-    later = {at: (decide([policy], Question(at, question.job, _vouched(policy, given[BESIDE_JOB[at]]))),) for at in others}
+    later = {
+        at: (decide([policy], Question(at, question.job, _vouched(policy, given[BESIDE_JOB[at]]))),) for at in others
+    }
     return {"start": (found.start,), "offer": found.offers, **later}

@@ -10,7 +10,7 @@ import msgspec
 from quorate.audit.check import CaseCheck, CaseRecords, check_case
 from quorate.audit.uses import kept_files
 from quorate.clauses.entries import PaymentAsked, StepJudged, StepVoted, file_name
-from quorate.clauses.events import read_event
+from quorate.clauses.events import kept_event
 from quorate.clauses.testimony import DisclosureWish, disclosure_context, signed_testimony
 from quorate.client.client import Client
 from quorate.crypto.sealing import open_from
@@ -23,7 +23,7 @@ from quorate.model.units import MIB
 from quorate.policy.facts import JobQuestion
 from quorate.policy.read import Policy, read_policy
 from quorate.receipt.exam import Exam
-from quorate.texts.signed import EVENT_TYPE, POLICY_TYPE, read_signed
+from quorate.texts.signed import POLICY_TYPE, read_signed
 from quorate.witness.charter import Charter, objection_to, objection_to_run, refusal_of_time
 from quorate.witness.docket import CaseIndex, SeenCase
 from quorate.witness.history import History
@@ -69,8 +69,8 @@ class Examiner:
             return "the office does not disclose the outputs that the payment rests on"
         if found_rule := await self._objection_to_runs(case, files):
             return found_rule
-        event = read_event(read_signed(files[case.start.event] or b"", EVENT_TYPE).payload)
-        return refusal_of_time(self._charter.clauses[case.start.clause], event, self._since_ms, now_ms)
+        clause = self._charter.clauses[case.start.clause]
+        return refusal_of_time(clause, kept_event(clause, files[case.start.event] or b""), self._since_ms, now_ms)
 
     async def _objection_to_runs(self, case: SeenCase, files: dict[str, bytes | None]) -> str:
         decisions: dict[str, StepJudged] = {}
