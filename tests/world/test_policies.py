@@ -26,10 +26,11 @@ from quorate.client.keyring import Keyring
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.vault import Vault
 from quorate.doors import verbs
-from quorate.doors.verbs.policies import adopt_policy
+from quorate.doors.verbs.policies import adopt_policy, check_policy, try_policy
 from quorate.errors import BadText, JobError, NotAllowed, PolicyRefused, QuorateError, QuotaReached
 from quorate.model.cause import labels_of
 from quorate.model.grant import did_of
+from quorate.model.policy_views import PolicyText, PolicyTrial
 from quorate.model.submission import Await
 from quorate.node.trust_folder import TrustFolder
 from quorate.policy.rulebook import Rulebook
@@ -299,6 +300,23 @@ def test_a_step_after_a_refused_one_never_starts_and_old_decisions_can_be_made_a
         assert (last.step, last.allowed, last.policy, last.rule) == ("flood", False, "togo@3", "no floods")
 
     play(story, providers=5)
+
+
+def test_a_policy_is_checked_and_tried_at_the_door_and_nothing_is_published() -> None:
+    async def story(world: World) -> None:
+        office, ads = await Office(world).start(), 'job.purpose == "ads"'
+        text = policy_text(ANYTHING, rule("ads", allow=ads), rule("no ads", deny=ads)).decode()
+        verdict = await office.ask(check_policy, PolicyText(text))
+        assert verdict.conflicts == ('"no ads" overrules "ads" wherever that applies',)
+        for purpose in ("ads", "floods"):
+            found = await office.ask(try_policy, PolicyTrial(text, (f"job.purpose={purpose}",)))
+            assert {one.allowed for one in found.places} == {purpose != "ads"}
+        assert [one.at for one in found.places] == ["start", "offer", "provider", "read"]
+        with pytest.raises(BadText, match="fails on a sample"):
+            await office.ask(check_policy, PolicyText(policy_text(rule("odd", deny='job.replicas > "3"')).decode()))
+        assert not office.entries(TextPublished)
+
+    play(story, providers=1)
 
 
 def test_a_step_waits_for_providers_and_for_its_quota_and_the_order_is_in_the_log() -> None:

@@ -34,7 +34,7 @@ from quorate.model.enclave import EvidenceOrder
 from quorate.model.friends import FriendOrder, Repayment
 from quorate.model.holding import ReservationOrder, ReservationWish
 from quorate.model.money import MoneyOrder
-from quorate.model.policy_views import FactsWanted
+from quorate.model.policy_views import FactsWanted, PolicyText, PolicyTrial
 from quorate.model.submission import Await, JobIds
 from quorate.model.ticket import TicketTerms
 from quorate.model.views import Ids
@@ -250,7 +250,9 @@ ROWS = {
     "adopt_policy": Row("node:operate", lambda scene: b"{}", *["BadText"] * 4),
     "policy_facts": Row("jobs:read", lambda scene: FactsWanted()),
     "export_case": of_agent("clauses:read", {"case": "7c1e"}),
-    "compare_policy": of_agent("clauses:read", b"policy"),
+    "compare_policy": of_agent("clauses:read", PolicyText("policy")),
+    "check_policy": of_agent("clauses:write", PolicyText("policy")),
+    "try_policy": of_agent("clauses:write", PolicyTrial("policy")),
     "friends": plain("node:operate"),
     "add_friend": Row("node:operate", lambda scene: FriendOrder("p00", vouch=True)),
     "remove_friend": Row("node:operate", Scene.spare_friend),

@@ -3732,6 +3732,24 @@ type PolicyList struct {
 	Texts []PolicyView `json:"texts"`
 }
 
+// The TOML text of a policy. It needs no signature.
+type PolicyText struct {
+	Text string `json:"text"`
+}
+
+// `facts` are words such as `job.purpose=flood`. Other facts are empty, false or 1.
+type PolicyTrial struct {
+	Text  string   `json:"text"`
+	Facts []string `json:"facts"`
+}
+
+// Each of the `conflicts` names a deny that overrules an allow.
+type PolicyVerdict struct {
+	Policy    string   `json:"policy"`
+	Conflicts []string `json:"conflicts"`
+	Warnings  []string `json:"warnings"`
+}
+
 // A policy or an emergency order. `signers` of its `authorities` have signed. A policy without authorities is the
 // operator's own. `until_ms` is the end of an order.
 type PolicyView struct {
@@ -4176,6 +4194,17 @@ type TokenView struct {
 	Tenant    string   `json:"tenant"`
 	Scopes    []string `json:"scopes"`
 	ExpiresMs int64    `json:"expires_ms"`
+}
+
+type TriedPlace struct {
+	At      string `json:"at"`
+	Allowed bool   `json:"allowed"`
+	Line    string `json:"line"`
+}
+
+type TriedPolicy struct {
+	Policy string       `json:"policy"`
+	Places []TriedPlace `json:"places"`
 }
 
 // A validator. Without a seat its `power` is 0. `reached` says whether this node has a connection to it.

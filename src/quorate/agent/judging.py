@@ -20,11 +20,11 @@ from quorate.clauses.entries import StepJudged, TextPublished, entry_of
 from quorate.client.draft import Draft
 from quorate.client.policies import ProvenQuestion
 from quorate.credentials.dossier import dossier_of
-from quorate.model.policy_views import PolicyChange, PolicyComparison
+from quorate.model.policy_views import PolicyChange, PolicyComparison, PolicyVerdict, TriedPlace, TriedPolicy
 from quorate.node.trust_folder import TrustFolder
 from quorate.policy.facts import JobQuestion, job_facts
 from quorate.policy.read import Policy, read_policy
-from quorate.policy.review import differs, under
+from quorate.policy.review import differs, facts_given, reviewed, supposed, tried, under, warnings_of
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import NO_POLICY
 from quorate.policy.starting import JobRuling, judged, shadow_lines
@@ -41,6 +41,7 @@ class Judge:
         self._tools = tools
         self._policies = tools.client.policies
         self._shelf = shelf
+        self._one_check = asyncio.Lock()
         self._papers = TrustFolder(tools.folder.parents[1])
 
     async def judge(self, case: CaseState, run: StepRun, draft: Draft | None) -> Judged:
@@ -82,6 +83,19 @@ class Judge:
         job = job_facts(self._tools.client.placer.core(draft))
         job |= {"clause": case.start.labels.clause.partition("@")[0], "step": run.step.name}
         return await self._policies.question(job, book.issuers) if book else ProvenQuestion(JobQuestion(job, 0, ()))
+
+    async def check(self, text: bytes) -> PolicyVerdict:
+        """In a thread, because many rules take seconds, and the cases must go on."""
+        policy = read_policy(text)
+        async with self._one_check:
+            report = await asyncio.to_thread(reviewed, policy)
+        return PolicyVerdict(policy.id, tuple(one.line for one in report.conflicts), tuple(warnings_of(report)))
+
+    def try_out(self, text: bytes, facts: tuple[str, ...]) -> TriedPolicy:
+        policy, given = read_policy(text), facts_given(facts)
+        found = tried(policy, self._policies.book(), supposed(policy, given), given, self._tools.now_ms())
+        places = (TriedPlace(at, one.allowed, one.line) for at, decisions in found.items() for one in decisions)
+        return TriedPolicy(policy.id, tuple(places))
 
     async def compare(self, text: bytes) -> PolicyComparison:
         """Makes each decision of the log again: by the texts that stood then, and with this policy among them."""

@@ -23,7 +23,7 @@ from quorate.model.case_views import (
     TextView,
 )
 from quorate.model.json_form import EXACT_MAX
-from quorate.model.policy_views import PolicyComparison
+from quorate.model.policy_views import PolicyComparison, PolicyText
 from quorate.model.workspace import RunFile
 from quorate.node.home import AGENT_SOCKET
 from quorate.node.site.agents import agent_folder
@@ -69,7 +69,7 @@ class Clauses:
 
     async def compare_policy(self, text: bytes) -> PolicyComparison:
         """Which decisions of the log would change under the policy with this text."""
-        return await self.ask(policies.compare_policy, text)
+        return await self.ask(policies.compare_policy, PolicyText(text.decode(errors="replace")))
 
     async def send_event(self, envelope: bytes) -> EventAnswer:
         """Raises BadEvent, EventConflict, or QueueFull with the time to come back."""

@@ -9,6 +9,7 @@ import msgspec
 from quorate.model.units import ROSTER_MAX, Small
 
 _Id = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$")]
+_Text = Annotated[str, msgspec.Meta(max_length=65_536)]
 
 
 class PolicyView(msgspec.Struct, frozen=True):
@@ -51,6 +52,38 @@ class PolicyFacts(msgspec.Struct, frozen=True):
 
     open: Small
     offers: tuple[ShownOffer, ...]
+
+
+class PolicyText(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The TOML text of a policy. It needs no signature."""
+
+    text: _Text
+
+
+class PolicyTrial(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """`facts` are words such as `job.purpose=flood`. Other facts are empty, false or 1."""
+
+    text: _Text
+    facts: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=512)], ...], msgspec.Meta(max_length=64)] = ()
+
+
+class PolicyVerdict(msgspec.Struct, frozen=True):
+    """Each of the `conflicts` names a deny that overrules an allow."""
+
+    policy: str
+    conflicts: tuple[str, ...]
+    warnings: tuple[str, ...]
+
+
+class TriedPlace(msgspec.Struct, frozen=True):
+    at: str
+    allowed: bool
+    line: str
+
+
+class TriedPolicy(msgspec.Struct, frozen=True):
+    policy: str
+    places: tuple[TriedPlace, ...]
 
 
 class PolicyChange(msgspec.Struct, frozen=True):

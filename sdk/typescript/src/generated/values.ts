@@ -4203,6 +4203,30 @@ export interface PolicyList {
 }
 
 /**
+ * The TOML text of a policy. It needs no signature.
+ */
+export interface PolicyText {
+  readonly text: string;
+}
+
+/**
+ * `facts` are words such as `job.purpose=flood`. Other facts are empty, false or 1.
+ */
+export interface PolicyTrial {
+  readonly text: string;
+  readonly facts: ReadonlyArray<string>;
+}
+
+/**
+ * Each of the `conflicts` names a deny that overrules an allow.
+ */
+export interface PolicyVerdict {
+  readonly policy: string;
+  readonly conflicts: ReadonlyArray<string>;
+  readonly warnings: ReadonlyArray<string>;
+}
+
+/**
  * A policy or an emergency order. `signers` of its `authorities` have signed. A policy without authorities is the
  * operator's own. `until_ms` is the end of an order.
  */
@@ -4734,6 +4758,17 @@ export interface TokenView {
   readonly tenant: string;
   readonly scopes: ReadonlyArray<string>;
   readonly expires_ms: bigint;
+}
+
+export interface TriedPlace {
+  readonly at: string;
+  readonly allowed: boolean;
+  readonly line: string;
+}
+
+export interface TriedPolicy {
+  readonly policy: string;
+  readonly places: ReadonlyArray<TriedPlace>;
 }
 
 /**
@@ -5352,13 +5387,21 @@ export interface Verbs {
    */
   adopt_policy: { takes: { body: Uint8Array }; gives: PolicyView };
   /**
+   * Tries each rule on samples, and says where an allow and a deny meet. It publishes nothing.
+   */
+  check_policy: { takes: { body: PolicyText }; gives: PolicyVerdict };
+  /**
    * Which decisions of the log would change under the policy in this TOML text. It needs no signature.
    */
-  compare_policy: { takes: { body: Uint8Array }; gives: PolicyComparison };
+  compare_policy: { takes: { body: PolicyText }; gives: PolicyComparison };
   /**
    * What a policy needs to know to judge a job now: the offers with their credentials, and the use of the quota.
    */
   policy_facts: { takes: { body: FactsWanted }; gives: PolicyFacts };
+  /**
+   * What this policy alone would decide about these facts at each of its four places. It publishes nothing.
+   */
+  try_policy: { takes: { body: PolicyTrial }; gives: TriedPolicy };
   /**
    * A credential with some of its claims only. A provider of this machine names its own in its offers.
    */

@@ -5,7 +5,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 from quorate.doors.verbs.table import AGENT_POLICY, POLICY, Caller, Scope, verb
-from quorate.model.policy_views import FactsWanted, PolicyComparison, PolicyFacts, PolicyList, PolicyView
+from quorate.model.policy_views import (
+    FactsWanted,
+    PolicyComparison,
+    PolicyFacts,
+    PolicyList,
+    PolicyText,
+    PolicyTrial,
+    PolicyVerdict,
+    PolicyView,
+    TriedPolicy,
+)
 
 if TYPE_CHECKING:
     from quorate.node.policy_desk import PolicyDesk
@@ -14,6 +24,10 @@ if TYPE_CHECKING:
 
 class PolicyHistory(Protocol):
     async def compare(self, text: bytes) -> PolicyComparison: ...
+
+    async def check(self, text: bytes) -> PolicyVerdict: ...
+
+    def try_out(self, text: bytes, facts: tuple[str, ...]) -> TriedPolicy: ...
 
 
 @verb("GET", "/v1/policies", Scope.NODE_OPERATE, role=POLICY)
@@ -36,6 +50,18 @@ async def policy_facts(desk: JobDesk, caller: Caller, ask: FactsWanted) -> Polic
 
 
 @verb("POST", "/v1/policy-comparisons", Scope.CLAUSES_READ, role=AGENT_POLICY, weight=50)
-async def compare_policy(desk: PolicyHistory, caller: Caller, ask: bytes) -> PolicyComparison:
+async def compare_policy(desk: PolicyHistory, caller: Caller, ask: PolicyText) -> PolicyComparison:
     """Which decisions of the log would change under the policy in this TOML text. It needs no signature."""
-    return await desk.compare(ask)
+    return await desk.compare(ask.text.encode())
+
+
+@verb("POST", "/v1/policy-checks", Scope.CLAUSES_WRITE, role=AGENT_POLICY, weight=50)
+async def check_policy(desk: PolicyHistory, caller: Caller, ask: PolicyText) -> PolicyVerdict:
+    """Tries each rule on samples, and says where an allow and a deny meet. It publishes nothing."""
+    return await desk.check(ask.text.encode())
+
+
+@verb("POST", "/v1/policy-trials", Scope.CLAUSES_WRITE, role=AGENT_POLICY, weight=20)
+async def try_policy(desk: PolicyHistory, caller: Caller, ask: PolicyTrial) -> TriedPolicy:
+    """What this policy alone would decide about these facts at each of its four places. It publishes nothing."""
+    return desk.try_out(ask.text.encode(), ask.facts)
